@@ -30,7 +30,7 @@ from ringipam.legacy import Interface
 T = TypeVar("T")
 
 REQUEST_SIZE_MAX = 128 * 1024
-"""The daemon refuses larger bodies (ringipam.server.http)."""
+"""Daemons of earlier releases refuse larger bodies."""
 GRACE_S = 10.0
 """How long a client waits beyond the daemon's own timeout."""
 

@@ -11,6 +11,7 @@ import math
 import socket
 import ssl
 import struct
+import time
 from collections import Counter
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
@@ -178,7 +179,7 @@ def _reject(sock: socket.socket, door: Endpoint, why: str) -> None:
     body = f"{why}; close some or try again\n".encode()
     with sock, suppress(OSError):
         if door.context() is None:
-            sock.send(render(Response(HTTPStatus.SERVICE_UNAVAILABLE, body, TEXT), keep_alive=False))
+            sock.send(render(Response(HTTPStatus.SERVICE_UNAVAILABLE, body, TEXT), time.time(), keep_alive=False))
 
 
 class _Connection:
@@ -215,7 +216,9 @@ class _Connection:
                         await trio.lowlevel.checkpoint()
                 if self._parser.fault is not None:
                     body = f"bad request: {self._parser.fault}\n".encode()
-                    await self._send(render(Response(HTTPStatus.BAD_REQUEST, body, TEXT), keep_alive=False))
+                    await self._send(
+                        render(Response(HTTPStatus.BAD_REQUEST, body, TEXT), time.time(), keep_alive=False)
+                    )
                     return
 
     async def _receive(self) -> bool:
@@ -249,7 +252,7 @@ class _Connection:
         response = await self._handler(request)
         self._handling = False
         keep_alive = request.keep_alive and not self._ending
-        await self._send(render(response, keep_alive=keep_alive, with_body=request.method != "HEAD"))
+        await self._send(render(response, time.time(), keep_alive=keep_alive, with_body=request.method != "HEAD"))
         return keep_alive
 
     async def _send(self, data: bytes) -> None:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Mapping
 from dataclasses import dataclass
+from email.utils import formatdate
 from functools import lru_cache
 from http import HTTPStatus
 
@@ -12,8 +13,8 @@ from httptools import HttpParserError, HttpParserUpgrade, HttpRequestParser
 
 HEAD_SIZE_MAX = 16 * 1024
 """The maximum size of the request line and headers, in bytes."""
-BODY_SIZE_MAX = 128 * 1024
-"""In bytes. This is twice the size of the largest request for a lease."""
+BODY_SIZE_MAX = 512 * 1024
+"""In bytes. A container runtime sends a list of all its containers."""
 
 JSON = "application/json"
 TEXT = "text/plain; charset=utf-8"
@@ -119,7 +120,10 @@ class RequestParser:
         except UnicodeDecodeError:
             raise MalformedError("the target is not UTF-8") from None
         parser = self._parser
-        keep_alive = parser.should_keep_alive() and not parser.should_upgrade()
+        version = parser.get_http_version()
+        if version == "1.1" and b"host" not in self._headers:
+            raise MalformedError("an HTTP/1.1 request needs a Host header")
+        keep_alive = version != "1.0" and parser.should_keep_alive() and not parser.should_upgrade()
         method = parser.get_method().decode("ascii")
         self.complete.append(Request(method, path, query, self._headers, b"".join(self._body), keep_alive))
         self._begin()
@@ -131,9 +135,9 @@ class RequestParser:
 
 
 @lru_cache(maxsize=128)
-def _head(status: int, content_type: str, allow: str, keep_alive: bool) -> bytes:
+def _head(status: int, content_type: str, allow: str, keep_alive: bool, date: str) -> bytes:
     """Return the start of a response, up to the value of Content-Length."""
-    lines = [f"HTTP/1.1 {status} {HTTPStatus(status).phrase}"]
+    lines = [f"HTTP/1.1 {status} {HTTPStatus(status).phrase}", f"Date: {date}"]
     if allow:
         lines.append(f"Allow: {allow}")
     if status == HTTPStatus.UNAUTHORIZED:
@@ -146,9 +150,14 @@ def _head(status: int, content_type: str, allow: str, keep_alive: bool) -> bytes
     return "\r\n".join(lines).encode("ascii")
 
 
-def render(response: Response, *, keep_alive: bool, with_body: bool = True) -> bytes:
-    """Return the bytes of a response. Answers to HEAD have no body."""
-    head = _head(response.status, response.content_type, response.allow, keep_alive)
+@lru_cache(maxsize=1)
+def _date(second: int) -> str:
+    return formatdate(second, usegmt=True)
+
+
+def render(response: Response, now: float, *, keep_alive: bool, with_body: bool = True) -> bytes:
+    """Return the bytes of a response at this time, in seconds since 1970. Answers to HEAD have no body."""
+    head = _head(response.status, response.content_type, response.allow, keep_alive, _date(int(now)))
     if response.status == HTTPStatus.NO_CONTENT:
         return head + b"\r\n\r\n"
     return b"%b%d\r\n\r\n%b" % (head, len(response.body), response.body if with_body else b"")

@@ -64,6 +64,10 @@ class NoRouteError(Exception):
         self.allow = allow
 
 
+READS = "/healthz", "/readyz", "/metrics", "/v1/"
+"""Paths whose GET changes nothing. A GET of Weave's API can form a ring."""
+
+
 class Router:
     def __init__(self, routes: Sequence[Route]) -> None:
         self._literal = {(route.method, route.path): route for route in routes if "{" not in route.path}
@@ -78,6 +82,8 @@ class Router:
 
         Raises NoRouteError, or RequestError if a parameter is not UTF-8.
         """
+        if method == "HEAD" and path.startswith(READS):
+            method = "GET"  # the answer has no body (RFC 9110, 9.3.2)
         if (route := self._literal.get((method, path))) is not None:
             return route, {}
         allowed: set[str] = set()

@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 import subprocess
 from collections.abc import AsyncIterator, Mapping
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
@@ -117,7 +117,9 @@ class Host:
 
     async def post(self, sent: bytes) -> Answer:
         async with await trio.open_unix_socket(self.socket) as stream:
-            await stream.send_all(b"POST /v1/cni HTTP/1.1\r\nContent-Length: %d\r\n\r\n" % len(sent) + sent)
+            head = b"POST /v1/cni HTTP/1.1\r\nHost: x\r\nContent-Length: %d\r\n\r\n" % len(sent)
+            with suppress(trio.BrokenResourceError):  # a body that is too large is answered before it has arrived
+                await stream.send_all(head + sent)
             answers = AnswerParser()
             while not answers.complete:
                 answers.feed(await stream.receive_some())

@@ -50,15 +50,15 @@ async def test_both_keys_count_together(used: Host) -> None:
     assert await holders(used) == [("c1", "eth0", "net"), ("c2", "eth0", "net"), ("c2", "eth0", "other")]
 
 
-async def test_an_empty_list_means_that_nothing_is_valid(used: Host) -> None:
-    await collect(used, **{"cni.dev/valid-attachments": []})
+@pytest.mark.parametrize("empty", [[], None])
+async def test_an_empty_list_means_that_nothing_is_valid(used: Host, empty: list[Any] | None) -> None:
+    await collect(used, **{"cni.dev/valid-attachments": empty})
 
     assert await holders(used) == [("c2", "eth0", "other")]
 
 
-@pytest.mark.parametrize("more", [{}, {"cni.dev/valid-attachments": None}])
-async def test_without_a_list_nothing_is_released(used: Host, more: dict[str, Any]) -> None:
-    await collect(used, **more)
+async def test_without_a_list_nothing_is_released(used: Host) -> None:
+    await collect(used)
 
     assert len(await used.leases()) == 5
 

@@ -295,7 +295,7 @@ async def test_check_needs_a_proper_prevresult(cni: Host, previous: Any) -> None
 
 
 async def test_a_request_that_is_too_large_is_turned_away_and_nothing_happens(cni: Host) -> None:
-    said = await cni("ADD", conf(more="x" * 200_000))
+    said = await cni("ADD", conf(more="x" * 600_000))
 
     assert said.status == 400
     assert await cni.leases() == []

@@ -453,6 +453,17 @@ async def test_a_named_gateway_is_not_leased(cni: Host) -> None:
     assert len(await cni.leases()) == 1
 
 
+async def test_a_container_is_not_the_gateway_that_the_host_is_about_to_be(cni: Host) -> None:
+    await cni.node.allocate("first", subnet=SUBNET)
+    network = {"subnet": SUBNET, "gateway": "10.1.2.1"}
+
+    refused = await cni("ADD", conf(ipam=network, **BRIDGE))
+
+    assert refused.json["code"] == 7
+    assert "first" in refused.json["msg"]
+    assert (await cni("ADD", conf(ipam=network, type="macvlan"))).done, "there, a container can be the gateway"
+
+
 async def test_a_gateway_is_leased_in_the_range_from_which_the_address_comes(cni: Host) -> None:
     network = conf(ipam={"ranges": [[{"subnet": "10.1.4.0/30"}, {"subnet": "10.1.5.0/24"}]]}, **PTP)
     await cni.node.claim("x", "10.1.4.1/30")

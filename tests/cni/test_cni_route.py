@@ -25,7 +25,7 @@ from ringipam.server.surface import serve_api
 
 async def get(cni: Host, target: str) -> str:
     async with await trio.open_unix_socket(cni.socket) as stream:
-        await stream.send_all(f"GET {target} HTTP/1.1\r\nConnection: close\r\n\r\n".encode())
+        await stream.send_all(f"GET {target} HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n".encode())
         return b"".join([part async for part in stream]).decode()
 
 
@@ -124,7 +124,7 @@ async def _add(socket: Path) -> bytes:
     env = {"CNI_COMMAND": "ADD", "CNI_CONTAINERID": "c1", "CNI_IFNAME": "eth0", "CNI_NETNS": "/ns"}
     sent = body(env, conf())
     async with await trio.open_unix_socket(socket) as stream:
-        head = f"POST /v1/cni HTTP/1.1\r\nConnection: close\r\nContent-Length: {len(sent)}\r\n\r\n"
+        head = f"POST /v1/cni HTTP/1.1\r\nHost: x\r\nConnection: close\r\nContent-Length: {len(sent)}\r\n\r\n"
         await stream.send_all(head.encode() + sent)
         return b"".join([bytes(part) async for part in stream])
 

@@ -23,7 +23,7 @@ from ringipam.kernel.namespaces import add_namespace, inside, remove_namespace
 from ringipam.kernel.netlink import Netlink
 
 VERSIONS = ["0.1.0", "0.2.0", "0.3.0", "0.3.1", "0.4.0", "1.0.0", "1.1.0"]
-ROOM = 128 * 1024
+ROOM = 512 * 1024
 """Limit for variables and standard input together (ringipam/server/http.py)."""
 
 
@@ -282,7 +282,7 @@ def test_as_much_as_the_daemon_takes_is_sent_and_a_byte_more_is_refused(program:
     assert refused.error == {
         "cniVersion": "0.4.0",
         "code": 7,
-        "msg": "standard input and the CNI_* variables are larger than 131072 bytes:"
+        "msg": "standard input and the CNI_* variables are larger than 524288 bytes:"
         " make the network configuration smaller",
     }
 
@@ -297,7 +297,7 @@ def test_endless_input_is_refused(program: Program) -> None:
 
 
 def test_variables_alone_can_be_too_large(program: Program) -> None:
-    done = program.call("ADD", b"", {"CNI_ARGS": "x" * 100_000, "CNI_PATH": "y" * 100_000})
+    done = program.call("ADD", b"", {f"CNI_{number}": "x" * 100_000 for number in range(6)})
 
     assert done.error["code"] == 7
 

@@ -65,6 +65,7 @@ def conflist_of(tmp_path: Path) -> dict[str, Any]:
 
 DEFAULT_ROUTES = [{"dst": "0.0.0.0/0"}, {"dst": "::/0"}]
 PORTS = {"type": "portmap", "capabilities": {"portMappings": True}}
+IPS = {"capabilities": {"ips": True}}  # runtimes pass on what `--ip` and `--ip6` ask for
 
 
 def test_containers_have_a_link_to_their_host_and_leave_through_it(install: Install, tmp_path: Path) -> None:
@@ -73,7 +74,7 @@ def test_containers_have_a_link_to_their_host_and_leave_through_it(install: Inst
     conflist = conflist_of(tmp_path)
     assert (conflist["cniVersion"], conflist["name"]) == ("1.0.0", "blue")
     ipam = {"type": "ringipam", "routes": DEFAULT_ROUTES}
-    assert conflist["plugins"] == [{"type": "ptp", "ipMasq": True, "ipam": ipam}, PORTS]
+    assert conflist["plugins"] == [{"type": "ptp", "ipMasq": True, "ipam": ipam, **IPS}, PORTS]
 
 
 def test_containers_of_a_bridge_reach_themselves_through_a_published_port(install: Install, tmp_path: Path) -> None:
@@ -98,6 +99,13 @@ def test_the_daemon_decides_how_containers_are_connected(
         running.kill()
 
     assert conflist_of(tmp_path)["plugins"][0]["type"] == main
+
+
+def test_a_bridge_gets_no_second_ipv4_gateway(install: Install, tmp_path: Path) -> None:
+    done = install("--network", "bridge", "--subnet", "10.32.5.0/24", "--subnet", "10.32.6.0/24")
+
+    assert (done.status, b"only one IPv4 gateway" in done.err) == (1, True)
+    assert list(tmp_path.iterdir()) == []
 
 
 def test_two_subnets_give_each_container_an_address_of_both(install: Install, tmp_path: Path) -> None:
@@ -235,7 +243,27 @@ BEFORE_ROUTES_WITHOUT_SUBNET = """{"cniVersion": "1.0.0", "name": "ringipam", "p
     {"type": "bridge", "bridge": "ringipam0", "ipam": {"type": "ringipam"}}]}"""
 
 
-@pytest.mark.parametrize("before", [BEFORE_ROUTES, BEFORE_ROUTES_WITHOUT_SUBNET])
+BEFORE_REQUESTED_ADDRESSES = json.dumps(
+    {
+        "cniVersion": "1.0.0",
+        "name": "ringipam",
+        "plugins": [
+            {
+                "type": "bridge",
+                "bridge": "ringipam0",
+                "isDefaultGateway": True,
+                "forceAddress": True,
+                "hairpinMode": True,
+                "ipMasq": True,
+                "ipam": {"type": "ringipam", "ranges": [[{"subnet": "10.32.5.0/24"}], [{"subnet": "10.32.6.0/24"}]]},
+            },
+            PORTS,
+        ],
+    }
+)
+
+
+@pytest.mark.parametrize("before", [BEFORE_ROUTES, BEFORE_ROUTES_WITHOUT_SUBNET, BEFORE_REQUESTED_ADDRESSES])
 def test_a_network_of_an_earlier_release_is_replaced(install: Install, tmp_path: Path, before: str) -> None:
     (tmp_path / "conf").mkdir()
     (tmp_path / "conf/10-ringipam.conflist").write_text(before)

@@ -55,10 +55,10 @@ async def test_other_paths_and_methods_are_refused_in_words_that_docker_shows(tm
 async def test_a_body_without_end_is_not_read(tmp_path: Path) -> None:
     async with plugin(tmp_path) as docker:
         async with await trio.open_unix_socket(str(docker.path)) as stream:
-            await stream.send_all(b"POST /IpamDriver.RequestPool HTTP/1.1\r\nHost: \r\nContent-Length: 200000\r\n\r\n")
+            await stream.send_all(b"POST /IpamDriver.RequestPool HTTP/1.1\r\nHost: \r\nContent-Length: 600000\r\n\r\n")
             answer = b"".join([part async for part in stream])
         assert answer.startswith(b"HTTP/1.1 400 ")
-        assert answer.endswith(b"bad request: body larger than 131072 bytes\n")
+        assert answer.endswith(b"bad request: body larger than 524288 bytes\n")
 
 
 # ── the plugin's socket ───────────────────────────────────────────────────────────────────────────

@@ -23,7 +23,7 @@ from solo import Solo
 
 from ringipam.address import address_text
 from ringipam.core.durable import Stored
-from ringipam.core.events import Cancelled, DialFailed
+from ringipam.core.events import Cancelled, DialFailed, FindPastLeases, PastLeasesFound
 from ringipam.errors import RequestTimeoutError, RingIpamError
 from ringipam.server.access import guarded
 from ringipam.server.api import Api
@@ -50,6 +50,9 @@ class Served:
             return {"address": address_text(verb.address), "history": []}
         solo = self.solo
         number = solo.ask(verb)
+        for effect in solo.effects:
+            if isinstance(effect, FindPastLeases):
+                solo.step(PastLeasesFound(effect.number, ()))
         if number not in solo.answers:
             solo.step(Cancelled(number))
             raise RequestTimeoutError("not in time")
@@ -102,7 +105,7 @@ def _check_answer(request: Request, answer: Response) -> None:
         request,
         answer,
     )  # weave's paths report it with a 400
-    sent = render(answer, keep_alive=request.keep_alive)
+    sent = render(answer, 0.0, keep_alive=request.keep_alive)
     assert sent.startswith(b"HTTP/1.1 %d " % answer.status)
     if answer.content_type == "application/json" and answer.status != 204:
         json.loads(answer.body)

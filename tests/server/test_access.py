@@ -277,12 +277,12 @@ async def test_slow_clients_over_tcp_keep_nobody_from_the_socket(tmp_path: Path)
             nursery.start_soon(Server(connections_max=5).serve, [Endpoint(near, answer), Endpoint(far, answer)])
             slow = [await trio.open_tcp_stream(*far.getsockname()) for _ in range(5)]
             for stream in slow:
-                await stream.send_all(b"GET / HTTP/1.1\r\nX: ")
+                await stream.send_all(b"GET / HTTP/1.1\r\nHost: x\r\nX: ")
 
             async with await trio.open_tcp_stream(*far.getsockname()) as sixth:
                 assert b"503 Service Unavailable" in await sixth.receive_some()
             async with await trio.open_unix_socket(tmp_path / "s") as client:
-                await client.send_all(b"GET / HTTP/1.1\r\n\r\n")
+                await client.send_all(b"GET / HTTP/1.1\r\nHost: x\r\n\r\n")
                 assert b"200 OK" in await client.receive_some()
             for stream in slow:
                 await stream.aclose()
@@ -299,7 +299,7 @@ async def dawdle(stream: trio.SocketStream, beginning: bytes) -> None:
 
 async def test_a_slow_request_is_cut_off_over_tcp_and_over_tls(certified: Access) -> None:
     for context, beginning in (
-        (None, b"GET / HTTP/1.1\r\nX: "),
+        (None, b"GET / HTTP/1.1\r\nHost: x\r\nX: "),
         (certified.context, b"\x16\x03\x01\x3f\xff\x01\x00\x3f\xfb"),  # the beginning of a TLS greeting of 16 KiB
     ):
         with tcp_listener("127.0.0.1:0") as listener:

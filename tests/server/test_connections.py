@@ -93,7 +93,7 @@ async def test_a_slow_request_is_cut_off_however_steadily_it_trickles(
 ) -> None:
     async with await trio.open_unix_socket(http.path) as stream:
         began = trio.current_time()
-        await stream.send_all(b"GET /healthz HTTP/1.1\r\n")
+        await stream.send_all(b"GET /healthz HTTP/1.1\r\nHost: x\r\n")
         with pytest.raises(trio.BrokenResourceError):
             await trickle(stream)
 
@@ -123,7 +123,7 @@ async def test_an_answer_that_nobody_reads_does_not_hold_the_connection_for_ever
         async with trio.open_nursery() as nursery:
             nursery.start_soon(Server().serve, [Endpoint(listener, flood)])
             async with await trio.open_unix_socket(tmp_path / "s") as stream:
-                await stream.send_all(b"GET / HTTP/1.1\r\n\r\n")
+                await stream.send_all(b"GET / HTTP/1.1\r\nHost: x\r\n\r\n")
                 await trio.sleep(SEND_S + 1)
                 assert len(await read_all(stream)) < 10_000_000
             nursery.cancel_scope.cancel()
@@ -142,7 +142,7 @@ async def test_one_connection_too_many_is_told_so(tmp_path: Path) -> None:
                     await trio.open_unix_socket(tmp_path / "s") as third,
                 ):
                     assert b"503 Service Unavailable" in await read_all(third)
-                await first.send_all(b"GET / HTTP/1.1\r\n\r\n")
+                await first.send_all(b"GET / HTTP/1.1\r\nHost: x\r\n\r\n")
                 assert b"200 OK" in await first.receive_some()
             nursery.cancel_scope.cancel()
     assert CONNECTIONS_MAX >= 256

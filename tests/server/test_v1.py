@@ -338,14 +338,19 @@ async def test_an_unknown_path_is_404(http: Speaker, path: str) -> None:
     assert (await http("POST", path)).status == 404
 
 
-@pytest.mark.parametrize("method", ["HEAD", "DELETE", "PATCH", "OPTIONS", "TRACE"])
+@pytest.mark.parametrize("method", ["DELETE", "PATCH", "OPTIONS", "TRACE"])
 async def test_a_wrong_method_is_405_and_says_which_are_right(http: Speaker, method: str) -> None:
     answer = await http(method, "/v1/leases")
 
     assert answer.status == 405
     assert "Allow: GET, POST" in answer.head
-    if method == "HEAD":
-        assert answer.text == ""
+
+
+async def test_head_is_get_without_the_body(http: Speaker) -> None:
+    answer = await http("HEAD", "/healthz")
+
+    assert answer.status == 200
+    assert answer.text == ""
 
 
 async def test_hosts_go_and_come_back_by_these_verbs(http: Speaker, book: FakeNode) -> None:

@@ -138,4 +138,4 @@ async def test_a_node_with_two_ranges_reconciles_both(tmp_path: Path) -> None:
 
 
 def test_the_clients_know_how_much_a_daemon_reads() -> None:
-    assert daemon.REQUEST_SIZE_MAX == http.BODY_SIZE_MAX
+    assert daemon.REQUEST_SIZE_MAX <= http.BODY_SIZE_MAX

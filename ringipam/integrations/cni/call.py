@@ -86,7 +86,7 @@ def parse_call(body: bytes) -> Call:
         variables.get("CNI_NETNS", ""),
         variables.get("CNI_IFNAME", ""),
         variables.get("CNI_ARGS", ""),
-        bool(variables.get("CNI_NETNS_OVERRIDE")),
+        variables.get("CNI_NETNS_OVERRIDE", "").lower() in ("1", "true"),
         stdin,
         listed_addresses(variables.get("RINGIPAM_ADDRESSES", "")),
     )

@@ -49,19 +49,29 @@ from ringipam.integrations.cni.labels import (
     labels_of,
 )
 from ringipam.integrations.cni.netns import Machine, is_quick
-from ringipam.integrations.cni.ranges import IPAM_KEYS, Pool, Pools, check_keys, member, read_sets, read_settle_ms, text
+from ringipam.integrations.cni.ranges import (
+    IPAM_KEYS,
+    Pool,
+    Pools,
+    check_keys,
+    member,
+    read_sets,
+    read_settle_ms,
+    takes_gateway,
+    text,
+)
 from ringipam.integrations.cni.reaper import without_container
 from ringipam.integrations.cni.requested import Attachment, assign_to_sets, read_args, read_requested, valid_attachments
 from ringipam.integrations.cni.resolvconf import read_dns
 from ringipam.integrations.cni.tombstones import Tombstones
 from ringipam.kernel.routes import may_change_routes
-from ringipam.lease import NAMED, VIA, Lease, gateway_id, network
+from ringipam.lease import NAMED, VIA, Lease, gateway_id, lasting_class, network
 from ringipam.plan import pool_named
 from ringipam.server.connection import caller_process, came_over_tcp
 from ringipam.server.http import Response
 from ringipam.server.questions import default_subnets, leases_of, planned_pools, release, subnets_in
 from ringipam.server.routes import Arguments, Asker
-from ringipam.verbs import AllLeased, Allocate, AllocateAll, ClaimAddress, Leased, Show, Source
+from ringipam.verbs import AllLeased, Allocate, AllocateAll, ClaimAddress, Leased, Show, Source, Why
 
 ADD_MS = 10_000
 """Timeout for space from other hosts. Runtimes give a plugin a minute or more."""
@@ -72,6 +82,8 @@ NO_DEFAULT = ("electing", "no_space")
 """States in which a host without a free address in the default subnets may have free addresses in others."""
 READS_AT_ONCE = 8
 """Threads that read files named by calls. They have their own limit, as a disk or network that hangs may block them."""
+USERS = "container", "block", "machine"
+"""The classes of leases whose address is no gateway."""
 STATUS_S = 2.0
 EXHAUSTED_S = 30.0
 """How long STATUS reports that an ADD found no free address, unless one was released or issued since."""
@@ -107,6 +119,8 @@ class Plugin:
         self._reads = trio.CapacityLimiter(READS_AT_ONCE)
         self._default: tuple[Cidr, ...] = ()
         self._default_until_s = 0.0
+        self._gateways: set[int] = set()
+        """Those that no container had."""
         self._exhausted: dict[str, tuple[float, str]] = {}
         """By network: until when STATUS reports the error of the last ADD, and that error."""
         self._verbs: dict[str, Callable[[Call, Network], Awaitable[bytes]]] = {
@@ -154,6 +168,8 @@ class Plugin:
         settle_ms = read_settle_ms(ipam)
         pool = text(ipam, "pool", "ipam.") or "" if settle_ms else ""
         sets = await self._sets(network, ipam)
+        if takes_gateway(network) and not settle_ms:
+            await self._check_gateways(sets)
         requested = assign_to_sets(sets, read_requested(network, args))
         routes = results.read_routes(ipam)
         resolv_conf = text(ipam, "resolvConf", "ipam.")
@@ -206,6 +222,21 @@ class Plugin:
     async def _sets(self, network: Network, ipam: Mapping[str, object]) -> tuple[Pools, ...]:
         """Return the sets of ranges. Only those without a subnet, or in the ring, need a ring. Raises CniError 7."""
         return read_sets(network, ipam, () if read_settle_ms(ipam) else await self._default_subnets())
+
+    async def _check_gateways(self, sets: Sequence[Pools]) -> None:
+        """Raise CniError 7 if a container has the address that this host is about to get as a gateway.
+
+        Later nobody can get it, as it is the host's own.
+        """
+        for pool in (pool for pools in sets for pool in pools if not pool.host_gateway):
+            if pool.gateway is None or pool.gateway in self._gateways:
+                continue
+            answer: Any = await self._asker.ask(Why(pool.gateway))
+            for lease in answer["leases"]:
+                if lease["class"] in USERS or lasting_class(lease["id"]) == "user":
+                    text = f"{lease['address']} cannot be the gateway: {lease['id']} on {lease['host']} has it"
+                    raise CniError(BAD_CONFIG, text)
+            self._gateways.add(pool.gateway)
 
     async def _default_subnets(self) -> tuple[Cidr, ...]:
         if trio.current_time() >= self._default_until_s:
@@ -285,8 +316,8 @@ class Plugin:
         That happens if its tombstone was in a directory that this daemon did not read, or if the runtime gave up on the
         program, which continued.
         """
-        netns = lease.labels.get(NETNS)
-        return lease.labels.get(BOOT) == self._boot != "" and bool(netns and call.netns) and call.netns != netns
+        told, known = (_plain(path) for path in (call.netns, lease.labels.get(NETNS, "")))
+        return lease.labels.get(BOOT) == self._boot != "" and bool(told and known) and told != known
 
     async def _held(self, call: Call, network: Network) -> list[Lease]:
         held = await leases_of(self._asker, call.container)
@@ -386,6 +417,11 @@ class Plugin:
                 await self._release(await self._without_container([lease for lease in stale if lease in held]))
         self._exhausted.pop(network.name, None)
         return b""
+
+
+def _plain(netns: str) -> str:
+    """Return one spelling for a path below `/run`, as `/var/run` leads there."""
+    return netns.removeprefix("/var") if netns.startswith("/var/run/") else netns
 
 
 def refuse(error: RingIpamError) -> Response:

@@ -26,9 +26,9 @@ BY_ROUTES = ("uniqueBy", "settle", "excludeEnds")
 """For networks that hosts share by routes alone (docs/edge.md)."""
 IPAM_KEYS = (
     *(*RANGE_KEYS, *BY_ROUTES, "type", "name", "pool", "ranges", "routes"),
-    *("resolvConf", "resolveConf", "dataDir"),
+    *("resolvConf", "resolveConf", "dataDir", "Name"),
 )
-"""The keys of `ipam`. `name`, `dataDir` and `resolveConf` are ignored: host-local and nerdctl know them."""
+"""The keys of `ipam`. `name`, `Name`, `dataDir` and `resolveConf` are ignored, which other programs write."""
 
 _HOST, _FIRST, _NONE = "host", "first", "none"
 """What a range has if no gateway is named: an address that this host leases, the subnet's first address, or none."""
@@ -84,8 +84,8 @@ def check_keys(data: Mapping[str, object], known: Sequence[str], where: str) -> 
     raise CniError(BAD_CONFIG, f"{where} has the unknown key {brief(unknown)}: {advice}")
 
 
-def _is_gateway(network: Network) -> bool:
-    """Return whether the main plugin makes this host the gateway of its containers."""
+def takes_gateway(network: Network) -> bool:
+    """Return whether the main plugin gives this host the address of the gateway."""
     data = network.data
     is_bridge = data.get("type") == "bridge" and bool(data.get("isGateway") or data.get("isDefaultGateway"))
     return is_bridge or data.get("type") == "ptp"
@@ -113,7 +113,7 @@ def read_sets(network: Network, ipam: Mapping[str, object], default: Sequence[Ci
     runtime = member(network.data, "runtimeConfig", dict, "an object") or {}
     by_routes = bool(read_settle_ms(ipam))
     # Without a ring, no host knows which gateways the others have. All can have the same, as no bridge connects them.
-    gateway = _HOST if _is_gateway(network) and not by_routes else _FIRST
+    gateway = _HOST if takes_gateway(network) and not by_routes else _FIRST
     named = _sets(runtime, "ipRanges", "runtimeConfig.", gateway)
     if text(ipam, "subnet", "ipam."):
         named.append((_pool_of(ipam, "ipam", gateway),))

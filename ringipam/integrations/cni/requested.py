@@ -111,4 +111,4 @@ def valid_attachments(network: Network) -> set[Attachment] | None:
         if not (isinstance(container, str) and isinstance(interface, str) and container and interface):
             raise wrong(key, "a list of objects with containerID and ifname", item)
         found.add((container, interface))
-    return found if any(items is not None for _, items in lists) else None
+    return found if any(key in network.data for key in LISTS) else None  # null stands for an empty list

@@ -10,7 +10,7 @@ import os
 import re
 import secrets
 import signal
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from contextlib import suppress
 from pathlib import Path
 
@@ -62,9 +62,15 @@ class Hosts:
         self.entries |= new
         self._number += 1
         self._files += 1
-        file = self.directory / NEXT
-        file.write_text("".join(_lines(new)))
+        file = self._written(_lines(new))
         file.rename(self.directory / f"{OURS}{self._number}")
+
+    def _written(self, lines: Iterable[str]) -> Path:
+        """Return a new file that dnsmasq can read, which runs as `nobody`."""
+        file = self.directory / NEXT
+        file.write_text("".join(lines))
+        file.chmod(0o644)
+        return file
 
     async def read_again(self, relays: Collection[Relay], lost: Mapping[int, str]) -> None:
         """Let dnsmasq forget everything but the present entries, and wait until it has. Raises OSError.
@@ -91,8 +97,7 @@ class Hosts:
 
     def _write_all(self, more: list[str]) -> None:
         """Replace all our files by one, which dnsmasq reads only after SIGHUP, as it does not watch for links."""
-        file = self.directory / NEXT
-        file.write_text("".join([*_lines(self.entries), *more]))
+        file = self._written([*_lines(self.entries), *more])
         former = list(self.directory.glob(f"{OURS}*"))
         os.link(file, self.directory / f"{OURS}all-{secrets.token_hex(4)}")
         for each in (file, *former):

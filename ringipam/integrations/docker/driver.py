@@ -23,6 +23,7 @@ from ringipam.integrations.docker.pools import (
     parse_pool_id,
     part_of,
     planned,
+    without_subnet,
 )
 from ringipam.lease import NAMED, VIA, Lease
 from ringipam.plan import pool_named
@@ -69,6 +70,7 @@ class Driver:
         known = await ranges(self._asker)
         if name := planned(request):
             request = replace(request, pool=pool_named(await planned_pools(self._asker), name).cidr)
+        request = without_subnet(request)
         if request.pool:
             return named_pool(request, known)
         wanted = blocks_wanted(request, known)

@@ -11,6 +11,7 @@ from dataclasses import dataclass
 from typing import Annotated
 
 from msgspec import Meta, Struct, field
+from msgspec.structs import replace
 
 from ringipam.address import Cidr, Range, parse_cidr, parse_subnet
 from ringipam.errors import OutOfRangeError, RequestError
@@ -25,6 +26,7 @@ PREFIX_OPTIONS = {4: "ringipam.prefix-len", 6: "ringipam.prefix-len6"}
 """Options of `--ipam-opt` for the size of the block that a network without `--subnet` gets, by address family."""
 POOL_OPTIONS = {4: "pool", 6: "pool6"}
 """Options that name a pool of the address plan, whose subnet the network gets."""
+ANY = {"0.0.0.0": 4, "::": 6}
 PREFIX_LENS = {4: (24, 4), 6: (64, 8)}
 """By family: the default prefix length of such a block, and N: a small range is divided into 2 ** N blocks instead."""
 PARTS_BITS = 5
@@ -102,6 +104,14 @@ def named_pool(request: PoolRequest, ranges: Sequence[Cidr]) -> Pool:
             raise RequestError(f"{option} applies only to networks without --subnet")
         _check_option(option)
     return _checked(pool)
+
+
+def without_subnet(request: PoolRequest) -> PoolRequest:
+    """Since version 29, Docker asks for any subnet of a size with `0.0.0.0/24`, or `::/64`."""
+    start, _, prefix_len = request.pool.partition("/")
+    if start not in ANY:
+        return request
+    return replace(request, pool="", options={**(request.options or {}), PREFIX_OPTIONS[ANY[start]]: prefix_len})
 
 
 def blocks_wanted(request: PoolRequest, ranges: Sequence[Cidr]) -> list[tuple[Cidr, int]]:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 import os
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
@@ -23,6 +23,8 @@ TYPE = "ringipam"
 CONFLIST = "10-ringipam.conflist"
 BRIDGE = "ringipam0"
 PORTS = {"type": "portmap", "capabilities": {"portMappings": True}}
+IPS = {"capabilities": {"ips": True}}
+"""Runtimes pass on the addresses that a user asks for, also IPv6 ones."""
 
 SOCKET, DIRECTORY = (b"@RINGIPAM-SOCKET@", 108), (b"@RINGIPAM-CNIDIR@", 256)
 """The places of the two paths in the program: the mark before each, and its size, which includes a final zero byte."""
@@ -68,7 +70,10 @@ def plan(
         raise RequestError(f"{program.path} exists and is not ringipam's CNI program: --force replaces it")
     conflist = None
     if conf_dir is not None:
-        written = network(name, subnets, routed=_has_routes(socket) if routed is None else routed)
+        routed = _has_routes(socket) if routed is None else routed
+        if not routed and sum(":" not in subnet for subnet in subnets) > 1:
+            raise RequestError("a bridge has only one IPv4 gateway: choose --network routed, or one IPv4 subnet")
+        written = network(name, subnets, routed=routed)
         conflist = _planned(File(conf_dir / CONFLIST, f"{json.dumps(written, indent=2)}\n".encode(), 0o644))
         if conflist.done == "written" and not force and not _is_replaceable(conflist.path, _is_network):
             raise RequestError(
@@ -101,13 +106,17 @@ def network(name: str, subnets: Sequence[str], *, routed: bool) -> dict[str, Any
     """
     ipam = _ipam(subnets)
     if routed:
-        main = {"type": "ptp", "ipMasq": True, "ipam": {**ipam, "routes": [{"dst": "0.0.0.0/0"}, {"dst": "::/0"}]}}
+        main: dict[str, Any] = {
+            "type": "ptp",
+            "ipMasq": True,
+            "ipam": {**ipam, "routes": [{"dst": "0.0.0.0/0"}, {"dst": "::/0"}]},
+        }
     else:
         # hairpinMode: a container can reach itself through a published port or a service.
         # forceAddress: the bridge outlives a change of the subnet, and would refuse the new gateway.
         options = dict.fromkeys(("isDefaultGateway", "forceAddress", "hairpinMode", "ipMasq"), True)
         main = {"type": "bridge", "bridge": BRIDGE, **options, "ipam": ipam}
-    return {"cniVersion": "1.0.0", "name": name, "plugins": [main, PORTS]}
+    return {"cniVersion": "1.0.0", "name": name, "plugins": [main | IPS, PORTS]}
 
 
 def _ipam(subnets: Sequence[str]) -> dict[str, Any]:
@@ -115,6 +124,15 @@ def _ipam(subnets: Sequence[str]) -> dict[str, Any]:
     if len(ranges) > 1:
         return {"type": TYPE, "ranges": [[one] for one in ranges]}  # one address from each
     return {"type": TYPE, **(ranges[0] if ranges else {})}
+
+
+def _earlier_networks(name: str, subnets: Sequence[str]) -> Iterator[dict[str, Any]]:
+    """The conflists that earlier releases wrote."""
+    for routed in (True, False):
+        written = network(name, subnets, routed=routed)
+        main = {key: value for key, value in written["plugins"][0].items() if key not in IPS}
+        yield written | {"plugins": [main, PORTS]}
+    yield _network_before_routes(name, subnets)
 
 
 def _network_before_routes(name: str, subnets: Sequence[str]) -> dict[str, Any]:
@@ -196,6 +214,6 @@ def _is_network(content: bytes) -> bool:
         sets = ipam.get("ranges", [[ipam]] if "subnet" in ipam else [])
         subnets = [ranges[0]["subnet"] for ranges in sets]
         ours = [network(name, subnets, routed=routed) for routed in (True, False)]
-        return found in (*ours, _network_before_routes(name, subnets))
+        return found in (*ours, *_earlier_networks(name, subnets))
     except (ValueError, LookupError, TypeError, AttributeError, RequestError):
         return False

@@ -29,7 +29,7 @@
 #include <unistd.h>
 
 enum {
-    BODY_SIZE_MAX = 128 * 1024, /* limit of the daemon (ringipam/server/http.py) */
+    BODY_SIZE_MAX = 512 * 1024, /* limit of the daemon (ringipam/server/http.py) */
     ADDRESSES_SIZE_MAX = 32 * 1024,
     NETWORK_NAMESPACE = 0x40000000, /* CLONE_NEWNET, which like setns is not in POSIX */
     ANSWER_SIZE_MAX = 1024 * 1024,
@@ -212,6 +212,14 @@ static int read_input(void)
     }
 }
 
+/* Return whether to read standard input. VERSION also works without any, as by hand on a terminal. */
+static int has_input(const char *command)
+{
+    struct pollfd input = {.fd = STDIN_FILENO, .events = POLLIN};
+
+    return strcmp(command, "VERSION") != 0 || poll(&input, 1, 200) > 0;
+}
+
 /* Return the cniVersion in standard input, without parsing the rest of the JSON, or 1.1.0 if there is none. */
 static const char *version(void)
 {
@@ -300,7 +308,7 @@ static int bad_input(int reason)
 {
     if (reason == EFBIG) {
         begin_error("7");
-        add("standard input and the CNI_* variables are larger than 131072 bytes:"
+        add("standard input and the CNI_* variables are larger than 524288 bytes:"
             " make the network configuration smaller");
     } else {
         begin_error("5");
@@ -633,7 +641,7 @@ int main(void)
     signal(SIGXFSZ, SIG_IGN); /* a tombstone beyond the limit on file sizes is an error like a full disk */
     /* ADD, CHECK and GC may take long: an ADD waits for space, and a GC may release thousands of addresses */
     set_deadline(strcmp(command, "ADD") && strcmp(command, "CHECK") && strcmp(command, "GC") ? SHORT_S : LONG_S);
-    if (read_environment(command) < 0 || read_input() < 0)
+    if (read_environment(command) < 0 || (has_input(command) && read_input() < 0))
         return bad_input(errno);
     if (choose_path(socket_path, sizeof socket_path, "RINGIPAM_SOCKET", built_in_socket, SOCKET_SIZE) < 0)
         reply = no_reply("RINGIPAM_SOCKET is too long for a socket");
