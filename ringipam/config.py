@@ -165,7 +165,7 @@ class Config:
     """The default subnet of a request; None: the ranges of one family. It may be larger than a range."""
     name: str = field(default_factory=lambda: socket.gethostname().partition(".")[0])
     listen: str | None = None
-    """None: 0.0.0.0:6783 with credentials, 127.0.0.1:6783 without."""
+    """None: port 6783, with credentials on all addresses, without them on 127.0.0.1."""
     advertise: str | None = None
     data_dir: Path = field(default_factory=default_data_dir)
     socket: Path = field(default_factory=default_socket)
@@ -367,7 +367,7 @@ class Config:
     def listen_on(self) -> str:
         if self.listen is not None:
             return self.listen
-        host = "0.0.0.0" if self.has_credentials or self.insecure else "127.0.0.1"
+        host = "" if self.has_credentials or self.insecure else "127.0.0.1"
         return f"{host}:{PORT_DEFAULT}"
 
 

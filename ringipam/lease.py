@@ -225,6 +225,14 @@ def time_text(at: datetime) -> str:
     return at.strftime("%Y-%m-%dT%H:%M:%SZ")
 
 
+def age_text(seconds: float) -> str:
+    """Format a duration in its largest unit."""
+    for unit, length in (("d", 86_400), ("h", 3_600), ("min", 60)):
+        if seconds >= length:
+            return f"{seconds / length:.0f} {unit}"
+    return f"{seconds:.0f} s"
+
+
 def lasting_class(holder: str) -> str:
     """Return the class of the leases of a user, machine or group, or "" for any other id.
 

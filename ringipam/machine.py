@@ -4,12 +4,11 @@ from __future__ import annotations
 
 from msgspec import DecodeError, Struct, ValidationError, json
 
-from ringipam.address import ALL_ADDRESSES, Cidr, parse_address, parse_cidr
+from ringipam.address import ALL_ADDRESSES, Cidr, parse_cidr
 from ringipam.errors import RequestError
 
-MACHINE, DHCP, NEEDS = "machine/", "dhcp/", "needs/"
-"""Documents about a machine, of a host with a DHCP server, which names the subnets that it serves, and of a host, which
-names the addresses that it needs itself."""
+MACHINE, DHCP = "machine/", "dhcp/"
+"""Documents about a machine, and of a host with a DHCP server, which names the subnets that it serves."""
 
 MAC_LENGTH = len("02:00:5e:10:00:01")
 
@@ -27,15 +26,6 @@ def read_subnets(content: str) -> tuple[Cidr, ...]:
         return tuple(map(parse_cidr, json.decode(content, type=tuple[str, ...]))) if content else ()
     except (DecodeError, ValidationError, RequestError):
         return ()
-
-
-def read_needs(content: str) -> dict[int, str]:
-    """Return the addresses that a host needs itself, and what for, from its document."""
-    try:
-        found = json.decode(content, type=dict[str, str]) if content else {}
-        return {parse_address(address): use for address, use in found.items()}
-    except (DecodeError, ValidationError, RequestError):
-        return {}
 
 
 def read_machine(content: str) -> Machine | None:

@@ -62,9 +62,8 @@ class Standing(Enum):
     LEFT = 2
     REMOVED = 3
 
-    @property
-    def gone(self) -> bool:
-        return self.value >= Standing.LEFT.value
+    def __init__(self, value: int) -> None:
+        self.gone = value >= 2
 
 
 class Position(NamedTuple):
@@ -83,6 +82,8 @@ class Serving(NamedTuple):
 
     holds: tuple[str, ...] = ()
     unfit: tuple[str, ...] = ()
+    why: tuple[str, ...] = ()
+    """`GROUP: REASON` for these, and for groups of which it can have only a part."""
 
 
 Free = tuple[tuple[int, int], ...]
@@ -128,9 +129,9 @@ class Member(NamedTuple):
     def stamp(self) -> tuple[int, int, int]:
         return self.standing.value, self.incarnation, self.health.value
 
-    def free_at(self, address: int) -> int:
-        """Return how many free addresses it reported for the range that contains `address`."""
-        return next((free for start, free in reversed(self.free) if start <= address), 0)
+    def free_in(self, range_: Cidr | None) -> int:
+        """Return how many free addresses it reported for a range. It may not know a new one yet."""
+        return next((free for start, free in self.free if range_ is not None and start == range_.start), 0)
 
 
 class Seen(NamedTuple):

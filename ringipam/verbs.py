@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from enum import Enum
 from typing import NamedTuple
 
-from msgspec import Struct
+from msgspec import Struct, field
 
 from ringipam.address import Cidr, Range
 from ringipam.errors import RingIpamError
@@ -155,6 +155,10 @@ class FindRoutes(Struct, frozen=True, gc=False):
 
     next_hops: tuple[int, ...] | None = None
     """The addresses where other hosts can send packets for this host's containers. None changes nothing."""
+    foreign: frozenset[int] = frozenset()
+    """Addresses that this host reaches in another way. No route may cover them."""
+    near: tuple[Cidr, ...] = ()
+    """Networks that this host shares with others, which it reaches there without a route."""
 
 
 class KeepGroups(Struct, frozen=True, gc=False):
@@ -168,7 +172,9 @@ class KeepGroups(Struct, frozen=True, gc=False):
     present: frozenset[int]
     """The virtual addresses that are configured here, also by an earlier process."""
     unfit: tuple[str, ...] = ()
-    """The groups whose health check fails here."""
+    """The groups that this host cannot have now."""
+    why: Mapping[str, str] = field(default_factory=dict)
+    """The reasons, also for groups of which it can have only a part, as an interface is missing or down."""
 
 
 class Neighbour(NamedTuple):

@@ -155,6 +155,8 @@ class Operators(Orders):
         def compare(other: dict[str, Any]) -> None:
             if name not in self._given_up:
                 return
+            if not status["cluster"]:
+                return
             if status["cluster"] == other["cluster"]:
                 self._given_up.remove(name)
                 self.world.mark("a host has changed to the other ring")

@@ -9,7 +9,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 from ringipam.address import Range, address_text, parse_cidr
-from ringipam.verbs import ClaimAddress, LookAround
+from ringipam.verbs import AllocateBlock, ClaimAddress, LookAround
 from sim.checkers.base import Checker, answers
 
 if TYPE_CHECKING:
@@ -83,9 +83,13 @@ class NobodyGetsTheAddressOfADevice(Checker):
                 self._watched_ms.pop(request.host, None)
             self.world.loop.after(SEARCH_MS, self._searched, request.host, life, search)
             return
+        if self._lives.get(request.host) != self.world.hosts[request.host].life:
+            return  # its daemon has not begun yet
         known_ms = min(request.asked_ms - SEARCH_MS, self.world.loop.now)
         for verb, leased in answers(request):
-            runs_already = isinstance(verb, ClaimAddress) and not verb.is_new
+            # A block with a subnet of its own is claimed like an address. Containers in it get none of a device.
+            runs_already = isinstance(verb, AllocateBlock) and verb.subnet is not None
+            runs_already |= isinstance(verb, ClaimAddress) and not verb.is_new
             if not leased.new or runs_already or self._watched_ms.get(request.host, known_ms) >= known_ms:
                 continue
             for address in range(*leased.lease.span):

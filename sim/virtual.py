@@ -77,7 +77,10 @@ class Kernels(Checker):
         if host.up and host.paused_until <= world.loop.now and self._waiting.get(name) != host.life:
             self._waiting[name] = host.life
             present = frozenset(at for at, until in self.until[name].items() if until > world.loop.now)
-            world.ask(name, KeepGroups(present, self.unfit.get(name, ())))
+            found = self.unfit.get(name, ())
+            # Some only lack an interface for a part of their addresses.
+            partly = {group: "a part is missing" for group in found if len(present) % 2}
+            world.ask(name, KeepGroups(present, tuple(group for group in found if group not in partly), partly))
 
     def answered(self, request: Request) -> None:
         if isinstance(request.verb, KeepGroups):

@@ -59,6 +59,7 @@ printable_ascii = st.characters(min_codepoint=33, max_codepoint=126)
 ids = st.text(printable, min_size=1, max_size=256)
 words = st.text(printable, min_size=1, max_size=64)
 prose = st.text(printable | st.just(" "), max_size=codec.REASON_LENGTH_MAX)
+short_prose = st.text(printable | st.just(" "), max_size=300)
 endpoints = st.text(printable, max_size=300)
 digests = st.binary(max_size=32)
 lease_ids = st.text(printable, max_size=64)
@@ -114,7 +115,7 @@ members = st.builds(
     some(st.builds(messages.AreaUsage, st.builds(Cidr, widths, st.integers(0, 128)), widths, widths, widths)),
     some(widths),
     spans,
-    st.none() | st.builds(messages.Serving, some(words), some(words)),
+    st.none() | st.builds(messages.Serving, some(words), some(words), some(short_prose)),
 )
 documents = some(
     st.builds(
@@ -343,6 +344,11 @@ def test_a_peer_id_stands_once_in_a_message_however_often_it_is_meant() -> None:
 
 def test_a_reason_too_long_is_cut_rather_than_refused() -> None:
     assert decode(encode(Refused("x" * 9_999))) == Refused("x" * codec.REASON_LENGTH_MAX)
+
+
+def test_a_reason_that_quotes_control_characters_arrives() -> None:
+    """Else the receiver would end the connection."""
+    assert decode(encode(Refused("exit 1:\tred \x1b[31m"))) == Refused("exit 1:?red ?[31m")
 
 
 # ── frames ────────────────────────────────────────────────────────────────────────────────────────

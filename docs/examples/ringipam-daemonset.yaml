@@ -93,7 +93,7 @@ spec:
             - launch
             - --config=/etc/ringipam/ringipam.toml
             - --name=$(NODE_NAME)
-            - --advertise=$(NODE_IP):6783
+            - --advertise=$(NODE_IP)
           env:
             # At most 63 characters. Where nodes have longer names: fieldPath status.hostIP, also in `init`.
             - name: NODE_NAME

@@ -3,10 +3,15 @@
 from __future__ import annotations
 
 import argparse
+import time
 from collections.abc import Mapping
 
 from ringipam.cli.arguments import Commands, add_command, add_json, add_socket, client
 from ringipam.cli.output import print_json, print_table
+from ringipam.errors import RequestTimeoutError
+
+LEAVE_S, LOOK_S = 15.0, 0.2
+"""How long `drain` waits until the addresses have left, and how often it looks."""
 
 
 def add_commands(commands: Commands[argparse.ArgumentParser]) -> None:
@@ -41,6 +46,9 @@ def _groups(options: argparse.Namespace) -> None:
         for group in found["groups"]
     ]
     print_table(("GROUP", "ADDRESSES", "HOST", "SINCE", "WHY", "COULD TAKE OVER"), rows)
+    for group in found["groups"]:
+        for host, why in group["problems"].items():
+            print(f"{host} cannot have {group['group']} now, or not all of it: {why}")
     voters = [one["host"] if one["reachable"] else f"{one['host']} (out of reach)" for one in found["voters"]]
     print(f"voters: {', '.join(voters)}")
     if 2 * sum(one["reachable"] for one in found["voters"]) <= len(voters):
@@ -57,10 +65,19 @@ def _move(options: argparse.Namespace) -> None:
 
 
 def _drain(options: argparse.Namespace) -> None:
-    found = client(options).drain(not options.off)
-    leave = "virtual addresses leave this host: see `ringipam groups`"
+    daemon = client(options)
+    found = daemon.drain(not options.off)
+    here = daemon.status()["peer"]["name"]
+    for _ in range(0 if options.off else round(LEAVE_S / LOOK_S)):
+        if all(group["host"] != here or group["group"] in found["nowhere"] for group in daemon.groups()["groups"]):
+            break
+        time.sleep(LOOK_S)
+    else:
+        if not options.off:
+            raise RequestTimeoutError("some virtual addresses are still here: see `ringipam groups`, and repeat it")
+    leave = "no virtual address is left on this host"
     if found["nowhere"]:
-        leave += f"\nno other host can have {', '.join(found['nowhere'])}: `ringipam drain --off` brings them back"
+        leave = f"no other host can have {', '.join(found['nowhere'])}: `ringipam drain --off` brings them back"
     _done(options, "virtual addresses may come back" if options.off else leave, found)
 
 

@@ -21,7 +21,7 @@ def add_commands(commands: Commands[argparse.ArgumentParser]) -> None:
     for flag, metavar, text in (
         ("--subnet", "CIDR", "the default subnet of addresses (the ranges); may be larger than a range"),
         ("--name", "NAME", "this host's name among the others (the host name)"),
-        ("--listen", "HOST:PORT", "for other hosts (0.0.0.0:6783; without credentials 127.0.0.1:6783)"),
+        ("--listen", "HOST:PORT", "for other hosts (port 6783 on all addresses; without credentials 127.0.0.1)"),
         ("--advertise", "HOST:PORT", "where others reach this host, if not at the address that they see"),
         ("--data-dir", "DIR", "what must survive a restart"),
         ("--socket", "PATH", "the API's unix socket; also from RINGIPAM_SOCKET"),

@@ -22,10 +22,10 @@ from ringipam.cli.arguments import (
     client,
     confirm,
 )
-from ringipam.cli.output import age_text, print_csv, print_json, print_table
+from ringipam.cli.output import print_csv, print_json, print_table
 from ringipam.config import OLDER_THAN_S, check_age
 from ringipam.errors import NotFoundError, RequestError
-from ringipam.lease import FOREIGN, SHORT_ID_LENGTH, Lease, check_id, lasting_class, machine_id, user_id
+from ringipam.lease import FOREIGN, SHORT_ID_LENGTH, Lease, age_text, check_id, lasting_class, machine_id, user_id
 from ringipam.overview import GROUPED
 
 CLASSES = ("container", "static", "block", "user", "machine", "group", "spare")

@@ -20,7 +20,8 @@ from ringipam.cli.arguments import (
     confirm,
     require_yes,
 )
-from ringipam.cli.output import age_text, count_text, print_json, print_table, size_text
+from ringipam.cli.output import count_text, print_json, print_table, size_text
+from ringipam.lease import age_text
 
 
 def add_commands(commands: Commands[argparse.ArgumentParser]) -> None:

@@ -18,8 +18,9 @@ from ringipam.cli.arguments import (
     client,
     confirm,
 )
-from ringipam.cli.output import age_text, count_text, print_json, print_table, size_text
+from ringipam.cli.output import count_text, print_json, print_table, size_text
 from ringipam.errors import RequestError
+from ringipam.lease import age_text
 from ringipam.legacy import add_family_option, shown
 
 View = dict[str, Any]
@@ -70,7 +71,11 @@ def _resolve(options: argparse.Namespace) -> None:
         options.wrong(error.message)
     span = options.first if options.last is None else f"{options.first} to {options.last}"
     owner = "make this host the owner of" if options.take else "leave to their owner"
-    confirm(options, f"{owner} {span}: no container elsewhere uses them")
+    question = f"{owner} {span}: no container elsewhere uses them"
+    is_one = options.last is None and not options.take
+    if not options.yes and is_one and (user := _other_user(client(options).conflicts(), options.first)):
+        question = f"let others have {span}, although {user} answers for it"
+    confirm(options, question)
     done = client(options).resolve(options.first, options.last, options.take)
     if options.json:
         print_json(done)
@@ -80,6 +85,12 @@ def _resolve(options: argparse.Namespace) -> None:
         print(f"{addresses} stays in doubt until {' and '.join(waits_for)} was heard again: see `ringipam conflicts`")
     else:
         print(f"no longer in doubt: {addresses}")
+
+
+def _other_user(conflicts: View, address: str) -> str:
+    """Return what uses an address without a lease, if nothing else is in doubt there."""
+    found = [shown for shown in conflicts["conflicts"] if shown["first"] == shown["last"] == address]
+    return "" if len(found) != 1 or found[0]["leases"] else found[0].get("used_by", "")
 
 
 def _add_view(
@@ -200,7 +211,8 @@ def _conflicts(conflicts: View) -> None:
                 conflict["first"],
                 conflict["last"],
                 ", ".join(conflict["peers"]),
-                ", ".join(f"{lease['id']} {lease['address']}" for lease in conflict["leases"]) or "none here",
+                ", ".join(f"{lease['id']} {lease['address']}" for lease in conflict["leases"])
+                or conflict.get("used_by", "none here"),
                 conflict["since"],
             )
             for conflict in conflicts["conflicts"]

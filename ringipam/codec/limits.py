@@ -27,6 +27,8 @@ LEASE_LENGTH_MAX = 64
 WORD_LENGTH_MAX = 64
 REASON_LENGTH_MAX = 2_000
 """The sender cuts longer texts."""
+WHY_LENGTH_MAX = 300
+"""The sender cuts longer texts."""
 DIGEST_BYTES_MAX = 32
 PRINT_BYTES = 4
 """The size of each fingerprint in a list."""

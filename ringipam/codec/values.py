@@ -33,6 +33,7 @@ from ringipam.codec.limits import (
     SECONDS_MAX,
     SEGMENTS_MAX,
     STRAYS_MAX,
+    WHY_LENGTH_MAX,
     WORD_LENGTH_MAX,
 )
 from ringipam.codec.wire import (
@@ -51,6 +52,7 @@ from ringipam.codec.wire import (
     optional,
     peer,
     peer_or_nobody,
+    prose,
     record,
     text,
     unexpected,
@@ -99,7 +101,7 @@ cluster = text(CLUSTER_LENGTH_MAX)
 endpoint = text(ENDPOINT_LENGTH_MAX)
 lease_id = text(LEASE_LENGTH_MAX)
 holder = converted(text(ID_LENGTH_MAX), lambda found: found and check_id(found), str)
-reason = text(REASON_LENGTH_MAX)._replace(put=lambda _, prose: prose[:REASON_LENGTH_MAX])
+reason = prose(REASON_LENGTH_MAX)
 peers = many(peer, PEERS_MAX)
 peer_ids = many(checked(text(128), "a peer id", PEER_PATTERN.fullmatch), PEERS_MAX)
 
@@ -150,7 +152,8 @@ usage = many(record(AreaUsage, cidr, wide, wide, wide), RANGES_MAX + POOLS_MAX)
 next_hops = many(wide, NEXT_HOPS_MAX)
 strays = many(span, STRAYS_MAX)
 groups = many(word, GROUPS_MAX)
-serving = optional(record(Serving, groups, groups))
+whys = many(prose(WHY_LENGTH_MAX), GROUPS_MAX)
+serving = optional(record(Serving, groups, groups, whys, added=1))
 member = record(
     *(Member, peer, endpoint, count, choice(Health), free, choice(Standing), position, tags, usage, next_hops, strays),
     serving,

@@ -112,6 +112,15 @@ def text(most: int) -> Kind:
     return Kind(read)
 
 
+def prose(most: int) -> Kind:
+    """The same, but the sender cuts longer texts, and replaces what is not printable: they can quote anything."""
+
+    def put(_: PeerTable, said: str) -> str:
+        return "".join(char if char.isprintable() else "?" for char in said[:most])
+
+    return text(most)._replace(put=put)
+
+
 def data(most: int) -> Kind:
     """At most `most` bytes."""
 

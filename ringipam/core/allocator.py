@@ -4,8 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
-from datetime import UTC, datetime
-from functools import lru_cache, partial
+from functools import partial
 from typing import NamedTuple
 
 from msgspec.structs import replace
@@ -40,6 +39,7 @@ from ringipam.lease import (
     DEVICE,
     ENDING,
     FOREIGN,
+    GATEWAY,
     LAST_USE,
     LASTING,
     MAC_LABEL,
@@ -233,7 +233,7 @@ class Allocator(Part):
     def _attempt(self, request: int, pending: _Pending) -> None:
         """Answer if possible: with leases for all items, made in one record, or with the first error."""
         if not pending.items:
-            if self.possession.cluster:
+            if self.possession.complete():  # a newcomer has a ring before it has learned it
                 self._finish(request, None)
             return
         found: list[Leased | _Found] = []
@@ -282,7 +282,7 @@ class Allocator(Part):
 
     def _undone(self, request: int, lease: Lease, why: RingIpamError, failed: RingIpamError | None) -> None:
         """Refuse a request for the address of a machine, which was released again if possible."""
-        left = f"; {lease.address} stays reserved for it until you repeat the request" if failed else ""
+        left = f"; {lease.address} stays reserved for it: repeat the request to get it, or release it" if failed else ""
         self.effects.reply(request, NotReadyError(f"{why.message}{left}"))
 
     def _find(self, pending: _Pending, item: _Item, taken: list[int]) -> Leased | _Found | None:
@@ -441,7 +441,7 @@ class Allocator(Part):
             subnet=network(subnet),
             class_=class_,
             host=self.settings.name,
-            since=_time(self.effects.now // 1000),
+            since=self.effects.date(),
             labels=labels,
         )
         if lease.class_ in LASTING:
@@ -464,7 +464,8 @@ class Allocator(Part):
             return None
         self._check_pools(item.sources)
         if (found := self._free_block(item, verb)) is not None:
-            return None if self.use.must_search(found.address, found.address + found.subnet.size) else found
+            span = found.address, found.address + found.subnet.size
+            return None if self.use.must_search(*span) or self.use.must_rest(*span) else found
         if item.blocks is None:
             item.blocks = []
             for source in item.sources:
@@ -483,17 +484,16 @@ class Allocator(Part):
         raise NoSpaceError(f"no free block of /{verb.prefix_len} in {where}, here or on a host that can be reached")
 
     def _free_block(self, item: _Item, verb: AllocateBlock) -> _Found | None:
-        if verb.subnet is not None and verb.subnet.prefix_len == verb.prefix_len and VIA not in verb.labels:
-            exactly = verb.subnet.range  # such a block is claimed, like a single address
+        if (exactly := _claimed(verb)) is not None:
             is_taken = self.use.held(*exactly) or self.pools.unavailable(exactly)
-            if self.possession.possesses(*exactly) and not is_taken:
-                return _Found(exactly.start, verb.subnet)
+            is_mine = self.possession.possesses(*exactly) or self.use.take_over_lease_of_former(*exactly)
+            if is_mine and not is_taken:
+                return _Found(exactly.start, Cidr(exactly.start, verb.prefix_len))
         for source in item.sources:
             within = source.subnet
             size = 1 << (within.bits - verb.prefix_len)
             taken = [*self.leases.in_blocks(*within.range), *self.pools.unavailable(within.range)]
-            taken += difference([within.range], self.use.without_strangers([within.range]))
-            start = self.use.space.first_free_block(*within.range, size, taken)
+            start = self.use.choose_block(within.range, size, taken)
             if start is not None:
                 return _Found(start, Cidr(start, verb.prefix_len))
         return None
@@ -524,9 +524,16 @@ class Allocator(Part):
             raise OutOfRangeError(refusal)
         if self._must_wait(verb):
             return None
+        return self._find_possessed(item, verb, subnet)
+
+    def _find_possessed(self, item: _Item, verb: ClaimAddress, subnet: Cidr) -> _Found | None:
+        """Find a claimed address that nobody is known to have here, or ask its owner for it."""
         exactly = Range(verb.address, verb.address + 1)
         if self.possession.possesses(*exactly):
             return self._without_stranger(verb, subnet)
+        runs_already = not verb.is_new and self._class(verb) not in LASTING
+        if runs_already and self.use.take_over_lease_of_former(*exactly):
+            return _Found(verb.address, subnet)
         if item.waiter is None:
             item.waiter = self._searches.add_waiter(exactly, 1, exact=True)
         for peer in self._searches.owners(exactly).others:
@@ -543,10 +550,14 @@ class Allocator(Part):
         gateways = (name for name, pool in self.pools.all.items() if pool.gateway == address_text(verb.address))
         if verb.is_new and (name := next(gateways, "")):
             raise InUseError(f"{to_address(verb.address)} is the gateway of the pool {name}")
+        if not verb.id.startswith(("group:", GATEWAY)) and (need := self.use.own_of_another(verb.address)) is not None:
+            raise InUseError(f"{to_address(verb.address)} is used by {need}: claim it on that host")
         if is_new and (user := self.use.stranger(verb.address)):
             raise InUseError(
                 f"{to_address(verb.address)} is used by {user}, which has no lease: see `ringipam conflicts`"
             )
+        if is_new and self.use.must_rest(verb.address, verb.address + 1):
+            return None
         return _Found(verb.address, subnet)
 
     def _is_for(self, lease: Lease, verb: ClaimAddress) -> bool:
@@ -595,7 +606,9 @@ class Allocator(Part):
 
     def reconcile(self, request: int, verb: Reconcile) -> None:
         """Release leases without a holder, in one step, so that no lease made meanwhile is released (S22)."""
-        found = orphaned(self.leases, verb, self.effects.now)
+        # After a correction of the clock, the dates do not tell how old the leases are.
+        knows_ages = self.effects.now >= self.effects.corrected_ms + verb.older_than_ms
+        found = orphaned(self.leases, verb, self.effects.now + self.effects.behind_ms) if knows_ages else []
         if not verb.dry_run:
             for lease in found:
                 self.drop_lease(lease)
@@ -640,6 +653,9 @@ class Allocator(Part):
                 return self._search_timeout(item, item.waiter, seconds)
             if self._class(item.verb) in LASTING and (obstacle := self._lasting.obstacle()):
                 return NotReadyError(f"{item.verb.id} got no address within {seconds}: {obstacle}")
+            if (claimed := _claimed(item.verb)) is not None and self.use.must_rest(*claimed):
+                text = f"{to_address(claimed.start)} had another user, who may not have stopped yet"
+                return RequestTimeoutError(f"{text}: try again later (waited {seconds})")
         return RequestTimeoutError(f"not answered within {seconds}")
 
     def _search_timeout(self, item: _Item, waiter: Waiter, seconds: str) -> RequestTimeoutError:
@@ -681,10 +697,14 @@ class Allocator(Part):
         return shown
 
 
-@lru_cache(maxsize=1)
-def _time(seconds: int) -> datetime:
-    """One object for all leases of a second."""
-    return datetime.fromtimestamp(seconds, UTC)
+def _claimed(verb: SingleRequest) -> Range | None:
+    """The addresses that a request names; None if it takes any."""
+    match verb:
+        case ClaimAddress():
+            return Range(verb.address, verb.address + 1)
+        case AllocateBlock(subnet=Cidr() as subnet) if subnet.prefix_len == verb.prefix_len and VIA not in verb.labels:
+            return subnet.range
+    return None
 
 
 def _is_address(holder: str) -> bool:

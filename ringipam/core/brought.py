@@ -22,7 +22,7 @@ from ringipam.core.rejoin import BROUGHT, FIRST_MAC, brought
 from ringipam.core.search import Searches, Waiter
 from ringipam.core.settings import NEVER
 from ringipam.core.state import State
-from ringipam.lease import DEVICE, Lease, machine_of
+from ringipam.lease import DEVICE, Lease, is_device, machine_of
 from ringipam.messages import Denial
 
 CHECK_MS = 1_000
@@ -123,7 +123,8 @@ class Brought(Part):
         self.use.end_reservation(lease.at)
         rival = self.leases.at(lease.at)
         if rival is None:
-            self.use.begin(lease)
+            # An operator has to release it here, and finds this host in the list.
+            self.use.begin(lease if is_device(lease) else replace(lease, host=self.settings.name))
             return
         self.possession.add_conflict(*lease.span, (self.me,), self.me, (lease.id, rival.id))
         text = f"{lease.id} has lost {lease.address}, which {rival.id} has here: allocate another address"

@@ -16,13 +16,12 @@ from msgspec.structs import replace
 from ringipam.core.dhcp import Dhcp
 from ringipam.core.donor import Donor
 from ringipam.core.part import Messages, Part
-from ringipam.core.rejoin import AFTER_REJOIN
 from ringipam.core.settings import NEVER, name_of
 from ringipam.core.state import State
 from ringipam.core.virtual import VirtualAddresses
 from ringipam.errors import NotReadyError, PeerError, RingIpamError
 from ringipam.gossip.antientropy import compare_register
-from ringipam.lease import ENDING, MAC_LABEL, NO_LABELS, USED_BY, WITHHELD, Lease
+from ringipam.lease import ENDING, FOREIGN, MAC_LABEL, NO_LABELS, USED_BY, WITHHELD, Lease
 from ringipam.messages import ChangeLasting, LastingAnswer, Registration, Standing, StoreLasting
 
 RETRY_MS = 500
@@ -292,7 +291,7 @@ class Confirmations(Part):
             return _released_meanwhile(task)
         if task.release and current and known.held and known.number > task.known:
             return NotReadyError(f"{task.lease.id} has asked for {task.lease.address} again: repeat the release")
-        users = [key.removeprefix(USED_BY) for key in known.lease.labels if key.startswith(USED_BY)]
+        users = [key.removeprefix(USED_BY) for key in known.lease.labels if key.startswith(USED_BY) and key != FOREIGN]
         if task.release and current and known.held and users:
             first = f"`ringipam machine detach {users[0]} {known.lease.address}`"
             return NotReadyError(f"{known.lease.address} is used by the machines {', '.join(users)}: first run {first}")
@@ -430,10 +429,10 @@ class Confirmations(Part):
         name = name_of(owner) or "the host"
         if self.members.reachable(owner):
             return f"{name}, which owns the address, has not answered. Repeat the request"
-        if any(name_of(peer) == name for peer in (self.me, *filter(self.members.reachable, self._members()))):
+        if after := self.shared.successor_of(owner):
             return (
-                f"{owner}, which owns the address, is a former peer of {name}: run `ringipam remove-peer {owner} --off`"
-                f" once on {name} {AFTER_REJOIN}"
+                f"{owner}, which owns the address, came back as {after}. Once `ringipam list` there shows all that runs"
+                f" there, run `ringipam remove-peer {owner} --off`, and repeat the request"
             )
         return f"{name}, which owns the address, cannot be reached: {GONE_OR_BACK}"
 

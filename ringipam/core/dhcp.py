@@ -223,7 +223,7 @@ class Dhcp(Part):
         # A server offers an interface one address in each network. After a partition, that is the one that it got here.
         # If two hosts were asked at the same moment, all servers offer the older one.
         rivals = self._rivals(address, mac)
-        settled_s = self.effects.now // 1000 - RACE_S
+        settled_s = (self.effects.now + self.effects.behind_ms) // 1000 - RACE_S
         kept = [one for one in rivals if self._offered.get(one.at) == mac and one.since.timestamp() < settled_s]
         return mac if address == (kept or rivals)[0].at else ""
 
@@ -231,7 +231,7 @@ class Dhcp(Part):
         """Why the server does not offer an address that an interface should get, or ""."""
         mac = _mac(self.register.at(address)) if address not in self._offered else ""
         others = [address_text(one.at) for one in self._rivals(address, mac) if one.at in self._offered]
-        return f"already offers {others[0]} to {mac} by DHCP" if others else ""
+        return f"already offers {others[0]} to {mac} by DHCP: release that first" if others else ""
 
     def _rivals(self, address: int, mac: str) -> list[Lease]:
         """The leases of an interface in the network of an address, oldest first."""

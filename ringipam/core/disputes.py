@@ -51,6 +51,8 @@ class Disputes(Part):
         """The key for which `_carried` was computed."""
         self._claims: dict[Range, Waiter] = {}
         self._retry_ms: dict[Range, int] = {}
+        self._used_there: set[Range] = set()
+        """Claims that were refused, as the owner has leased the addresses."""
         self._claim_ms = self.effects.now
 
     def messages(self) -> Messages:
@@ -137,6 +139,7 @@ class Disputes(Part):
             used = [peer for peer, denied in claim.refused.items() if denied.reason is Denial.IN_USE]
             if used and piece in self._carried:
                 self.possession.add_conflict(*piece, (self.me, *used), used[0])
+                self._used_there.add(piece)
             final = any(denied.reason not in TEMPORARY for denied in claim.refused.values())
             if final or piece not in self._carried:
                 self._retry_ms[piece] = self.effects.now + RETRY_MS
@@ -152,8 +155,9 @@ class Disputes(Part):
 
     @property
     def strays(self) -> Iterable[Range]:
-        """Addresses that are leased here and owned by others."""
-        return self._carried if self.possession.cluster else ()
+        """Addresses that are leased here and owned by others. Packets for them come here, unless the owner has leased
+        them, too: then its container keeps them."""
+        return self._carried.keys() - self._used_there if self.possession.cluster else ()
 
     def carried(self) -> list[Conflict]:
         """Carried leases whose addresses are still to be claimed, as conflicts with the owners. They are not stored."""

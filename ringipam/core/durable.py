@@ -31,8 +31,8 @@ class Conflict(NamedTuple):
 
 class PutMeta(Struct, frozen=True, gc=False):
     """A single value: `peer`, `cluster`, `boots`, `commit`, `epoch`, `fenced`, `lost`, `successor`, `former`,
-    `continues`, `recovering`, `given up`, `returns to`, `dial`, `brought`, `taken`, `issued after`, `promised range` or
-    `copied to`."""
+    `continues`, `recovering`, `given up`, `returns to`, `dial`, `brought`, `taken`, `issued after`, `promised range`,
+    `copied to`, `connected`, `forgotten`, or one for each of many things, such as `rival ADDRESS`."""
 
     key: str
     value: str

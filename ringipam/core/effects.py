@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from datetime import UTC, datetime
+from functools import lru_cache
 
 from ringipam.address import Range
 from ringipam.core.durable import Change
@@ -11,13 +13,26 @@ from ringipam.messages import Body
 from ringipam.ring.space import Rows
 from ringipam.verbs import Answer
 
+CORRECTION_MS = 1_000
+"""Smaller differences are due to the rate of the clock."""
+
+
+@lru_cache(maxsize=1)
+def _date(seconds: int) -> datetime:
+    """One object for all leases of a second."""
+    return datetime.fromtimestamp(seconds, UTC)
+
 
 class Effects:
     """Collects the effects of all parts during one step."""
 
     def __init__(self, now: int) -> None:
         self.now = now
-        """The time of this step, in ms."""
+        """The time of this step, in ms. It never jumps."""
+        self.behind_ms = 0
+        """How far `now` is behind the date, as the clock of the host was corrected since the start."""
+        self.corrected_ms = 0
+        """When the clock was last corrected."""
         self.warnings: dict[str, str] = {}
         """Current warnings for `status`, by key. A new warning replaces the old one with the same key."""
         self.retry_requests = False
@@ -33,6 +48,14 @@ class Effects:
         """Describes the connection of the current message, for logs."""
         self._changes: list[Change] = []
         self._effects: list[Effect] = []
+
+    def note_clock(self, behind_ms: int) -> None:
+        if abs(behind_ms - self.behind_ms) > CORRECTION_MS:
+            self.behind_ms, self.corrected_ms = behind_ms, self.now
+
+    def date(self, at_ms: int | None = None) -> datetime:
+        """Return the date of a time of this process, or of now, in whole seconds."""
+        return _date(((self.now if at_ms is None else at_ms) + self.behind_ms) // 1000)
 
     def change(self, change: Change) -> None:
         self._changes.append(change)

@@ -95,6 +95,18 @@ class Election(Part):
         """Whether no other host ever joined this ring. False on hosts that listen on loopback only."""
         return bool(self.possession.cluster and self.settings.older_ring_ms) and len(self.members) == 1
 
+    @property
+    def has_accepted_nothing(self) -> bool:
+        """Whether no ring can have formed with this host's word."""
+        return self._acceptor.accepted is None
+
+    def promise_of_a_new_peer(self, peer: str) -> PutAcceptor:
+        """Return what this host has to remember if it goes on as another peer.
+
+        It has made a promise under its former name. If it gave the same one again, the proposer would count two hosts.
+        """
+        return PutAcceptor(Ballot(self._acceptor.promised.round + 1, peer), None, None)
+
     def need(self) -> None:
         """Begin the election, as somebody waits for a ring."""
         if not self.needed and not self.possession.cluster:
@@ -104,6 +116,8 @@ class Election(Part):
     def met(self, peer: str) -> None:
         """Note a linked host without a ring."""
         self._met.add(name_of(peer))
+        if self.settings.observes:
+            self._introduce(peer)
 
     def _introduce(self, proposer: str) -> None:
         """Introduce a proposer and the other hosts without a ring to each other, as they may only know this one."""
@@ -175,6 +189,9 @@ class Election(Part):
             missing = ", ".join(seeds if self._init.mode is Mode.SEED else listed)
             if missing:
                 return f"every named host must agree; not met yet: {missing}"
+            unlisted = set(self._electors()).difference(self._links.configured.values())
+            if self._init.mode is Mode.LISTED and unlisted:
+                return f"name every host as a PEER on all others; missing here: {', '.join(map(name_of, unlisted))}"
             others = [
                 name_of(peer) for peer in self._seeds() if self._linked(peer) and self._links.hello(peer).observer
             ]
@@ -217,6 +234,8 @@ class Election(Part):
         if not all(self._linked(peer) for peer in listed):
             return None
         acceptors = {self.me, *(peer for peer in listed if not self._links.hello(peer).observer)}
+        if not acceptors.issuperset(self._electors()):
+            return None  # a third host has introduced another one, which could form a ring of its own
         return Terms("listed", len(acceptors), tuple(sorted(acceptors)), self.ranges.all)
 
     def _seeds(self) -> list[str]:

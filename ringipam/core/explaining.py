@@ -10,7 +10,7 @@ from ringipam.core.events import FindPastLeases
 from ringipam.core.part import Messages, Part, Verbs
 from ringipam.core.settings import NEVER, name_of
 from ringipam.core.state import State
-from ringipam.lease import ENDING, Lease, as_claimed
+from ringipam.lease import ENDING, Lease, age_text, as_claimed
 from ringipam.messages import AddressFound, AddressQuery, PastLease
 from ringipam.verbs import Why
 
@@ -83,6 +83,7 @@ class Explaining(Part):
     def past_read(self, read: int, past: tuple[PastLease, ...]) -> None:
         """The disk has answered: who had the address on this host."""
         asker, query = self._reads.pop(read, ("", None))
+        past = tuple(one._replace(id=one.id.replace(" ", "")) for one in past)  # as ids have no spaces
         if query is None:
             return
         found = AddressFound(query.number, tuple(self._leases_at(query.address)), past)
@@ -158,7 +159,7 @@ class Explaining(Part):
             return f"{name_of(owner)} may issue it" if owner else "its owner is not known yet"
         rest = next(iter(self.use.space.resting(address, address + 1)), None)
         if rest is not None:
-            return f"it rests for {max(0, rest.until - self.effects.now) // 1000} s before it is issued again"
+            return f"it rests for {age_text(max(0, rest.until - self.effects.now) / 1000)} before it is issued again"
         return "this host may issue it"
 
     # ── time ─────────────────────────────────────────────────────────────────────────────────────

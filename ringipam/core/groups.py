@@ -2,9 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
-from datetime import UTC, datetime
 from functools import partial
 from hashlib import blake2b
 
@@ -26,6 +25,9 @@ BEAT_MS = 500
 HOLD_MS = 3_000
 """How long an address may be up after a majority was asked for it. With the second by which the kernel may be late, and
 clocks that differ by a tenth, this is shorter than `SUPPORT_MS` (safety.md V2)."""
+ASKED_MS = 1_000
+"""After a change to mode `majority`, what is up stays up until the voters have been asked. Others notice the loss of a
+host only later."""
 HELD = 80
 """The safety margin of the holder's lease, in per cent: with shorter support, it is shorter by this share of that."""
 TRY_MS = 1_000
@@ -84,6 +86,11 @@ class Groups(Part):
         self._present: frozenset[int] = frozenset()
         """The virtual addresses that are configured on this host, also by an earlier process."""
         self._unfit: tuple[str, ...] = ()
+        self._unfit_why: Mapping[str, str] = {}
+        self._changed: dict[str, tuple[Group, int]] = {}
+        """Group → its settings, and since when they are known."""
+        self._was_available: dict[str, int] = {}
+        """Group → when it changed from mode `available` to `majority`."""
         self._kept_ms = -KEPT_MS
         """When the daemon last said what is configured."""
         self._due_ms = self.effects.now
@@ -112,8 +119,10 @@ class Groups(Part):
 
     def _keep(self, request: int, verb: KeepGroups) -> None:
         """Note what is configured here, and answer what may be, and for how long."""
-        self._present, self._unfit, self._kept_ms = verb.present, verb.unfit, self.effects.now
+        self._present, self._kept_ms = verb.present, self.effects.now
+        self._unfit, self._unfit_why = verb.unfit, verb.why
         self._virtual.report(verb.present)
+        self._note_changes()
         self._give_up()
         now = self.effects.now
         up = [
@@ -121,13 +130,26 @@ class Groups(Part):
             for name, bid in self._bids.items()
             if bid.has_it and name in self._settings
             for address, prefix_len in self._virtual.usable(name, self._settings[name])
-            if (left_ms := self._until(self._settings[name], address) - now) > 0
+            if (left_ms := self._until(name, self._settings[name], address) - now) > 0
         ]
         self._present |= {address for _, address, *_ in up}  # the daemon will configure them
         self._virtual.answer(frozenset(address for _, address, *_ in up))
         if self._settings:
             self._due_ms = min(self._due_ms, now + BEAT_MS)
         self.effects.reply(request, {"up": up, "returned": self._returned, "unleased": self._unleased()})
+
+    def _note_changes(self) -> None:
+        for name, group in self._settings.items():
+            before = self._changed.get(name, (group, 0))[0]
+            if name not in self._changed or before != group:
+                self._changed[name] = group, self.effects.now
+            bid = self._bids.get(name)
+            if before.mode == AVAILABLE != group.mode and bid is not None and bid.has_it:
+                self._was_available[name] = self.effects.now
+                self._due_ms = self.effects.now  # ask the voters at once
+        for name in self._changed.keys() - self._settings.keys():
+            del self._changed[name]
+            self._was_available.pop(name, None)
 
     def _unleased(self) -> list[tuple[str, int, int]]:
         """Return the addresses inside the cluster's ranges that this host must lease for its groups."""
@@ -143,11 +165,11 @@ class Groups(Part):
         bid = self._bids.get(name)
         return (bid is not None and bid.has_it) or (not self._holder(name) and self._best(name, group) == self.me)
 
-    def _until(self, group: Group, address: int) -> int:
+    def _until(self, name: str, group: Group, address: int) -> int:
         """Return until when an address may be up."""
         if group.mode == AVAILABLE:
             return self.effects.now + HOLD_MS
-        found = 0
+        found = self._was_available.get(name, 0) + ASKED_MS
         for number, answers in self._answers.get(address, {}).items():
             able, majority = self._voters.majority_of(self._sets[number])
             times = sorted((sent for voter, sent in answers.items() if voter in able), reverse=True)
@@ -197,15 +219,47 @@ class Groups(Part):
             "addresses": list(group.addresses),
             "mode": group.mode,
             "host": host,
-            "since": time_text(datetime.fromtimestamp(since_ms // 1000, UTC)) if host else None,
+            "since": time_text(self.effects.date(since_ms)) if host else None,
             "why": self._why(name, group, host, best),
             "others": sorted(set(able) - {host}),
+            "problems": self._problems(name, group),
         }
+
+    def _problems(self, name: str, group: Group) -> dict[str, str]:
+        """Host → why it cannot have a group, or not all of its addresses."""
+        return {
+            self.members.title(peer): why
+            for peer in (self.me, *self._others())
+            if (why := self._reasons(peer).get(name)) is not None and group.admits(self._tags(peer))
+        }
+
+    def warnings(self) -> list[str]:
+        """The groups that no host can have as a whole, and why."""
+        found = []
+        for name, group in self._settings.items():
+            able = self._able(name, group)
+            if reason := self._missing_tag(group):
+                found.append(f"the group {name} is nowhere: {reason}")
+            if not able or self._has_only_a_part(able[0], name):
+                reasons = "; ".join(f"{host}: {why}" for host, why in self._problems(name, group).items())
+                if reasons:
+                    found.append(f"no host can have the whole group {name}: {reasons}")
+        return found
+
+    def _missing_tag(self, group: Group) -> str:
+        """Say that no host has a tag that the group needs, if that is so."""
+        is_there = any(group.admits(self._tags(peer)) for peer in (self.me, *self.members.others()))
+        return "" if is_there else f"no host has the tag {' or '.join(group.hosts)}"
+
+    def _tags(self, peer: str) -> tuple[str, ...]:
+        return self.settings.tags if peer == self.me else self.members.tags(peer)
 
     def _why(self, name: str, group: Group, host: str, best: str) -> str:
         for address, *_ in group.placed if not host else ():
             if user := self.use.stranger(address):
                 return f"{address_text(address)} is used by {user}"
+        if reason := self._missing_tag(group):
+            return reason
         if not host:
             return "no host can have it" if not best else f"{best} is taking it over, if most voters can be reached"
         if host == self._pinned(name):
@@ -232,6 +286,7 @@ class Groups(Part):
         self._look_around()
         for name in [name for name in self._bids if name not in self._settings]:
             del self._bids[name]
+        self._note_changes()
         for name, group in self._settings.items():
             self._decide(name, group)
         self._give_up()
@@ -300,7 +355,7 @@ class Groups(Part):
         group = self._settings.get(name)
         if group is None:
             return
-        held = [self._until(group, at) > self.effects.now for at, _ in self._virtual.usable(name, group)]
+        held = [self._until(name, group, at) > self.effects.now for at, _ in self._virtual.usable(name, group)]
         if held and all(held) and not bid.has_it:
             bid.has_it = True
         elif not any(held) and bid.has_it:
@@ -323,7 +378,7 @@ class Groups(Part):
             return
         self._check_has(name, bid)
         heir = self._better_host(name, group) if bid.has_it else ""
-        if heir or not self._can_have(name, group):
+        if heir or (not self._can_have(name, group) and not self._stays(name, group)):
             self._heirs[name] = heir or self._best(name, group)
             del self._bids[name]
         elif not bid.has_it:
@@ -367,6 +422,9 @@ class Groups(Part):
         if best == self.me or not best:
             self._better.pop(name, None)
             return ""
+        if self._has_only_a_part(self.me, name) and not self._has_only_a_part(best, name):
+            # After a change, the others need a moment to say that an interface is missing there, too.
+            return best if self.effects.now >= self._changed[name][1] + MATURE_MS else ""
         if group.mode == AVAILABLE:
             holders = [peer for peer in self._able(name, group) if peer == self.me or name in self._serving(peer).holds]
             first = min(holders, key=partial(self._rank, name, group), default=self.me)
@@ -385,7 +443,17 @@ class Groups(Part):
         return min(self._able(name, group), key=partial(self._rank, name, group), default="")
 
     def _able(self, name: str, group: Group) -> list[str]:
-        return [peer for peer in (self.me, *self._others()) if self._is_able(peer, name, group)]
+        able = [peer for peer in (self.me, *self._others()) if self._is_able(peer, name, group)]
+        return [peer for peer in able if not self._has_only_a_part(peer, name)] or able
+
+    def _reasons(self, peer: str) -> Mapping[str, str]:
+        """Group → why a host cannot have it, or not all of its addresses."""
+        if peer == self.me:
+            return self._unfit_why
+        return {name: why for name, _, why in (text.partition(": ") for text in self._serving(peer).why)}
+
+    def _has_only_a_part(self, peer: str, name: str) -> bool:
+        return name in self._reasons(peer)
 
     def _rank(self, name: str, group: Group, peer: str) -> tuple[bool, bool, bytes, str]:
         """The host with the lowest rank should have a group. Two hosts may have one name."""
@@ -407,14 +475,22 @@ class Groups(Part):
 
     def _can_have(self, name: str, group: Group) -> bool:
         """Whether this host can have a group now."""
+        return name not in self._unfit and self._may_have(group)
+
+    def _may_have(self, group: Group) -> bool:
         return (
             self.effects.now < self._kept_ms + KEPT_MS
-            and name not in self._unfit
             and group.admits(self.settings.tags)
             and not self._drained(self.me)
             and not self.history.fenced
             and self.members.me.standing is Standing.MEMBER
         )
+
+    def _stays(self, name: str, group: Group) -> bool:
+        """Whether a group stays up here although its check fails, as it fails on all hosts: it may be wrong."""
+        bid = self._bids.get(name)
+        has_it = bid is not None and bid.has_it
+        return has_it and name in self._unfit and not self._best(name, group) and self._may_have(group)
 
     def _pinned(self, name: str) -> str:
         """Return the name of the host to which an operator has moved a group, or ""."""
@@ -463,7 +539,10 @@ class Groups(Part):
     def _publish(self) -> None:
         holds = tuple(sorted(name for name, bid in self._bids.items() if bid.has_it))
         able = not self.history.fenced and self.members.me.standing is Standing.MEMBER
-        serving = Serving(holds, self._unfit if able else tuple(sorted(self._settings)))
+        why = self.members.me.serving.why if self.members.me.serving is not None else ()
+        if {text.partition(": ")[0] for text in why} != self._unfit_why.keys():  # the output of a check changes often
+            why = tuple(f"{name}: {reason}" for name, reason in sorted(self._unfit_why.items()))
+        serving = Serving(holds, self._unfit if able else tuple(sorted(self._settings)), why)
         if serving != self.members.me.serving and self.effects.now < self._kept_ms + KEPT_MS:
             self.members.spread((), (self.members.publish(serving=serving),), self.me)
 

@@ -8,18 +8,23 @@ that remembers more has to answer, too.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
+
+from msgspec import json
 
 from ringipam.core.commits import CommitHistory
-from ringipam.core.durable import PutMeta, PutPosition, Stored
+from ringipam.core.durable import DropMeta, PutMeta, PutPosition, Stored
 from ringipam.core.effects import Effects
 from ringipam.core.settings import name_of
+from ringipam.lease import Lease
 from ringipam.messages import Position
 
 TRUST_MS = 2_000
 """How long a host waits for the others to confirm its data, without `--on-restart verify`."""
 ISSUED_AFTER = "issued after"
 """The key in `meta` of `History.issued_after`."""
+RIVAL = "rival "
+"""A key in `meta` begins with it for each of `History.rivals`."""
 NAMES_MAX = 5
 """How many of the hosts that have not answered are named."""
 
@@ -51,6 +56,9 @@ class History:
         """This peer is fenced because its disk has lost data. Replicas may have its leases (core/recovery.py)."""
         self.former = tuple(stored.meta.get("former", "").split())
         """Former peers of this host whose leases were restored from replicas (safety.md S27)."""
+        rivals = (Lease.from_json(json.decode(text)) for key, text in stored.meta.items() if key.startswith(RIVAL))
+        self.rivals = {lease.at: lease for lease in rivals}
+        """Leases from before the data was lost whose addresses were issued again, by address."""
         self.continues = stored.meta.get("continues", "")
         """The peer that this host was before it was removed and rejoined."""
         self.recovering = bool(stored.meta.get("recovering"))
@@ -66,6 +74,8 @@ class History:
         old, this host has made the later leases without knowing that (core/recovery.py)."""
         self.last_lease: Callable[[], str] = str
         """Returns the number of the latest lease."""
+        self.continue_apart: Callable[[], bool] = bool
+        """Makes this host a new peer without data, if it has none (core/rejoin.py)."""
         self.others: Callable[[], list[str]] = list
         """Returns the other members (core/members.py)."""
 
@@ -81,8 +91,9 @@ class History:
 
     def on_hold_without(self, removed: Sequence[str]) -> str:
         """As `on_hold`, for a removal of these peers, which an operator has switched off: they need not confirm."""
-        silent = self.silent(removed)
-        if self.unconfirmed and not self.fenced and (silent or not removed):
+        is_doubted = self.unconfirmed and not self.fenced
+        silent = self.silent(removed) if is_doubted else []
+        if is_doubted and (silent or not removed):
             names = ", ".join(map(name_of, silent[:NAMES_MAX])) or "another host"
             more = f" and {len(silent) - NAMES_MAX} more" if len(silent) > NAMES_MAX else ""
             advice = " (--on-restart verify; remove hosts that are off for good)"
@@ -103,6 +114,14 @@ class History:
             self._effects.change(PutMeta("fenced", reason))
             if not asked:
                 self._effects.log("error", f"this host has fenced itself off and issues nothing: {reason}")
+
+    def meet_copy(self, what: str) -> None:
+        """Another process has this peer's identity (safety.md S13)."""
+        if not self.continue_apart():
+            self.fence(
+                f"{what}: one runs from a copy of the other's data. Stop the copy and move its data away; then"
+                " `ringipam rejoin` brings the original back as a new peer"
+            )
 
     def begin(self) -> None:
         """From now on, this host may make leases from old data."""
@@ -140,6 +159,26 @@ class History:
             self._effects.retry_requests = True
             by_itself = "not every host has confirmed in time that this host's data is current: it is taken to be"
             self._effects.log("info", f"{by} confirms that this host's data is current" if by else by_itself)
+
+    def add_rival(self, lease: Lease) -> None:
+        """The address of a restored lease was issued again, so two containers may use it."""
+        self.rivals[lease.at] = lease
+        self._effects.change(PutMeta(f"{RIVAL}{lease.address}", json.encode(lease.as_json()).decode()))
+        text = f"{lease.address} may be used twice here: {lease.id} had it before the data was lost"
+        self._effects.log("error", text)
+
+    def end_rival(self, lease: Lease) -> None:
+        """It has its lease again, or another address, or an operator has resolved the conflict."""
+        del self.rivals[lease.at]
+        self._effects.change(DropMeta(f"{RIVAL}{lease.address}"))
+
+    def add_former(self, peers: Iterable[str]) -> None:
+        """This host has leases at addresses of these former peers of its own."""
+        former = tuple(dict.fromkeys([*self.former, *peers]))
+        if former == self.former:
+            return
+        self.former = former
+        self._effects.change(PutMeta("former", " ".join(self.former)))
 
     def recover(self, *, needed: bool) -> None:
         """Begin or end the search for leases of a former peer."""

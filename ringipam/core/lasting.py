@@ -7,7 +7,6 @@ A machine's address is given to one interface at a time: before another one gets
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
-from datetime import UTC, datetime
 
 from msgspec.structs import replace
 
@@ -60,8 +59,8 @@ class Lasting(Part):
 
     def pass_on(self, lease: Lease, holder: str) -> None:
         """Give an address to another holder, without a moment in which nobody has it."""
-        since = datetime.fromtimestamp(self.effects.now // 1000, UTC)
-        new = replace(lease, lease=self.rng.number(self.effects.now), id=holder, since=since)
+        number, since = self.rng.number(self.effects.now), self.effects.date()
+        new = replace(lease, lease=number, id=holder, since=since)
         self.issue(new)
         self.confirm(new, self.effects.now + RELEASE_MS, lambda _: None)
 

@@ -177,7 +177,10 @@ class Leaving(Part):
 
     def _advance(self) -> None:
         departure = self._departure
-        if departure is None or any(map(is_idle_spare, self.leases)) or self.shared.dhcp.get(self.me):
+        if departure is None:
+            return
+        if any(map(is_idle_spare, self.leases)) or self.shared.dhcp.get(self.me):
+            departure.ask_ms = self.effects.now + ASK_INTERVAL_MS  # the daemon is about to end these
             return
         # A member that has not confirmed may still grant this peer something. So nothing is given away before all have.
         if not self._missing(departure):

@@ -14,6 +14,7 @@ from ringipam.core.naming import matching, only
 from ringipam.core.part import Part, Verbs
 from ringipam.core.settings import NEVER, name_of
 from ringipam.core.state import State
+from ringipam.core.wishes import Wishes
 from ringipam.errors import NotFoundError, PeerError, RequestError
 from ringipam.messages import (
     PROTOCOL_MAX,
@@ -94,7 +95,6 @@ class Links(Part):
         self._links: dict[int, _Link] = {}
         self._by_peer: dict[str, int] = {}
         self._targets: dict[str, _Target] = {}
-        self._forgotten: set[str] = set()
         self._refusals: dict[str, _Refusal] = {}
         self._newer: set[str] = set()
         """Peers for which this was logged: their newer messages are ignored."""
@@ -108,8 +108,10 @@ class Links(Part):
 
         They elect a new ring, so `connect` and `forget` do not change them (safety.md S5).
         """
-        for address in self.settings.dial:
-            self.add_target(address, configured=True)
+        self._wishes = Wishes(stored, state.effects)
+        for address in (*self.settings.dial, *self._wishes.connected):
+            if address not in self._wishes.forgotten:  # a member there is dialled all the same
+                self.add_target(address, configured=True)
         for address in stored.meta.get("dial", "").split():  # hosts that this one knew before a rejoin
             self.add_target(address, configured=False)
 
@@ -167,6 +169,7 @@ class Links(Part):
 
     def _connect(self, request: int, verb: Connect) -> None:
         self.add_target(verb.address, configured=True)
+        self._wishes.connect(verb.address)
         self.tick()
         self.effects.reply(request, None)
 
@@ -205,7 +208,7 @@ class Links(Part):
         refused = self._refusals.pop(peer, None)
         if not addresses and peer not in self.members and refused is None:
             return False
-        self._forgotten.update((peer, *addresses))
+        self._wishes.forget((peer, *addresses))
         return True
 
     def _address_of(self, peer: str) -> str:
@@ -214,9 +217,9 @@ class Links(Part):
 
     def follow(self, member: Member) -> None:
         """Dial a host without a ring, to which another such host introduced this one."""
-        known = (self.me, *self._by_peer, *self._forgotten)
+        known = (self.me, *self._by_peer, *self._wishes.forgotten)
         full = len(self._targets) >= self.settings.links_dialled_max
-        if member.peer not in known and member.address not in self._forgotten and not full:
+        if member.peer not in known and member.address not in self._wishes.forgotten and not full:
             self.add_target(member.address, configured=False)
 
     def follow_members(self) -> None:
@@ -240,7 +243,7 @@ class Links(Part):
             unknown = not address or address.startswith(":")
             if address in self._targets and self._targets[address].peer in self._by_peer:
                 self.members.probe_soon(peer)  # another peer answers at its address: the host has a new identity
-            elif not unknown and self._forgotten.isdisjoint((peer, address)):
+            elif not unknown:
                 self.add_target(address, configured=False)
 
     @property
@@ -296,7 +299,9 @@ class Links(Part):
                         self.members.probe_soon(member.peer)
 
     def _warn(self, address: str, target: _Target, text: str) -> None:
-        """Show in `status` why `address` does not answer, and log each reason once."""
+        """Show in `status` why `address` does not answer, and log each reason once, unless it was forgotten."""
+        if address in self._wishes.forgotten:
+            return
         if text in target.logged:
             self.effects.warnings[f"dial {address}"] = text
         else:
@@ -403,10 +408,7 @@ class Links(Part):
             self.configured.pop(entry.dialled, None)
             if hello.nonce not in ("", self.history.commits.nonce):
                 # An earlier process of this host would have no connection any more, so this one is a copy (S13).
-                self.history.fence(
-                    f"the host at {entry.host} has this host's identity: one runs from a copy of the other's data. Stop"
-                    " the copy and move its data away; then `ringipam rejoin` brings the original back as a new peer"
-                )
+                self.history.meet_copy(f"the host at {entry.host} has this host's identity")
             self.effects.emit(Close(link, "this host dialled itself"))
             return False
         reason = self._greetings.objection(hello)
@@ -430,7 +432,7 @@ class Links(Part):
         entry.hello = hello
         for known in [peer for peer in self._refusals if name_of(peer) == name_of(hello.peer)]:
             del self._refusals[known]  # the host was repaired, and may be a new peer now
-        self._forgotten.discard(hello.peer)
+        self._wishes.heard(hello.peer, entry.dialled, self.address_at(link, hello))
         if self.possession.cluster and hello.cluster == self.possession.cluster:
             # The peer may have lost data. It must learn that before it gets any other message (safety.md S12).
             self._send(link, self.recall(hello.peer))

@@ -21,8 +21,9 @@ PAGE = 100
 """Leases in one message. With the longest ids and labels they still fit a frame."""
 MEMBER_LEASES_MAX = 1_000_000
 SILENT_MS = 2_000
-REPEAT_MS = 500
 """A member that sends nothing for this long is taken for unreachable."""
+REPEAT_MS = 500
+"""After this time without an answer, a page is asked for again."""
 
 
 @dataclass(slots=True, eq=False)
@@ -147,7 +148,7 @@ class Listings(Part):
             start, end = pool_named(self.pools.all, verb.pool).subnet.range
             where = where._replace(start=start, end=end)
         if verb.older_than_ms:
-            where = where._replace(made_by_s=(self.effects.now - verb.older_than_ms) // 1000)
+            where = where._replace(made_by_s=(self.effects.now + self.effects.behind_ms - verb.older_than_ms) // 1000)
         return where
 
     def cancel(self, request: int) -> None:

@@ -2,19 +2,19 @@
 
 from __future__ import annotations
 
-from msgspec import json
+from collections.abc import Iterable
+from contextlib import suppress
 
-from ringipam.address import address_text
+from ringipam.core.needs import FOUND, HAD, HAD_MS, NEEDS, write_needs
 from ringipam.core.part import Part, Verbs
 from ringipam.core.settings import NEVER
 from ringipam.core.state import State
-from ringipam.lease import Lease
-from ringipam.machine import NEEDS
+from ringipam.errors import RequestError
+from ringipam.lease import STATIC, VIA, Lease
 from ringipam.verbs import LookAround
 
 PARK_MS = TELL_MS = 5_000
-LENGTH_MAX = 1_800
-"""The length of what a host says of its own addresses."""
+LASTING_MS = 60_000
 
 
 class Lookout(Part):
@@ -25,6 +25,13 @@ class Lookout(Part):
         self._needs = ""
         """The content of the document that tells what this host needs."""
         self._tell_ms = 0
+        known = self.shared.needs.get(self.me, {}).items()
+        self._had_ms = {address: self.effects.now for address, use in known if use != FOUND}
+        """The addresses that this host has or had by itself → when they were last there."""
+        self._found_ms = {address: self.effects.now for address, use in known if use == FOUND}
+        """Devices without a lease → when they answered last."""
+        self._since_ms: dict[int, int] = {}
+        """Since when it has each of them."""
 
     def verbs(self) -> Verbs:
         return {LookAround: self._look}
@@ -32,15 +39,41 @@ class Lookout(Part):
     def _look(self, request: int, verb: LookAround) -> None:
         is_first = not self.strangers.is_watched
         self.strangers.heard(verb.near, verb.bridged, verb.answers, self._is_held)
-        needs: dict[str, str] = {}
-        # Those inside the ranges matter most.
-        for address, use in sorted(verb.needs.items(), key=lambda need: (self.ranges.of(need[0]) is None, need)):
-            if not self._is_ours(address) and len(str(needs)) < LENGTH_MAX:
-                needs[address_text(address)] = use
-        self._needs = json.encode(needs).decode() if needs else ""
+        needs = {at: use for at, use in verb.needs.items() if not self._is_ours(at)}
+        self._note_own(needs)
+        self._note_found()
+        had = {at: HAD for at in self._had_ms if at not in verb.needs and not self._is_ours(at)}
+        found = {at: FOUND for at in self._found_ms if at not in needs}
+        self._needs = write_needs([*self._parted(needs), *self._parted(had), found])
         self._request, self._park_ms = request, self.effects.now + (0 if is_first else PARK_MS)
         self.use.look_ahead()
         self.tick()
+
+    def _note_found(self) -> None:
+        """Remember devices that were found. After a restart, that counts until their network can be searched again."""
+        now, near = self.effects.now, self.strangers.near
+        found = (at for at in self.strangers.taken if self.ranges.of(at) is not None and self.use.stranger(at))
+        self._found_ms = {
+            at: seen_ms
+            for at, seen_ms in self._found_ms.items()
+            if now < seen_ms + HAD_MS and not any(at in one.range for one in near)
+        } | dict.fromkeys(found, now)
+
+    def _parted(self, needs: dict[int, str]) -> tuple[dict[int, str], dict[int, str]]:
+        """Those inside the cluster's ranges, which matter most, and the others."""
+        inside = {address: use for address, use in needs.items() if self.ranges.of(address) is not None}
+        return inside, {address: use for address, use in needs.items() if address not in inside}
+
+    def _note_own(self, there: Iterable[int]) -> None:
+        """Remember the host's own addresses, and its next hops, as others must not get them while they are away.
+
+        An address that was there for a moment only belonged to something else, such as a network of containers.
+        """
+        now = self.effects.now
+        self._since_ms = {address: self._since_ms.get(address, now) for address in there}
+        lasting = [address for address, since_ms in self._since_ms.items() if now >= since_ms + LASTING_MS]
+        self._had_ms |= dict.fromkeys(lasting, now)
+        self._had_ms = {at: seen_ms for at, seen_ms in self._had_ms.items() if now < seen_ms + HAD_MS}
 
     def _is_held(self, address: int) -> bool:
         """Whether an address has a holder, here or perhaps on another host."""
@@ -48,21 +81,23 @@ class Lookout(Part):
         return elsewhere or self._lease_of(address) is not None
 
     def _is_ours(self, address: int) -> bool:
-        """Whether somebody on this host has an address by a lease. Virtual ones are not among its own."""
+        """Whether a container of this host has an address. One that somebody has claimed for the host is its own."""
         lease = self._lease_of(address)
-        return lease is not None and lease.class_ != "group"
+        is_claimed = lease is not None and lease.class_ == STATIC and lease.at == address and VIA not in lease.labels
+        return lease is not None and lease.class_ != "group" and not is_claimed
 
     def _lease_of(self, address: int) -> Lease | None:
         holder = self.use.holder(address)
         return holder.lease if holder is not None else None
 
     def _tell(self) -> None:
-        name = f"{NEEDS}{self.settings.name}"
+        name = f"{NEEDS}{self.me}"
         if self.effects.now < self._tell_ms:
-            return  # another host may have this name, too
+            return
         if self.possession.cluster and not self.history.on_hold and self.shared.contents.get(name, "") != self._needs:
             self._tell_ms = self.effects.now + TELL_MS
-            self.shared.change({name: self._needs})
+            with suppress(RequestError):  # there are too many names: the others see the address of this host anyway
+                self.shared.change({name: self._needs})
 
     @property
     def deadline(self) -> int:

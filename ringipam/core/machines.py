@@ -6,7 +6,6 @@ A machine's own addresses are lasting leases, so they survive the loss of any ho
 from __future__ import annotations
 
 from collections.abc import Sequence
-from datetime import UTC, datetime
 from itertools import islice
 
 from msgspec import json
@@ -147,7 +146,7 @@ class Machines(Part):
 
     def _note_use(self, request: int, verb: NoteUse) -> None:
         """Note the day of use with each lease, where all hosts see it."""
-        today = datetime.fromtimestamp(self.effects.now // 1000, UTC).date().isoformat()
+        today = self.effects.date().date().isoformat()
         for lease in filter(None, map(self.register.at, verb.seen)):
             if lease.labels.get(LAST_USE, "") < today:
                 self._lasting.note(lease, {LAST_USE: today}, self.effects.now + NOTE_MS, lambda _: None)

@@ -7,6 +7,7 @@ from collections.abc import Callable, Iterable, Mapping
 from ringipam.address import Cidr, Range
 from ringipam.codec.limits import STRAYS_MAX
 from ringipam.core.disputes import Disputes
+from ringipam.core.needs import OWN
 from ringipam.core.part import Part, Verbs
 from ringipam.core.settings import name_of
 from ringipam.core.state import State
@@ -23,6 +24,9 @@ class NextHops(Part):
         self._found = FoundRoutes()
         self._found_for: object = None
         """What `_found` was computed from."""
+        self._foreign: frozenset[int] = frozenset()
+        """Addresses of hosts, and of those that this host talks to outside the cluster."""
+        self._near: tuple[Cidr, ...] = ()
         self._claimed: set[int] = set()
         self._claimed_for: object = None
         """What `_claimed` was computed from."""
@@ -40,8 +44,11 @@ class NextHops(Part):
             [(member.peer, member.address, member.next_hops, member.strays) for member in members.values()],
             list(self.ranges.excluded),
             self.pools.all,
+            verb.near,
+            foreign := verb.foreign | {at for at, need in self.strangers.needed.items() if need.use == OWN},
         )
         if at != self._found_for:
+            self._foreign, self._near = foreign, verb.near
             self._found, self._found_for = self._routes(members), at
         self.effects.reply(request, self._found)
 
@@ -88,7 +95,10 @@ class NextHops(Part):
                 known += [(lease.at, lease.at + 1) for piece in within for lease in self.use.leases_within(*piece)]
             strays += [Stretch(*piece, member.peer) for piece in difference(within, known)]
         local = [pool.subnet.range for pool in self.pools.all.values() if pool.announce]
-        reached = merged([*self.ranges.excluded.within(*one.range), *filter(None, map(one.range.intersect, local))])
+        local += [network.range for network in self._near if one.range.covers(network.range)]
+        foreign = to_ranges(sorted(address for address in self._foreign if address in one.range))
+        around = (*self.ranges.excluded.within(*one.range), *filter(None, map(one.range.intersect, local)), *foreign)
+        reached = merged(sorted(around))
         excluded = difference(reached, [at[:2] for at in strays])
         strays += [Stretch(*piece, "") for piece in excluded]
         alive = {name_of(peer): peer for peer in members if self.members.reachable(peer)}

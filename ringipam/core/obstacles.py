@@ -12,6 +12,7 @@ from ringipam.ring.intervals import difference
 
 LEAVING = "this host is leaving the ring: allocate on another"
 HAS_FREE = "has some free"
+STRANGERS = "other devices use what is free: see `ringipam conflicts`"
 REFUSALS = {
     Denial.NO_SPACE: "none free",
     Denial.IN_USE: "in use there",
@@ -87,7 +88,11 @@ class Obstacles:
         possession = self._state.possession
         if possession.count_withheld(*wanted):
             return "waits until another host has stored the new range"
-        return REFUSALS[Denial.RESTING if self._state.use.space.has_strict_rest(*wanted) else Denial.NO_SPACE]
+        use = self._state.use
+        if use.space.has_strict_rest(*wanted):
+            return REFUSALS[Denial.RESTING]
+        has_strangers = sum(one.size for one in use.without_strangers([wanted])) < wanted.size
+        return STRANGERS if has_strangers and use.space.count_free(*wanted) else REFUSALS[Denial.NO_SPACE]
 
     def _expected_answer(self, peer: str, wanted: Range) -> str:
         """What a reachable owner would answer, judging by its last refusal and the free space that it reported."""
@@ -98,7 +103,7 @@ class Obstacles:
         if refusal is not None and (part_only or refusal in TEMPORARY):
             return REFUSALS[refusal]
         member = self._state.members.get(peer)
-        free = member.free_at(wanted.start) if member is not None else 0
+        free = member.free_in(within) if member is not None else 0
         if free and member is not None and self._state.pools.all and within is not None:
             free = sum(one.free for one in member.usage if one.cidr == within)  # the rest belongs to pools
         return HAS_FREE if free else REFUSALS[Denial.NO_SPACE]

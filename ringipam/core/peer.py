@@ -116,7 +116,7 @@ class Peer:
         pledges = Pledges(state, links)
         self._removals = Removals(state, links, pledges, RemovalPlans(state, pledges, listings), stored)
         self._leaving = Leaving(state, self._allocator, self._donor, self._removals, pledges)
-        rejoins = Rejoins(state, links)
+        rejoins = Rejoins(state, links, self._election)
         disputes = Disputes(state, links, self._searches)
         resolutions = Resolutions(state, disputes)
         self._replication = Replication(state, links, stored)
@@ -234,6 +234,10 @@ class Peer:
             case _:
                 assert_never(event)
         return self._finish_step()
+
+    def note_clock(self, behind_ms: int) -> None:
+        """The date is later than the time of the next step by so much, as the host's clock was corrected."""
+        self._state.effects.note_clock(behind_ms)
 
     @property
     def deadline(self) -> int | None:

@@ -8,7 +8,6 @@ from __future__ import annotations
 from collections.abc import Iterable
 from functools import partial
 
-from ringipam.core.durable import PutMeta
 from ringipam.core.leases import exclude_each_other
 from ringipam.core.links import Links
 from ringipam.core.listing import Found, Listings
@@ -104,8 +103,8 @@ class Recovery(Part):
                 self._due_ms = self.effects.now
             elif replica is not None:
                 usable.append((replica.age_ms, peer, source))
-        if self.history.fenced:  # the latest peer had the leases of the earlier ones, too
-            usable = sorted(usable, key=lambda one: (one[1] == self.me, one[0]))[:1]
+        # The latest peer had the leases of the earlier ones, too. What these had besides only fills gaps.
+        usable = sorted(usable, key=lambda one: (one[1] == self.me, one[0]))[:1]
         for _, peer, source in usable:
             self._searching = True
             self._listings.fetch(peer, source, partial(self._restore, peer))
@@ -137,10 +136,8 @@ class Recovery(Part):
             self.use.begin(lease)
         for rival in lost:
             self.possession.add_conflict(*rival.span, (self.me, peer), peer)
-            text = f"{rival.address} may be used twice here: {rival.id} had it before the data was lost"
-            self.effects.log("error", text)
-        self.history.former = former
-        self.effects.change(PutMeta("former", " ".join(former)))
+            self.history.add_rival(rival)
+        self.history.add_former(former)
         self.effects.log("warning", f"restored {len(new)} leases of {peer} from a copy on another host")
 
     def _restorable(self, leases: list[Lease]) -> tuple[list[Lease], list[Lease]]:

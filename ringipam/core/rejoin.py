@@ -8,6 +8,7 @@ from msgspec import json
 from msgspec.structs import replace
 
 from ringipam.core.durable import BeginAnew, Conflict, PutConflict, PutMeta
+from ringipam.core.election import Election
 from ringipam.core.events import Rebuild
 from ringipam.core.links import Links
 from ringipam.core.part import Messages, Part, Verbs
@@ -15,7 +16,7 @@ from ringipam.core.settings import NEVER, name_of
 from ringipam.core.state import State
 from ringipam.errors import NotReadyError, RequestError
 from ringipam.lease import Lease, machine_of
-from ringipam.messages import Health, Introduce, Introduced, Member, Standing
+from ringipam.messages import DuplicateIdentity, Health, Introduce, Introduced, Member, Standing
 from ringipam.verbs import Rejoin
 
 AFTER_REJOIN = "nothing here uses an address that `ringipam list` does not show (claim it again, or stop that)"
@@ -37,8 +38,10 @@ def brought(leases: Mapping[str, Iterable[Lease]]) -> PutMeta:
 
 
 class Rejoins(Part):
-    def __init__(self, state: State, links: Links) -> None:
+    def __init__(self, state: State, links: Links, election: Election) -> None:
         super().__init__(state)
+        self._election = election
+        state.history.continue_apart = self._continue_apart
         self._links = links
         self._successor = state.history.successor
         self._rejoins: dict[int, tuple[Rejoin, int]] = {}
@@ -48,7 +51,7 @@ class Rejoins(Part):
         self._introduce_ms = NEVER
 
     def messages(self) -> Messages:
-        return {Introduced: self.introduced}
+        return {Introduced: self.introduced, DuplicateIdentity: self.duplicated}
 
     def verbs(self) -> Verbs:
         return {Rejoin: self.rejoin}
@@ -67,6 +70,23 @@ class Rejoins(Part):
             self.effects.reply(request, NotReadyError(NO_WITNESS))
         if self._waiting and self.effects.now >= self._introduce_ms:
             self._introduce_successor()
+
+    def duplicated(self, sender: str, rival: DuplicateIdentity) -> None:
+        """`sender` has met another process with this peer's identity (safety.md S13)."""
+        if rival.nonce != self.history.commits.nonce:
+            self.history.meet_copy(f"{sender} has met another host with this host's identity")
+
+    def _continue_apart(self) -> bool:
+        """Become a new peer if this one has no data yet, as the clones of a template (safety.md S13)."""
+        if self.possession.cluster or len(self.leases) or not self._election.has_accepted_nothing:
+            return False
+        peer = self._new_peer()
+        self.effects.change(PutMeta("peer", peer))
+        self.effects.change(PutMeta("successor", ""))
+        self.effects.change(self._election.promise_of_a_new_peer(peer))
+        self.effects.log("warning", f"another host runs from a copy of this data, so {self.me} continues as {peer}")
+        self.effects.emit(Rebuild())
+        return True
 
     def restore(self, leases: Sequence[Lease], former: tuple[str, ...], rivals: Sequence[Lease]) -> None:
         """Become a new peer with exactly these leases, as this host's disk has lost data (safety.md S27).
@@ -201,8 +221,7 @@ class Rejoins(Part):
         for rival in rivals:
             peers = tuple(sorted((self.me, self._successor)))
             self.effects.change(PutConflict(Conflict(*rival.span, peers, self.effects.now, self.me)))
-            text = f"{rival.address} may be used twice here: {rival.id} had it before the data was lost"
-            self.effects.log("error", text)
+            self.history.add_rival(rival)
         self.effects.log(
             "warning",
             f"{self.me} lost data, and rejoins as {self._successor} with the {len(leases)} leases that are known",

@@ -57,7 +57,7 @@ class RemovalPlans(Part):
             owners = self.possession.ring.owners(*one.range)
             for member in filter(None, map(self.members.get, targets)):
                 if member.peer not in found.replicas:
-                    in_use += max(0, owners.get(member.peer, 0) - member.free_at(one.start))
+                    in_use += max(0, owners.get(member.peer, 0) - member.free_in(one))
         return in_use
 
     def _off_required(self, targets: tuple[str, ...], found: Found) -> RequestError:

@@ -53,8 +53,8 @@ class Resolutions(Part):
         for conflict in self._disputes.carried() if verb.take else ():
             if (piece := within.intersect(Range(*conflict[:2]))) is not None:
                 doubtful.add(*piece)
-        if not doubtful.size and (accepted := self.strangers.accept(within)):
-            self.effects.reply(request, {"resolved": [address_text(accepted[0]), address_text(accepted[-1])]})
+        if not doubtful.size and within.size == 1 and self.strangers.accept(verb.start):
+            self.effects.reply(request, {"resolved": [address_text(verb.start)] * 2})
             return
         if not doubtful.size:
             raise NotFoundError("nothing is in doubt there: see `ringipam conflicts`")
@@ -129,6 +129,8 @@ class Resolutions(Part):
 
     def _return(self, pieces: list[Range]) -> None:
         for piece in pieces:
+            for rival in [one for at, one in self.history.rivals.items() if piece.start <= at < piece.end]:
+                self.history.end_rival(rival)
             self.possession.return_after_rest(*piece)
         self.effects.retry_requests = True
 

@@ -193,11 +193,11 @@ class Searches(Part):
     def _choose(self, search: _Search, candidates: list[str]) -> str | None:
         """A random donor, weighted by the free space that each reported."""
         wanted = search.key.wanted
-        owners = self.owners(wanted).others
+        owners, within = self.owners(wanted).others, self.ranges.of(wanted.start)
         weights = []
         for peer in candidates:
             member = self.members.get(peer)
-            free = member.free_at(wanted.start) if member else 0
+            free = member.free_in(within) if member else 0
             weights.append(1 + min(free, owners.get(peer, 0)))
         drawn = self.rng.below(sum(weights)) if weights else 0
         for peer, weight in zip(candidates, weights, strict=True):

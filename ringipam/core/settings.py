@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
+from functools import lru_cache
 
 from ringipam.address import Cidr, Range
 from ringipam.config import Init, Mode
@@ -91,6 +92,7 @@ class Settings:
         return self.offered_ms if strict else max(self.named_ms, self.quarantine_ms)
 
 
+@lru_cache(4_096)
 def name_of(peer: str) -> str:
     """The host name in a peer id."""
     return peer.rpartition(".")[0]

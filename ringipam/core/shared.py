@@ -17,11 +17,12 @@ from ringipam.codec.limits import REPLACED_MAX
 from ringipam.core.durable import PutDocument, Stored
 from ringipam.core.effects import Effects
 from ringipam.core.members import Members
+from ringipam.core.needs import NEEDS, read_needs
 from ringipam.core.pools import Pools
 from ringipam.core.settings import Settings, name_of
 from ringipam.errors import RequestError
 from ringipam.lease import MAC, machine_of
-from ringipam.machine import DHCP, MACHINE, NEEDS, Machine, read_machine, read_needs, read_subnets
+from ringipam.machine import DHCP, MACHINE, Machine, read_machine, read_subnets
 from ringipam.messages import COUNTER_MAX, DocumentVersion, Rumour, Seen
 from ringipam.plan import Plan, overlaps, read_documents, without_contested
 
@@ -31,6 +32,7 @@ NAMESAKES = "namesakes/"
 """The documents that name the hosts of which there are two."""
 DOCUMENTS_MAX, MACHINES_MAX = 5_000, 100_000
 """Including deleted ones, which stay so that no late message brings them back."""
+TOGETHER_MAX = 64
 VERSIONS_MAX = 4
 """Versions of one document that are kept if they were made at the same time."""
 
@@ -38,6 +40,7 @@ VERSIONS_MAX = 4
 class SharedDocuments:
     def __init__(self, settings: Settings, stored: Stored, members: Members, effects: Effects) -> None:
         self._me = settings.peer
+        members.has_namesake = lambda: settings.name in self.namesakes
         self._members = members
         self._effects = effects
         self.documents: dict[str, tuple[DocumentVersion, ...]] = {}
@@ -49,13 +52,14 @@ class SharedDocuments:
         """The documents in effect, by name."""
         self.machines: dict[str, Machine] = {}
         self._machines = 0
-        """How many documents are about machines."""
+        """How many documents are about machines, or written by hosts about themselves."""
         self.machine_of_mac: dict[str, str] = {}
         """MAC address of a first interface → its machine."""
         self.dhcp: dict[str, tuple[Cidr, ...]] = {}
         """Each host with a DHCP server → the subnets that it serves."""
         self.needs: dict[str, dict[int, str]] = {}
-        """Each host → the addresses that it needs itself, and what for. A new object after every change."""
+        """Each peer → the addresses that it needs itself, and what for."""
+        self.needs_changes = 0
         self.plan = Plan()
         """The plan in effect. A new object after every change of a document."""
         self.group_at: dict[int, str] = {}
@@ -101,8 +105,10 @@ class SharedDocuments:
         if rumour is not None:
             self._members.rumours.add(rumour, source)
         else:
-            for version in news:
-                self._members.rumours.begin((), (), "" if source == self._me else source, (version,))
+            # What was changed at once is learned at once: else addresses of a renamed pool could be issued.
+            for at in range(0, len(news), TOGETHER_MAX):
+                told = tuple(news[at : at + TOGETHER_MAX])
+                self._members.rumours.begin((), (), "" if source == self._me else source, told)
 
     def _add(self, new: DocumentVersion) -> bool:
         known = self.documents.get(new.name, ())
@@ -129,12 +135,12 @@ class SharedDocuments:
 
     def _has_too_many(self, name: str) -> bool:
         """Whether there are too many documents of this kind for a new one."""
-        if name.startswith(MACHINE):
+        if name.startswith((MACHINE, NEEDS)):
             return self._machines >= MACHINES_MAX
         return len(self.documents) - self._machines >= DOCUMENTS_MAX
 
     def _keep(self, name: str, versions: tuple[DocumentVersion, ...]) -> None:
-        self._machines += name.startswith(MACHINE) and name not in self.documents
+        self._machines += name.startswith((MACHINE, NEEDS)) and name not in self.documents
         self.documents[name] = versions
         self._members.roster.put_entry(name, repr(versions))
         self.contents.pop(name, None)
@@ -151,7 +157,8 @@ class SharedDocuments:
         elif kind == DHCP[:-1]:
             self.dhcp[own] = read_subnets(versions[0].content)
         elif kind == NEEDS[:-1]:
-            self.needs = {**self.needs, own: read_needs(versions[0].content)}
+            self.needs[own] = read_needs(versions[0].content)
+            self.needs_changes += 1
 
     def _read_plan(self) -> None:
         plan = read_documents(self.contents)
@@ -177,6 +184,16 @@ class SharedDocuments:
     def namesakes(self) -> set[str]:
         """The names that two hosts have. So a name does not tell whether a host came back as another peer."""
         return {name.removeprefix(NAMESAKES) for name in self.contents if name.startswith(NAMESAKES)}
+
+    def successor_of(self, peer: str) -> str:
+        """Return what a silent peer is called now, if its host came back without its data; "" if it may be running."""
+        if peer == self._me or self._members.reachable(peer):
+            return ""
+        name = name_of(peer)
+        if f"{NAMESAKES}{name}" in self.contents:
+            return ""
+        alive = (self._me, *filter(self._members.reachable, self._members.others()))
+        return next((one for one in alive if name_of(one) == name), "")
 
     def warnings(self) -> list[str]:
         """What an operator has to look at, for `status`."""

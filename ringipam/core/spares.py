@@ -23,9 +23,11 @@ from ringipam.lease import (
     SINCE,
     STANDBY,
     STATE,
+    STATIC,
     UNALLOCATED,
     UNMANAGED,
     Lease,
+    as_claimed,
     spare_id,
     spare_pool,
     state_since,
@@ -102,7 +104,15 @@ class Spares(Part):
             and (lease.at in verb.configured or self.use.may_return(lease))
         ]
         tests = {name: pool.tested for name, pool in self.pools.all.items() if pool.standby}
-        self.effects.reply(request, {"places": places, "tests": tests, "wanted": self._wanted(by_pool)})
+        claimed = sorted(filter(self._is_claimed, verb.configured))
+        self.effects.reply(
+            request, {"places": places, "tests": tests, "wanted": self._wanted(by_pool), "claimed": claimed}
+        )
+
+    def _is_claimed(self, address: int) -> bool:
+        """Whether a service has claimed an address that was a spare one. It keeps it on the interface."""
+        lease = self.leases.at(address) or self.register.at(address)
+        return lease is not None and as_claimed(lease).class_ == STATIC and lease.host == self.settings.name
 
     def _advance(self, lease: Lease, seen: KeepSpares) -> None:
         """Change the state of an address if what the daemon has seen demands it."""

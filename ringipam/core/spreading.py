@@ -31,7 +31,6 @@ from ringipam.messages import (
     CompareMembers,
     CompareRegister,
     Digest,
-    DuplicateIdentity,
     Free,
     Members,
     Offer,
@@ -112,7 +111,6 @@ class Spreading(Part):
             Members: self.members_told,
             RecallQuery: self.asked_to_recall,
             Recall: self.recalled,
-            DuplicateIdentity: self.duplicated,
         }
 
     def verbs(self) -> Verbs:
@@ -254,14 +252,6 @@ class Spreading(Part):
         for name in self.shared.namesakes:
             if sum(name_of(peer) == name for peer in (self.me, *self.members.others())) < 2:
                 self.shared.change({f"{NAMESAKES}{name}": ""})
-
-    def duplicated(self, sender: str, rival: DuplicateIdentity) -> None:
-        """`sender` has met another process with this peer's identity (safety.md S13)."""
-        if rival.nonce != self.history.commits.nonce:
-            self.history.fence(
-                f"{sender} has met another host with this host's identity: one runs from a copy of the other's data."
-                " Stop the copy and move its data away; then `ringipam rejoin` brings the original back as a new peer"
-            )
 
     def asked_to_recall(self, sender: str, query: RecallQuery) -> None:
         self.effects.send(sender, self._links.recall(sender))

@@ -26,13 +26,14 @@ from ringipam.address import Cidr, Range, address_text, parse_address
 from ringipam.config import parse_endpoint
 from ringipam.core.effects import Effects
 from ringipam.core.members import Members
+from ringipam.core.needs import FOUND, HAD, HAD_MS, OWN
 from ringipam.core.settings import Settings, name_of
 from ringipam.core.shared import SharedDocuments
 from ringipam.errors import RequestError
 from ringipam.ring.intervals import difference, merged, to_ranges
 from ringipam.ring.space import Space
 
-OWN = "its own address"
+HOUR_MS = 3_600_000
 VALID_MS = 600_000
 """How long the result of a search counts."""
 AGAIN_MS = 10_000
@@ -43,9 +44,9 @@ WANTED_MAX = 1_024
 SILENT_MS = 15_000
 """Without news from the daemon for this long, nothing is searched, and addresses are issued all the same."""
 SEARCHED = "searched/"
-"""The documents that name the mode of a group, and the addresses outside the ranges which it had."""
+"""The documents that name the mode of a group, and its addresses outside the ranges that were up."""
 GONE = "gone"
-"""Ends the content of such a document once the group was deleted."""
+"""In such a document, addresses that the group has no more come after this word."""
 ACCEPTED = "accepted/"
 """The documents that name addresses of which an operator accepts the answer."""
 
@@ -60,9 +61,17 @@ class Stranger(NamedTuple):
     """When it answered last."""
 
 
+class Need(NamedTuple):
+    host: str
+    use: str
+
+    def __str__(self) -> str:
+        return f"{self.host}, as {self.use}"
+
+
 class Strangers:
     def __init__(self, settings: Settings, shared: SharedDocuments, members: Members, effects: Effects) -> None:
-        self._me = settings.name
+        self._me = settings.peer
         self._shared = shared
         self._members = members
         self._effects = effects
@@ -81,34 +90,46 @@ class Strangers:
         self._searched: set[int] = set()
         """Those that the daemon searches for at the moment."""
         self._needed_for: object = None
-        self._needed: dict[int, str] = {}
+        self._needed: dict[int, Need] = {}
         self._spans: tuple[Range, ...] = ()
 
     # ── what members need ────────────────────────────────────────────────────────────────────────
 
     @property
-    def needed(self) -> Mapping[int, str]:
-        """The addresses that members need themselves, and what for."""
-        key = self._shared.needs, self._members.departures, len(self._members)
+    def needed(self) -> Mapping[int, Need]:
+        """The addresses that members need themselves, and those that they had some days ago."""
+        near = self.near
+        at = self._shared.needs_changes, self._members.departures, len(self._members), self._effects.now // HOUR_MS
+        key = *at, near
         if key != self._needed_for:
             self._needed_for = key
-            names = {self._me, *map(name_of, self._members.others())}
+            present = {self._me, *self._members.others()}
             self._needed = {
-                address: f"{name}, as {use}"
-                for name, needs in sorted(self._shared.needs.items())
-                if name in names
+                address: Need(name_of(peer), use if peer in present else HAD)
+                for peer, needs in sorted(self._shared.needs.items(), key=lambda one: (one[0] in present, one[0]))
                 for address, use in needs.items()
+                if (peer in present or (use in {OWN, HAD} and self._is_missed(peer)))
+                and not (peer == self._me and use == FOUND and any(address in one.range for one in near))
             }
+            for peer in present:  # this counts more than what others say of such an address
+                own = {at for at, use in self._shared.needs.get(peer, {}).items() if use == OWN}
+                if peer not in self._shared.needs and (address := self._address_of(peer)):
+                    own.add(address)  # it has told nothing yet
+                self._needed |= dict.fromkeys(own, Need(name_of(peer), OWN))
             self._spans = tuple(to_ranges(sorted(self._needed)))
         return self._needed
+
+    def _is_missed(self, peer: str) -> bool:
+        """Whether a host that has left or was removed may come back with its addresses, or still uses them."""
+        return self._members.unreachable_s(peer, self._effects.now) * 1_000 < HAD_MS
 
     # ── questions ────────────────────────────────────────────────────────────────────────────────
 
     def user(self, address: int) -> str:
         """Return what else uses an address, or ""."""
         # A next hop or a name server can be a container or a group. It is issued to nobody who does not ask for it.
-        if (need := self.needed.get(address, "")).endswith(OWN):
-            return need
+        if (need := self.needed.get(address)) is not None and need.use == OWN:
+            return str(need)
         if self.is_groups(address):
             return ""
         found = self.taken.get(address)
@@ -117,8 +138,11 @@ class Strangers:
     def is_groups(self, address: int) -> bool:
         """Whether a group has had this address. Then a member answers, or did so when it died."""
         group = self._shared.group_at.get(address)
-        had = self._shared.contents.get(f"{SEARCHED}{group}", "") if group is not None else ""
-        return address_text(address) in had.split() and GONE not in had.split()
+        return group is not None and address_text(address) in self.searched(group)
+
+    def searched(self, group: str) -> list[str]:
+        """The mode of a group, and its addresses outside the ranges that were up."""
+        return self._shared.contents.get(f"{SEARCHED}{group}", "").partition(GONE)[0].split()
 
     def is_accepted(self, address: int) -> bool:
         """Whether an operator has said that this answer is fine."""
@@ -126,13 +150,14 @@ class Strangers:
         accepted = self._shared.contents.get(f"{ACCEPTED}{address_text(address)}", "")
         return found is not None and accepted.partition(" ")[0] == found.answer.partition(" ")[0]  # the MAC address
 
-    def accept(self, within: Range) -> list[int]:
-        """Use addresses although something answers for them, as an operator says. Returns which."""
-        found = list(self.taken.irange(within.start, within.end - 1))
-        if found:
-            self._shared.change({f"{ACCEPTED}{address_text(at)}": self.taken[at].answer for at in found})
-            self._clear.update(dict.fromkeys(found, self._effects.now + VALID_MS))
-        return found
+    def accept(self, address: int) -> bool:
+        """Use an address although something answers for it, as an operator says. Returns whether something does."""
+        need = self.needed.get(address)
+        if (found := self.taken.get(address)) is None or (need is not None and need.use == OWN):
+            return False
+        self._shared.change({f"{ACCEPTED}{address_text(address)}": found.answer})
+        self._clear[address] = self._effects.now + VALID_MS
+        return True
 
     def without(self, pieces: Sequence[Range]) -> Sequence[Range]:
         """The parts of these ranges that nobody else is known to use."""
@@ -152,25 +177,29 @@ class Strangers:
         """The networks in which this host searches."""
         if self._effects.now >= self._heard_ms + SILENT_MS:
             return ()
-        key = self._told, self._shared.needs, len(self._members)
+        key = self._told, self._shared.needs_changes, len(self._members)
         if key != self._near_for:
             self._near_for = key
             own, bridges = self._told
             # Behind a bridge are others, too, if a member is. That is unknown until all have said what they need.
             members = set(self._members_addresses())
-            silent = not self._shared.needs.keys() >= set(map(name_of, self._members.others()))
+            silent = not self._shared.needs.keys() >= set(self._members.others())
             outer = (nets for nets in bridges if silent or any(at in one.range for one in nets for at in members))
             self._near = (*own, *(one for nets in outer for one in nets))
         return self._near
 
     def _members_addresses(self) -> Iterator[int]:
-        for name, needs in self._shared.needs.items():
-            if name != self._me:
+        for peer, needs in self._shared.needs.items():
+            if peer != self._me:
                 yield from (address for address, use in needs.items() if use == OWN)
-        for peer in self._members.others():
-            member = self._members.get(peer)
-            with suppress(RequestError):
-                yield parse_address(parse_endpoint(member.address)[0] if member is not None else "")
+        yield from filter(None, map(self._address_of, self._members.others()))
+
+    def _address_of(self, peer: str) -> int:
+        """Return the address at which a peer is reached, or 0 if that is a name."""
+        member = self._members.get(peer)
+        with suppress(RequestError):
+            return parse_address(parse_endpoint(member.address)[0]) if member is not None else 0
+        return 0
 
     def must_search(self, start: int, end: int) -> bool:
         """Whether `[start, end)` contains addresses that have to be searched for first. Begins with that."""
@@ -259,7 +288,6 @@ class Strangers:
         self.forget_old()
         if (near, bridged) != self._told:
             self._clear.clear()
-            self.taken.clear()
             self.wanted, self._searched = {}, set()
             self._effects.retry_requests = True
         self._told, self._heard_ms = (near, bridged), now

@@ -18,6 +18,7 @@ An address must never be in `space` while it is held. So only this file changes 
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
+from functools import partial
 from typing import NamedTuple
 
 from ringipam.address import Cidr, Range, address_text, parse_address
@@ -27,6 +28,7 @@ from ringipam.core.events import LeaseEnded
 from ringipam.core.history import History
 from ringipam.core.leases import LeaseBook, exclude_each_other
 from ringipam.core.members import Members
+from ringipam.core.needs import OWN
 from ringipam.core.possession import EPOCH_JUMP_MAX, RANGES_PER_MESSAGE_MAX, Possession
 from ringipam.core.ranges import Ranges
 from ringipam.core.register import Register
@@ -37,6 +39,7 @@ from ringipam.errors import PeerError
 from ringipam.lease import BLOCK, LASTING, NAMED, STATIC, Lease, group_id
 from ringipam.messages import COUNTER_MAX, Free, Registration, Rest
 from ringipam.ring.intervals import Intervals, covering_ranges, difference, merged, to_ranges
+from ringipam.ring.quarantine import Rows
 from ringipam.ring.space import Space
 
 OFFERED = "offered "
@@ -96,6 +99,8 @@ class Use:
         self._offered = {parse_address(text): until for text in offered}
         """Address that a machine may still use → until when."""
         taken = iter(map(int, stored.meta.get(TAKEN, "").split()))
+        self._objections: dict[int, int] = {}
+        """Address that has a holder → until when another host may say that it has the address, too."""
         self._taken = Intervals(zip(taken, taken, strict=True))
         if possession.cluster:
             self._fill(stored)
@@ -165,6 +170,17 @@ class Use:
         owner = self._possession.ring.at(address).owner
         return owner in self._history.former and not self._members.reachable(owner)
 
+    def take_over_lease_of_former(self, start: int, end: int) -> bool:
+        """Whether this host may record who has these addresses, as they belong to what it was before its data was lost.
+
+        Nobody issues them before that peer is removed.
+        """
+        owners = self._possession.ring.owners(start, end)
+        if not owners or any(self._shared.successor_of(owner) != self._me for owner in owners):
+            return False
+        self._history.add_former(owners)
+        return True
+
     def owned_elsewhere(self) -> dict[Range, Lease]:
         """Leased addresses that this peer does not own, for example after a rejoin."""
         in_blocks = (piece for one in self._ranges.all for piece in self._leases.in_blocks(*one.range))
@@ -223,13 +239,14 @@ class Use:
     def _never_issued(self, one: Cidr) -> Iterator[Range]:
         """The addresses of a range that this host does not issue, even if it possesses them."""
         in_pools = (both for span in self._shared.pools.never_issued if (both := one.range.intersect(span)))
-        return merged((*self._ranges.reserved[one], *in_pools))
+        strangers = difference([one.range], self._strangers.without([one.range]))
+        return merged(sorted((*self._ranges.reserved[one], *in_pools, *strangers)))
 
     def free_of(self, range_: Cidr) -> int:
         """How many addresses of a range are free here, plus what the reachable hosts last reported."""
         members = self._members
         others = (member for member in members.all() if member.peer != self._me and members.reachable(member.peer))
-        return dict(self.available())[range_.start] + sum(member.free_at(range_.start) for member in others)
+        return dict(self.available())[range_.start] + sum(member.free_in(range_) for member in others)
 
     # ── who gets what is free ────────────────────────────────────────────────────────────────────
 
@@ -238,13 +255,36 @@ class Use:
 
         A free address is preferred to a resting one.
         """
+        return self._strangers.pick(self.space, self._strangers.without(pieces), waiting, self._named_until)
+
+    @property
+    def _named_until(self) -> tuple[int, int]:
+        """When the rests end of addresses that somebody asked for by name, and that others would get by now."""
         now, cold_ms = self._effects.now, self._settings.quarantine_ms
-        named = now + cold_ms + 1, now + self._settings.named_ms - cold_ms  # when the rests of such addresses end
-        return self._strangers.pick(self.space, self._strangers.without(pieces), waiting, named)
+        return now + cold_ms + 1, now + self._settings.named_ms - cold_ms
+
+    def choose_block(self, within: Range, size: int, taken: Sequence[Range]) -> int | None:
+        """Return the start of a free block, or else of one with addresses that somebody has asked for by name."""
+        taken = [*taken, *difference([within], self._strangers.without([within]))]
+        if (start := self.space.first_free_block(*within, size, taken)) is not None:
+            return start
+        first, last = self._named_until
+        named = [
+            Range(*rest[:2]) for rest in self.space.resting(*within) if first <= rest.until <= last and not rest.strict
+        ]
+        if not named:
+            return None
+        pieces = difference(merged(sorted((*self.space.free.within(*within), *named))), merged(sorted(taken)))
+        blocks = ((-(-start // size) * size, end) for start, end in pieces)
+        return next((start for start, end in blocks if start + size <= end), None)
 
     def must_search(self, start: int, end: int) -> bool:
         """Whether strangers have to be searched for before somebody gets `[start, end)`. Begins with that."""
         return self._strangers.must_search(start, end)
+
+    def must_rest(self, start: int, end: int) -> bool:
+        """Whether somebody may have one of these addresses, and has not been heard yet. Nobody begins to use them."""
+        return self.space.has_strict_rest(start, end)
 
     def without_strangers(self, pieces: Sequence[Range]) -> Sequence[Range]:
         """The parts of `pieces` that no stranger is known to use."""
@@ -253,6 +293,11 @@ class Use:
     def stranger(self, address: int) -> str:
         """Return what uses an address without a lease, as far as this host knows, or ""."""
         return self._strangers.user(address)
+
+    def own_of_another(self, address: int) -> str | None:
+        """Return which other host has an address by itself, or None."""
+        need = self._strangers.needed.get(address)
+        return str(need) if need is not None and need.use == OWN and need.host != self._settings.name else None
 
     def look_ahead(self) -> None:
         """Search for strangers at the addresses that are issued next."""
@@ -264,6 +309,10 @@ class Use:
 
     def begin(self, lease: Lease) -> None:
         """Store a new lease of this host. Its address was free, claimed, or is known from a copy."""
+        for rival in [
+            one for one in self._history.rivals.values() if one.id == lease.id and one.subnet == lease.subnet
+        ]:
+            self._history.end_rival(rival)
         self._take(lease)
         self._leases.add(lease)
         self._effects.change(PutLease(lease))
@@ -299,21 +348,32 @@ class Use:
     def _take(self, lease: Lease) -> None:
         self._strangers.begins(lease.at)
         if self._ranges.of(lease.at) is not None:
-            self._effects.store_rests(self.space.remove(lease.at, lease.at + 1))
+            self._effects.store_rests(self._hold(lease.at))
+
+    def _hold(self, address: int) -> Rows:
+        """Take an address that has a holder out of `space`. If that ends soon, a strict rest goes on."""
+        if rest := next(self.space.resting(address, address + 1), None):
+            self._objections[address] = rest.until if rest.strict else 0
+        return self.space.remove(address, address + 1)
 
     def end(self, lease: Lease) -> bool:
         """Delete a lease of this host. Returns whether this host may issue its addresses again."""
         self._leases.remove(lease)
         self._strangers.begins(lease.at)
         self._effects.change(DropLease(lease.lease))
-        self._effects.emit(LeaseEnded(lease, self._effects.now))
+        self._effects.emit(LeaseEnded(lease, self._effects.now + self._effects.behind_ms))
+        for rival in list(self._history.rivals.values()):
+            if exclude_each_other(rival, lease) and not any(
+                map(partial(exclude_each_other, rival), self.held(*rival.span))
+            ):
+                self.begin(rival)
         return self.free(*lease.span, was_named=lease.class_ == STATIC or NAMED in lease.labels)
 
     def end_lasting(self, change: Registration) -> Registration:
         """End a lease that all hosts know, after they have confirmed that. Returns the change that tells them."""
         ended = change._replace(number=change.number + 1, held=False)
         self._register.put(ended)
-        self._effects.emit(LeaseEnded(change.lease, self._effects.now))
+        self._effects.emit(LeaseEnded(change.lease, self._effects.now + self._effects.behind_ms))
         self._note_offer(ended)
         self.free(change.address, change.address + 1)
         return ended
@@ -358,9 +418,13 @@ class Use:
             held = (Range(lease.at, lease.at + 1) for lease in self._held_at(start, end))
             holes = merged((*held, *self._ranges.excluded.within(start, end)))
             pieces = difference(self._possession.undoubted(start, end), holes)
+        now, until = self._effects.now, self._objections.pop(start, 0)
         rest_ms = self._settings.named_ms if was_named else self._settings.quarantine_ms
         for piece in pieces:
-            if rest_ms:
+            if until > now and start == piece[0] and end - start == 1:
+                until = max(until, now + self._settings.quarantine_ms)
+                self._effects.store_rests(self.space.rest(*piece, until, strict=True))
+            elif rest_ms:
                 self._effects.store_rests(self.space.rest(*piece, self._effects.now + rest_ms))
             else:
                 self.space.add(*piece)
@@ -382,7 +446,7 @@ class Use:
         for lo, hi in (*self._ranges.excluded.within(start, end), *self._possession.in_conflict.within(start, end)):
             rows(self.space.remove(lo, hi))
         for lease in (*self._held_at(start, end), *(one for at, one in self._reserved.items() if start <= at < end)):
-            rows(self.space.remove(lease.at, lease.at + 1))
+            rows(self._hold(lease.at))
 
     def reserve(self, lease: Lease) -> None:
         """Give an address to nobody else, if this host gets it."""
@@ -405,7 +469,9 @@ class Use:
 
     def wake(self) -> None:
         """Free the addresses whose rest has ended."""
-        self._effects.store_rests(self.space.wake(self._effects.now))
+        woken = self.space.wake(self._effects.now)
+        self._effects.store_rests(woken)
+        self._effects.retry_requests |= bool(woken.dropped)
 
     def took(self, pieces: Iterable[Range]) -> None:
         """An operator lets this host take over addresses, although it may not know who has a lasting lease there."""

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from datetime import UTC, datetime
+from collections.abc import Iterator
 from typing import Any
 
 from ringipam.address import ALL_ADDRESSES, Cidr, address_text
@@ -14,6 +14,7 @@ from ringipam.core.groups import Groups
 from ringipam.core.leaving import Leaving
 from ringipam.core.links import Links
 from ringipam.core.machines import Machines
+from ringipam.core.needs import OWN
 from ringipam.core.obstacles import Obstacles
 from ringipam.core.part import Part, Verbs
 from ringipam.core.planner import Planner
@@ -23,7 +24,7 @@ from ringipam.core.settings import name_of
 from ringipam.core.spares import Spares
 from ringipam.core.state import State
 from ringipam.core.usage import Usage
-from ringipam.lease import BLOCK, FOREIGN, Lease, is_device, state_since, time_text
+from ringipam.lease import BLOCK, FOREIGN, STATIC, Lease, is_device, state_since, time_text
 from ringipam.messages import Health, Member, Standing
 from ringipam.verbs import Show
 
@@ -101,6 +102,7 @@ class Views(Part):
                 *self._doubts(),
                 *self.shared.warnings(),
                 *self._machines.warnings(),
+                *self._groups.warnings(),
             ],
         }
 
@@ -157,23 +159,17 @@ class Views(Part):
         """Warnings about members, conflicts, and addresses that cannot be issued yet."""
         members = self.members
         found = [FOUNDED_ALONE] if self._election.only_member and not self._links.refusals(alone=False) else []
-        alive = {name_of(peer): peer for peer in (*members.others(), self.me) if members.reachable(peer)}
-        namesakes = self.shared.namesakes
-        former = [
-            peer
-            for peer in members.others()
-            if not members.reachable(peer) and alive.get(name_of(peer), peer) != peer and name_of(peer) not in namesakes
-        ]
+        former = {peer: after for peer in members.others() if (after := self.shared.successor_of(peer))}
         found += [
             f"two hosts are called {name}: on one of them run `ringipam leave`, then start it with an empty data"
             " directory and another --name"
-            for name in sorted(namesakes)
+            for name in sorted(self.shared.namesakes)
             if sum(name_of(peer) == name for peer in (self.me, *members.others())) > 1
         ]
         if former:
             # One command for all, as a removal waits for every member that it does not name.
             peers = " ".join(former)
-            came_back = ", ".join(f"{peer} came back as {alive[name_of(peer)]}" for peer in former)
+            came_back = ", ".join(f"{peer} came back as {after}" for peer, after in former.items())
             found.append(
                 f"{came_back} and may have lost leases. Once nothing there uses an address that `ringipam list` there"
                 " does not show (claim it again, or stop that), free the old ranges:"
@@ -277,24 +273,42 @@ class Views(Part):
                 "last": address_text(conflict.end - 1),
                 "peers": list(conflict.peers),
                 "leases": [lease.as_json() for lease in self.use.held(conflict.start, conflict.end)],
-                "since": time_text(datetime.fromtimestamp(conflict.since_ms // 1000, UTC)),
+                "since": time_text(self.effects.date(conflict.since_ms)),
                 "advice": self._advice(conflict),
             }
             for conflict in sorted((*self.possession.conflicts.values(), *self._disputes.carried()))
         ]
         shown += [self._with_stranger(lease) for lease in self._spares.left_alone()]
+        shown += self._own_addresses()
         return {"conflicts": shown + [self._stranger(at) for at in self.strangers.taken if self.use.stranger(at)]}
 
+    def _own_addresses(self) -> Iterator[dict[str, object]]:
+        """The addresses that were leased here, and that another host has got by itself since."""
+        for address, need in self.strangers.needed.items():
+            lease = self.leases.at(address) or self.leases.block_over(address)
+            is_known = lease is None or lease.class_ == STATIC or FOREIGN in lease.labels
+            if need.use == OWN and lease is not None and not is_known:
+                yield {
+                    "first": address_text(address),
+                    "last": address_text(address),
+                    "peers": [],
+                    "leases": [lease.as_json()],
+                    "since": time_text(lease.since),
+                    "used_by": str(need),
+                    "advice": f"{need.host} has the address of {lease.id} itself: give one of them another address",
+                }
+
     def _stranger(self, address: int) -> dict[str, object]:
-        since = datetime.fromtimestamp(self.strangers.taken[address].since_ms // 1000, UTC)
+        since = self.effects.date(self.strangers.taken[address].since_ms)
         return {
             "first": address_text(address),
             "last": address_text(address),
             "peers": [],
             "leases": [],
             "since": time_text(since),
-            "advice": f"{self.use.stranger(address)} uses it without a lease, so it is issued to nobody. If that is"
-            " wrong, run `ringipam conflicts resolve` for it",
+            "used_by": self.use.stranger(address),
+            "advice": "addresses that something uses without a lease are issued to nobody. If an answer is wrong, run"
+            " `ringipam conflicts resolve ADDRESS`",
         }
 
     def _advice(self, conflict: Conflict) -> str:
@@ -303,6 +317,12 @@ class Views(Part):
                 f"resolved by hand; it is issued again once {' and '.join(waits_for)} was heard and did not object. If"
                 " that host is off for good, remove it"
             )
+        for address, rival in self.history.rivals.items():
+            if conflict.start <= address < conflict.end:
+                return (
+                    f"{rival.id} had it before the data of this host was lost, and may still use it. Restart one of"
+                    " the two, then run `ringipam conflicts resolve ADDRESS --take` here"
+                )
         return (
             f"shown by {conflict.source}; nothing is issued there. If two containers use an address, `ringipam release`"
             " one of them. Then `ringipam conflicts resolve` it: first with --take on the host whose container keeps"

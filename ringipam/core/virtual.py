@@ -22,7 +22,7 @@ from ringipam.address import address_text
 from ringipam.core.part import Part
 from ringipam.core.settings import NEVER
 from ringipam.core.state import State
-from ringipam.core.strangers import GONE, SEARCHED
+from ringipam.core.strangers import SEARCHED
 from ringipam.lease import ENDING, MODE, Lease, group_id
 from ringipam.messages import Registration
 from ringipam.plan import AVAILABLE, MAJORITY, Group
@@ -71,7 +71,7 @@ class VirtualAddresses(Part):
         if lease.id != group_id(name) or ENDING in lease.labels:
             return False
         mode = lease.labels.get(MODE, "")  # "" if an earlier release has made the lease
-        if (not mode and group.mode == AVAILABLE) or (mode == CHANGING and group.mode != AVAILABLE):
+        if (not mode and group.mode == AVAILABLE) or (mode in (AVAILABLE, CHANGING) and group.mode != AVAILABLE):
             return address in self.use.configured
         return mode in ("", group.mode or MAJORITY)
 
@@ -87,8 +87,7 @@ class VirtualAddresses(Part):
         """Tell all hosts which addresses outside the ranges a group had, so that they take them over at once."""
         for name, group in self.shared.plan.group.items():
             up = sorted(address_text(at) for at, *_ in group.placed if at in configured and self.ranges.of(at) is None)
-            known = self.shared.contents.get(f"{SEARCHED}{name}", "").split()
-            if up and (GONE in known or not {group.mode, *up} <= {*known}):
+            if up and not {group.mode, *up} <= {*self.strangers.searched(name)}:
                 self.shared.change({f"{SEARCHED}{name}": " ".join([group.mode, *up])})
 
     def unleased(self, name: str, group: Group) -> list[tuple[int, int]]:

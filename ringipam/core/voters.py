@@ -165,8 +165,11 @@ class Voters(Part):
         """Return the next set: one more voter if some are missing or lost, or else one less."""
         current = self.current.members
         lost = [voter for voter in current if self._is_lost(voter)]
-        size = _wanted_size(1 + len(self.members.others()))
-        spare = sorted(peer for peer in self.members.others() if peer not in current and self.members.reachable(peer))
+        others = [peer for peer in self.members.others() if not self.shared.successor_of(peer)]
+        size = _wanted_size(1 + len(others))
+        # A host that has just started does not answer yet, and a majority could be missing.
+        steady = (peer for peer in others if self.members.alive_ms(peer, self.effects.now) >= 2 * SUPPORT_MS)
+        spare = sorted(peer for peer in steady if peer not in current)
         if len(current) - len(lost) < size and len(current) <= size and spare:
             return (*current, spare[0])
         if len(current) > size:
@@ -179,6 +182,8 @@ class Voters(Part):
             return True
         if voter == self.me or self.members.reachable(voter):
             return False
+        if self.shared.successor_of(voter):
+            return True  # its host came back without its data
         return self.members.unreachable_s(voter, self.effects.now) * 1000 >= LOST_MS
 
     def _ask(self, message: AskVote) -> None:

@@ -171,7 +171,7 @@ class Membership:
         if known is None:
             self._known[member.peer] = _Known(member, now)
         else:
-            if (member.health is Health.ALIVE) is not (known.member.health is Health.ALIVE):
+            if departs or (member.health is Health.ALIVE) is not (known.member.health is Health.ALIVE):
                 known.since_ms = now
             known.member = member
         self.roster.put(member)

@@ -28,6 +28,8 @@ SEARCHES, SEARCH_S = 3, 0.1
 """How often another user of an address is searched for, and how long it may take to answer."""
 WATCHED_MAX = 150
 """How many free addresses are watched. With more than 200 in all, the kernel passes on everything."""
+SHOWN_S = 60.0
+"""How long `status` shows another user of an address after it was heard."""
 DEFEND_S = 10.0
 """If another host claims an address of this one, it is announced again at most this often."""
 COLLECT_S = 15.0
@@ -66,6 +68,8 @@ class Announcements:
         """Device and address that this host would like to have → the MAC address of another host that has it."""
         self._free: dict[tuple[int, int], None] = {}
         """Device and address that nobody had when it was searched for."""
+        self._rivals: dict[int, tuple[str, float]] = {}
+        """Address that is up here → who else uses it, and when that was noticed last."""
         self.on_claim: Callable[[int, int, str], None] | None = None
         """Called with device, address and MAC address if somebody claims one of them."""
         self._has_changed = False
@@ -170,6 +174,14 @@ class Announcements:
         self._has_changed = False
         self._listener.watch([*self._sought, *self._free, *(one[:2] for one in self._until_s)])
 
+    def warnings(self) -> list[str]:
+        """The addresses that are up here and that another machine uses, too."""
+        return [
+            f"{address_text(address)}, which is up here, is also used by {mac}: remove it from that machine"
+            for address, (mac, seen_s) in self._rivals.items()
+            if now_s() < seen_s + SHOWN_S
+        ]
+
     def repeat(self) -> None:
         """Announce all addresses now. Hosts have come back, and may have announced them meanwhile."""
         self._schedule(self._until_s, 0.0)
@@ -194,6 +206,7 @@ class Announcements:
                 self._defended_s[place] = now_s()
                 self._schedule([place], 0.0)
                 mac = claim.mac.hex(":")
+                self._rivals[place.address] = mac, now_s()
                 logger.warning("%s, which is up here, is also used by %s", address_text(place.address), mac)
 
     async def _collect(self) -> None:

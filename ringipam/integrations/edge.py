@@ -81,6 +81,8 @@ BOOT_ID = Path("/proc/sys/kernel/random/boot_id")
 CHECK_S = 1.0
 COMPARE_S = 10.0
 """How often leases and routes are compared."""
+READS_MAX = 5
+"""How often all routes are read until none changes meanwhile."""
 RECOVERY_S = 10.0
 """How long requests wait after a start until this host knows its leases, if the routes show that some are missing."""
 RANDOM_TRIES = 64
@@ -267,6 +269,9 @@ class EdgeAsker:
         while not tries or trio.current_time() < due_s:
             tries += 1
             address = self._pick(place)
+            if address is None:
+                self._numbers = None  # the kernel need not tell of all deleted routes: read them again
+                address = self._pick(place)
             if address is None and isinstance(verb, ClaimAddress):
                 raise InUseError(f"{address_text(verb.address)} is in use: a route leads to it")
             if address is None:
@@ -369,8 +374,13 @@ class EdgeAsker:
         """Return the numbers of all tickets, by encoded address."""
         changes = self._changes.read()
         if changes is None or self._numbers is None:
-            self._numbers = {}
-            changes = [(True, route) for route in routes(self._netlink, 0, [socket.AF_INET6])]
+            self._numbers, changes = {}, []
+            for _ in range(READS_MAX):
+                changes += [(True, route) for route in routes(self._netlink, 0, [socket.AF_INET6])]
+                meanwhile = self._changes.read()
+                if meanwhile == []:
+                    break  # while routes change, the kernel leaves out others
+                changes += meanwhile or []
         for is_new, route in changes:
             start = route.destination.start
             ticket = read_ticket(start) if route.destination.size == 1 else None

@@ -18,12 +18,14 @@ from ringipam.address import Cidr, address_text, enclosing, family_of, parse_add
 from ringipam.codec.limits import NEXT_HOPS_MAX
 from ringipam.config import Config, parse_endpoint
 from ringipam.errors import RequestError, RingIpamError
+from ringipam.integrations.strangers import name_servers
 from ringipam.kernel import firewall
 from ringipam.kernel.addresses import Interface, addresses
 from ringipam.kernel.netlink import INTERFACES, ROUTES, Changes, Netlink
-from ringipam.kernel.routes import Route, delete_route, put_route, routes, way_to
+from ringipam.kernel.routes import PROTOCOL, Route, delete_route, put_route, reaches_elsewhere, routes, way_to
+from ringipam.kernel.sockets import NETLINK_SOCK_DIAG, connected_addresses
 from ringipam.server.routes import Asker
-from ringipam.verbs import FindRoutes, FoundRoutes
+from ringipam.verbs import FindRoutes, FoundRoutes, Why
 
 CHECK_S = 0.5
 """How soon a change of the ring or a deleted route is noticed."""
@@ -33,6 +35,7 @@ LOOK_S = 5.0
 """How often this host's addresses and firewall are checked."""
 RESOLVE_S = 10.0
 """How often the names of other hosts are looked up."""
+FOREIGN_MAX, NAMED_MAX = 16, 5
 LINK_LOCAL = parse_cidr("fe80::/10").range
 
 logger = logging.getLogger("ringipam")
@@ -67,6 +70,11 @@ class RouteKeeper:
         """This host's ranges. Packets to unused addresses end here, and do not go on to another router."""
         self._others: tuple[Entry, ...] = ()
         """The ranges of other hosts, in mode `direct`."""
+        self._near: tuple[Cidr, ...] = ()
+        """The networks that this host shares with others."""
+        self._foreign: dict[int, None] = {}
+        """Addresses in the ranges that this host reaches by another route, such as that of an operator. They stay here
+        until a restart, as the operator may come again."""
         self._refused: dict[Cidr, str] = {}
         """Prefixes whose route the kernel refuses, and why."""
         self._rules: object = None
@@ -100,6 +108,12 @@ class RouteKeeper:
         """Say which hosts have no route, unless all have none: then the hosts have no common network."""
         missing = {entry.host for entry in self._shown if entry.reason or entry.prefix in self._refused}
         found = list(self._problems.values())
+        if self._foreign:
+            named = ", ".join(map(address_text, list(self._foreign)[:NAMED_MAX]))
+            found.append(
+                f"this host talks to {named}, which lies in the cluster's ranges and is no container: routes leave"
+                " that out. Others in that network cannot reach this host: exclude it, or choose another range"
+            )
         if missing and self._refused.keys() < {entry.prefix for entry in self._shown if entry.route}:
             hosts = ", ".join(sorted(missing))
             found.append(f"no routes lead to containers on {hosts}: see `ringipam routes`")
@@ -124,12 +138,19 @@ class RouteKeeper:
                 is_due = now >= self._look_s
                 with suppress(RingIpamError):  # the disk fails, or the node is shutting down
                     is_due |= await self._ask(next_hops)
+                    if is_due and await self._note_foreign(netlink):
+                        await self._ask(next_hops)
                 with self._reporting("routes"):
                     if changes.any() or not self._addresses:
                         self._addresses, is_due = addresses(netlink), True
                     if route_changes.any() or is_due:
                         self._look_s = now  # so that all of this is repeated if the kernel refuses a part
                         next_hops = own_next_hops(netlink, self._addresses, self._hosts(), self._ranges)
+                        near = shared_networks(netlink, self._addresses, self._hosts())
+                        if near != self._near:
+                            self._near = near
+                            with suppress(RingIpamError):
+                                await self._ask(next_hops)
                         self._others = tuple(self._direct(netlink)) if self.mode == "direct" else ()
                         self._own = tuple(self._exported()) if self._hosts() else ()
                         self._keep(netlink, remove=now >= remove_from_s)
@@ -170,13 +191,38 @@ class RouteKeeper:
 
     async def _ask(self, next_hops: tuple[int, ...] | None) -> bool:
         """Ask the node for the routes, and tell it this host's next hops. Returns whether something changed."""
-        answer = await self._asker.ask(FindRoutes(next_hops))
+        answer = await self._asker.ask(FindRoutes(next_hops, frozenset(self._foreign), self._near))
         assert isinstance(answer, FoundRoutes)
         if answer is self._found:
             return False
         self._found = answer
         self._ranges.update(answer.ranges)
         return True
+
+    async def _note_foreign(self, netlink: Netlink) -> bool:
+        """Look for addresses in the ranges that this host reaches by another route. Returns whether there are new ones.
+
+        A route of ours would cut them off, and end the session of an operator who works from there.
+        """
+        known = len(self._foreign)
+        near = shared_networks(netlink, addresses(netlink), self._hosts())
+        found: set[int] = set()
+        servers = set(name_servers())
+        with self._reporting("routes"), Netlink(NETLINK_SOCK_DIAG) as sockets:
+            hops = {one.gateway for one in routes(netlink, 0) if one.protocol != PROTOCOL and one.gateway is not None}
+            found = {
+                address
+                for address in (connected_addresses(sockets) | hops | servers) - self._foreign.keys()
+                if any(address in one.range and reaches_elsewhere(netlink, address, one) for one in self._ranges)
+                and not any(address in network.range for network in near)
+            }
+        for address in found if len(self._foreign) + len(found) <= FOREIGN_MAX else ():
+            if address in servers:  # it can be a container
+                answer: Any = await self._asker.ask(Why(address))
+                if answer["leases"] or answer["missing"]:
+                    continue
+            self._foreign[address] = None
+        return len(self._foreign) > known
 
     def _hosts(self) -> set[int]:
         """Return the addresses of the other hosts, as far as they are known."""
@@ -256,13 +302,24 @@ def own_next_hops(
     Each link-local address comes after another one of its network. There, an address of IPv4 is the most likely one to
     be on a network of the other hosts.
     """
-    shared = {way.device for host in hosts if (way := way_to(netlink, host)) is not None and way.is_direct}
+    shared = _shared_devices(netlink, hosts)
     found = [
         (device, at in LINK_LOCAL, family_of(at) == 4, at)
         for device, at, _ in there
         if device in shared and not any(at in one.range for one in ranges)
     ]
     return tuple(at for *_, at in sorted(found)[:NEXT_HOPS_MAX])
+
+
+def shared_networks(netlink: Netlink, there: Iterable[Interface], hosts: Iterable[int]) -> tuple[Cidr, ...]:
+    """Return the networks of this host on which it reaches other hosts directly."""
+    shared = _shared_devices(netlink, hosts)
+    found = {enclosing(at, length) for device, at, length in there if device in shared}
+    return tuple(sorted(found, key=lambda network: network.start))
+
+
+def _shared_devices(netlink: Netlink, hosts: Iterable[int]) -> set[int]:
+    return {way.device for host in hosts if (way := way_to(netlink, host)) is not None and way.is_direct}
 
 
 def next_hop(netlink: Netlink, next_hops: tuple[int, ...], family: int) -> tuple[int, int] | None:

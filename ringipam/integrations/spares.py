@@ -160,12 +160,13 @@ class SpareKeeper:
         self._ask_s = now + ASK_S
         configured = frozenset(one.address for one in self._there)
         answer: Any = await self._asker.ask(KeepSpares(configured, *seen))
-        self._told = told if (answer["places"], self._present) == self._done_for else None
+        state = answer["places"], answer["claimed"], self._present
+        self._told = told if state == self._done_for else None
         self._tests = answer["tests"]
-        if (answer["places"], self._present) != self._done_for:
+        if state != self._done_for:
             self._set_places([Place(*one) for one in answer["places"]])
-            self._configure(table.netlink, sockets, announcements, nursery)
-            self._has_begun, self._done_for = True, None if self._left else (answer["places"], self._present)
+            self._configure(table.netlink, sockets, announcements, nursery, answer["claimed"])
+            self._has_begun, self._done_for = True, None if self._left else state
         if answer["wanted"] and not self._is_leasing:
             self._is_leasing = True
             nursery.start_soon(self._lease, answer["wanted"])
@@ -197,10 +198,15 @@ class SpareKeeper:
             self._tries.pop(first).cancel()
 
     def _configure(
-        self, netlink: Netlink, sockets: Netlink, announcements: Announcements, nursery: trio.Nursery
+        self,
+        netlink: Netlink,
+        sockets: Netlink,
+        announcements: Announcements,
+        nursery: trio.Nursery,
+        claimed: Iterable[int],
     ) -> None:
-        """Remove what belongs to no place, announce what is there, and begin to configure and test the rest."""
-        belong = {address for place in self._places.values() for address in place.addresses}
+        """Remove what belongs to no place and was not claimed, announce what is there, and begin to add the rest."""
+        belong = {address for place in self._places.values() for address in place.addresses} | {*claimed}
         ended = [one for one in self._there if one.address not in belong]
         used = {one.address for one in used_addresses(sockets)} if ended else set()
         self._left = sorted(one.address for one in ended if one.address in used)  # else a service would lose it

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import time
 from collections.abc import Collection, Iterable, Mapping
 from contextlib import suppress
 from pathlib import Path
@@ -12,19 +13,21 @@ from typing import Any
 import trio
 
 from ringipam.address import Cidr, parse_address, to_address
+from ringipam.core.needs import OWN
 from ringipam.errors import RequestError
 from ringipam.integrations.announcements import Announcements, going_on
 from ringipam.kernel.addresses import AddressTable, Present, networks
 from ringipam.kernel.links import Link, links
 from ringipam.kernel.neighbours import neighbours
+from ringipam.kernel.netlink import INTERFACES, Changes
 from ringipam.kernel.routes import PROTOCOL, routes
 from ringipam.server.routes import Asker
 from ringipam.verbs import LookAround
 
 ROUTES_S = 60.0
 """How often the next hops are read. A host can have thousands of routes."""
-QUIET_S = 10.0
-"""How long an interface may forward nothing after it came up, as its switch first looks for loops."""
+QUIET_S = 31.0
+"""How long an interface may forward nothing after it came up, as its switch first looks for loops (spanning tree)."""
 REPEAT_S = 1.0
 BATCH_MAX = 200
 """With more addresses at a time, the kernel does not filter the answers."""
@@ -32,6 +35,10 @@ CONTROLS = 16
 """If one network card answers for so many random addresses, too, it answers for all."""
 DISTRUST = 8
 """A card that answers for so many of the searched addresses is tested like that."""
+
+
+INSIDE = "veth", "tun"
+"""The kinds of interfaces that connect containers and virtual machines to a bridge."""
 
 
 class Surroundings:
@@ -45,8 +52,10 @@ class Surroundings:
         self._next_hops: set[int] = set()
         self._ways: set[int] = set()
         """The interfaces over which next hops are reached."""
+        self._outward: set[int] = set()
+        """The bridges with a port that leads out of this host."""
         self._routes_s = 0.0
-        self._up_s: dict[int, float] = {}
+        self._up_s: dict[int, float] | None = None
         """Interface → since when it is known to be up."""
         self._answers: dict[int, str] = {}
         """What the core has to hear next."""
@@ -57,7 +66,8 @@ class Surroundings:
             announcements.on_claim = self._claimed
 
     def warnings(self) -> list[str]:
-        return [
+        rivals = self._announcements.warnings() if self._announcements is not None else []
+        return rivals + [
             f"{mac} answers for every address of its network, so other users of addresses cannot be found there"
             for (_, mac), answers_all in self._proxies.items()
             if answers_all
@@ -65,6 +75,20 @@ class Surroundings:
 
     async def run(self, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         """Look around until cancelled. Reports when the core knows of the surroundings."""
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(self._notice_changes)
+            await self._look_around(task_status)
+
+    async def _notice_changes(self) -> None:
+        """Tell the core soon if an interface or an address comes or goes."""
+        with Changes(INTERFACES) as changes:
+            while True:
+                await trio.lowlevel.wait_readable(changes.fileno())
+                changes.any()
+                self._asking.cancel()
+                await trio.sleep(REPEAT_S)  # a host may start many containers
+
+    async def _look_around(self, task_status: trio.TaskStatus[None]) -> None:
         while True:
             near: Mapping[Cidr, Link] = {}
             search: Collection[int] | None = None
@@ -80,7 +104,11 @@ class Surroundings:
                 for network, link in near.items():
                     found = [address for address in search if address in network.range]
                     for at in range(0, len(found), BATCH_MAX):
-                        self._answers |= await self._search(link.number, network, found[at : at + BATCH_MAX])
+                        answers = await self._search(link.number, network, found[at : at + BATCH_MAX])
+                        self._answers |= answers
+                        if not answers:
+                            await trio.sleep(REPEAT_S)  # the core asks again
+                            break
 
     async def _ask(self, near: Mapping[Cidr, Link]) -> Collection[int]:
         """Tell the core what is known, and return the addresses to search for."""
@@ -88,7 +116,7 @@ class Surroundings:
         needs = self._needs()
         bridges: dict[int, list[Cidr]] = {}
         for network, link in near.items():
-            if link.kind == "bridge" and link.number not in self._ways:
+            if link.kind == "bridge" and link.number not in self._ways | self._outward:
                 bridges.setdefault(link.number, []).append(network)
         own = tuple(one for one, link in near.items() if link.number not in bridges)
         with trio.CancelScope() as self._asking:
@@ -101,9 +129,15 @@ class Surroundings:
         """Return the networks in which this daemon can search, with their interfaces."""
         if self._announcements is None:
             return {}
-        known = {link.number: link for link in links(self._table.netlink) if link.is_ethernet and link.is_running}
+        found = links(self._table.netlink)
+        self._outward = {link.bridge for link in found if link.kind not in INSIDE and link.is_running}
+        # With its card unplugged, a bridge still runs for the containers on it, but nobody else can answer.
+        cut = {link.bridge for link in found if link.kind not in INSIDE} - self._outward
+        known = {link.number: link for link in found if link.is_ethernet and link.is_running and link.number not in cut}
         now = trio.current_time()
-        self._up_s = {number: self._up_s.get(number, now) for number in known}
+        # What is up when the daemon starts is taken to be up since the machine has booted.
+        since = now if self._up_s is not None else now - time.clock_gettime(time.CLOCK_BOOTTIME)
+        self._up_s = {number: (self._up_s or {}).get(number, since) for number in known}
         return {network: known[device] for network, device in networks(self._table.read()) if device in known}
 
     def _needs(self) -> Mapping[int, str]:
@@ -113,18 +147,17 @@ class Surroundings:
             found = {one.gateway: one.device for one in routes(self._table.netlink, 0) if one.protocol != PROTOCOL}
             self._next_hops = {gateway for gateway in found if gateway is not None}
             self._ways = {found[gateway] for gateway in self._next_hops}
-        needs = dict.fromkeys(_name_servers(), "its name server") | dict.fromkeys(self._next_hops, "its next hop")
-        needs |= dict.fromkeys(_own(self._table.read()), "its own address")
+        needs = dict.fromkeys(name_servers(), "its name server") | dict.fromkeys(self._next_hops, "its next hop")
+        needs |= dict.fromkeys(_own(self._table.read()), OWN)
         return {address: use for address, use in needs.items() if _is_global(address)}
 
     async def _search(self, device: int, network: Cidr, addresses: Collection[int]) -> dict[int, str]:
-        """Return who answered for each address, or "" if nobody did."""
+        """Return who answered for each address, or "" if nobody did; nothing if that is not certain yet."""
         assert self._announcements is not None
-        while True:
-            found = await self._announcements.find_others(device, addresses)
-            if found or trio.current_time() >= self._up_s.get(device, 0.0) + QUIET_S or self._forwards(device):
-                break
-            await trio.sleep(REPEAT_S)
+        found = await self._announcements.find_others(device, addresses)
+        up_s = (self._up_s or {}).get(device, 0.0)
+        if not found and trio.current_time() < up_s + QUIET_S and not self._forwards(device):
+            return {}
         for mac in set(found.values()):
             if list(found.values()).count(mac) >= min(DISTRUST, len(addresses)) and (device, mac) not in self._proxies:
                 self._proxies[device, mac] = await self._answers_for_all(device, network, mac)
@@ -164,7 +197,7 @@ def _is_global(address: int) -> bool:
     return not (known.is_loopback or known.is_link_local or known.is_multicast or known.is_unspecified)
 
 
-def _name_servers(file: Path = Path("/etc/resolv.conf")) -> list[int]:
+def name_servers(file: Path = Path("/etc/resolv.conf")) -> list[int]:
     found = []
     try:
         lines = file.read_text(errors="replace").splitlines()

@@ -6,10 +6,10 @@ import errno
 import os
 import re
 import struct
-from collections.abc import Iterable, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from typing import NamedTuple
 
-from ringipam.address import Cidr, enclosing, parse_interface
+from ringipam.address import Cidr, enclosing, family_of, parse_interface
 from ringipam.kernel.links import index_of, keep_secondary_addresses
 from ringipam.kernel.netlink import (
     CREATE,
@@ -31,7 +31,8 @@ FOREVER = 0xFFFFFFFF
 
 NEW_ADDRESS, DELETE_ADDRESS, GET_ADDRESS = 20, 21, 22
 ADDRESS, LOCAL, LIFETIMES, FLAGS, TAG = 1, 2, 6, 8, 11
-TEMPORARY, UNCHECKED, DEPRECATED, TENTATIVE, PERMANENT, ROUTELESS = 0x01, 0x02, 0x20, 0x40, 0x80, 0x200
+SECONDARY = TEMPORARY = 0x01  # for IPv4, and for IPv6
+UNCHECKED, DEPRECATED, TENTATIVE, PERMANENT, ROUTELESS = 0x02, 0x20, 0x40, 0x80, 0x200
 HEAD = struct.Struct("=BBBBI")
 """struct ifaddrmsg: family, prefix length, flags, scope, device."""
 GONE = (errno.EADDRNOTAVAIL, errno.ENODEV, errno.ENXIO)
@@ -97,6 +98,20 @@ def networks(there: Iterable[Present]) -> list[tuple[Cidr, int]]:
     """Return the networks of this host with their devices, the smallest first. Our own addresses make none."""
     found = {(enclosing(*one.interface[1:]), one.interface.device) for one in there if not one.tag}
     return sorted(found, key=lambda network: network[0].size)
+
+
+def preceding(there: Collection[Present]) -> set[Interface]:
+    """Return our IPv4 addresses that come before the host's own of a network, so that it sends from ours.
+
+    That is so if its own was removed and set again meanwhile. Ours are then to be set again, too.
+    """
+    fours = [
+        (one, (one.interface.device, enclosing(*one.interface[1:])))
+        for one in there
+        if family_of(one.interface.address) == 4
+    ]
+    behind = {network for one, network in fours if not one.tag and one.flags & SECONDARY}
+    return {one.interface for one, network in fours if one.tag and not one.flags & SECONDARY and network in behind}
 
 
 def add_address(netlink: Netlink, link: str, interface: str) -> None:

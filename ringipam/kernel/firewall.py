@@ -17,8 +17,8 @@ from ringipam.address import Cidr
 PREFIX = "RINGIPAM-"
 """Of the names of our chains. Each daemon of a host has its own ones, named after its port."""
 PROGRAMS = {4: "iptables", 6: "ip6tables"}
-HOOKS = {"filter": "FORWARD", "nat": "POSTROUTING"}
-"""Table → the chain from which ours are called."""
+HOOKS = {"filter": "FORWARD", "nat": "POSTROUTING", "raw": "PREROUTING"}
+"""Table → the chain from which ours are called. Ours are in `raw` only if others are there, as since Docker 28."""
 LOCKED_S_MAX = 5
 """How long another program may hold the lock of iptables."""
 
@@ -36,7 +36,10 @@ def admit(port: int, ranges: Sequence[Cidr], hosts: Sequence[Cidr], devices: Seq
         names = [json.dumps(device, ensure_ascii=False) for device in devices]  # they may contain quotes
         ways = [f"{way} {name} -s {one}" for name in names for way in ("-i", "-o") for one in known]
         lines = []
-        for table, sources, accepted in ("filter", ways, known), ("nat", [f"-s {one}" for one in inside], inside):
+        arriving = [way for way in ways if way.startswith("-i")]
+        rules = {"filter": (ways, known), "nat": ([f"-s {one}" for one in inside], inside), "raw": (arriving, inside)}
+        for table in _tables(program):
+            sources, accepted = rules[table]
             lines += [f"*{table}", f":{chain} - [0:0]", f":{targets} - [0:0]"]
             lines += [f"-A {chain} {source} -j {targets}" for source in sources]
             lines += [f"-A {targets} -d {target} -j ACCEPT" for target in accepted]
@@ -49,7 +52,7 @@ def admit(port: int, ranges: Sequence[Cidr], hosts: Sequence[Cidr], devices: Seq
 def are_first(port: int, families: Iterable[int]) -> bool:
     """Return whether our rules still come before all others. Docker puts those of a new network before them."""
     for program in [PROGRAMS[family] for family in families if shutil.which(PROGRAMS[family])]:
-        for table, hook in HOOKS.items():
+        for table, hook in ((table, HOOKS[table]) for table in _tables(program)):
             ours = takewhile(lambda call: f" -j {PREFIX}" in call, _calls(program, table))
             if f"{hook} -j {PREFIX}{port}" not in ours:
                 return False
@@ -59,13 +62,22 @@ def are_first(port: int, families: Iterable[int]) -> bool:
 def withdraw() -> None:
     """Remove the rules of all daemons. Raises OSError."""
     for program in filter(shutil.which, PROGRAMS.values()):
-        for table in HOOKS:
+        for table in _tables(program):
             rules = _run(program, "-t", table, "-S").splitlines()
             if chains := [rule[3:] for rule in rules if rule.startswith(f"-N {PREFIX}")]:
                 calls = [f"-D {call}" for call in _calls(program, table) if f" -j {PREFIX}" in call]
                 removed = [f"{verb} {chain}" for verb in ("-F", "-X") for chain in chains]
                 lines = [f"*{table}", *calls, *removed, "COMMIT"]
                 _run(f"{program}-restore", "--noflush", text="\n".join(lines) + "\n")
+
+
+def _tables(program: str) -> list[str]:
+    """Return the tables in which our rules are needed."""
+    try:
+        has_raw = bool(_calls(program, "raw"))
+    except OSError:  # the kernel lacks it
+        has_raw = False
+    return [table for table in HOOKS if table != "raw" or has_raw]
 
 
 def _calls(program: str, table: str) -> list[str]:

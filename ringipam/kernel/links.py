@@ -78,6 +78,8 @@ class Link(NamedTuple):
     is_ethernet: bool
     """Whether its neighbours are found by ARP or neighbour discovery."""
     is_running: bool
+    bridge: int
+    """The number of the bridge or bond that it is a port of, or 0."""
 
 
 def links(netlink: Netlink) -> list[Link]:
@@ -88,7 +90,8 @@ def links(netlink: Netlink) -> list[Link]:
         told = attributes(entry, HEAD.size)
         kind = attributes(told.get(INFO, b""), 0).get(KIND, b"").rstrip(b"\0").decode()
         is_ethernet = hardware == ETHERNET and not flags & (LOOPBACK | NOARP)
-        found.append(Link(index, kind, is_ethernet, flags & RUNNING != 0))
+        master = NUMBER.unpack(told[MASTER])[0] if MASTER in told else 0
+        found.append(Link(index, kind, is_ethernet, flags & RUNNING != 0, master))
     return found
 
 

@@ -83,6 +83,10 @@ class Changes(WithSocket):
         self._socket = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW | socket.SOCK_NONBLOCK, socket.NETLINK_ROUTE)
         self._socket.bind((0, groups))
 
+    def fileno(self) -> int:
+        """Return the descriptor that is readable after a change."""
+        return self._socket.fileno()
+
     def any(self) -> bool:
         """Return whether something has changed since the last call."""
         found = False

@@ -167,6 +167,20 @@ def leads_elsewhere(netlink: Netlink, address: int) -> bool | None:
     return bool(length == 8 * len(pack_address(address)) and owner != PROTOCOL)
 
 
+def reaches_elsewhere(netlink: Netlink, address: int, within: Cidr) -> bool:
+    """Return whether packets to an address of `within` take a larger route that is not ours."""
+    try:
+        entry = _find(netlink, address, MATCHING)
+    except OSError as error:
+        if error.errno in REFUSED:
+            return False
+        raise
+    if entry is None:
+        return False
+    _, length, _, _, _, owner, _, kind, _ = HEAD.unpack_from(entry)
+    return bool(length < within.prefix_len and owner != PROTOCOL and kind == UNICAST)
+
+
 def delete_route(netlink: Netlink, route: Route) -> None:
     """Delete the route with this destination, protocol and metric, if it is there."""
     try:

@@ -21,6 +21,7 @@ SYN_RECEIVED, TIME_WAIT, NEW_SYN_RECEIVED = 3, 6, 12
 LISTEN = 1 << 10
 STATES = 0xFFFFFFFF & ~(1 << SYN_RECEIVED | 1 << TIME_WAIT | 1 << NEW_SYN_RECEIVED)
 """Without connections that are over, or that a flood could begin."""
+OPEN = 1 << 1
 FAMILIES = {socket.AF_INET: 4, socket.AF_INET6: 16}
 
 
@@ -41,6 +42,19 @@ def used_addresses(netlink: Netlink, *, connections: bool = True) -> Iterator[Us
                 local, _, inode = ANSWER.unpack_from(entry)
                 if any(local[:size]):
                     yield Used(read_address(local[:size]), inode)
+
+
+def connected_addresses(netlink: Netlink) -> set[int]:
+    """Return the remote addresses of all open TCP connections.
+
+    `netlink` is a connection with `NETLINK_SOCK_DIAG`.
+    """
+    found = set()
+    for family, size in FAMILIES.items():
+        for entry in netlink.entries(SOCK_DIAG_BY_FAMILY, REQUEST.pack(family, socket.IPPROTO_TCP, 0, OPEN)):
+            _, remote, _ = ANSWER.unpack_from(entry)
+            found.add(read_address(remote[:size]))
+    return found
 
 
 def processes_of(inodes: Collection[int]) -> dict[int, str]:

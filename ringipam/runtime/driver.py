@@ -193,6 +193,7 @@ class Driver:
         if self._stopped:
             return
         try:
+            self._peer.note_clock(self._clock.behind_ms())
             effects = self._peer.step(event, self._clock.now())
         except PeerError:
             raise

@@ -38,8 +38,8 @@ def initial_changes(config: Config, stored: Stored, random_bits: Callable[[int],
     if unknown:
         raise StoreError(
             f"the ring of this host manages {', '.join(map(str, known))}, not {', '.join(unknown)}: start"
-            " without that --iprange, then `ringipam range add` gives it to all hosts; or move"
-            f" {config.data_dir} away to start as a new peer"
+            " without that --iprange. `ringipam range add` gives it to all hosts, if it is no mistake. Only if nothing"
+            f" uses an address of this host, you can also move {config.data_dir} away to start as a new peer"
         )
     return ()
 

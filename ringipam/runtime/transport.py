@@ -23,16 +23,25 @@ HANDSHAKE_S = 3.0
 LINKS_MAX = 1024
 ACCEPT_PAUSE_S = 0.1
 FLUSH_LOOK_S = 0.01
+SEGMENT_MAX = 1220
+"""Packets then have at most 1,280 bytes, which any IPv6 path carries, and so does a VPN.
+
+Larger ones can be lost without a word: where a firewall drops the ICMP messages that would say that they do not fit.
+"""
 
 
 async def open_listeners(endpoint: str) -> list[trio.SocketListener]:
     """Listen on `HOST:PORT`. With port 0, any free port is used. Raises RequestError."""
     host, port = parse_endpoint(endpoint)
     try:
-        return await trio.open_tcp_listeners(port, host=host or None)
+        listeners = await trio.open_tcp_listeners(port, host=host or None)
     except (OSError, ValueError) as error:  # ValueError: an invalid host name
         why = _first_error_text(error)
         raise RequestError(f"cannot listen on {endpoint}: {why}") from None
+    for listener in listeners:
+        # This counts for both directions of each accepted connection.
+        listener.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_MAXSEG, SEGMENT_MAX)
+    return listeners
 
 
 def bound_to(listener: trio.SocketListener) -> tuple[str, int]:

@@ -22,7 +22,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from ringipam.address import Range, address_text
 from ringipam.core.durable import BeginAnew, Change, PutMeta, PutRound
 from ringipam.core.events import Effect, Event
-from ringipam.lease import BLOCK, MODE, SPARE, lasting_class, machine_of
+from ringipam.lease import BLOCK, MODE, SPARE, STATIC, lasting_class, machine_of
 from ringipam.plan import AVAILABLE
 from ringipam.ring.intervals import Intervals
 from ringipam.verbs import Release, RemoveMachine, RemovePeers
@@ -108,7 +108,7 @@ class EachAddressHasOneUser(Checker):
     def users(self, span: Range) -> Iterator[Use]:
         """Everybody who uses an address of this span now."""
         for use in list(self._told.values()):
-            if use.span.intersect(span) is not None and not (use.host and self.is_off(use.host)):
+            if use.span.intersect(span) is not None and not self.is_off(self._known_by(use)):
                 yield use
         for address in range(*span):
             for source in self.sources:
@@ -209,9 +209,16 @@ class EachAddressHasOneUser(Checker):
             concerned = address in lapse.addresses or offering & lapse.hosts
             if concerned and hosts & lapse.hosts and not self._heard(lapse.noticed_ms):
                 return lapse.why
+        if hosts & self.world.doubts.copies.keys() and self.world.doubts.excuses_lease(address):
+            return "a copy of a disk is in use"
         joined_ms = [self._rings.since_ms[use.host] for use in (new, old) if use.host in self._rings.since_ms]
-        if self._ring_of(new) != self._ring_of(old) or not all(map(self._heard, joined_ms)):
+        joins = any(
+            self._rings.of.get(use.host, self._ring(use.host)) != self._ring(use.host) for use in (new, old) if use.host
+        )
+        if joins or self._ring_of(new) != self._ring_of(old) or not all(map(self._heard, joined_ms)):
             return "two rings"
+        if new.host == old.host in self._wiped and new.lease is not None and new.lease.class_ == STATIC:
+            return "somebody has claimed the address of a container that its host has forgotten"
         # Container engines never use an id again.
         again = new.host in self._wiped and new.holder in self._former.get(address, ())
         return "an id was used again after a disk was lost" if again else ""

@@ -25,7 +25,7 @@ EVENTS_MAX = 60_000
 """The limit of events for each host, as a mutant can keep a run from ending. A sound run takes about 5,000, or 20,000
 with all features."""
 SEEDS = range(400)
-STATES_MAX = 400_000
+STATES_MAX = 1_200_000
 """The limit of explored states."""
 CHECK = ("tests/core", "-m", "not slow", "--hypothesis-profile", "quick")
 """The tests of `make check` that run the core."""

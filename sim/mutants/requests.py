@@ -29,7 +29,7 @@ MUTANTS = (
         "S7",
         "A claim succeeds whoever owns the address.",
         ("LeasesInsidePossession", "NoAddressLeasedTwice"),
-        (Edit(Allocator._find_claimed, "if self.possession.possesses(*exactly):", "if True:"),),
+        (Edit(Allocator._find_possessed, "if self.possession.possesses(*exactly):", "if True:"),),
     ),
     Mutant(
         "claim-of-the-same-id-elsewhere",
@@ -38,7 +38,7 @@ MUTANTS = (
         ("LeasesInsidePossession", "NoAddressLeasedTwice"),
         (
             Edit(
-                Allocator._find_claimed,
+                Allocator._find_possessed,
                 "        if denied is not None and denied.reason is Denial.IN_USE:",
                 "        if denied is not None and denied.holder == verb.id:\n"
                 "            return _Found(verb.address, subnet)\n"
@@ -194,7 +194,7 @@ MUTANTS = (
             ),
             Edit(Searches.deadline, "due = min(due, search.asked.due_ms)", "pass"),
         ),
-        shown=Shown(37, seconds=60, faults="loss,lose-grants,lose-denials,gone-for-good,crash"),
+        shown=Shown(67, seconds=60, faults="loss,lose-grants,lose-denials,gone-for-good,crash"),
         standard=False,
     ),
     Mutant(

@@ -56,7 +56,7 @@ MUTANTS = (
         "design, possession",
         "An address that is issued stays among the free ones.",
         ("exception", "NoAddressLeasedTwice", "NothingLeaks", "RisesFromEveryRecord"),
-        (Edit(Use._take, "self._effects.store_rests(self.space.remove(lease.at, lease.at + 1))", "pass"),),
+        (Edit(Use._take, "self._effects.store_rests(self._hold(lease.at))", "pass"),),
     ),
     Mutant(
         "released-and-lost",

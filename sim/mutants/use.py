@@ -45,6 +45,11 @@ MUTANTS = (
         Edit(Resolutions._agrees, "return self.members.gone(peer) or any(", "return True or any("),
     ),
     _mutant(
+        "no-time-to-object",
+        "A group or a fixed container gets an address whose former holder was not heard yet.",
+        Edit(Use.must_rest, "return self.space.has_strict_rest(start, end)", "return False"),
+    ),
+    _mutant(
         "free-before-the-release-is-confirmed",
         "The address of a user is free as soon as somebody asks for its release.",
         Edit(

@@ -8,7 +8,8 @@ import sys
 
 import pytest
 
-from ringipam.cli.output import age_text, print_table, size_text
+from ringipam.cli.output import print_table, size_text
+from ringipam.lease import age_text
 
 LAUNCH = (sys.executable, "-m", "ringipam", "launch")
 

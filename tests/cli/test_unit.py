@@ -64,3 +64,26 @@ def test_systemd_understands_the_unit(run: Run, tmp_path: Path) -> None:
     done = subprocess.run(["systemd-analyze", "verify", str(path)], capture_output=True, text=True, check=False)
 
     assert (done.returncode, done.stderr) == (0, "")
+
+
+@pytest.mark.root
+@pytest.mark.skipif(shutil.which("iptables-legacy") is None, reason="needs iptables-legacy")
+def test_the_user_of_the_unit_may_change_rules_with_iptables_legacy() -> None:
+    before = read(TEMPLATE.read_text())["Service"]["ExecStartPre"].removeprefix("+-").replace("ringipam", "nogroup")
+    rights = "+net_admin,+net_raw"
+    user = f"setpriv --reuid nobody --regid nogroup --clear-groups --inh-caps {rights} --ambient-caps {rights}"
+    script = f"""
+        mount -t tmpfs tmpfs /run
+        {before} || exit 9
+        mount -o remount,ro /run
+        {user} iptables-legacy -A FORWARD -j ACCEPT
+    """
+
+    done = subprocess.run(
+        ["unshare", "--mount", "--net", "--propagation", "private", "sh", "-c", script],
+        capture_output=True,
+        text=True,
+        check=False,
+    )
+
+    assert (done.returncode, done.stderr) == (0, "")

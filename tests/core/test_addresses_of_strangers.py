@@ -11,11 +11,12 @@ from solo import Solo, ip
 from test_weave_defects import B
 
 from ringipam.address import Cidr, parse_cidr
+from ringipam.core.needs import HAD_MS
 from ringipam.core.settings import name_of
 from ringipam.core.strangers import AGAIN_MS, AHEAD, SILENT_MS, VALID_MS
-from ringipam.errors import InUseError, RingIpamError
+from ringipam.errors import InUseError, NoSpaceError, NotFoundError, RingIpamError
 from ringipam.lease import FOREIGN
-from ringipam.messages import DocumentVersion, Members
+from ringipam.messages import DocumentVersion, Health, Member, Members, Standing
 from ringipam.plan import Group, Plan, Pool
 from ringipam.verbs import (
     Allocate,
@@ -67,6 +68,7 @@ class Network:
         request = self.solo.ask(verb)
         if request not in self.solo.answers:
             self.look()
+            self.solo.wait(200)
         return self.solo.answers[request]
 
 
@@ -114,8 +116,8 @@ def test_behind_a_bridge_strangers_are_searched_if_another_member_may_be_there()
     unknown = Network(solo, "10.0.0.1", near=(), bridged=(NEAR,))
     assert allocate(unknown) == "10.0.0.2"
 
-    said = '{"192.0.2.1":"its own address"}'
-    solo.receive(B, Members((), (), (DocumentVersion(f"needs/{name_of(B)}", 1, B, said),)))
+    said = '{"its own address":"192.0.2.1"}'
+    solo.receive(B, Members((), (), (DocumentVersion(f"needs/{B}", 1, B, said),)))
     elsewhere = Network(solo, near=(), bridged=(NEAR,))
     assert elsewhere.searched == []
 
@@ -129,6 +131,51 @@ def test_nobody_gets_the_own_address_of_a_member() -> None:
     refused = network.answer(ClaimAddress("c2", ip("10.0.0.1"), 24, 5_000, class_="container", is_new=True))
     assert isinstance(refused, InUseError)
     assert "its own address" in refused.message
+
+
+def test_a_host_keeps_its_own_addresses_while_they_are_not_there() -> None:
+    """Its interface is down for a moment, or it boots and waits for its DHCP server."""
+    network = Network(Solo(), near=())
+    for _ in range(15):
+        network.look(needs={ip("10.0.0.1"): "its own address"})
+        network.solo.wait(5_000)
+    network.look(needs={})
+    network.solo.wait(5_000)
+    assert allocate(network, "c1") == "10.0.0.2"
+
+    network.solo.restart()
+    assert allocate(network, "c2") == "10.0.0.3"
+    assert allocate(Network(network.solo, near=()), "c3") == "10.0.0.4"
+
+    asked_for = network.answer(ClaimAddress("c4", ip("10.0.0.1"), 24, 5_000, class_="container", is_new=True))
+    assert isinstance(asked_for, Leased), "who asks for it gets it"
+
+
+def test_a_host_that_was_removed_can_come_back_with_its_addresses() -> None:
+    solo = Solo()
+    solo.link(B)
+    said = '{"its own address":"10.0.0.1-10.0.0.3"}'
+    solo.receive(B, Members((), (), (DocumentVersion(f"needs/{B}", 1, B, said),)))
+    solo.receive(B, Members((Member(B, "b:6783", 50, Health.DEAD, (), Standing.REMOVED),), ()))
+
+    assert allocate(Network(solo, near=())) == "10.0.0.4"
+    solo.now += HAD_MS
+    assert allocate(Network(solo, near=()), "c2") == "10.0.0.1"
+
+
+def test_a_host_that_gets_the_address_of_a_container_by_itself_is_shown_as_a_conflict() -> None:
+    solo = Solo()
+    solo.link(B)
+    network = Network(solo, near=())
+    assert allocate(network) == "10.0.0.1"
+    said = '{"its own address":"10.0.0.1"}'
+    solo.receive(B, Members((), (), (DocumentVersion(f"needs/{B}", 1, B, said),)))
+
+    (shown,) = solo.answer(Show.CONFLICTS)["conflicts"]  # type: ignore[index, call-overload]
+
+    assert shown["first"] == "10.0.0.1"
+    assert name_of(B) in shown["advice"]
+    assert "c1" in shown["advice"]
 
 
 def test_a_fixed_address_is_refused_to_a_new_container_and_given_to_what_runs_already() -> None:
@@ -194,7 +241,7 @@ def test_conflicts_shows_who_answered_and_an_operator_can_accept_it() -> None:
     network = Network(Solo(), "10.0.0.1")
     (shown,) = network.solo.answer(Show.CONFLICTS)["conflicts"]  # type: ignore[index, call-overload]
     assert shown["first"] == "10.0.0.1"
-    assert PRINTER in shown["advice"]
+    assert shown["used_by"] == PRINTER
 
     assert isinstance(network.solo.answer(Resolve(ip("10.0.0.1"), ip("10.0.0.1") + 1)), dict)
 
@@ -220,13 +267,26 @@ def test_a_virtual_address_that_a_stranger_has_does_not_come_up(address: str) ->
     solo = Solo()
     solo.settings = replace(solo.settings, copies=1)
     solo.restart()
-    network = Network(solo, address.partition("/")[0], near=(NEAR, parse_cidr("192.0.2.0/24")))
-    network.answer(Apply(Plan(group={"web": Group((address,), mode="available")})))
+    network = Network(solo, address.partition("/")[0], near=())
+    plan = Plan(group={"web": Group((address,), mode="available")})
+    network.answer(Apply(plan))
+    network.near = NEAR, parse_cidr("192.0.2.0/24")
+    network.look()
 
     assert not is_up(network)
     network.strangers.clear()
     network.solo.wait(AGAIN_MS)
     assert is_up(network)
+
+
+def test_a_plan_with_a_virtual_address_of_a_stranger_is_refused_while_the_stranger_is_there() -> None:
+    network = Network(Solo(), "10.0.0.50")
+    plan = Plan(group={"web": Group(("10.0.0.50/24",))})
+
+    assert isinstance(network.answer(Apply(plan)), InUseError)
+    network.strangers.clear()
+    network.solo.wait(AGAIN_MS)
+    assert isinstance(network.answer(Apply(plan)), dict)
 
 
 def test_if_a_host_dies_as_it_takes_a_group_the_others_do_not_mistake_it_for_a_stranger() -> None:
@@ -295,10 +355,23 @@ def test_a_group_that_is_added_again_does_not_come_up_over_a_printer() -> None:
     network.solo.answer(KeepGroups(frozenset()))
     network.solo.wait(VALID_MS)
     network.strangers.add(ip("192.0.2.50"))
+    network.look()
 
-    network.answer(Apply(plan))
+    assert isinstance(network.answer(Apply(plan)), InUseError)
 
-    assert not is_up(network)
+
+def test_an_address_that_its_group_had_some_time_ago_is_searched_like_any_other() -> None:
+    network = Network(Solo(), near=(parse_cidr("192.0.2.0/24"),))
+    both = Plan(group={"web": Group(("192.0.2.50/24", "192.0.2.51/24"), mode="available")})
+    network.answer(Apply(both))
+    assert is_up(network)
+    network.answer(Apply(Plan(group={"web": Group(("192.0.2.50/24",), mode="available")})))
+    network.solo.answer(KeepGroups(frozenset({ip("192.0.2.50")})))
+    network.solo.wait(VALID_MS)
+    network.strangers.add(ip("192.0.2.51"))
+    network.look()
+
+    assert isinstance(network.answer(Apply(both)), InUseError)
 
 
 def test_a_network_that_disappears_during_a_search_ends_that() -> None:
@@ -311,6 +384,14 @@ def test_a_network_that_disappears_during_a_search_ends_that() -> None:
     assert isinstance(network.solo.answers[request], Leased)
 
 
+def test_a_short_loss_of_the_link_forgets_no_stranger() -> None:
+    network = Network(Solo(), "10.0.0.1")
+    network.near = ()
+    network.look()
+
+    assert allocate(network) == "10.0.0.2"
+
+
 def test_a_block_that_is_too_large_to_search_is_issued_at_once() -> None:
     network = Network(Solo("fd00::/64"), near=(parse_cidr("fd00::/64"),))
 
@@ -319,6 +400,91 @@ def test_a_block_that_is_too_large_to_search_is_issued_at_once() -> None:
 
 def test_addresses_whose_answers_were_accepted_are_issued() -> None:
     network = Network(Solo("10.0.0.0/29"), *(f"10.0.0.{number}" for number in range(1, 7)))
-    network.solo.answer(Resolve(ip("10.0.0.1"), ip("10.0.0.4")))
+    assert isinstance(network.solo.answer(Resolve(ip("10.0.0.1"), ip("10.0.0.4"))), NotFoundError), "one at a time"
+    for number in (1, 2, 3):
+        network.solo.answer(Resolve(ip(f"10.0.0.{number}"), ip(f"10.0.0.{number}") + 1))
 
     assert [allocate(network, holder) for holder in "abc"] == ["10.0.0.1", "10.0.0.2", "10.0.0.3"]
+
+
+def test_a_range_that_is_full_of_strangers_says_so() -> None:
+    network = Network(Solo("10.0.0.0/29"), *(f"10.0.0.{number}" for number in range(1, 7)))
+
+    refused = network.answer(Allocate("c1", None, 5_000))
+
+    assert isinstance(refused, NoSpaceError)
+    assert "ringipam conflicts" in refused.message
+    status: Any = network.solo.answer(Show.STATUS)
+    assert status["ranges"][0]["free"] == 0
+
+
+def test_addresses_that_were_asked_for_by_name_prevent_no_new_block() -> None:
+    solo = Solo("10.0.0.0/28")
+    for number in range(1, 15):
+        at = ip(f"10.0.0.{number}")
+        assert isinstance(solo.answer(ClaimAddress(f"c{number}", at, 28, 5_000, class_="static")), Leased)
+    for number in range(1, 15):
+        solo.answer(Release(f"c{number}"))
+    assert not isinstance(solo.answer(AllocateBlock("net", 30, None, 5_000)), Leased), "they rest"
+
+    solo.wait(30_000)
+
+    assert isinstance(solo.answer(AllocateBlock("net", 30, None, 5_000)), Leased)
+
+
+def test_an_address_that_a_host_had_for_a_moment_only_is_free() -> None:
+    """A network of containers was deleted, and its bridge had an address for a moment longer."""
+    network = Network(Solo(), near=())
+    network.look(needs={ip("10.0.0.1"): "its own address"})
+    network.solo.wait(5_000)
+    network.look(needs={})
+    network.solo.wait(5_000)
+
+    assert allocate(network) == "10.0.0.1"
+
+
+def test_an_own_address_that_was_claimed_for_its_host_stays_with_that_when_the_host_is_removed() -> None:
+    solo = Solo()
+    solo.settings = replace(solo.settings, address="me:6783")
+    network = Network(solo, near=())
+    assert isinstance(network.answer(ClaimAddress("host-me", ip("10.0.0.1"), 24, 5_000)), Leased)
+
+    network.look(needs={ip("10.0.0.1"): "its own address"})
+    solo.wait(5_000)
+
+    assert "10.0.0.1" in solo.peer.shared.contents[f"needs/{solo.settings.peer}"]
+
+
+def test_the_own_address_of_another_host_cannot_be_claimed() -> None:
+    solo = Solo()
+    solo.link(B)
+    said = '{"its own address":"10.0.0.1"}'
+    solo.receive(B, Members((), (), (DocumentVersion(f"needs/{B}", 1, B, said),)))
+
+    refused = Network(solo, near=()).answer(ClaimAddress("db", ip("10.0.0.1"), 24, 5_000))
+
+    assert isinstance(refused, InUseError)
+    assert name_of(B) in refused.message
+
+
+def test_a_device_that_was_found_is_remembered_until_its_network_can_be_searched_again() -> None:
+    """The host reboots, and has no address of its own yet when its containers start."""
+    network = Network(Solo(), "10.0.0.1")
+    network.look()
+    network.solo.wait(5_000)
+    network.solo.restart()
+    early = Network(network.solo, near=())
+
+    assert allocate(early) == "10.0.0.2"
+    later = Network(network.solo)  # the device is gone
+    assert allocate(later, "c2") == "10.0.0.1"
+
+
+def test_a_router_that_boots_more_slowly_than_the_host_keeps_its_address() -> None:
+    network = Network(Solo(), near=())
+    for _ in range(15):
+        network.look(needs={ip("10.0.0.1"): "its next hop"})
+        network.solo.wait(5_000)
+    network.solo.restart()
+
+    assert allocate(Network(network.solo, near=())) == "10.0.0.2"

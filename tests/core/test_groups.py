@@ -17,7 +17,7 @@ from ringipam.core.voters import SUPPORT_MS
 from ringipam.errors import RingIpamError
 from ringipam.messages import DocumentVersion, Health, Member, Members, Seen, Serving
 from ringipam.plan import Group, Plan, Pool, without_contested
-from ringipam.verbs import Apply, KeepGroups, Leave, MoveGroup, Neighbour, Prime, RemovePeers, ShareNeighbours
+from ringipam.verbs import Apply, Drain, KeepGroups, Leave, MoveGroup, Neighbour, Prime, RemovePeers, ShareNeighbours
 from sim.cluster import World
 from sim.virtual import Kernels
 
@@ -258,11 +258,12 @@ def having() -> Holder:
 
 def test_v3_support_is_given_up_only_when_the_address_is_down() -> None:
     host = having()
-    host.solo.answer(KeepGroups(host.present, ("web",)))
+    host.solo.answer(Drain())
+    host.solo.answer(KeepGroups(host.present))
     host.solo.wait(600)
     assert host.given_up() == []
 
-    host.solo.answer(KeepGroups(frozenset(), ("web",)))
+    host.solo.answer(KeepGroups(frozenset()))
 
     assert [message.addresses for message in host.given_up()] == [(WEB,)]
 
@@ -283,9 +284,11 @@ def test_v3_an_address_counts_as_up_from_when_the_daemon_was_told_that_it_may_be
 def test_v3_answers_that_come_after_the_release_do_not_count() -> None:
     host = having()
     late = host.beat().number
-    host.solo.answer(KeepGroups(host.present, ("web",)))
+    host.solo.answer(Drain())
+    host.solo.answer(KeepGroups(host.present))
     host.solo.wait(600)
-    host.solo.answer(KeepGroups(frozenset(), ("web",)))
+    host.solo.answer(KeepGroups(frozenset()))
+    host.solo.answer(Drain(on=False))
     host.solo.answer(KeepGroups(frozenset()))
     host.solo.wait(600)
     assert host.beat().number > late
@@ -426,3 +429,16 @@ def test_after_a_partition_one_of_two_hosts_with_the_same_name_keeps_the_group()
     world.run_for(20_000)
 
     assert len(kernels.up(WEB)) == 1
+
+
+def test_a_group_stays_up_if_its_check_fails_on_all_hosts() -> None:
+    """The check may name a command that no host has."""
+    host = having()
+
+    for _ in range(20):
+        host.solo.answer(KeepGroups(host.present, ("web",)))
+        host.solo.wait(100)
+
+    assert host.given_up() == []
+    answer: Any = host.solo.answer(KeepGroups(host.present, ("web",)))
+    assert answer["up"]

@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+import pytest
 from holders import allocate_all, answer, in_doubt
+from msgspec.structs import replace
 from solo import ip
 from test_replicas import SOON_MS, allocate, world_of
 
 from ringipam.address import address_text, parse_cidr
+from ringipam.errors import RequestTimeoutError
 from ringipam.verbs import (
     Allocate,
     AllocateBlock,
@@ -144,3 +147,47 @@ def test_a_host_that_has_just_returned_takes_nothing_over_before_it_knows_the_us
     world.run_for(60_000)
 
     assert "10.0.0.70" in str(answer(world, "h1", Leases("user:eve")))
+
+
+@pytest.mark.parametrize("kind", ["container", "group", "block"])
+def test_what_begins_to_use_an_address_waits_until_former_holders_had_time_to_object(kind: str) -> None:
+    """h2 was removed although it runs, and nobody has heard it. It still has the address."""
+    world = world_of(address_range="10.0.0.0/27", checked=False)
+    [lease] = allocate(world, "h2", ["stays"])
+    cut_off(world, "h2")
+    assert isinstance(answer(world, "h1", RemovePeers((world.hosts["h2"].settings.peer,), 10_000, off=True)), dict)
+    claim = ClaimAddress("c1", lease.at, 27, 5_000, is_new=True)
+    verbs: dict[str, Verb] = {
+        "container": claim,
+        "group": replace(claim, id="group:web", is_new=False),
+        "block": AllocateBlock("net", 30, parse_cidr(f"{lease.address}/30"), 5_000),
+    }
+
+    refused = answer(world, "h1", verbs[kind])
+    runs_already = answer(world, "h1", replace(claim, id="found", is_new=False))
+    issued = allocate_all(world, "h1") if kind == "container" else {}
+
+    assert isinstance(refused, RequestTimeoutError)
+    assert "may not have stopped yet" in str(refused)
+    assert isinstance(runs_already, Leased)
+    answer(world, "h1", Release("found"))
+    if issued:
+        assert not isinstance(answer(world, "h1", Allocate("next", None, 1_000)), Leased), "its rest goes on"
+    for holder in issued.values():
+        answer(world, "h1", Release(holder))
+    world.run_for(65_000)
+    assert isinstance(answer(world, "h1", verbs[kind]), Leased)
+
+
+def test_an_address_that_was_taken_over_rests_although_its_container_ends_at_once() -> None:
+    """The range is full, so the next container gets every address whose rest can be cut short."""
+    world, address = conflict()
+    world.network.mend_all()
+    world.run_for(12_000)
+    assert isinstance(answer(world, "h1", Resolve(address, address + 1, take=True)), dict)
+    allocate_all(world, "h1")
+
+    answer(world, "h1", Release("moves"))
+
+    refused = answer(world, "h1", Allocate("next", None, 5_000))
+    assert not isinstance(refused, Leased), "h2 has the address, and could not say so yet"

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Literal
+from typing import Any, Literal
 
 import pytest
 from holders import Daemons, allocate_all, answer, apply, in_doubt
@@ -12,7 +12,7 @@ from ringipam.address import parse_cidr
 from ringipam.errors import InUseError
 from ringipam.lease import spare_id
 from ringipam.plan import Group
-from ringipam.verbs import AddRange, Allocate, AllocateBlock, ClaimAddress, Leased, MoveGroup
+from ringipam.verbs import AddRange, Allocate, AllocateBlock, ClaimAddress, Leased, MoveGroup, Show
 from sim.cluster import World
 
 Mode = Literal["majority", "available"]
@@ -158,3 +158,30 @@ def test_a_group_takes_no_address_out_of_a_block_of_spare_addresses() -> None:
 
     assert daemons.up(ip("10.0.0.27")) == []
     assert not isinstance(answer(world, "h2", ClaimAddress("c", ip("10.0.0.28"), 29, 5_000)), Leased)
+
+
+@pytest.mark.parametrize("mode", ["", "available"])
+def test_a_group_without_a_mode_gets_a_majority_once_there_are_three_hosts(mode: Literal["", "available"]) -> None:
+    world = World(hosts=3, copies=1, address_range="10.0.0.0/24", init="consensus=2", checked=False, start=False)
+    daemons = Daemons(world)
+    for host in ("h1", "h2"):
+        world.hosts[host].start()
+    assert isinstance(answer(world, "h1", Allocate("first", None, 20_000)), Leased)
+    apply(world, "h1", web=Group(("10.0.0.9/24", "192.0.2.9/24"), prefer="h1", mode=mode))
+    world.run_for(10_000)
+    assert mode_of(world) == "available"
+    addresses = ip("10.0.0.9"), ip("192.0.2.9")
+    before = [daemons.up(at) for at in addresses]
+    assert all(before)
+
+    world.hosts["h3"].start()
+    for _ in range(200):
+        world.run_for(100)
+        assert [daemons.up(at) for at in addresses] == before, "no client notices"
+
+    assert mode_of(world) == (mode or "majority")
+
+
+def mode_of(world: World) -> str:
+    found: Any = answer(world, "h1", Show.GROUPS)
+    return str(found["groups"][0]["mode"])

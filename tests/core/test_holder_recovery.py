@@ -5,19 +5,24 @@ from __future__ import annotations
 from dataclasses import replace
 
 import pytest
-from holders import answer, in_doubt
+from holders import allocate_all, answer, in_doubt
 from test_replicas import SOON_MS, allocate, leases_on, world_of
 
+from ringipam.address import parse_address, to_address
 from ringipam.config import parse_init
+from ringipam.lease import Lease
 from ringipam.verbs import (
     Allocate,
+    AllocateBlock,
     ClaimAddress,
     Connect,
     Leased,
     LeaseList,
+    Leases,
     Rejoin,
     Release,
     RemovePeers,
+    Resolve,
     Show,
 )
 from sim.cluster import World
@@ -167,14 +172,18 @@ def test_of_two_hosts_with_one_name_none_is_taken_for_the_former_self_of_the_oth
         one.start()
     assert isinstance(answer(world, "h1", Allocate("first", None, 20_000)), Leased)
     world.run_for(20_000)
+    assert isinstance(answer(world, "h4", Allocate("user:bob", None, 20_000)), Leased)
     for other in ("h1", "h2", "h3"):
         world.cut("h4", other)
     world.run_for(30_000)
 
     status = str(answer(world, "h1", Show.STATUS))
+    refused = str(answer(world, "h1", Release("user:bob")))
 
     assert "two hosts are called h2" in status
     assert "came back as" not in status
+    assert "not confirmed" in refused
+    assert "came back as" not in refused
 
 
 def test_a_host_whose_only_partner_has_its_name_is_not_told_to_remove_that() -> None:
@@ -191,3 +200,57 @@ def test_a_host_whose_only_partner_has_its_name_is_not_told_to_remove_that() -> 
 
     assert "two hosts are called debian" in status
     assert "came back as" not in status
+
+
+@pytest.mark.parametrize("keeps", ["forgotten", "new-1"])
+def test_of_two_containers_with_one_address_the_one_that_is_not_restarted_keeps_it(keeps: str) -> None:
+    """Follows the advice of `conflicts` after the data was lost."""
+    world, (forgotten, _) = put_back_and_cut_off(clock_ms=0)
+    assert "forgotten" in str(answer(world, "h2", Show.CONFLICTS))
+    moves = "new-1" if keeps == "forgotten" else "forgotten"
+
+    answer(world, "h2", Release(moves))
+    moved = answer(world, "h2", Allocate(moves, None, 10_000))
+    address = parse_address(forgotten)
+    assert isinstance(answer(world, "h2", Resolve(address, address + 1, take=True)), dict)
+    world.run_for(65_000)
+
+    assert isinstance(moved, Leased)
+    assert forgotten not in {str(moved.lease.address), *allocate_all(world, *world.hosts)}
+    [kept] = leases_at(world, "h2", address)
+    assert kept.id == keeps
+
+
+def leases_at(world: World, host: str, address: int) -> list[Lease]:
+    listed = answer(world, host, Leases())
+    assert isinstance(listed, LeaseList)
+    return [lease for lease in listed.leases if lease.at == address]
+
+
+def test_after_a_lost_disk_and_a_reboot_addresses_can_be_claimed_again_before_the_old_peer_is_removed() -> None:
+    """Follows "A host's disk or data directory is lost" in docs/operations.md."""
+    world = world_of(checked=False)
+    host = world.hosts["h2"]
+    [lease] = allocate(world, "h2", ["service"])
+    block = answer(world, "h2", AllocateBlock("network", 28, None, 10_000))
+    assert isinstance(block, Leased)
+    world.crash("h2")
+    world.lose_disk(host, parse_init("observer", ("h1:6783",)))
+    host.settings = replace(host.settings, machine="another boot")
+    world.restart("h2")
+    world.run_for(30_000)
+
+    again = [
+        answer(world, "h2", ClaimAddress("service", lease.at, 24, 10_000)),
+        answer(world, "h2", AllocateBlock("network", 28, block.lease.block, 10_000)),
+    ]
+    [old] = [
+        peer for peer in world.hosts["h1"].disk.durable.members if peer.startswith("h2.") and peer != host.settings.peer
+    ]
+    assert isinstance(answer(world, "h1", RemovePeers((old,), 10_000, off=True)), dict)
+    world.run_for(35_000)
+    issued = allocate_all(world, *world.hosts)
+
+    assert all(isinstance(one, Leased) for one in again), again
+    used = {str(to_address(at)) for at in (lease.at, *range(*block.lease.span))}
+    assert not used & issued.keys()

@@ -11,7 +11,7 @@ from ringipam.config import parse_init
 from ringipam.errors import RequestError
 from ringipam.lease import Lease
 from ringipam.plan import Group
-from ringipam.verbs import Allocate, ClaimAddress, Connect, Leased, Leases, PutMachine, Rejoin, Release, Show
+from ringipam.verbs import Allocate, ClaimAddress, Connect, Leased, LeaseList, Leases, PutMachine, Rejoin, Release, Show
 from sim.cluster import World
 
 STAYS, GIVEN_UP = ("h1", "h2", "h3"), ("h4", "h5", "h6")
@@ -79,6 +79,10 @@ def test_an_address_that_somebody_has_in_the_ring_that_stays_is_a_conflict() -> 
     assert ANN in shown
     assert "container" in shown
     assert str(other.lease) in str(answer(world, "h1", Leases("container"))), "its holder keeps it"
+    listed = answer(world, "h1", Leases(ANN, cluster=True))
+    assert isinstance(listed, LeaseList)
+    [ann] = listed.leases
+    assert isinstance(answer(world, ann.host, Release(ANN, lease.at)), LeaseList), "an operator can release the other"
 
 
 def test_what_the_other_ring_released_or_planned_changes_nothing() -> None:

@@ -228,6 +228,7 @@ def test_an_interface_has_one_address_in_a_network() -> None:
     answer = solo.answers[request]
     assert isinstance(answer, NotReadyError)
     assert "already offers" in answer.message
+    assert "release that first" in answer.message
     assert [*solo.offers] == [address]
 
 

@@ -25,6 +25,7 @@ from ringipam.verbs import (
     Rejoin,
     Release,
     RemovePeers,
+    Show,
     Verb,
 )
 from sim.cluster import Request, World
@@ -335,3 +336,12 @@ def test_one_request_does_not_get_an_address_twice_that_it_claims_by_name() -> N
 
     assert isinstance(answer, AllLeased)
     assert [one.lease.at - free for one in answer.leased] == [1, 0]
+
+
+def test_a_new_range_has_no_more_free_addresses_than_it_has() -> None:
+    world = ring_of(3, address_range="10.0.0.0/16", checked=False)
+    ask(world, "h1", AddRange(parse_cidr("10.64.0.0/25"), 10_000), 500)
+
+    for _ in range(20):
+        status: Any = ask(world, "h1", Show.STATUS, 100).answer
+        assert status["ranges"][1]["range_free"] <= 126

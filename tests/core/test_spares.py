@@ -10,14 +10,14 @@ from hypothesis import strategies as st
 from msgspec.structs import asdict, replace
 from solo import Solo, ip
 
-from ringipam.address import parse_subnet
+from ringipam.address import parse_address, parse_subnet
 from ringipam.calls import Claim, NewLease
 from ringipam.core.events import LeaseEnded
 from ringipam.core.spares import CONFIRM_S, RETRY_MS
 from ringipam.errors import NotFoundError, RequestError
 from ringipam.lease import ACTIVE, RESERVED, STANDBY, STATE, UNALLOCATED, UNMANAGED
 from ringipam.plan import Plan, Pool, read_plan
-from ringipam.verbs import Allocate, Apply, KeepSpares, Release, UseSpare
+from ringipam.verbs import Allocate, Apply, ClaimAddress, KeepSpares, Leased, Release, UseSpare
 from sim.spares import NEIGHBOURS, run
 
 POOL = Pool("10.0.0.0/26", announce=("arp",), standby=1, test="10.0.0.254", release_after_s=60)
@@ -279,3 +279,13 @@ def _one_step(before: dict[int, str], after: dict[int, str]) -> dict[int, str]:
 @pytest.mark.parametrize("seed", range(6))
 def test_hosts_keep_their_spare_addresses_through_random_faults(seed: int) -> None:
     run(seed)
+
+
+def test_an_address_that_a_service_has_claimed_stays_on_the_interface() -> None:
+    solo = Solo()  # a new peer, whose interface still has the spare addresses of the former one
+    leased = solo.answer(ClaimAddress("web", parse_address("10.0.0.9"), 24, 1_000))
+    assert isinstance(leased, Leased)
+
+    answer: Any = solo.answer(KeepSpares(frozenset({leased.lease.at, leased.lease.at + 1})))
+
+    assert answer["claimed"] == [leased.lease.at]

@@ -157,6 +157,22 @@ def test_a_network_without_a_subnet_gets_one_that_nobody_else_has_and_hosts_have
         assert not any(lease["subnet"] in map(str, subnets) for lease in host.leases())
 
 
+def test_containers_reach_each_other_past_the_rules_of_docker_28(hosts: Sequence[Host]) -> None:
+    """Since 28.2, Docker drops all packets for a container that do not arrive on its bridge."""
+    here, there = hosts
+    for host in hosts:
+        host.network("n", "-o", "com.docker.network.bridge.name=dk28")
+    here.container("one", "n")
+    address = there.container("two", "n")
+    there.enter(*f"iptables -t raw -A PREROUTING -d {address} ! -i dk28 -j DROP".split())
+
+    try:
+        until("its packets pass", partial(_pings, here, "one", address))
+        there.enter(*["iptables", "-t", "raw", "-C", "PREROUTING", "-j", "RINGIPAM-6783"])
+    finally:
+        there.enter("iptables", "-t", "raw", "-F", "PREROUTING")
+
+
 def test_a_network_without_a_subnet_gets_one_beside_the_networks_that_are_there(hosts: Sequence[Host]) -> None:
     hosts[0].network("wide", "--subnet", "10.32.0.0/13")  # half of the range
 

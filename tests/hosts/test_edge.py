@@ -124,6 +124,19 @@ def test_r5_addresses_chosen_at_the_same_moment_are_unique_and_lead_to_their_hos
     until("they are free again", lambda: not any(map(site.routed, site.hosts)), 30)
 
 
+def test_a_container_is_reached_although_ptp_adds_a_route_of_its_own(site: Site) -> None:
+    first, second, _ = site.hosts
+    address = allocate(first, "c1")
+
+    run(*first.inside, "ip", "route", "add", address, "dev", "br0", "scope", "host")  # as the CNI plugin ptp does
+
+    time.sleep(COPIED_S)
+    until("other hosts have a route to it", lambda: address in site.routed(second), 15)
+    run(*first.inside, "ip", "route", "del", address, "dev", "br0", "scope", "host")
+    first.cli("release", "c1")
+    until("it is free again", lambda: address not in site.routed(second), 15)
+
+
 def test_r6_a_requested_address_is_refused_where_a_route_leads_elsewhere(site: Site) -> None:
     first, second, _ = site.hosts
     first.cli("claim", "wanted", "10.60.0.50/25")
@@ -320,6 +333,30 @@ def test_r1_containers_get_such_addresses_by_cni_without_any_ring(tmp_path: Path
         assert run(*host.inside, "ip", "route", "show", "proto", "201") == ""
         wrong = cni(host, "ADD", {**ipam, "uniqueBy": "rings"})
         assert "ipam.uniqueBy is ring or routes" in wrong["msg"]
+
+
+def test_an_address_is_free_again_although_the_kernel_did_not_tell(tmp_path: Path) -> None:
+    """FRR recommends `skip_notify_on_dev_down`: then nobody hears that IPv6 routes are gone with their interface."""
+    with Lab(tmp_path, 1) as lab:
+        (host,) = lab.hosts
+        lab.ranges = ()
+        host.launch("--init", "observer")
+        one = [{"subnet": "10.61.0.0/24", "rangeStart": "10.61.0.9", "rangeEnd": "10.61.0.9"}]
+        ipam = {"type": "ringipam", "uniqueBy": "routes", "settle": 0.1, "ranges": [one]}
+        cni(host, "ADD", ipam)
+        (line,) = run(*host.inside, "ip", "-6", "route", "show", "proto", "201").splitlines()
+        ticket = line.split()[1]
+        cni(host, "DEL", ipam)
+
+        # another host has the address now
+        run(*host.inside, "sysctl", "-qw", "net.ipv6.route.skip_notify_on_dev_down=1")
+        for command in ("link add gone type veth peer name end", "link set end up", "link set gone up"):
+            run(*host.inside, "ip", *command.split())
+        run(*host.inside, "ip", "-6", "route", "add", ticket, "dev", "gone", "proto", "bird")
+        assert "in use" in cni(host, "ADD", ipam)["msg"] or "no free" in cni(host, "ADD", ipam)["msg"]
+        run(*host.inside, "ip", "link", "set", "gone", "down")
+
+        assert cni(host, "ADD", ipam)["ips"][0]["address"] == "10.61.0.9/24"
 
 
 def cni(host: Host, command: str, ipam: object, container: str = "c1") -> dict[str, list[dict[str, str]]]:

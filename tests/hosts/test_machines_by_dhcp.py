@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 from dhcpclients import Nic
-from lab import RINGIPAM, Host, Lab, run, until
+from lab import RINGIPAM, Host, Lab, entering, run, until
 
 pytestmark = [
     pytest.mark.root,
@@ -269,3 +269,20 @@ def test_after_a_partition_no_address_has_two_machines(tmp_path: Path) -> None:
 def told(host: Host, *addresses: str) -> bool:
     warnings = host.view("status")["warnings"]
     return any(all(address in warning for address in addresses) for warning in warnings)
+
+
+def test_no_machine_gets_an_address_that_another_device_uses(tmp_path: Path) -> None:
+    taken = {f"192.168.77.{number}" for number in range(130, 150)}
+    with Lab(tmp_path, 1, POOL) as lab:
+        host = lab.hosts[0]
+        run(*host.inside, "ip", "link", "add", "out", "type", "vxlan", "id", "5", "dstport", "4789")
+        run(*host.inside, "ip", "link", "set", "out", "up", "master", "br0")
+        commands = "".join(f"address add {address}/24 dev br0\n" for address in sorted(taken))
+        run(*entering(lab.switch), "ip", "-batch", "-", input_text=commands)
+        serve(lab, lab.hosts)
+        nic = Nic(host)
+        machine(host, "add", "m1", "--mac", nic.mac)
+        address = address_of(host, "m1")
+
+        assert address not in taken
+        assert nic.boot() == address

@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import json
+import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
 from typing import Any
 
 import pytest
@@ -54,13 +56,13 @@ def test_no_other_holder_gets_one_either(lab: Lab, kind: str) -> None:
     assert not STRANGERS & {f"{first[0]}.{int(first[2]) + more}" for more in range(count)}
 
 
-def cni(host: Host, container: str, *ips: str) -> tuple[int, Any]:
+def cni(host: Host, container: str, *ips: str, **main: object) -> tuple[int, Any]:
     """Ask for a new container's address as the CNI program does."""
     variables = {"COMMAND": "ADD", "CONTAINERID": container, "NETNS": "/nowhere/ns", "IFNAME": "eth0", "ARGS": ""}
     network = {"cniVersion": "1.0.0", "name": "net", "type": "bridge", "ipam": {"type": "ringipam", "subnet": RANGE}}
     wish = {"args": {"cni": {"ips": ips}}} if ips else {}
     environment = "".join(f"CNI_{name}={value}\0" for name, value in variables.items())
-    status, answer = host.http("POST", "/v1/cni", f"{environment}\0{json.dumps(network | wish)}")
+    status, answer = host.http("POST", "/v1/cni", f"{environment}\0{json.dumps(network | wish | main)}")
     return status, json.loads(answer)
 
 
@@ -72,6 +74,13 @@ def test_a_container_of_cni_gets_none_even_if_it_asks_for_it(lab: Lab) -> None:
     status, refused = cni(lab.hosts[0], "fixed", "10.99.0.33")
     assert status != 200
     assert "10.99.0.33 is used by" in refused["msg"]
+
+
+def test_a_gateway_on_the_host_gets_none_either(lab: Lab) -> None:
+    status, found = cni(lab.hosts[1], "behind", isGateway=True)
+
+    assert status == 200
+    assert found["ips"][0]["gateway"] not in STRANGERS
 
 
 def test_a_container_of_docker_gets_none_even_if_it_asks_for_it(lab: Lab) -> None:
@@ -99,13 +108,9 @@ def test_a_virtual_address_of_a_stranger_does_not_come_up_and_the_reason_is_show
 
     status, refused = host.fails("apply", str(host.directory / "plan"), "--yes")
 
-    if status:  # it had searched for this address before
-        assert f"{taken} is used by" in refused
-    else:
-        until("the reason is shown", lambda: f"{taken} is used by" in host.cli("groups"))
+    assert status
+    assert f"{taken} is used by" in refused
     assert not any(has(one, taken) for one in lab.hosts)
-    (host.directory / "plan").write_text("")
-    host.cli("apply", str(host.directory / "plan"), "--yes")
 
 
 def has(host: Host, address: str) -> bool:
@@ -117,7 +122,7 @@ def test_conflicts_names_the_card_and_the_interface_and_an_operator_can_accept_t
     shown = [one for one in host.view("conflicts")["conflicts"] if one["first"] in STRANGERS]
     card = json.loads(run(*entering(lab.switch), "ip", "-j", "link", "show", "br0"))[0]["address"]
     assert shown
-    assert all(f"{card} on br0" in one["advice"] for one in shown)
+    assert all(one["used_by"] == f"{card} on br0" for one in shown)
 
     accepted = shown[0]["first"]
     host.cli("conflicts", "resolve", accepted, "--yes")
@@ -141,3 +146,38 @@ def test_a_holder_keeps_its_address_over_a_restart_although_it_answers(lab: Lab)
 
     assert host.allocate("runs") == address
     assert container
+
+
+def test_a_switch_that_looks_for_loops_before_it_forwards_hides_no_stranger(tmp_path: Path) -> None:
+    taken = {f"10.99.0.{number}" for number in range(1, 21)}
+    with Lab(tmp_path, 2, RANGE) as lab:
+        host = lab.hosts[0]
+        for each in lab.hosts:
+            run(*each.inside, "ip", "address", "add", f"10.99.0.{100 + each.number}/22", "dev", "br0")
+        commands = "".join(f"address add {address}/22 dev br0\n" for address in sorted(taken))
+        run(*entering(lab.switch), "ip", "-batch", "-", input_text=commands)
+        lab.launch_all()
+        host.cli("prime")
+        until("the hosts know each other", lambda: all(each.alive() == 1 for each in lab.hosts))
+        host.stop()
+        run(*entering(lab.switch), "ip", "link", "set", "p1", "down")
+        host.launch(*lab.peers_of(host))
+        # The port listens for 6 s, learns for 6 s, and then forwards. With the usual settings it takes 30 s.
+        run(
+            *entering(lab.switch),
+            "ip",
+            "link",
+            "set",
+            "br0",
+            "type",
+            "bridge",
+            "forward_delay",
+            "600",
+            "stp_state",
+            "1",
+        )
+        run(*entering(lab.switch), "ip", "link", "set", "p1", "up")
+        until("the link is up", lambda: "LOWER_UP" in run(*host.inside, "ip", "link", "show", "br0"))
+        time.sleep(4)  # by then, the daemon has noticed, also on a busy machine
+
+        assert host.allocate("c1").partition("/")[0] not in taken

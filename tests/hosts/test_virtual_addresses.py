@@ -9,6 +9,7 @@ import signal
 import subprocess
 import time
 from collections.abc import Iterator
+from pathlib import Path
 
 import pytest
 from clients import Clients
@@ -131,7 +132,7 @@ def test_a_planned_move(site: Site) -> None:
     before = site.host_of(WEB)
     target = next(host for host in site.lab.hosts if host is not before)
 
-    before.cli("move", "web", target.name)
+    until("the other host can have it", lambda: not before.fails("move", "web", target.name)[0])
 
     until("it is on the chosen host", lambda: site.clients.host_of(WEB) == target.name)
     before.cli("move", "web")
@@ -245,3 +246,68 @@ def test_a_merged_plan_takes_nothing_down(site: Site) -> None:
 
     assert said.splitlines() == ["+ pool more: cidr: 10.32.200.0/24"]
     assert "[group.web]" in host.cli("export")
+
+
+def test_an_address_that_no_host_can_have_takes_nothing_down_and_the_reasons_are_shown(site: Site) -> None:
+    holder, lab = site.host_of(WEB), site.lab
+    since_s = time.monotonic()
+    changed = lab.hosts[0].directory / "changed"
+    changed.write_text(PLAN.replace(f'["{WEB}/24"]', f'["{WEB}/24", "10.99.0.1/24@nowhere"]'))
+    lab.hosts[0].cli("apply", str(changed), "--yes")
+    shown = "there is no interface nowhere"
+
+    until("the reason is shown for each host", lambda: lab.hosts[1].cli("groups").count(shown) == len(lab.hosts))
+    assert "no host can have the whole group web" in lab.hosts[2].cli("status")
+    time.sleep(6)  # by then, a host that could have all addresses would take the group
+
+    assert site.host_of(WEB) == holder
+    assert site.clients.silence_s(WEB, since_s) < 1
+    lab.hosts[0].cli("apply", str(lab.hosts[0].directory / "plan"), "--yes")
+
+
+@pytest.fixture
+def alone(tmp_path: Path) -> Iterator[Host]:
+    """A lone host with one group."""
+    with Lab(tmp_path, 1) as lab:
+        (host,) = lab.hosts
+        host.launch("--init", "alone")
+        host.cli("prime")
+        (host.directory / "plan").write_text(f'[group.web]\naddresses = ["{WEB}/24"]\n')
+        host.cli("apply", str(host.directory / "plan"), "--yes")
+        until("it is up", lambda: WEB in run(*host.inside, "ip", "addr"))
+        yield host
+
+
+def test_a_host_whose_own_address_is_set_again_goes_on_to_send_from_it(alone: Host) -> None:
+    def source() -> str:
+        (way,) = json.loads(run(*alone.inside, "ip", "-json", "route", "get", "192.168.77.250"))
+        return str(way["prefsrc"])
+
+    own = f"{alone.address}/24 dev br0"
+    run(*alone.inside, "sh", "-c", f"ip addr del {own} && ip addr add {own}")
+
+    assert source() == WEB
+    until("the host sends from its own address", lambda: source() == alone.address)
+    assert WEB in run(*alone.inside, "ip", "addr")
+
+
+def test_of_two_interfaces_in_one_network_a_running_one_is_used_and_kept(alone: Host) -> None:
+    def device() -> str:
+        shown = json.loads(run(*alone.inside, "ip", "-json", "addr", "show", "to", f"{WEB}/32") or "[]")
+        return next((one["ifname"] for one in shown if one), "")
+
+    def add(name: str, address: str) -> None:
+        run(*alone.inside, "ip", "link", "add", name, "type", "veth", "peer", "name", f"{name}-end")
+        run(*alone.inside, "ip", "addr", "add", address, "dev", name)
+        for end in (name, f"{name}-end"):
+            run(*alone.inside, "ip", "link", "set", end, "up")
+
+    add("second", "192.168.77.201/24")
+    run(*alone.inside, "ip", "link", "set", "br0", "down")
+    until("it is up on the other interface", lambda: device() == "second")
+
+    run(*alone.inside, "ip", "link", "set", "br0", "up")
+    add("a-third", "192.168.77.202/24")
+    for _ in range(20):
+        assert device() == "second"
+        time.sleep(0.1)

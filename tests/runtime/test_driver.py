@@ -51,6 +51,9 @@ class Script:
     def start(self, now: int) -> list[Effect]:
         return []
 
+    def note_clock(self, behind_ms: int) -> None:
+        """The real peer corrects the dates of new leases by this."""
+
     def step(self, event: Event, now: int) -> list[Effect]:
         self.seen.append(event)
         return self.answers.get(type(event), lambda _: [])(event)

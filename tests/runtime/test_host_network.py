@@ -12,7 +12,7 @@ import pytest
 from ringipam.address import parse_address, parse_cidr
 from ringipam.integrations.routes import next_hop, own_next_hops
 from ringipam.kernel import firewall
-from ringipam.kernel.addresses import add_address, addresses
+from ringipam.kernel.addresses import VIRTUAL, Interface, Present, add_address, addresses, preceding
 from ringipam.kernel.links import add_bridge, add_veth, index_of, set_up
 from ringipam.kernel.namespaces import add_namespace, inside, remove_namespace
 from ringipam.kernel.netlink import Netlink
@@ -75,3 +75,16 @@ def test_daemons_on_one_host_have_firewall_rules_of_their_own(hosts: list[str]) 
     assert not any(map(are_first, ranges))
     inside(hosts[0], firewall.withdraw)
     assert "RINGIPAM" not in nat("-S")
+
+
+@pytest.mark.parametrize(
+    ("own", "ours", "found"),
+    [("192.0.2.1", "192.0.2.100", True), ("2001:db8::1", "2001:db8::100", False)],
+)
+def test_only_an_ipv4_address_of_the_host_comes_after_a_virtual_one(own: str, ours: str, found: bool) -> None:
+    """The flag that says so means for IPv6 that an address is temporary (RFC 8981), which changes nothing."""
+    length = 64 if ":" in own else 24
+    virtual = Interface(2, parse_address(ours), length)
+    there = [Present(virtual, 0, VIRTUAL), Present(Interface(2, parse_address(own), length), 0x01, 0)]
+
+    assert preceding(there) == ({virtual} if found else set())

@@ -386,3 +386,8 @@ async def test_one_host_has_no_more_than_so_many_links(
 )
 def test_a_host_of_ipv6_is_counted_by_its_network(host: str, place: str) -> None:
     assert pending_module.source_of(host) == place
+
+
+async def test_packets_between_hosts_fit_through_any_path() -> None:
+    async with side() as a, await a.stranger() as stream:
+        assert stream.socket.getsockopt(socket.IPPROTO_TCP, socket.TCP_MAXSEG) <= 1280 - 60

@@ -65,6 +65,9 @@ class TapeClock(Clock):
     def now(self) -> int:
         return self.ms
 
+    def behind_ms(self) -> int:
+        return 0
+
     def trio_time(self, at_ms: int) -> float:
         return float("inf")
 

@@ -7,8 +7,9 @@ from __future__ import annotations
 
 import logging
 import socket
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import suppress
+from functools import cache, partial
 from typing import Any
 
 import trio
@@ -27,6 +28,7 @@ from ringipam.kernel.addresses import (
     delete_address,
     keeps_tags,
     networks,
+    preceding,
     put_address,
 )
 from ringipam.kernel.links import is_running
@@ -73,6 +75,8 @@ class GroupKeeper:
         self._lease_due_s = 0.0
         self._unfit: dict[str, str] = {}
         """Group → why this host cannot have it now."""
+        self._partly: dict[str, str] = {}
+        """Group → why this host can have only some of its addresses."""
         self._failed: dict[str, tuple[str, float]] = {}
         """Group → why the kernel refused an address, and until when another host should have the group."""
         self._delay_s: dict[str, float] = {}
@@ -127,14 +131,18 @@ class GroupKeeper:
         self._check_s = asked_s + CHECK_S
         netlink, there = table.netlink, table.read()
         announcements.check_links()
-        devices = _devices(self._groups.values(), there)
+        running = cache(partial(is_running, netlink))
+        up = {place.address: place.device for place in self._up}
+        devices = _devices(self._groups.values(), there, up, running)
         announcements.devices = {*devices.values()} - {0}
         ours = {one.interface for one in there if one.tag == VIRTUAL}
         if not keeps_tags():
             ours |= {one.interface for one in there if one.interface.address in devices}
-        self._find_unfit(devices, {index for index in announcements.devices if is_running(netlink, index)})
+        self._find_unfit(devices, running)
         answer: Any = await self._asker.ask(
-            KeepGroups(frozenset(place.address for place in ours), tuple(sorted(self._unfit)))
+            KeepGroups(
+                frozenset(place.address for place in ours), tuple(sorted(self._unfit)), self._partly | self._unfit
+            )
         )
         if not {name for name, *_ in answer["up"]} <= self._groups.keys():
             self._plan_due_s = 0.0  # a group was created or renamed: read the plan first
@@ -152,6 +160,9 @@ class GroupKeeper:
         if now_s() < self._leftover_until_s:  # of the process before: the core can still renew them, and they end soon
             tagged = set()
         self._remove(netlink, (tagged | self._up.keys()) - wanted.keys(), announcements)  # the kernel has ended some
+        for place in preceding(there) & wanted.keys() & self._up.keys():
+            delete_address(netlink, *place)
+            self._until_s[place] = 0.0
         for place, (name, until_s) in wanted.items():
             self._put(netlink, place, name, until_s, there)
             if place in self._up:
@@ -168,15 +179,20 @@ class GroupKeeper:
             self._returned = answer["returned"]
             announcements.repeat()
 
-    def _find_unfit(self, devices: Mapping[int, int], running: Collection[int]) -> None:
-        """Find the groups that this host cannot have: their check fails, or an address cannot be configured."""
+    def _find_unfit(self, devices: Mapping[int, int], running: Callable[[int], bool]) -> None:
+        """Find the groups that this host cannot have: their check fails, or no address can be configured."""
         unfit = {name: health.reason for name, (health, _) in self._health.items() if not health.is_good}
+        self._partly = {}
         for name, group in self._groups.items():
+            missing = {}
             for address, _, device in group.placed:
                 if not devices[address]:
-                    unfit[name] = f"there is no interface {device or f'in the network of {address_text(address)}'}"
-                elif devices[address] not in running:
-                    unfit[name] = f"the interface for {address_text(address)} is down"
+                    missing[address] = f"there is no interface {device or f'in the network of {address_text(address)}'}"
+                elif not running(devices[address]):
+                    missing[address] = f"the interface for {address_text(address)} is down"
+            if missing:
+                where = unfit if len(missing) == len(group.placed) else self._partly
+                where[name] = next(iter(missing.values()))
         self._failed = {name: (why, until_s) for name, (why, until_s) in self._failed.items() if now_s() < until_s}
         unfit |= {name: why for name, (why, _) in self._failed.items()}
         for name in unfit.keys() - self._unfit.keys():
@@ -225,8 +241,13 @@ class GroupKeeper:
                 hooks.tell(group.hooks, event, name, " ".join(group.addresses), self._unfit.get(name, ""))
 
 
-def _devices(groups: Collection[Group], there: Collection[Present]) -> dict[int, int]:
-    """Return the interface for each address, or 0: the one that its group names, or else the one in its network."""
+def _devices(
+    groups: Collection[Group], there: Collection[Present], up: Mapping[int, int], running: Callable[[int], bool]
+) -> dict[int, int]:
+    """Return the interface for each address, or 0: the one that its group names, or else one in its network.
+
+    If there are several, a running one is taken, and none is left without need. `up` has the present interfaces.
+    """
     near = networks(there)
     found: dict[int, int] = {}
     for address, _, name in (place for group in groups for place in group.placed):
@@ -235,7 +256,12 @@ def _devices(groups: Collection[Group], there: Collection[Present]) -> dict[int,
             with suppress(OSError):
                 found[address] = socket.if_nametoindex(name)
         else:
-            found[address] = next((device for network, device in near if address in network.range), 0)
+            fitting = [
+                (network.size, not running(device), device != up.get(address), device)
+                for network, device in near
+                if address in network.range
+            ]
+            found[address] = min(fitting)[-1] if fitting else 0
     return found
 
 

@@ -1,0 +1,45 @@
+"""Stores what an operator has said with `connect` and `forget`, so that it counts after a restart.
+
+The electors of a new ring stay those with which the daemon was launched (safety.md S5).
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from ringipam.core.durable import PutMeta, Stored
+from ringipam.core.effects import Effects
+
+CONNECTED, FORGOTTEN = "connected", "forgotten"
+WORDS_MAX = 100
+
+
+class Wishes:
+    def __init__(self, stored: Stored, effects: Effects) -> None:
+        self._effects = effects
+        self.connected = dict.fromkeys(stored.meta.get(CONNECTED, "").split())
+        """Addresses to dial."""
+        self.forgotten = dict.fromkeys(stored.meta.get(FORGOTTEN, "").split())
+        """Addresses not to dial, and peers."""
+
+    def connect(self, address: str) -> None:
+        self.forgotten.pop(address, None)
+        self.connected[address] = None
+        self._store()
+
+    def forget(self, words: Iterable[str]) -> None:
+        for word in words:
+            self.connected.pop(word, None)
+            self.forgotten[word] = None
+        self._store()
+
+    def heard(self, *words: str) -> None:
+        """A forgotten peer, with these addresses, has connected to this host, so it is there."""
+        if known := self.forgotten.keys() & words:
+            for word in known:
+                del self.forgotten[word]
+            self._store()
+
+    def _store(self) -> None:
+        self._effects.change(PutMeta(CONNECTED, " ".join(list(self.connected)[-WORDS_MAX:])))
+        self._effects.change(PutMeta(FORGOTTEN, " ".join(list(self.forgotten)[-WORDS_MAX:])))
