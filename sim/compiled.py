@@ -23,7 +23,7 @@ PACKAGES = (
     "sim/faults",
 )
 CORE = ("loop", "network", "host", "disk", "cluster", "trace", "marks", "workload", "run", "load")
-SIMULATOR = (*CORE, "virtual", "spares", "dhcp", "features", "strangers")
+SIMULATOR = (*CORE, "virtual", "spares", "dhcp", "features", "strangers", "unlucky")
 """Classes of these modules are subclassed only within them, as mypyc demands."""
 
 

@@ -19,6 +19,7 @@ from sim.dhcp import Servers
 from sim.operators import Operators
 from sim.spares import Interfaces
 from sim.strangers import NobodyGetsTheAddressOfADevice
+from sim.unlucky import UnluckyUser
 from sim.virtual import Kernels
 
 if TYPE_CHECKING:
@@ -58,7 +59,8 @@ class GroupKernels(Kernels):
 
     def _lease(self, host: str, new: list[tuple[str, int, int]]) -> None:
         for holder, address, prefix_len in new:
-            self.world.ask(host, ClaimAddress(holder, address, prefix_len, 10_000))
+            if not self.world.wanted(host, holder):
+                self.world.ask(host, ClaimAddress(holder, address, prefix_len, 10_000))
 
     def configured(self, name: str, address: int, *, is_new: bool) -> None:
         if is_new:
@@ -81,9 +83,11 @@ class SpareKernels(Interfaces):
         uses.sources.append(self.users)
 
     def lease(self, name: str, wanted: list[tuple[str, str, int]]) -> None:
-        if self.world.loop.now >= self._lease_ms.get(name, 0):
+        """Ask for one address after the other, as the daemon does."""
+        waits = any(self.world.wanted(name, holder) for holder, *_ in wanted)
+        if not waits and self.world.loop.now >= self._lease_ms.get(name, 0):
             self._lease_ms[name] = self.world.loop.now + LEASE_MS
-            super().lease(name, wanted)
+            super().lease(name, wanted[:1])
 
     def lost(self, name: str, addresses: set[int]) -> None:
         """The services keep them until an operator ends that."""
@@ -143,6 +147,7 @@ class Features:
         self.spares = SpareKernels(world, self.uses)
         self.servers = DhcpServers(world, self.uses, *list(world.hosts)[:2])
         self.devices = NobodyGetsTheAddressOfADevice(world, self.uses)
+        UnluckyUser(world, self.uses)
         world.features = self
 
 

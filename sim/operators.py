@@ -7,7 +7,7 @@ and now and then begin on the wrong host.
 from __future__ import annotations
 
 import re
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
@@ -28,6 +28,7 @@ from ringipam.verbs import (
     Show,
     Verb,
 )
+from sim.faults.fault import cut_for
 from sim.orders import DECIDED_MS, TIMEOUT_MS, Orders
 
 if TYPE_CHECKING:
@@ -43,6 +44,8 @@ STALE_MS = 12_000
 """How long a conflict is shown before somebody does something about it. After a rejoin, most end by themselves."""
 WRONG = 200
 """How often an operator begins on the wrong host, in per mille."""
+PARTED, PARTED_MS = 150, 12_000
+"""How often the network fails while a conflict is resolved, in per mille and once in a run, and for how long."""
 MOVABLE = ("container", "static", "user", "machine")
 ADVISED = re.compile(r"`ringipam remove-peer ([^`]+) --off`")
 
@@ -60,6 +63,7 @@ class Operators(Orders):
         """Host, and first and last address of a conflict → since when it was shown there."""
         self._acted_ms: dict[str, int] = {}
         """What somebody did last, and when. Nobody repeats it at once."""
+        self._was_parted = False
         world.listeners.append(self._answered)
         world.loop.after(ROUND_MS, self._round)
 
@@ -250,7 +254,10 @@ class Operators(Orders):
                 steps.append((ended.host, Release(ended.id, ended.at)))
             if leases[0].host in self.world.hosts:
                 steps.append((leases[0].host, Resolve(address, min(end, leases[0].span.end), take=True)))
-        if self._draw.chance(WRONG):
+        if self._draw.chance(PARTED) and not self._was_parted:
+            steps = [step for step in steps if step[0] == name and isinstance(step[1], Release)]
+            self._part(name, map(name_of, shown["peers"]))
+        elif self._draw.chance(WRONG):
             steps.insert(0, (name, Resolve(start, end, take=self._draw.chance(500))))
         steps += [(host, Resolve(start, end)) for host in sorted({name, *map(name_of, shown["peers"])})]
         delay = 0
@@ -258,6 +265,15 @@ class Operators(Orders):
             if host in self.world.hosts:
                 delay += 1 + self._draw.below(ROUND_MS)
                 self.world.loop.after(delay, self._run, host, verb)
+
+    def _part(self, name: str, parties: Iterable[str]) -> None:
+        """Cut off the other hosts of a conflict, just when somebody resolves it on this one."""
+        self._was_parted = True
+        self.world.mark("a conflict was resolved while its hosts were parted")
+        self.world.disturbed()
+        for party in sorted((self.world.hosts.keys() - {name}) & set(parties)):
+            for other in sorted(self.world.hosts.keys() - {party}):
+                cut_for(self.world, party, other, PARTED_MS)
 
     @property
     def content(self) -> bool:

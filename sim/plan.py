@@ -38,6 +38,11 @@ class Plan:
         """The time in which faults begin. They last at most 12 s longer."""
         return self.seconds * 500
 
+    @property
+    def quiet_ms(self) -> int:
+        """The time before that, in which features are set up. A DHCP server begins only in a cluster that is calm."""
+        return 16_000 if self.features and self.seed % 7 else 0
+
 
 @dataclass(frozen=True, slots=True)
 class Result:

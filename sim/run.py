@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import traceback
+from dataclasses import replace
 from typing import TextIO
 
 from ringipam.address import Cidr, Range, address_text, parse_cidr
@@ -34,6 +35,7 @@ LASTING = 50
 WANTING_MS = 20_000
 WAITS_MS, SHORT_WAITS_MS = (2_000, 10_000, 20_000), (1_000, 2_000, 5_000)
 """How long users wait for an address; the second if they run short."""
+BACKOFF_MS = 3_000
 PATIENCE_MS = 100_000
 """If rings differ at the end, the run continues until they are equal or `ConvergesInTime` fails."""
 FAST_HOUSEKEEPING_MS = 1_000
@@ -91,8 +93,10 @@ class Run:
         self.users: Users | Script = Users(
             world,
             (*_subnets(rng.fork(), world.address_range), *world.founded[1:]),
-            pause_ms=rng.between(100, 800),
-            until_ms=world.loop.now + plan.seconds * 900,
+            pause_ms=rng.between(100, 800) * (2 if plan.features else 1),
+            until_ms=world.loop.now + plan.quiet_ms + plan.seconds * 900,
+            quiet_ms=plan.quiet_ms,
+            backoff_ms=BACKOFF_MS if plan.features else 0,
             release=rng.between(200, 480),
             special=various.special,
             together=0 if plan.features else various.together,
@@ -110,8 +114,9 @@ class Run:
                 more = besides(world.stream("ranges"), "range-add", various.added, list(world.hosts), plan.faulty_ms)
                 self.faults = sorted([*self.faults, *more], key=lambda fault: fault.at_ms)
             if self.features is not None:
-                changes = plans.changes(world.stream("changes"), list(world.hosts), plan.faulty_ms)
-                self.faults = sorted([*self.faults, *changes], key=lambda fault: fault.at_ms)
+                changes = plans.changes(world.stream("changes"), list(world.hosts), plan.quiet_ms, plan.faulty_ms)
+                later = [replace(fault, at_ms=fault.at_ms and fault.at_ms + plan.quiet_ms) for fault in self.faults]
+                self.faults = sorted([*later, *changes], key=lambda fault: fault.at_ms)
             if plan.released:
                 changes = upgrades(world.stream("upgrades"), list(world.hosts), plan.faulty_ms)
                 self.faults = sorted([*self.faults, *changes], key=lambda fault: fault.at_ms)
@@ -142,11 +147,11 @@ class Run:
         violation, details = None, ""
         try:
             schedule(world, self.faults)
-            _start(world, self._start_rng, plan.faulty_ms // 4)
+            _start(world, self._start_rng, 0 if plan.quiet_ms else plan.faulty_ms // 4)
             self.users.start()
             if self.planners is not None:
                 self.planners.start()
-            world.run_for(plan.faulty_ms + 12_000)
+            world.run_for(plan.quiet_ms + plan.faulty_ms + 12_000)
             world.heal()
             world.run_for(plan.faulty_ms - 12_000)
             world.run_until(lambda: world.converged and world.orders.content, PATIENCE_MS)

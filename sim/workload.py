@@ -13,6 +13,7 @@ from msgspec import structs
 
 from ringipam.address import Cidr, Range
 from ringipam.core.rng import Rng
+from ringipam.errors import NoSpaceError
 from ringipam.lease import BLOCK, SPARE, VIA, Lease
 from ringipam.verbs import (
     AllLeased,
@@ -37,7 +38,9 @@ ADDED = 250
 """The share of requests, in per mille, that name an added range, once there is one."""
 PRINTER = "printer"
 """The ids of devices that operators claim by hand begin with it."""
-OTHERS = (SPARE, "group:", PRINTER)
+BRIDGE, UNLUCKY = "bridge", "unlucky"
+"""The same for blocks that stay for long, and for the containers of sim/unlucky.py."""
+OTHERS = (SPARE, "group:", PRINTER, BRIDGE, UNLUCKY)
 """Beginnings of the ids of leases that are not for users."""
 TOGETHER = {"addresses": "2"}
 """The label of leases that were allocated together. They are released together."""
@@ -66,6 +69,10 @@ class Users:
     pause_ms: int
     """The mean time between two actions on one host."""
     until_ms: int
+    quiet_ms: int = 0
+    """The time before the first action."""
+    backoff_ms: int = 0
+    """After "no free address", the users of a host ask for no further one for this long."""
     release: int = 350
     claim: int = 60
     again: int = 80
@@ -99,6 +106,7 @@ class Users:
     _pairs: dict[str, Rng] = field(default_factory=dict)
     _lasting: dict[str, Rng] = field(default_factory=dict)
     _pooled: dict[str, Rng] = field(default_factory=dict)
+    _full_until_ms: dict[str, int] = field(default_factory=dict)
     _count: int = 0
 
     def start(self) -> None:
@@ -113,7 +121,7 @@ class Users:
             self._pairs[name] = self.world.stream(f"addresses of two ranges on {name}")
             self._lasting[name] = self.world.stream(f"users and machines on {name}")
             self._pooled[name] = self.world.stream(f"pools on {name}")
-            self._later(name)
+            self._later(name, self.quiet_ms)
             if self.all_end:
                 self.world.loop.at(self.until_ms, self._end, name)
 
@@ -121,8 +129,8 @@ class Users:
         if self.world.hosts[host].up:
             self._ask(host, Reconcile(frozenset(), 0))
 
-    def _later(self, host: str) -> None:
-        self.world.loop.after(1 + self._rng[host].below(2 * self.pause_ms), self._act, host)
+    def _later(self, host: str, least_ms: int = 0) -> None:
+        self.world.loop.after(least_ms + 1 + self._rng[host].below(2 * self.pause_ms), self._act, host)
 
     def _act(self, host: str) -> None:
         if self.world.loop.now >= self.until_ms:
@@ -131,7 +139,8 @@ class Users:
         if not self.world.hosts[host].up:
             return
         verb = self._choose(host)
-        if verb is not None:
+        is_full = self.world.loop.now < self._full_until_ms.get(host, 0)
+        if verb is not None and not (is_full and isinstance(verb, Allocate | AllocateBlock)):
             self._ask(host, verb)
 
     def _ask(self, host: str, verb: Verb, *, late: bool = False) -> None:
@@ -351,6 +360,8 @@ class Users:
         match request.answer:
             case Leased(lease, _) | AllLeased((Leased(lease, _), *_)):
                 held[holder] = lease
+            case NoSpaceError():
+                self._full_until_ms[request.host] = self.world.loop.now + self.backoff_ms
             case LeaseList() if isinstance(request.verb, Reconcile):
                 if not request.verb.dry_run:
                     self._reconciled(request.host, request.answer)

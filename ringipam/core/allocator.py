@@ -322,6 +322,8 @@ class Allocator(Part):
         space, resting, must_wait = self.use.space, None, False
         for source in item.sources:
             issuable = self.ranges.issuable(source)
+            if item.waiter is not None and space.pick(*issuable) is None:
+                continue  # a request that waits is tried often, and this test is cheap
             address, searches = self.use.choose(self._available(source, taken), len(self._requests))
             must_wait |= searches
             if address is not None:

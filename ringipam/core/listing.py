@@ -279,9 +279,11 @@ class Listings(Part):
 
     @property
     def deadline(self) -> int:
+        if not (self._searches or self._fetches or self._listings):
+            return NEVER
         waiting = self._searches.values(), self._fetches.values(), self._listings.values()
         repeated = (fetch.repeat_ms for fetch in self._fetches.values())
-        return min((*(one.due_ms for ones in waiting for one in ones), *repeated), default=NEVER)
+        return min((*(one.due_ms for ones in waiting for one in ones), *repeated))
 
     def tick(self) -> None:
         self._finish_searches()

@@ -30,7 +30,7 @@ from ringipam.core.needs import FOUND, HAD, HAD_MS, OWN
 from ringipam.core.settings import Settings, name_of
 from ringipam.core.shared import SharedDocuments
 from ringipam.errors import RequestError
-from ringipam.ring.intervals import difference, merged, to_ranges
+from ringipam.ring.intervals import difference, to_ranges
 from ringipam.ring.space import Space
 
 HOUR_MS = 3_600_000
@@ -165,7 +165,7 @@ class Strangers:
             return pieces
         taken = [Range(at, at + 1) for one in pieces for at in self.taken.irange(one.start, one.end - 1)]
         used = [*self._spans, *(one for one in taken if not self.is_accepted(one.start))]
-        return difference(pieces, merged(sorted(used))) if used else pieces
+        return difference(pieces, used) if used else pieces
 
     @property
     def is_watched(self) -> bool:
@@ -222,10 +222,11 @@ class Strangers:
 
         `waiting` is the number of requests. For so many addresses more are searched. `named` is passed to `pick_from`.
         """
-        near = [both for piece in pieces for one in self.near if (both := one.range.intersect(piece))]
+        networks = [one.range for one in self.near]
+        near = [both for piece in pieces for one in networks if (both := one.intersect(piece))]
         if not near:
             return space.pick_from(pieces, named), False
-        far = difference(pieces, merged(sorted(near)))
+        far = difference(pieces, near)
         resting = space.pick_from(far, named) if far else None
         if resting is not None and space.free.first(resting, resting + 1) is not None:
             return resting, False

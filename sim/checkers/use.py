@@ -10,7 +10,8 @@ This is judged by what happens outside of the core. Somebody uses an address
 * as a machine that gets it by DHCP: while a server offers it.
 
 Only what docs/safety.md names under "What cannot be prevented" is excused (`Lapse`), and only until the host in
-question has noticed and could be heard for a while.
+question has noticed and could be heard for a while. Two promises hold even then: addresses that were taken over rest,
+and an owner that was told of a lease does not issue its addresses.
 """
 
 from __future__ import annotations
@@ -20,12 +21,14 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, NamedTuple
 
 from ringipam.address import Range, address_text
-from ringipam.core.durable import BeginAnew, Change, PutMeta, PutRound
-from ringipam.core.events import Effect, Event
+from ringipam.core.durable import BeginAnew, Change, Conflict, PutConflict, PutMeta, PutRound
+from ringipam.core.events import Effect, Event, Received
+from ringipam.core.settings import name_of
 from ringipam.lease import BLOCK, MODE, SPARE, STATIC, lasting_class, machine_of
+from ringipam.messages import Dispute, Envelope
 from ringipam.plan import AVAILABLE
 from ringipam.ring.intervals import Intervals
-from ringipam.verbs import Release, RemoveMachine, RemovePeers
+from ringipam.verbs import ClaimAddress, Release, RemoveMachine, RemovePeers, Resolve
 from sim.checkers.base import Checker, answers, frees, releases
 from sim.checkers.lasting import ends
 from sim.workload import PRINTER
@@ -66,6 +69,8 @@ class Lapse:
     peer: str
     """The peer that has not noticed."""
     noticed_ms: int | None = None
+    rests_until_ms: int = 0
+    """Until then, no other host gives these addresses to something new."""
 
 
 @dataclass(slots=True)
@@ -96,6 +101,10 @@ class EachAddressHasOneUser(Checker):
         self._wiped: set[str] = set()
         self._forced: list[tuple[str, ...]] = []
         """The peers of each removal with --force."""
+        self._reported: dict[str, dict[tuple[str, int], str]] = {}
+        """Owner's host → number of a lease elsewhere and one of its addresses → the peer that has reported it."""
+        self._taken = Intervals()
+        """The addresses of `conflicts resolve --take`, which waits for nobody."""
         self._seen = 0
         """How many of the world's lapses are in `lapses`."""
 
@@ -130,6 +139,8 @@ class EachAddressHasOneUser(Checker):
         verb = request.verb
         if isinstance(verb, RemovePeers) and verb.force:
             self._forced.append(verb.peers)
+        if isinstance(verb, Resolve) and verb.take:
+            self._taken.add(verb.start, verb.end)
         if releases(verb) or isinstance(verb, RemoveMachine):
             self._releases.append(request)
             for number, use in list(self._told.items()):
@@ -146,7 +157,7 @@ class EachAddressHasOneUser(Checker):
         return ends(request.verb, use.lease)
 
     def answered(self, request: Request) -> None:
-        for _, leased in answers(request):
+        for verb, leased in answers(request):
             lease = leased.lease
             if lease.class_ == "group" or lease.id.startswith(SPARE):
                 continue  # their kernels say when they are used
@@ -155,6 +166,8 @@ class EachAddressHasOneUser(Checker):
             if lease.lease in self._told or any(self._ends(one, use) for one in since):
                 continue
             self.begins(use)
+            if use.host and leased.new and (not isinstance(verb, ClaimAddress) or verb.is_new):
+                self._check_promises(use)
             self._told[lease.lease] = use
             self._told_in[lease.lease] = self._ring(request.host)
             self._former.setdefault(lease.at, set()).add(lease.id)
@@ -173,6 +186,38 @@ class EachAddressHasOneUser(Checker):
             assert shared is not None
             if not self._agree(new, old) and not self._excuse(shared.start, new, old):
                 self.fail(f"{address_text(shared.start)} is used by the {new}, and by the {old}")
+
+    def _check_promises(self, new: Use) -> None:
+        """A new container or block has the address of another one. Fail if its host had reason to wait."""
+        for old in self.users(new.span):
+            if old.lease is None or old.host in ("", new.host):
+                continue
+            address = max(new.span.start, old.span.start)
+            both = f"{address_text(address)} is used by the {new}, and by the {old}"
+            if self._is_reported(new.host, old.host, old.lease, address):
+                self.fail(f"{both}, which was reported")
+            lapses = [lapse for lapse in self.lapses if address in lapse.addresses]
+            rests = len(lapses) == 1 and old.host in lapses[0].hosts and self.world.loop.now < lapses[0].rests_until_ms
+            if rests and self.ring_of(new) == self.ring_of(old) and not self.world.doubts.copies:
+                self.fail(f"{both}, which had no time to object")
+
+    def _is_reported(self, owner: str, holder: str, lease: Lease, address: int) -> bool:
+        """Whether a member has told the owner of a lease, and still would."""
+        host, peer = self.world.hosts[holder], self._reported.get(owner, {}).get((lease.lease, address))
+        was_removed = any(lapse.peer == peer for lapse in self.lapses)
+        goes_on = peer == host.settings.peer and lease.lease in host.disk.durable.leases
+        return goes_on and not was_removed and address not in self._taken
+
+    def _note_report(self, owner: Host, conflict: Conflict) -> None:
+        ring = owner.peer.ring if owner.peer is not None else None
+        for use in self.on(name_of(conflict.source)):
+            if ring is not None and use.lease is not None and conflict.start <= use.span.start < conflict.end:
+                for piece in ring.ranges_of(owner.settings.peer, *use.span):
+                    for address in range(*piece):
+                        self._reported.setdefault(owner.name, {})[use.lease.lease, address] = conflict.source
+
+    def crashed(self, host: Host) -> None:
+        self._reported.pop(host.name, None)  # its last record may be lost
 
     def _agree(self, new: Use, old: Use) -> bool:
         """Whether two uses of one address are no conflict."""
@@ -215,7 +260,7 @@ class EachAddressHasOneUser(Checker):
         joins = any(
             self._rings.of.get(use.host, self._ring(use.host)) != self._ring(use.host) for use in (new, old) if use.host
         )
-        if joins or self._ring_of(new) != self._ring_of(old) or not all(map(self._heard, joined_ms)):
+        if joins or self.ring_of(new) != self.ring_of(old) or not all(map(self._heard, joined_ms)):
             return "two rings"
         if new.host == old.host in self._wiped and new.lease is not None and new.lease.class_ == STATIC:
             return "somebody has claimed the address of a container that its host has forgotten"
@@ -237,7 +282,7 @@ class EachAddressHasOneUser(Checker):
     def _ring(self, host: str) -> str:
         return self.world.hosts[host].disk.durable.meta.get("cluster", "")
 
-    def _ring_of(self, use: Use) -> str:
+    def ring_of(self, use: Use) -> str:
         if use.host:
             return self._ring(use.host)
         assert use.lease is not None
@@ -255,6 +300,8 @@ class EachAddressHasOneUser(Checker):
         for change in changes:
             if isinstance(change, PutRound) and change.round.done:
                 self._removed(host, change)
+            elif isinstance(change, PutConflict) and _is_dispute(event):
+                self._note_report(host, change.conflict)
             elif isinstance(change, BeginAnew) or (isinstance(change, PutMeta) and change.key == "fenced"):
                 for lapse in self.lapses:
                     if lapse.peer == host.settings.peer and lapse.noticed_ms is None:
@@ -272,7 +319,8 @@ class EachAddressHasOneUser(Checker):
                 continue
             why, noticed_ms = ("a wrong --off", None) if is_target else ("a wrong --force", self.world.loop.now)
             taken = Intervals(change.round.taken)
-            self.lapses.append(Lapse(why, frozenset([host.name]), taken, host.settings.peer, noticed_ms))
+            rests_ms = self.world.loop.now + coordinator.settings.quarantine_ms // 2  # clocks can run too fast
+            self.lapses.append(Lapse(why, frozenset([host.name]), taken, host.settings.peer, noticed_ms, rests_ms))
 
     def _is_silent(self, coordinator: Host, host: Host) -> bool:
         network = self.world.network
@@ -285,3 +333,8 @@ class EachAddressHasOneUser(Checker):
         for lapse in self.world.doubts.lapses[self._seen :]:
             self.lapses.append(Lapse(lapse.why, frozenset([lapse.host]), lapse.addresses, lapse.peer))
         self._seen = len(self.world.doubts.lapses)
+
+
+def _is_dispute(event: Event | None) -> bool:
+    message = event.message if isinstance(event, Received) else None
+    return isinstance(message, Envelope) and isinstance(message.body, Dispute)

@@ -7,20 +7,25 @@ from typing import TYPE_CHECKING, Literal
 
 from ringipam.address import address_text
 from ringipam.core.rng import Rng
+from ringipam.errors import RingIpamError
 from ringipam.plan import Group, Plan, Pool
 from ringipam.verbs import (
     AddressMachine,
+    AllocateBlock,
     Apply,
     AssociateMachine,
     ClaimAddress,
     Drain,
     MoveGroup,
+    Prime,
     PutMachine,
+    Release,
     RemoveMachine,
+    Verb,
 )
 from sim.cluster import START_MS, World
 from sim.faults.fault import Fault, Kind, cut_for
-from sim.workload import PRINTER
+from sim.workload import BRIDGE, PRINTER
 
 if TYPE_CHECKING:
     from sim.features import Features
@@ -29,8 +34,10 @@ GROUPS = ("web", "db", "api")
 MACHINES = 4
 TIMEOUT_MS = 8_000
 PARTED_MS = 8_000
-BEGIN_MS = 3_000
-"""The first plan is applied then."""
+BEGIN_MS = 6_000
+"""The first plan is applied then, or as soon as there is a ring."""
+BLOCK_MS = 30_000
+"""How long a block stays at least."""
 
 
 def _rng(world: World, fault: Fault, host: str) -> Rng:
@@ -44,7 +51,21 @@ def _plan(world: World, fault: Fault, features: Features) -> None:
         _part(world, fault)
     for name in fault.hosts[: 1 + fault.strength % 2]:
         if world.hosts[name].up:
-            world.ask(name, Apply(drawn(_rng(world, fault, name), world)))
+            _in_turn(world, name, Prime(TIMEOUT_MS), Apply(drawn(_rng(world, fault, name), world)))
+
+
+def _in_turn(world: World, host: str, verb: Verb, *later: Verb) -> None:
+    """Run commands one after the other, as long as they succeed."""
+    request = world.ask(host, verb)
+
+    def go_on() -> None:
+        if request.open:
+            world.loop.after(100, go_on)
+        elif request.answered_ms is not None and not isinstance(request.answer, RingIpamError):
+            _in_turn(world, host, *later)
+
+    if later:
+        go_on()
 
 
 def _part(world: World, fault: Fault) -> None:
@@ -62,7 +83,8 @@ def drawn(rng: Rng, world: World) -> Plan:
     """Each pool is an eighth of the range. A group can have any address, also one that somebody uses."""
     whole = world.address_range
     eighths = [f"{address_text(whole.start + n * whole.size // 8)}/{whole.prefix_len + 3}" for n in range(8)]
-    first, second, third, *_ = rng.shuffled(eighths[1:7])
+    # Most changes of a plan leave the pools where they are.
+    first, second, third, *_ = (rng if rng.chance(350) else world.stream("pools")).shuffled(eighths[1:7])
     pools = {PRINTER: Pool(eighths[7], managed=False)}
     if rng.chance(800):
         pools["public"] = Pool(
@@ -117,8 +139,16 @@ def _machine(world: World, fault: Fault, features: Features) -> None:
         if held:
             world.ask(name, AssociateMachine(machine, held[0].span.start, on=fault.for_ms % 3 > 0))
     else:
-        world.ask(name, PutMachine(machine, f"02:00:00:00:{fault.strength % 2:02}:{number:02}"))
-        world.loop.after(1_000, world.ask, fault.hosts[-1], AddressMachine(machine, "metal", TIMEOUT_MS))
+        address = AddressMachine(machine, "metal", TIMEOUT_MS)
+        _in_turn(world, name, PutMachine(machine, f"02:00:00:00:{fault.strength % 2:02}:{number:02}"), address)
+        world.loop.after(1_000, world.ask, fault.hosts[-1], address)
+
+
+def _block(world: World, fault: Fault, features: Features) -> None:
+    """Lease a block of four addresses for a network of containers, and release it much later."""
+    name, holder = fault.hosts[0], f"{BRIDGE}-{fault.at_ms}"
+    world.ask(name, AllocateBlock(holder, world.address_range.bits - 2, None, TIMEOUT_MS))
+    world.loop.after(BLOCK_MS + 4 * fault.for_ms, world.ask, name, Release(holder))
 
 
 def _printer(world: World, fault: Fault, features: Features) -> None:
@@ -129,11 +159,14 @@ def _printer(world: World, fault: Fault, features: Features) -> None:
     world.ask(fault.hosts[0], verb)
 
 
-def changes(rng: Rng, hosts: Sequence[str], until_ms: int) -> list[Fault]:
+def changes(rng: Rng, hosts: Sequence[str], quiet_ms: int, faulty_ms: int) -> list[Fault]:
     """Draw the changes of one run."""
     found = [_drawn(rng, "plan", hosts, BEGIN_MS, BEGIN_MS + 1)]
+    since_ms, until_ms = max(BEGIN_MS + 3_000, quiet_ms), quiet_ms + faulty_ms
+    found += [_drawn(rng, "block", hosts, BEGIN_MS + 2_000, since_ms) for _ in range(rng.below(4))]
+    found += [_drawn(rng, "machine", hosts, since_ms + 1_000, since_ms + 7_000) for _ in range(2)]
     for kind, most in (("plan", 4), ("group", 4), ("service", 8), ("machine", 8), ("printer", 2)):
-        found += [_drawn(rng, kind, hosts, BEGIN_MS + 3_000, until_ms) for _ in range(rng.below(most + 1))]
+        found += [_drawn(rng, kind, hosts, since_ms, until_ms) for _ in range(rng.below(most + 1))]
     return found
 
 
@@ -161,6 +194,7 @@ KINDS: dict[str, Kind] = {
         ("group", _group, "a group is moved, a host is drained, or a health check fails"),
         ("service", _service, "a service on a spare address begins or ends"),
         ("machine", _machine, "a machine is added, replaced or removed"),
+        ("block", _block, "a network of containers gets a block, and keeps it for long"),
         ("printer", _printer, "a device gets an address by hand"),
     )
 }

@@ -66,7 +66,7 @@ def steps(page: str) -> Iterator[Step]:
 def as_documented(shown: list[str], output: str) -> re.Match[str] | None:
     """Compare an output with the documented one. Spaces may differ, and lines can have more words at their end."""
     if not shown:  # the page leaves out what is of no interest
-        return re.fullmatch(r"(?!ringipam:).*", output.strip(), re.DOTALL)
+        return re.fullmatch(r"(?!(?:.*\n)?ringipam:).*", output.strip(), re.DOTALL)
     lines = []
     for line in shown:
         words = [_pattern(word) for word in line.split()]

@@ -1,0 +1,54 @@
+"""A user who always asks for the worst address: one that somebody uses, on a host that has it among its free ones.
+
+Random users rarely meet the moment in which two features disagree. This one looks into the hosts to find it, and then
+makes an ordinary request: a new container with a fixed address, which ends at once.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from ringipam.lease import VIA
+from ringipam.verbs import ClaimAddress, Leased, Release
+from sim.workload import UNLUCKY
+
+if TYPE_CHECKING:
+    from sim.checkers.use import EachAddressHasOneUser
+    from sim.cluster import Request, World
+
+PAUSE_MS, TIMEOUT_MS = 500, 1_000
+
+
+class UnluckyUser:
+    def __init__(self, world: World, uses: EachAddressHasOneUser) -> None:
+        self._world = world
+        self._uses = uses
+        self._rng = world.stream("unlucky user")
+        world.listeners.append(self._answered)
+        world.loop.after(PAUSE_MS, self._ask)
+
+    def _ask(self) -> None:
+        world = self._world
+        world.loop.after(PAUSE_MS, self._ask)
+        if found := self._used_and_free():
+            name, address = self._rng.pick(found)
+            holder, length = f"{UNLUCKY}-{world.elapsed_ms}", world.address_range.prefix_len
+            world.ask(name, ClaimAddress(holder, address, length, TIMEOUT_MS, labels={VIA: "cni"}, is_new=True))
+
+    def _used_and_free(self) -> list[tuple[str, int]]:
+        whole = self._world.address_range.issuable
+        used = {at: use for use in self._uses.users(whole) for at in range(*use.span)}
+        found = []
+        for host in self._world.hosts.values():
+            if host.up and (peer := host.peer) is not None:
+                free = [*peer.space.free.within(*whole), *(rest[:2] for rest in peer.space.resting(*whole))]
+                for address in (at for start, end in free for at in range(start, end) if at in used):
+                    use = used[address]
+                    is_own_block = use.host == host.name and use.span.size > 1
+                    if not is_own_block and self._uses.ring_of(use) == peer.cluster:
+                        found.append((host.name, address))
+        return found
+
+    def _answered(self, request: Request) -> None:
+        if isinstance(request.answer, Leased) and request.answer.lease.id.startswith(UNLUCKY):
+            self._world.loop.after(1, self._world.ask, request.host, Release(request.answer.lease.id))
