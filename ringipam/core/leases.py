@@ -76,7 +76,8 @@ def exclude_each_other(one: Lease, other: Lease) -> bool:
         return False
     return not any(
         block.class_ == BLOCK
-        and single.class_ not in (BLOCK, *LASTING)
+        and single.class_ != BLOCK
+        and single.class_ not in LASTING
         and single.lease > block.lease
         and block.block.range.covers(single.block.range)
         for block, single in ((one, other), (other, one))
