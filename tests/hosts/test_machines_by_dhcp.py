@@ -3,12 +3,15 @@
 from __future__ import annotations
 
 import json
+import os
 import re
 import shutil
 import signal
 import subprocess
 from collections.abc import Iterator, Sequence
+from contextlib import ExitStack
 from pathlib import Path
+from tempfile import TemporaryDirectory
 
 import pytest
 from dhcpclients import Nic
@@ -285,4 +288,38 @@ def test_no_machine_gets_an_address_that_another_device_uses(tmp_path: Path) -> 
         address = address_of(host, "m1")
 
         assert address not in taken
+        assert nic.boot() == address
+
+
+class ConfinedHost(Host):
+    """Its daemon may not look into the processes of other users."""
+
+    def command(self, *options: str) -> list[str]:
+        return ["setpriv", "--bounding-set", "-sys_ptrace", *super().command(*options)]
+
+
+def test_a_dnsmasq_of_the_user_serves_although_it_runs_as_nobody(tmp_path: Path) -> None:
+    with Lab(tmp_path, 1, POOL, host_type=ConfinedHost) as lab, ExitStack() as stack:
+        (host,) = lab.hosts
+        public = Path(stack.enter_context(TemporaryDirectory()))
+        public.chmod(0o755)
+        stack.callback(os.umask, os.umask(0o077))
+        host.launch("--init", "alone", "--dhcp", f"{public}/hosts")
+        until("the directory is there", (public / "hosts").exists)
+        (public / "main.conf").write_text(f"port=0\nleasefile-ro\nconf-dir={public},*.dhcp\n")
+        (public / "metal.dhcp").write_text(
+            f"dhcp-range=192.168.77.0,static,255.255.255.0\ndhcp-hostsdir={public}/hosts\ndhcp-authoritative\n"
+        )
+        command = [*host.inside, "/usr/sbin/dnsmasq", "-k", "--pid-file", "-u", "nobody", "-C", f"{public}/main.conf"]
+        stack.callback(stack.enter_context(subprocess.Popen(command)).kill)
+        host.cli("prime")
+        (tmp_path / "plan").write_text(PLAN)
+        host.cli("apply", str(tmp_path / "plan"), "--yes")
+        until("it serves the pool", lambda: POOL in serving(host), 60)
+        nic, replaced = Nic(host), Nic(host)
+
+        machine(host, "add", "m1", "--mac", replaced.mac)
+        address = address_of(host, "m1")
+        machine(host, "add", "m1", "--mac", nic.mac)
+
         assert nic.boot() == address

@@ -12,6 +12,7 @@ import secrets
 import signal
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from contextlib import suppress
+from itertools import islice
 from pathlib import Path
 
 import trio
@@ -32,6 +33,8 @@ ANSWER_S = 0.05
 READ_S = 2.5
 """How long dnsmasq may take to read all files. With 10,000 machines it takes a quarter of a second."""
 IN_DELETE_SELF = 0x400
+OPTION = re.compile(r'^[ \t]*(dhcp-hostsdir|conf-file|conf-dir|C|7)\s*=?\s*"?(/[^\s,"]*)', re.MULTILINE)
+OPTIONS_MAX = 1_000
 
 
 class Hosts:
@@ -46,7 +49,9 @@ class Hosts:
 
     def load(self) -> None:
         """Read what an earlier process of the daemon has written, in the order of its changes."""
-        self.directory.mkdir(parents=True, exist_ok=True)
+        if not self.directory.is_dir():
+            self.directory.mkdir(parents=True)
+            self.directory.chmod(0o755)
         for file in sorted(self.directory.glob(f"{OURS}*"), key=lambda file: file.stat().st_mtime_ns):
             for line in file.read_text(errors="replace").splitlines():
                 with suppress(RequestError, ValueError):  # a power failure can damage it; all are written anew
@@ -84,7 +89,10 @@ class Hosts:
         if not (readers := find_readers(self.directory)):  # it reads them when it starts
             return
         for reader in readers:
-            os.kill(reader, signal.SIGHUP)
+            try:
+                os.kill(reader, signal.SIGHUP)
+            except PermissionError:
+                raise OSError(0, "dnsmasq runs as another user: the daemon needs the capability CAP_KILL") from None
         for relay in relays:
             with trio.move_on_after(READ_S) as limit:
                 while not await relay.offers([invented], ANSWER_S):
@@ -116,10 +124,29 @@ def find_readers(directory: Path) -> list[int]:
     found = []
     for process in Path("/proc").glob("[0-9]*"):
         with suppress(OSError):  # it has ended
-            is_dnsmasq = (process / "comm").read_text() == "dnsmasq\n"
-            if is_dnsmasq and any(wanted in file.read_text() for file in (process / "fdinfo").iterdir()):
+            if (process / "comm").read_bytes() != b"dnsmasq\n":
+                continue
+            try:
+                reads = any(wanted in file.read_text() for file in (process / "fdinfo").iterdir())
+            except PermissionError:  # that needs the capability CAP_SYS_PTRACE
+                reads = directory.resolve() in _configured_directories(process)
+            if reads:
                 found.append(int(process.name))
     return found
+
+
+def _configured_directories(process: Path) -> set[Path]:
+    """Return each `dhcp-hostsdir` in the command line of a dnsmasq, and in its files."""
+    command = re.sub(r"\0-*", "\n", (process / "cmdline").read_text(errors="replace"))
+    options = OPTION.findall(command)
+    if not re.search(r"^(conf-file|C)", command, re.MULTILINE):
+        options.append(("conf-file", "/etc/dnsmasq.conf"))
+    for name, path in islice(options, OPTIONS_MAX):  # the list grows
+        if name != "dhcp-hostsdir":
+            for file in Path(path).glob("*") if name in ("conf-dir", "7") else [Path(path)]:
+                with suppress(OSError):
+                    options += OPTION.findall(file.read_text(errors="replace"))
+    return {Path(path).resolve() for name, path in options if name == "dhcp-hostsdir"}
 
 
 def _description(directory: Path) -> str:
