@@ -68,6 +68,10 @@ class _Copy:
     due_ms: int = 0
     """When to send again, even if nothing has changed."""
     attempts: int = 0
+    sent_all: bool = False
+    """Whether the last message left nothing out."""
+    is_stored: bool = False
+    """Whether the holder has answered that it has everything, and has left no message unanswered since."""
 
     @property
     def complete(self) -> bool:
@@ -104,7 +108,7 @@ class Replication(Part):
     @property
     def holders(self) -> list[str]:
         """The hosts that have a complete replica of this host's leases."""
-        return [peer for peer in self._holders if self._copies[peer].complete]
+        return [peer for peer in self._holders if self._copies[peer].is_stored]
 
     def note_changes(self) -> None:
         """Leases have changed: copy them soon."""
@@ -186,6 +190,7 @@ class Replication(Part):
         if copy.number:
             copy.changed.update(copy.sent)
             copy.attempts += 1
+            copy.is_stored = False
             if copy.attempts >= ATTEMPTS_MAX:
                 self._silent_until_ms[peer] = self.effects.now + SILENT_MS
                 self._check_ms = self.effects.now
@@ -210,7 +215,7 @@ class Replication(Part):
         leases = tuple(lease for lease in found.values() if lease is not None)
         ended = tuple(number for number, lease in found.items() if lease is None)
         commit = self.history.commits.number
-        current = copy.dated and not copy.changed
+        current = copy.sent_all = copy.dated and not copy.changed
         self.effects.send(peer, CopyLeases(copy.number, commit, self.settings.machine, leases, ended, current))
 
     def _spans(self, after: str) -> tuple[LeaseSpan, ...]:
@@ -238,6 +243,7 @@ class Replication(Part):
     def stored(self, peer: str, message: ReplicaStored) -> None:
         copy = self._answered(peer, message.number)
         if copy is not None and peer in self._holders:
+            copy.is_stored |= copy.sent_all
             self._continue(peer, copy)
         elif copy is not None:  # it has dropped the replica
             known = list(self._copies)

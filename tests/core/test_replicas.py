@@ -521,3 +521,21 @@ def test_a_host_that_may_send_no_copies_sleeps_until_it_may() -> None:
         world.run_for(1)
         late = late + 1 if peer.deadline <= world.loop.now else 0
         assert late < 5
+
+
+def test_status_counts_the_copies_that_were_stored_and_not_those_that_were_sent() -> None:
+    world = world_of(2, checked=False)
+
+    def copies() -> object:
+        status = answer(world, "h1", Show.STATUS)
+        assert isinstance(status, dict)
+        return status["copies"]
+
+    assert copies() == {"wanted": 2, "hosts": ["h2"]}
+    world.network.unsaid = frozenset({CopyLeases})
+    allocate(world, "h1", ["lost"])
+    world.run_for(4_000)
+
+    for _ in range(60):
+        assert copies() == {"wanted": 2, "hosts": []}
+        world.run_for(700)
