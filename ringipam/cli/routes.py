@@ -1,23 +1,27 @@
-"""The command `routes`, which shows the routes to containers on other hosts, and removes them."""
+"""The command `routes`, which shows the routes to containers on other hosts, tests and removes them."""
 
 from __future__ import annotations
 
 import argparse
 from contextlib import suppress
+from typing import TYPE_CHECKING
 
 from ringipam import calls
 from ringipam.cli.arguments import Commands, add_command, add_json, add_socket, client
 from ringipam.cli.output import count_text, print_json, print_table
 from ringipam.errors import DaemonUnreachableError, RequestError
 
+if TYPE_CHECKING:
+    from ringipam import Client
+    from ringipam.integrations.reach import Tested
+
 
 def add_commands(commands: Commands[argparse.ArgumentParser]) -> None:
-    parser = add_command(
-        commands, "routes", "show the routes to containers on other hosts, and what is missing", _routes
-    )
+    parser = add_command(commands, "routes", "show and test the routes to containers on other hosts", _routes)
     parser.add_argument(
         "--remove", action="store_true", help="remove all routes and firewall rules of ringipam from this host"
     )
+    parser.add_argument("--no-test", action="store_true", help="send no packets between containers")
     add_socket(parser)
     add_json(parser)
 
@@ -26,14 +30,29 @@ def _routes(options: argparse.Namespace) -> None:
     if options.remove:
         _remove(options)
         return
-    found = client(options).perform(calls.Routes())
+    daemon = client(options)
+    found = daemon.perform(calls.Routes())
     if options.json:
-        print_json(found)
-    elif not found["routes"]:
-        print("no routes: no other host has addresses")
+        print_json({**found, "tests": [] if options.no_test else [one._asdict() for one in _tests(daemon)]})
+        return
+    if found["routes"]:
+        print_table(("PREFIX", "HOST", "ROUTE"), [(one["prefix"], one["host"], _way(one)) for one in found["routes"]])
     else:
-        rows = [(one["prefix"], one["host"], _way(one)) for one in found["routes"]]
-        print_table(("PREFIX", "HOST", "ROUTE"), rows)
+        print("no routes: no other host has addresses")
+    for problem in found.get("problems", ()):
+        print(f"warning: {problem}")
+    if not options.no_test and (tests := _tests(daemon)):
+        print()
+        rows = [(one.host, one.source, one.target, f"{one.result}: {one.detail}") for one in tests]
+        print_table(("HOST", "FROM", "TO", "PACKETS BETWEEN CONTAINERS"), rows)
+
+
+def _tests(daemon: Client) -> list[Tested]:
+    from ringipam.integrations.reach import check_hosts
+
+    here = daemon.status()["peer"]["name"]
+    others = {peer["name"] for peer in daemon.peers()["peers"] if peer["state"] not in ("left", "removed")} - {here}
+    return check_hosts(here, others, daemon.leases(cluster=True)) if others else []
 
 
 def _way(shown: dict[str, str]) -> str:
@@ -44,7 +63,7 @@ def _way(shown: dict[str, str]) -> str:
 
 
 def _remove(options: argparse.Namespace) -> None:
-    from ringipam.kernel import firewall
+    from ringipam.kernel import firewall, nftables
     from ringipam.kernel.netlink import Netlink
     from ringipam.kernel.routes import delete_route, routes
 
@@ -57,6 +76,7 @@ def _remove(options: argparse.Namespace) -> None:
             for route in found:
                 delete_route(netlink, route)
         firewall.withdraw()
+        nftables.withdraw()
     except OSError as error:
         raise RequestError(f"cannot remove routes: {error.strerror or error}") from None
     if options.json:

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import logging
 import socket
-from collections.abc import AsyncIterator, Iterable, Iterator
+from collections.abc import AsyncIterator, Iterable, Iterator, Mapping
 from contextlib import asynccontextmanager, contextmanager, suppress
 from functools import cache, partial
 from typing import Any, NamedTuple
@@ -18,11 +18,11 @@ from ringipam.address import Cidr, address_text, enclosing, family_of, parse_add
 from ringipam.codec.limits import NEXT_HOPS_MAX
 from ringipam.config import Config, parse_endpoint
 from ringipam.errors import RequestError, RingIpamError
+from ringipam.integrations.firewalls import Firewalls, Opening
 from ringipam.integrations.strangers import name_servers
-from ringipam.kernel import firewall
 from ringipam.kernel.addresses import Interface, addresses
 from ringipam.kernel.netlink import INTERFACES, ROUTES, Changes, Netlink
-from ringipam.kernel.routes import PROTOCOL, Route, delete_route, put_route, reaches_elsewhere, routes, way_to
+from ringipam.kernel.routes import PROTOCOL, Route, Way, delete_route, put_route, reaches_elsewhere, routes, way_to
 from ringipam.kernel.sockets import NETLINK_SOCK_DIAG, connected_addresses
 from ringipam.server.routes import Asker
 from ringipam.verbs import FindRoutes, FoundRoutes, Why
@@ -35,8 +35,14 @@ LOOK_S = 5.0
 """How often this host's addresses and firewall are checked."""
 RESOLVE_S = 10.0
 """How often the names of other hosts are looked up."""
-FOREIGN_MAX, NAMED_MAX = 16, 5
+IDLE_SHARE = 4
+"""If nftables change all the time, the pause between two looks is this many times as long as a look."""
+FOREIGN_MAX, ASKED_MAX, NAMED_MAX = 512, 64, 5
+"""How many addresses routes leave out, how many are looked up at once, and how many a warning names."""
 LINK_LOCAL = parse_cidr("fe80::/10").range
+
+Scopes = Mapping[int, int]
+NO_SCOPES: Scopes = {}
 
 logger = logging.getLogger("ringipam")
 
@@ -77,8 +83,12 @@ class RouteKeeper:
         until a restart, as the operator may come again."""
         self._refused: dict[Cidr, str] = {}
         """Prefixes whose route the kernel refuses, and why."""
-        self._rules: object = None
-        """What the rules of the firewall were made for."""
+        self._containers: set[int] = set()
+        """Addresses that would be in `_foreign`, but are leased."""
+        self._scopes: dict[int, int] = {}
+        """Link-local address of another host → the device on which it is."""
+        self._firewalls = Firewalls()
+        self._opening: Opening | None = None
         self._problems: dict[str, str] = {}
         """What cannot be changed on this host → why."""
 
@@ -88,7 +98,14 @@ class RouteKeeper:
             await self._ask(None)
             reason = "this host runs with --routes off, or may not change routes"
             self._others = tuple(Entry(one.prefix, one.host, None, reason) for one in self._found.others)
-        return {"mode": self.mode, "routes": [self._as_json(entry) for entry in self._shown]}
+        return {
+            "mode": self.mode,
+            "routes": [self._as_json(entry) for entry in self._shown],
+            "problems": self._failures(),
+        }
+
+    def _failures(self) -> list[str]:
+        return [*self._problems.values(), *self._firewalls.warnings()]
 
     @property
     def _shown(self) -> tuple[Entry, ...]:
@@ -107,7 +124,7 @@ class RouteKeeper:
     def warnings(self) -> list[str]:
         """Say which hosts have no route, unless all have none: then the hosts have no common network."""
         missing = {entry.host for entry in self._shown if entry.reason or entry.prefix in self._refused}
-        found = list(self._problems.values())
+        found = self._failures()
         if self._foreign:
             named = ", ".join(map(address_text, list(self._foreign)[:NAMED_MAX]))
             found.append(
@@ -127,7 +144,8 @@ class RouteKeeper:
             nursery.start_soon(self._keep_routes)
             # These can take long: name servers that do not answer, and the lock of iptables.
             nursery.start_soon(self._keep_names)
-            nursery.start_soon(self._keep_rules)
+            nursery.start_soon(self._keep_iptables)
+            nursery.start_soon(self._keep_nftables)
 
     async def _keep_routes(self) -> None:
         remove_from_s = trio.current_time() + LEARN_S
@@ -145,14 +163,16 @@ class RouteKeeper:
                         self._addresses, is_due = addresses(netlink), True
                     if route_changes.any() or is_due:
                         self._look_s = now  # so that all of this is repeated if the kernel refuses a part
-                        next_hops = own_next_hops(netlink, self._addresses, self._hosts(), self._ranges)
-                        near = shared_networks(netlink, self._addresses, self._hosts())
+                        self._scopes = _scopes_of(self._found.peers)
+                        next_hops = own_next_hops(netlink, self._addresses, self._hosts(), self._ranges, self._scopes)
+                        near = shared_networks(netlink, self._addresses, self._hosts(), self._scopes)
                         if near != self._near:
                             self._near = near
                             with suppress(RingIpamError):
                                 await self._ask(next_hops)
                         self._others = tuple(self._direct(netlink)) if self.mode == "direct" else ()
                         self._own = tuple(self._exported()) if self._hosts() else ()
+                        self._opening = self._needed_opening(netlink)
                         self._keep(netlink, remove=now >= remove_from_s)
                         self._look_s = now + LOOK_S
                 await trio.sleep(CHECK_S)
@@ -170,12 +190,25 @@ class RouteKeeper:
                 while self._found.peers == peers:
                     await trio.sleep(CHECK_S)
 
-    async def _keep_rules(self) -> None:
-        with Netlink() as netlink:
-            while True:
+    async def _keep_iptables(self) -> None:
+        while True:
+            if self._opening is not None:
                 with self._reporting("firewall"):
-                    await self._admit(netlink)
-                await trio.sleep(LOOK_S if self._own else CHECK_S)
+                    await self._firewalls.keep_iptables(self._opening)
+            await trio.sleep(LOOK_S if self._opening else CHECK_S)
+
+    async def _keep_nftables(self) -> None:
+        with self._firewalls.watching():
+            while True:
+                if self._opening is None:
+                    await trio.sleep(CHECK_S)
+                    continue
+                begun_s = trio.current_time()
+                with self._reporting("nftables"):
+                    await self._firewalls.keep_nftables(self._opening)
+                await trio.sleep(min(LOOK_S, IDLE_SHARE * (trio.current_time() - begun_s)))
+                with trio.move_on_after(LOOK_S):
+                    await self._firewalls.wait_for_change()
 
     @contextmanager
     def _reporting(self, what: str) -> Iterator[None]:
@@ -205,7 +238,7 @@ class RouteKeeper:
         A route of ours would cut them off, and end the session of an operator who works from there.
         """
         known = len(self._foreign)
-        near = shared_networks(netlink, addresses(netlink), self._hosts())
+        near = shared_networks(netlink, addresses(netlink), self._hosts(), self._scopes)
         found: set[int] = set()
         servers = set(name_servers())
         with self._reporting("routes"), Netlink(NETLINK_SOCK_DIAG) as sockets:
@@ -216,12 +249,22 @@ class RouteKeeper:
                 if any(address in one.range and reaches_elsewhere(netlink, address, one) for one in self._ranges)
                 and not any(address in network.range for network in near)
             }
-        for address in found if len(self._foreign) + len(found) <= FOREIGN_MAX else ():
-            if address in servers:  # it can be a container
-                answer: Any = await self._asker.ask(Why(address))
-                if answer["leases"] or answer["missing"]:
-                    continue
+        self._containers &= found
+        limit = trio.CapacityLimiter(ASKED_MAX)
+
+        async def note(address: int) -> None:
+            with suppress(RingIpamError):
+                async with limit:
+                    answer: Any = await self._asker.ask(Why(address))
+                # A host that does not answer may have a container that is the name server.
+                if answer["leases"] or (answer["missing"] and address in servers):
+                    self._containers.add(address)
+                    return
             self._foreign[address] = None
+
+        async with trio.open_nursery() as nursery:
+            for address in sorted(found - self._containers)[: FOREIGN_MAX - known]:
+                nursery.start_soon(note, address)
         return len(self._foreign) > known
 
     def _hosts(self) -> set[int]:
@@ -252,7 +295,7 @@ class RouteKeeper:
 
     def _direct(self, netlink: Netlink) -> Iterator[Entry]:
         """Yield the routes to the ranges of other hosts."""
-        found = cache(partial(next_hop, netlink))
+        found = cache(partial(next_hop, netlink, scopes=self._scopes))
         for prefix, host, hops in self._found.others:
             hop = found(hops, prefix.family)
             if hop is not None:
@@ -271,38 +314,29 @@ class RouteKeeper:
             device = next((device for subnet, device in bridges if subnet.range.covers(prefix.range)), 0)
             yield Entry(prefix, self._name, Route(prefix, device))
 
-    async def _admit(self, netlink: Netlink) -> None:
-        """Let packets of containers on other hosts pass the firewall."""
-        ways = {
-            host: way
-            for host in sorted(self._hosts())
-            if (way := way_to(netlink, host)) is not None and not way.is_local
-        }
-        if not ways or not self._own:
-            return
-        devices = sorted({socket.if_indextoname(way.device) for way in ways.values()})
-        rules = (
-            self._port,
-            sorted(self._ranges, key=str),
-            [Cidr(host, 32 if family_of(host) == 4 else 128) for host in ways],
-            devices,
-        )
-        families = {one.family for one in self._ranges}
-        in_thread = partial(trio.to_thread.run_sync, abandon_on_cancel=True)
-        if rules != self._rules or not await in_thread(firewall.are_first, self._port, families):
-            await in_thread(firewall.admit, *rules)
-            self._rules = rules
+    def _needed_opening(self, netlink: Netlink) -> Opening | None:
+        """Return what has to pass the firewall, or None while there is no other host."""
+        ways = {host: way for host in sorted(self._hosts()) if (way := _way(netlink, host, self._scopes))}
+        devices = {host: way.device for host, way in ways.items() if not way.is_local}
+        if not devices or not self._own:
+            return None
+        hosts = [Cidr(host, 32 if family_of(host) == 4 else 128) for host in devices]
+        return Opening(self._port, sorted(self._ranges, key=str), hosts, sorted(set(map(_name_of, devices.values()))))
 
 
 def own_next_hops(
-    netlink: Netlink, there: Iterable[Interface], hosts: Iterable[int], ranges: Iterable[Cidr]
+    netlink: Netlink,
+    there: Iterable[Interface],
+    hosts: Iterable[int],
+    ranges: Iterable[Cidr],
+    scopes: Scopes = NO_SCOPES,
 ) -> tuple[int, ...]:
     """Return this host's addresses on the networks that it shares with other hosts, except those in `ranges`.
 
     Each link-local address comes after another one of its network. There, an address of IPv4 is the most likely one to
     be on a network of the other hosts.
     """
-    shared = _shared_devices(netlink, hosts)
+    shared = _shared_devices(netlink, hosts, scopes)
     found = [
         (device, at in LINK_LOCAL, family_of(at) == 4, at)
         for device, at, _ in there
@@ -311,24 +345,46 @@ def own_next_hops(
     return tuple(at for *_, at in sorted(found)[:NEXT_HOPS_MAX])
 
 
-def shared_networks(netlink: Netlink, there: Iterable[Interface], hosts: Iterable[int]) -> tuple[Cidr, ...]:
+def shared_networks(
+    netlink: Netlink, there: Iterable[Interface], hosts: Iterable[int], scopes: Scopes
+) -> tuple[Cidr, ...]:
     """Return the networks of this host on which it reaches other hosts directly."""
-    shared = _shared_devices(netlink, hosts)
+    shared = _shared_devices(netlink, hosts, scopes)
     found = {enclosing(at, length) for device, at, length in there if device in shared}
     return tuple(sorted(found, key=lambda network: network.start))
 
 
-def _shared_devices(netlink: Netlink, hosts: Iterable[int]) -> set[int]:
-    return {way.device for host in hosts if (way := way_to(netlink, host)) is not None and way.is_direct}
+def _shared_devices(netlink: Netlink, hosts: Iterable[int], scopes: Scopes) -> set[int]:
+    return {way.device for host in hosts if (way := _way(netlink, host, scopes)) is not None and way.is_direct}
 
 
-def next_hop(netlink: Netlink, next_hops: tuple[int, ...], family: int) -> tuple[int, int] | None:
+def _way(netlink: Netlink, host: int, scopes: Scopes) -> Way | None:
+    """Like `way_to`. The kernel cannot know on which network a link-local address is."""
+    if host in LINK_LOCAL:
+        return Way(scopes[host], None, None, is_local=False) if host in scopes else None
+    return way_to(netlink, host)
+
+
+def _scopes_of(peers: Iterable[str]) -> dict[int, int]:
+    """Return the devices that peers such as `[fe80::1%eth0]:6783` name."""
+    found = {}
+    for peer in peers:
+        if "%" in peer and (address := _literal(peer)) is not None:
+            scope = parse_endpoint(peer)[0].partition("%")[2]
+            with suppress(OSError):  # there is no such device
+                found[address] = int(scope) if scope.isdecimal() else socket.if_nametoindex(scope)
+    return found
+
+
+def next_hop(
+    netlink: Netlink, next_hops: tuple[int, ...], family: int, scopes: Scopes = NO_SCOPES
+) -> tuple[int, int] | None:
     """Return the device and gateway to a host for packets of a family, or None if they have no common network."""
     near: dict[int, int] = {}
     device = None
     for hop in next_hops:
-        if hop not in LINK_LOCAL:  # these are on the same network as the address before them
-            way = way_to(netlink, hop)
+        if hop not in LINK_LOCAL or hop in scopes:  # others are on the same network as the address before them
+            way = _way(netlink, hop, scopes)
             device = way.device if way is not None and way.is_direct else None
         if device is not None:
             near[hop] = device

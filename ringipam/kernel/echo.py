@@ -5,15 +5,12 @@ from __future__ import annotations
 import errno
 import os
 import socket
-import struct
 
 import trio
 
 from ringipam.address import address_text, family_of
+from ringipam.kernel.pings import ECHO, ECHO_REPLY, icmp_packet
 
-ECHO, ECHO_REPLY, ECHO6, ECHO6_REPLY = 8, 0, 128, 129
-ICMP = struct.Struct("!BBHHH")
-"""Type, code, checksum, identifier and number."""
 TOKEN_BYTES = 8
 REPEAT_S = 0.2
 ASK, ANSWER = b"ringipam? ", b"ringipam! "
@@ -28,7 +25,7 @@ async def find_problem(source: int, target: int, port: int, timeout_s: float) ->
         kind, protocol, packet, answer = socket.SOCK_DGRAM, 0, ASK + token, ANSWER + token
     else:
         kind, protocol = socket.SOCK_RAW, socket.IPPROTO_ICMP if is_four else socket.IPPROTO_ICMPV6
-        packet, answer = _echo(ECHO if is_four else ECHO6, token), _echo(ECHO_REPLY if is_four else ECHO6_REPLY, token)
+        packet, answer = _echo(ECHO[family_of(source)], token), _echo(ECHO_REPLY[family_of(source)], token)
     shown = f"{address_text(target)}{f' port {port}' if port else ''}"
     try:
         with trio.socket.socket(family, kind, protocol) as opened:
@@ -48,12 +45,7 @@ async def find_problem(source: int, target: int, port: int, timeout_s: float) ->
 
 
 def _echo(kind: int, token: bytes) -> bytes:
-    """Return a packet of ICMP. The kernel replaces the checksum of IPv6."""
-    number, rest = int.from_bytes(token[:2]), token[2:]
-    unchecked = ICMP.pack(kind, 0, 0, number, 1) + rest
-    total = sum(struct.unpack(f"!{len(unchecked) // 2}H", unchecked))
-    total = (total & 0xFFFF) + (total >> 16)
-    return ICMP.pack(kind, 0, ~(total + (total >> 16)) & 0xFFFF, number, 1) + rest
+    return icmp_packet(kind, int.from_bytes(token[:2]), 1, token[2:])
 
 
 def _is_answer(packet: bytes, answer: bytes) -> bool:

@@ -19,6 +19,8 @@ PREFIX = "RINGIPAM-"
 PROGRAMS = {4: "iptables", 6: "ip6tables"}
 HOOKS = {"filter": "FORWARD", "nat": "POSTROUTING", "raw": "PREROUTING"}
 """Table → the chain from which ours are called. Ours are in `raw` only if others are there, as since Docker 28."""
+ROUTED = "veth"
+"""The plugin `ptp` connects containers without a bridge, by interfaces whose names begin like this."""
 LOCKED_S_MAX = 5
 """How long another program may hold the lock of iptables."""
 
@@ -37,6 +39,7 @@ def admit(port: int, ranges: Sequence[Cidr], hosts: Sequence[Cidr], devices: Seq
         ways = [f"{way} {name} -s {one}" for name in names for way in ("-i", "-o") for one in known]
         lines = []
         arriving = [way for way in ways if way.startswith("-i")]
+        ways += [f"-i {ROUTED}+ -o {ROUTED}+ -s {one}" for one in inside]
         rules = {"filter": (ways, known), "nat": ([f"-s {one}" for one in inside], inside), "raw": (arriving, inside)}
         for table in _tables(program):
             sources, accepted = rules[table]
@@ -87,8 +90,12 @@ def _calls(program: str, table: str) -> list[str]:
 
 
 def _run(program: str, *arguments: str, text: str = "") -> str:
-    command = program, f"--wait={LOCKED_S_MAX}", *arguments
+    return output_of(program, f"--wait={LOCKED_S_MAX}", *arguments, text=text)
+
+
+def output_of(*command: str, text: str = "") -> str:
+    """Run a program with this input. Raises OSError if it fails."""
     done = subprocess.run(command, input=text, capture_output=True, text=True, errors="replace", check=False)
     if done.returncode:
-        raise OSError(f"{program}: {' '.join(done.stderr.split())}")
+        raise OSError(f"{command[0]}: {' '.join(done.stderr.split())}")
     return done.stdout

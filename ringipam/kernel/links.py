@@ -12,7 +12,7 @@ from ringipam.kernel.namespaces import NAMED
 from ringipam.kernel.netlink import CREATE, EXCLUSIVE, NUMBER, Netlink, attribute, attributes
 
 NEW_LINK, DELETE_LINK, GET_LINK = 16, 17, 18
-NAME, MASTER, INFO, FAMILIES, NAMESPACE = 3, 10, 18, 26, 28
+NAME, MTU, MASTER, INFO, FAMILIES, NAMESPACE = 3, 4, 10, 18, 26, 28
 KIND, OPTIONS = 1, 2
 """The attributes in `INFO`."""
 PEER, FORWARD_DELAY = 1, 1
@@ -80,6 +80,7 @@ class Link(NamedTuple):
     is_running: bool
     bridge: int
     """The number of the bridge or bond that it is a port of, or 0."""
+    mtu: int
 
 
 def links(netlink: Netlink) -> list[Link]:
@@ -91,7 +92,7 @@ def links(netlink: Netlink) -> list[Link]:
         kind = attributes(told.get(INFO, b""), 0).get(KIND, b"").rstrip(b"\0").decode()
         is_ethernet = hardware == ETHERNET and not flags & (LOOPBACK | NOARP)
         master = NUMBER.unpack(told[MASTER])[0] if MASTER in told else 0
-        found.append(Link(index, kind, is_ethernet, flags & RUNNING != 0, master))
+        found.append(Link(index, kind, is_ethernet, flags & RUNNING != 0, master, NUMBER.unpack(told[MTU])[0]))
     return found
 
 

@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import ctypes
 import os
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from pathlib import Path
 from typing import TypeVar
+
+from ringipam.kernel.netlink import NUMBER, Netlink, attribute, attributes
 
 T = TypeVar("T")
 NAMED = Path("/run/netns")
@@ -16,6 +18,7 @@ NAMED = Path("/run/netns")
 CLONE_NEWNET = 0x40000000
 MS_BIND = 0x1000
 MNT_DETACH = 0x2
+GET_ID, ID, FILE, NO_ID = 90, 1, 3, 0xFFFFFFFF
 
 
 def inside(namespace: str | Path, function: Callable[[], T]) -> T:
@@ -62,6 +65,20 @@ def processes(namespace: str | Path) -> list[int]:
             if os.path.samestat(os.stat(f"/proc/{process}/ns/net"), wanted):
                 found.append(int(process))
     return found
+
+
+def connected_namespaces(netlink: Netlink) -> Iterator[Path]:
+    """Yield the namespaces to which an interface of this one leads, such as those of its containers."""
+    seen = {os.stat("/proc/thread-self/ns/net").st_ino}
+    running = (Path("/proc", name, "ns/net") for name in os.listdir("/proc") if name.isdecimal())
+    for path in (*NAMED.glob("*"), *running):
+        with suppress(OSError), path.open("rb") as file:  # it has ended, or belongs to another user
+            if (inode := os.fstat(file.fileno()).st_ino) not in seen:
+                seen.add(inode)
+                # The kernel numbers a namespace when it first tells of an interface that leads there.
+                (answer,) = netlink.ask(GET_ID, bytes(4) + attribute(FILE, NUMBER.pack(file.fileno())))
+                if NUMBER.unpack(attributes(answer, 4)[ID])[0] != NO_ID:
+                    yield path
 
 
 def _in_thread(function: Callable[[], T]) -> T:

@@ -79,8 +79,8 @@ INTERFACES, ROUTES = 0x1 | 0x10 | 0x100, 0x40 | 0x400
 class Changes(WithSocket):
     """Notices whether something has changed."""
 
-    def __init__(self, groups: int) -> None:
-        self._socket = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW | socket.SOCK_NONBLOCK, socket.NETLINK_ROUTE)
+    def __init__(self, groups: int, protocol: int = socket.NETLINK_ROUTE) -> None:
+        self._socket = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW | socket.SOCK_NONBLOCK, protocol)
         self._socket.bind((0, groups))
 
     def fileno(self) -> int:

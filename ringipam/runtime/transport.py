@@ -125,7 +125,7 @@ class Transport:
         """Serve an accepted connection until it ends."""
         host = ""
         try:
-            host = str(stream.socket.getpeername()[0])
+            host = _remote_host(stream)
             if len(self._links) >= LINKS_MAX:
                 raise PeerError(f"the limit of {LINKS_MAX} links is reached")
             with self._pending.admitted(number, host) as wait_s:
@@ -173,7 +173,7 @@ class Transport:
             self._deliver(DialFailed(address, error.message))
             return
         try:
-            host = str(stream.socket.getpeername()[0])
+            host = _remote_host(stream)
             secured = await self._secure(stream, server=False)
         except (PeerError, OSError) as error:
             await trio.aclose_forcefully(stream)
@@ -205,6 +205,12 @@ def _first_error_text(error: BaseException) -> str:
     if isinstance(cause, OSError) and cause.errno:
         return os.strerror(cause.errno).lower()
     return (getattr(error, "strerror", None) or str(error)).lower()
+
+
+def _remote_host(stream: trio.SocketStream) -> str:
+    """Return the address at the other end; a link-local one with its interface. Raises OSError."""
+    host, _, *ipv6 = stream.socket.getpeername()
+    return f"{host}%{socket.if_indextoname(ipv6[1])}" if ipv6 and ipv6[1] else str(host)
 
 
 def _enable_keepalive(sock: trio.socket.SocketType) -> None:

@@ -203,6 +203,7 @@ SCHEMAS: dict[str, Schema] = {
                 problem={**_STRING, "description": "Why the route is missing; empty if it is installed."},
             )
         ),
+        problems={**_STRINGS, "description": "What the daemon cannot change on its host, and what to do."},
     ),
     "Addresses": _object(
         addresses=_list_of(

@@ -74,6 +74,7 @@ async def test_the_hosts_own_namespace_is_8_unless_it_is_meant(cni: Host) -> Non
     own = f"/proc/{os.getpid()}/ns/net"
 
     assert (await cni("ADD", netns=own)).number == 8
+    assert (await cni("ADD", netns=own, CNI_NETNS_OVERRIDE="false")).number == 8
     assert await cni.leases() == []
     assert (await cni("ADD", netns=own, CNI_NETNS_OVERRIDE="1")).done
 

@@ -803,3 +803,11 @@ async def test_a_defect_is_999_and_lets_a_del_be_left_for_later(cni: Host) -> No
     said = await cni("DEL")
 
     assert (said.status, said.number) == (503, 999)
+
+
+async def test_del_may_spell_the_namespace_in_another_way(cni: Host) -> None:
+    assert (await cni("ADD", netns="/run/netns/c1")).done
+
+    await cni("DEL", netns="/var/run/netns/c1")
+
+    assert await cni.leases() == []

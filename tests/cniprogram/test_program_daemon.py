@@ -110,3 +110,19 @@ def test_a_large_list_of_attachments_passes(program: Program, daemon: Daemon) ->
 
         assert (done.status, done.out) == (0, b"")
         assert [lease.id for lease in client.leases()] == [f"{7:064}"]
+
+
+def test_a_gc_with_700_attachments_and_the_key_that_go_programs_write(program: Program, daemon: Daemon) -> None:
+    valid = [{"containerID": f"{number:064}", "ifname": "eth0"} for number in range(700)]
+    lists: dict[str, Any] = {"cni.dev/valid-attachments": valid, "cni.dev/attachments": valid}
+    with daemon.start() as client:
+        result(call(program, "ADD", f"{699:064}", ipam={"Name": "", "type": "ringipam", "subnet": "10.32.5.0/24"}))
+
+        assert call(program, "GC", **lists).status == 0
+
+        assert len(client.leases()) == 1
+
+
+def test_version_does_not_wait_for_standard_input(program: Program) -> None:
+    with program.start("VERSION") as process:
+        assert process.wait(timeout=30) == 0

@@ -655,3 +655,12 @@ def test_in_any_order_of_calls_no_address_is_given_twice_and_what_is_leased_is_w
                     assert endpoints == model.held.keys()
 
     trio.run(live)
+
+
+@pytest.mark.parametrize(("iprange", "asked"), [("10.32.0.0/12", "0.0.0.0/26"), ("fd00:10::/48", "::/80")])
+async def test_docker_29_asks_for_any_subnet_of_a_size(tmp_path: Path, iprange: str, asked: str) -> None:
+    async with plugin(tmp_path, iprange) as docker:
+        block = ip_network((await docker.pool(asked, v6=":" in iprange))["Pool"])
+
+    assert block.prefixlen == ip_network(asked).prefixlen
+    assert block.network_address in ip_network(iprange)

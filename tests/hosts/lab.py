@@ -234,8 +234,8 @@ class Host:
 
     def start_container(self, *interfaces: str, bridge: str = "") -> str:
         """Create a namespace with these addresses (`ADDRESS/LEN`), and return its name. Its `eth0` is connected to a
-        port of this host, `v0` for the first container, which can belong to a bridge."""
-        port = f"v{len(self.containers)}"
+        port of this host, `veth0` for the first container, which can belong to a bridge."""
+        port = f"veth{len(self.containers)}"
         name = f"{self.namespace}-c{len(self.containers)}"
         add_namespace(name)
         self.containers.append(name)

@@ -36,7 +36,7 @@ def lease(host: Host, holder: str) -> tuple[str, str]:
 
 def connect(host: Host, addresses: tuple[str, str]) -> str:
     """Start a container, connected to its host as by the CNI plugin `ptp`: by a veth with a route on each side."""
-    port = f"v{len(host.containers)}"
+    port = f"veth{len(host.containers)}"
     own, gateways = ([f"{four}/32", f"{six}/128"] for four, six in (addresses, lease(host, "gateway")))
     name = host.start_container(*own)
     with inside(host.namespace, Netlink) as outside, inside(name, Netlink) as within:

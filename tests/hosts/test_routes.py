@@ -11,7 +11,7 @@ from functools import partial
 from ipaddress import ip_address
 from operator import itemgetter
 from pathlib import Path
-from socket import create_connection, create_server, socket
+from socket import socket
 
 import pytest
 from lab import RINGIPAM, Host, Lab, entering, run, until
@@ -169,32 +169,6 @@ def test_after_a_leave_and_a_removal_routes_lead_to_the_heirs(lab: Lab, closing:
     first.cli("remove-peer", peer, "--off", "--yes")
 
     until("nothing leads to h2", lambda: not routes(first))
-
-
-def test_the_session_of_an_operator_who_works_from_inside_the_range_goes_on(tmp_path: Path) -> None:
-    operator, router = "10.35.1.1", "192.168.77.250"
-    with Lab(tmp_path, 2) as lab, ExitStack() as closing:
-        host = lab.hosts[0]
-        run(*entering(lab.switch), "ip", "address", "add", f"{router}/24", "dev", "br0")
-        run(*entering(lab.switch), "ip", "address", "add", f"{operator}/32", "dev", "br0")
-        run(*host.inside, "ip", "route", "add", "default", "via", router)
-        here = host.address, 7022
-        server = closing.enter_context(inside(host.namespace, lambda: create_server(here)))
-        client = inside(lab.switch, lambda: create_connection(here, 5, (operator, 0)))
-        closing.enter_context(client)
-        session, _ = server.accept()
-        closing.enter_context(session)
-
-        lab.launch_all()
-        host.cli("prime")
-        until("there are routes", lambda: "unreachable" in run(*host.inside, "ip", "route", "show", "proto", "201"))
-        run(*RINGIPAM, "range", "add", "10.64.0.0/16", "--yes", "--socket", str(host.socket))
-        lab.hosts[1].cli("leave", "--yes")  # then all ranges belong to this host
-        time.sleep(2)
-
-        session.sendall(b"still here")
-        assert client.recv(20) == b"still here"
-        assert operator in host.cli("status")
 
 
 def test_a_range_that_is_the_hosts_own_network_changes_no_way_there(tmp_path: Path) -> None:

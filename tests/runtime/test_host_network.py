@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import os
+import shutil
 import subprocess
+import sys
 from collections.abc import Iterator
 from functools import partial
 
@@ -88,3 +90,12 @@ def test_only_an_ipv4_address_of_the_host_comes_after_a_virtual_one(own: str, ou
     there = [Present(virtual, 0, VIRTUAL), Present(Interface(2, parse_address(own), length), 0x01, 0)]
 
     assert preceding(there) == ({virtual} if found else set())
+
+
+def test_a_kernel_without_packet_sockets_means_that_nothing_is_announced() -> None:
+    refuse = "strace", "-o", "/dev/null", "-e", "inject=socket:error=EAFNOSUPPORT"
+    code = "from ringipam.kernel.announce import may_announce; print(may_announce())"
+    if shutil.which("strace") is None:
+        pytest.skip("needs strace")
+
+    assert subprocess.check_output([*refuse, sys.executable, "-c", code], text=True) == "False\n"

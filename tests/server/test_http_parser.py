@@ -123,7 +123,11 @@ def test_an_upgrade_is_not_followed_and_ends_the_connection() -> None:
 
 
 def test_http_1_0_and_connection_close_end_the_connection() -> None:
-    for data in (b"GET / HTTP/1.0\r\n\r\n", b"GET / HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n"):
+    for data in (
+        b"GET / HTTP/1.0\r\n\r\n",
+        b"GET / HTTP/1.0\r\nConnection: keep-alive\r\n\r\n",
+        b"GET / HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n",
+    ):
         [request], _ = parsed(data)
         assert not request.keep_alive
 

@@ -1,0 +1,166 @@
+"""Tests the way from a container of this host to containers of each other host, and finds the hop that is missing.
+
+    container ──▶ this host ──▶ network ──▶ other host ──▶ container
+
+Pings are sent from inside a running container, so they meet the same rules as its own packets. If a small one is
+answered, large ones follow. If not, pings with a hop limit, and one to the other host itself, show how far they get.
+It runs in the command, as the daemon may not enter network namespaces.
+"""
+
+from __future__ import annotations
+
+import socket
+from collections.abc import Collection, Iterable, Iterator, Mapping
+from contextlib import suppress
+from functools import partial
+from pathlib import Path
+from typing import NamedTuple
+
+from ringipam.address import address_text, family_of
+from ringipam.kernel.addresses import addresses
+from ringipam.kernel.links import links
+from ringipam.kernel.namespaces import connected_namespaces, inside
+from ringipam.kernel.netlink import Netlink
+from ringipam.kernel.pings import Outcome, Ping, Reply, ping_all
+from ringipam.kernel.routes import way_to
+from ringipam.lease import GATEWAY, STATIC, VIA, Lease
+
+TARGETS_MAX = 3
+"""How many containers of a host are tried. Some may have ended, or ignore pings."""
+SIZES = (9_000, 1_500, 1_480, 1_450, 1_420, 1_400, 1_380, 1_340, 1_280)
+"""Common limits of networks and tunnels."""
+HOPS_MAX = 6
+FORWARDING = {4: "net.ipv4.ip_forward", 6: "net.ipv6.conf.all.forwarding"}
+
+
+class Tested(NamedTuple):
+    host: str
+    source: str
+    target: str
+    result: str
+    """`ok`, `failed` or `not tested`."""
+    detail: str
+
+
+class _Container(NamedTuple):
+    namespace: Path
+    address: int
+    mtu: int
+
+
+def check_hosts(here: str, others: Iterable[str], leases: Iterable[Lease]) -> list[Tested]:
+    """Test each other host, once for each family in which both hosts have containers."""
+    held: dict[str, list[int]] = {}
+    # A runtime's newest containers are the most likely ones to be running.
+    for lease in sorted(leases, key=lambda lease: (VIA in lease.labels, lease.lease), reverse=True):
+        if lease.class_ in ("container", STATIC) and not lease.id.startswith(GATEWAY):
+            held.setdefault(lease.host, []).append(lease.at)
+    own = set(held.pop(here, ()))
+    found: list[Tested] = []
+    try:
+        with Netlink() as netlink:
+            for family in sorted(set(map(family_of, own))):
+                targets = {
+                    host: [at for at in ats if family_of(at) == family][:TARGETS_MAX] for host, ats in held.items()
+                }
+                targets = {host: ats for host, ats in targets.items() if ats}
+                if targets and (source := _find_container(netlink, own, next(iter(targets.values()))[0])):
+                    found += _check(netlink, source, targets)
+        why = "it needs root, and a container on this host with a route to the others"
+    except OSError as error:
+        why = f"cannot send from a container: {error.strerror}"
+    for host in set(others) - {one.host for one in found}:
+        found.append(Tested(host, "", "", "not tested", why if host in held else f"{host} has no container"))
+    return sorted(found)
+
+
+def _find_container(netlink: Netlink, leased: Collection[int], target: int) -> _Container | None:
+    """Return a container of this host that sends to `target` from a leased address."""
+    for namespace in connected_namespaces(netlink):
+        with suppress(FileNotFoundError), inside(namespace, Netlink) as within:
+            way = way_to(within, target)
+            if way is not None and way.source is not None and way.source in leased:
+                mtu = next((link.mtu for link in links(within) if link.number == way.device), min(SIZES))
+                return _Container(namespace, way.source, min(mtu, max(SIZES)))
+    return None
+
+
+def _check(netlink: Netlink, source: _Container, targets: Mapping[str, list[int]]) -> Iterator[Tested]:
+    def send(pings: Iterable[Ping]) -> dict[Ping, Reply]:
+        return inside(source.namespace, partial(ping_all, source.address, list(pings)))
+
+    def tested(host: str, target: int, result: str, detail: str) -> Tested:
+        return Tested(host, address_text(source.address), address_text(target), result, detail)
+
+    replies = send(Ping(at) for ats in targets.values() for at in ats)
+    reached = {host: at for host, ats in targets.items() for at in ats if _is_answered(replies, Ping(at))}
+    missed = {host: ats[0] for host, ats in targets.items() if host not in reached}
+    sizes = [source.mtu, *(size for size in SIZES if size < source.mtu)]
+    further = [Ping(at, size) for at in reached.values() for size in sizes]
+    for target in missed.values():
+        further += [Ping(target, hops=hops) for hops in range(2, HOPS_MAX + 1)]
+        further += [Ping(hop) for hop in _next_hop(netlink, target)]
+    replies |= send(further)
+    for host, target in reached.items():
+        largest = next((size for size in sizes if _is_answered(replies, Ping(target, size))), 0)
+        # A sender that is told "too large" goes on with smaller packets.
+        lost = [size for size in sizes if size > largest and Ping(target, size) not in replies]
+        if lost:
+            advice = f"set the MTU of the containers to {largest}" if largest else "check the MTU of the network"
+            yield tested(host, target, "failed", f"packets of {lost[-1]} bytes are lost, small ones pass: {advice}")
+        else:
+            yield tested(host, target, "ok", f"packets of {largest or Ping(target).size} bytes pass")
+    for host, target in missed.items():
+        detail = _lost_here(netlink, source, target, replies) or _lost_later(netlink, host, target, replies)
+        yield tested(host, target, "failed", detail)
+
+
+def _is_answered(replies: Mapping[Ping, Reply], ping: Ping) -> bool:
+    return ping in replies and replies[ping].outcome is Outcome.ANSWERED
+
+
+def _next_hop(netlink: Netlink, target: int) -> list[int]:
+    """Return the next hop to an address, if a container can ping it."""
+    way = way_to(netlink, target)
+    if way is None or way.gateway is None or family_of(way.gateway) != family_of(target):
+        return []
+    return [] if address_text(way.gateway).startswith("fe80:") else [way.gateway]
+
+
+def _lost_here(netlink: Netlink, source: _Container, target: int, replies: Mapping[Ping, Reply]) -> str:
+    """Say why packets do not leave this host, or ""."""
+    with inside(source.namespace, Netlink) as within:
+        if (way := way_to(within, target)) is not None and way.is_direct:
+            return "the container looks for it on its own network: connect the bridges, or see docs/routes.md"
+    setting = FORWARDING[family_of(target)]
+    if Path("/proc/sys", *setting.split(".")).read_text().strip() == "0":
+        return f"this host does not forward packets: run `sysctl -w {setting}=1`"
+    if (way := way_to(netlink, target)) is None:
+        return "this host has no route there"
+    reply = replies.get(Ping(target))
+    if reply is None or reply.sender not in {one.address for one in addresses(netlink)}:
+        return ""
+    if reply.outcome is Outcome.REJECTED:
+        return "the firewall of this host rejects the packets: see docs/routes.md"
+    return f"the next hop does not answer on {socket.if_indextoname(way.device)}: see `ringipam peers`"
+
+
+def _lost_later(netlink: Netlink, host: str, target: int, replies: Mapping[Ping, Reply]) -> str:
+    """Say how far packets get."""
+    there = f"run `ringipam routes` on {host}"
+    if (reply := replies.get(Ping(target))) is not None:
+        sender = address_text(reply.sender)
+        if reply.outcome is Outcome.REJECTED:
+            return f"a firewall at {sender} rejects the packets: {there}"
+        return f"packets get to {sender}, which has no way to that address: is the container running?"
+    passed = [replies[ping].sender for hops in range(HOPS_MAX + 1) if (ping := Ping(target, hops=hops)) in replies]
+    if passed:
+        last = address_text(passed[-1])
+        return f"packets get to {last}; then a firewall drops them, or the container does not answer: {there}"
+    if hops := [hop for hop in _next_hop(netlink, target) if _is_answered(replies, Ping(hop))]:
+        setting = FORWARDING[family_of(target)]
+        return f"{address_text(hops[0])} answers, but forwards nothing: check `sysctl {setting}` there, and {there}"
+    return (
+        f"nothing comes back from {host}: it is off or has no route back, or a firewall here or in the network drops"
+        f" the addresses of containers: {there}"
+    )

@@ -1,0 +1,106 @@
+"""Sends many pings at once, of chosen sizes and hop limits, and collects what comes back for each."""
+
+from __future__ import annotations
+
+import os
+import select
+import socket
+import struct
+import time
+from collections.abc import Collection
+from contextlib import suppress
+from enum import Enum, auto
+from typing import NamedTuple
+
+from ringipam.address import address_text, family_of, parse_address
+
+ICMP = struct.Struct("!BBHHH")
+"""Type, code, checksum, identifier and number."""
+ECHO, ECHO_REPLY = {4: 8, 6: 128}, {4: 0, 6: 129}
+HEADER_BYTES = {4: 20, 6: 40}
+MTU_DISCOVER, PROBE = {4: 10, 6: 23}, 3
+"""With this option, packets are never fragmented, whatever the kernel has learned about the path."""
+TRIES, WAIT_S = 3, 0.5
+
+
+class Ping(NamedTuple):
+    target: int
+    size: int = 64
+    """Of the whole packet, in bytes."""
+    hops: int = 64
+
+
+class Outcome(Enum):
+    ANSWERED = auto()
+    EXPIRED = auto()
+    TOO_LARGE = auto()
+    UNREACHABLE = auto()
+    REJECTED = auto()
+
+
+class Reply(NamedTuple):
+    outcome: Outcome
+    sender: int
+
+
+def icmp_packet(kind: int, identifier: int, number: int, data: bytes) -> bytes:
+    """Return an echo request or reply. The kernel replaces the checksum of IPv6."""
+    unchecked = ICMP.pack(kind, 0, 0, identifier, number) + data + bytes(len(data) % 2)
+    total = sum(struct.unpack(f"!{len(unchecked) // 2}H", unchecked))
+    total = (total & 0xFFFF) + (total >> 16)
+    return ICMP.pack(kind, 0, ~(total + (total >> 16)) & 0xFFFF, identifier, number) + data
+
+
+def ping_all(source: int, pings: Collection[Ping]) -> dict[Ping, Reply]:
+    """Return the replies that arrive within 1.5 s. Raises OSError without the right to open raw sockets."""
+    family, identifier = family_of(source), int.from_bytes(os.urandom(2))
+    domain, protocol, level, hops = (
+        (socket.AF_INET, socket.IPPROTO_ICMP, socket.IPPROTO_IP, socket.IP_TTL)
+        if family == 4
+        else (socket.AF_INET6, socket.IPPROTO_ICMPV6, socket.IPPROTO_IPV6, socket.IPV6_UNICAST_HOPS)
+    )
+    waiting, found = dict(enumerate(pings)), {}
+    with socket.socket(domain, socket.SOCK_RAW | socket.SOCK_NONBLOCK, protocol) as opened:
+
+        def receive(wait_s: float) -> None:
+            end_s = time.monotonic() + wait_s
+            while waiting and (left_s := end_s - time.monotonic()) > 0 and select.select([opened], [], [], left_s)[0]:
+                with suppress(struct.error, IndexError, BlockingIOError):  # it is too short, or damaged
+                    packet, sender = opened.recvfrom(256)
+                    outcome, its, number = _read(family, packet)
+                    if outcome is not None and its == identifier and number in waiting:
+                        found[waiting.pop(number)] = Reply(outcome, parse_address(sender[0].partition("%")[0]))
+
+        opened.bind((address_text(source), 0))
+        opened.setsockopt(level, MTU_DISCOVER[family], PROBE)
+        for _ in range(TRIES):
+            for number, ping in list(waiting.items()):
+                data = bytes(ping.size - HEADER_BYTES[family] - ICMP.size)
+                opened.setsockopt(level, hops, ping.hops)
+                with suppress(OSError):  # then there is no reply
+                    opened.sendto(icmp_packet(ECHO[family], identifier, number, data), (address_text(ping.target), 0))
+                receive(0.001)  # before the buffer is full
+            receive(WAIT_S)
+    return found
+
+
+def _read(family: int, packet: bytes) -> tuple[Outcome | None, int, int]:
+    """Return what a packet says, and the identifier and number of the ping that it is about."""
+    start = 4 * (packet[0] & 0xF) if family == 4 else 0  # IPv4 also gives the header
+    kind, code, _, identifier, number = ICMP.unpack_from(packet, start)
+    if kind == ECHO_REPLY[family]:
+        return Outcome.ANSWERED, identifier, number
+    *_, identifier, number = ICMP.unpack_from(packet, start + ICMP.size + HEADER_BYTES[family])
+    outcome: Outcome | None
+    match family, kind, code:  # RFC 792 and RFC 4443
+        case (4, 11, _) | (6, 3, _):
+            outcome = Outcome.EXPIRED
+        case (4, 3, 4) | (6, 2, _):
+            outcome = Outcome.TOO_LARGE
+        case (4, 3, 0 | 1) | (6, 1, 0 | 3):
+            outcome = Outcome.UNREACHABLE
+        case (4, 3, _) | (6, 1, _):
+            outcome = Outcome.REJECTED
+        case _:
+            outcome = None
+    return outcome, identifier, number

@@ -1,0 +1,96 @@
+"""Firewalls as hosts have them today. Each function sets one up on a host for a `with` block."""
+
+from __future__ import annotations
+
+import subprocess
+import tempfile
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, contextmanager
+from functools import partial
+from pathlib import Path
+
+from lab import Host, run, until
+
+BRIDGE = "dk0"
+
+
+def nft(host: Host, rules: str) -> str:
+    return run(*host.inside, "nft", "--file", "-", input_text=rules)
+
+
+@contextmanager
+def docker_28(host: Host, address: str, iptables: str) -> Iterator[None]:
+    """The rules of Docker 28.2 for a container without published ports (moby, package `iptabler`)."""
+    rules = (
+        f"PREROUTING -t raw -d {address} ! -i {BRIDGE} -j DROP",
+        f"FORWARD ! -i {BRIDGE} -o {BRIDGE} -j DROP",
+        f"FORWARD -i {BRIDGE} -j ACCEPT",
+        f"FORWARD -o {BRIDGE} -m conntrack --ctstate RELATED,ESTABLISHED -j ACCEPT",
+        f"POSTROUTING -t nat -s {address}/24 ! -o {BRIDGE} -j MASQUERADE",
+    )
+    with ExitStack() as undo:
+        for rule in rules:
+            run(*host.inside, iptables, "-w", "-I", *rule.split())
+            undo.callback(run, *host.inside, iptables, "-w", "-D", *rule.split())
+        run(*host.inside, iptables, "-w", "-P", "FORWARD", "DROP")
+        undo.callback(run, *host.inside, iptables, "-w", "-P", "FORWARD", "ACCEPT")
+        yield
+
+
+@contextmanager
+def table(host: Host, name: str, content: str) -> Iterator[None]:
+    nft(host, f"table {name} {{\n{content}\n}}")
+    try:
+        yield
+    finally:
+        nft(host, f"delete table {name}")
+
+
+def docker_29(address: str) -> str:
+    """The same in the table `ip docker-bridges` of Docker 29 (moby, package `nftabler`)."""
+    return f"""
+        chain to-bridge {{ ct state established,related accept; iifname {BRIDGE} accept; drop; }}
+        chain from-bridge {{ oifname != {BRIDGE} ip saddr {address}/24 masquerade; }}
+        map inward {{ type ifname : verdict; elements = {{ {BRIDGE} : jump to-bridge }}; }}
+        map outward {{ type ifname : verdict; elements = {{ {BRIDGE} : jump from-bridge }}; }}
+        chain filter-FORWARD {{ type filter hook forward priority filter; oifname vmap @inward; }}
+        chain nat-POSTROUTING {{ type nat hook postrouting priority srcnat; iifname vmap @outward; }}
+        chain raw-PREROUTING {{
+            type filter hook prerouting priority raw; ip daddr {address} iifname != {BRIDGE} drop;
+        }}
+    """
+
+
+def forward_chain(rules: str) -> str:
+    return f"chain passing {{ type filter hook forward priority filter + 10; {rules}; }}"
+
+
+@contextmanager
+def owned(host: Host, name: str, content: str) -> Iterator[None]:
+    """A table that no other program can change, as firewalld makes it since 2.2."""
+    command = [*host.inside, "nft", "--interactive"]
+    with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.DEVNULL, text=True) as owner:
+        print(f"add table {name} {{ flags owner; {content}; }}", file=owner.stdin, flush=True)
+        until("the table is there", lambda: name in nft(host, "list tables"))
+        yield
+
+
+@contextmanager
+def firewalld(host: Host) -> Iterator[Callable[[str], str]]:
+    """The real program, on a message bus of its own, with the port of the daemon open. Yields a shell for it."""
+    with ExitStack() as stack:
+        directory = Path(stack.enter_context(tempfile.TemporaryDirectory()))
+        (directory / "zones").mkdir()
+        (directory / "zones/public.xml").write_text('<zone><port port="6783" protocol="tcp"/><forward/></zone>')
+        bus = f"unix:path={directory}/bus"
+        prefix = *host.inside, "env", f"DBUS_SYSTEM_BUS_ADDRESS={bus}"
+
+        def start(*command: str) -> None:
+            process = subprocess.Popen([*prefix, *command], stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
+            stack.callback(stack.enter_context(process).terminate)
+
+        start("dbus-daemon", "--session", "--nofork", f"--address={bus}")
+        until("the bus is there", (directory / "bus").exists)
+        start("firewalld", "--nofork", "--nopid", "--log-target=console", f"--system-config={directory}")
+        until("firewalld runs", lambda: run(*prefix, "firewall-cmd", "--state", check=False) == "running\n", 90)
+        yield partial(run, *prefix, "sh", "-ec")
