@@ -62,8 +62,9 @@ class Standing(Enum):
     LEFT = 2
     REMOVED = 3
 
-    def __init__(self, value: int) -> None:
-        self.gone = value >= 2
+    @property
+    def gone(self) -> bool:
+        return self is Standing.LEFT or self is Standing.REMOVED
 
 
 class Position(NamedTuple):
