@@ -221,7 +221,7 @@ async def _announce_node(config: Config, node: Node, journal: Journal) -> None:
 async def _greeting(config: Config, node: Node) -> list[str]:
     """Return the node's name and addresses. If it formed a ring alone, also say how others join."""
     peer = (await node.status())["peer"]
-    managed = " and ".join(map(str, config.ranges)) or "those of its ring"
+    managed = " and ".join(map(str, config.ranges)) or "as in its ring"
     name = f"{peer['name']}.{peer['uid']}"
     lines = [f"{name}: range {managed}, socket {config.socket}, listening on {node.listening}"]
     if not config.peers and config.init is None:

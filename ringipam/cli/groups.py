@@ -42,10 +42,11 @@ def _groups(options: argparse.Namespace) -> None:
             group["since"] or "",
             group["why"],
             " ".join(group["others"]) or "nobody",
+            group["mode"],
         )
         for group in found["groups"]
     ]
-    print_table(("GROUP", "ADDRESSES", "HOST", "SINCE", "WHY", "COULD TAKE OVER"), rows)
+    print_table(("GROUP", "ADDRESSES", "HOST", "SINCE", "WHY", "COULD TAKE OVER", "MODE"), rows)
     for group in found["groups"]:
         for host, why in group["problems"].items():
             print(f"{host} cannot have {group['group']} now, or not all of it: {why}")
@@ -77,7 +78,7 @@ def _drain(options: argparse.Namespace) -> None:
             raise RequestTimeoutError("some virtual addresses are still here: see `ringipam groups`, and repeat it")
     leave = "no virtual address is left on this host"
     if found["nowhere"]:
-        leave = f"no other host can have {', '.join(found['nowhere'])}: `ringipam drain --off` brings them back"
+        leave = f"down now, as no other host can take over: {', '.join(found['nowhere'])} (`ringipam drain --off`)"
     _done(options, "virtual addresses may come back" if options.off else leave, found)
 
 

@@ -5,12 +5,18 @@ from __future__ import annotations
 import argparse
 import sys
 import tomllib
+from collections.abc import Iterator
+from functools import cache, partial
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
+from ringipam.address import Range, parse_cidr
 from ringipam.cli.arguments import Commands, add_command, add_json, add_socket, add_yes, ask, client, confirm
-from ringipam.cli.output import print_json, print_table, size_text
+from ringipam.cli.output import count_text, print_json, print_table, size_text
 from ringipam.errors import RequestError
+
+if TYPE_CHECKING:
+    from ringipam import Client
 
 HOURS_SHOWN_MAX = 24 * 365
 
@@ -43,7 +49,8 @@ def _apply(options: argparse.Namespace) -> None:
         for note in planned["notes"]:
             print(f"note: {note}")
     if planned["changes"] and not options.dry_run:
-        _confirm(options, _losses(planned["changes"], daemon.groups()["groups"]))
+        changes = planned["changes"]
+        _confirm(options, [*_losses(changes, daemon.groups()["groups"]), *_used_pools(changes, daemon)])
         planned = daemon.apply(plan, based_on=seen)
     if options.json:
         print_json(planned)
@@ -64,11 +71,26 @@ def _losses(changes: list[dict[str, Any]], groups: list[dict[str, Any]]) -> list
     for change in changes:
         kind, _, name = change["name"].partition("/")
         if kind == "group" and change["before"] and (host := hosts.get(name)):
-            kept = (change["after"] or {}).get("addresses", ())
-            gone = [address for address in change["before"]["addresses"] if address not in kept]
+            kept = {address.partition("/")[0] for address in (change["after"] or {}).get("addresses", ())}
+            gone = [address for address in change["before"]["addresses"] if address.partition("/")[0] not in kept]
             if gone:
                 lost.append(f"{name} is up on {host}: clients lose {' '.join(gone)}")
     return lost
+
+
+def _used_pools(changes: list[dict[str, Any]], daemon: Client) -> Iterator[str]:
+    """The pools whose leases are left without a pool or without DHCP by these changes."""
+    leases = cache(partial(daemon.leases, cluster=True))
+    for change in changes:
+        (kind, _, name), before, after = change["name"].partition("/"), change["before"], change["after"]
+        if kind != "pool" or before is None:
+            continue
+        had_dhcp = "dhcp" in before.get("announce", ())
+        goes_on = after is not None and (not had_dhcp or "dhcp" in after.get("announce", ()))
+        old, new = parse_cidr(before["cidr"]).range, parse_cidr(after["cidr"]).range if goes_on else Range(0, 0)
+        if not new.covers(old) and (count := sum(lease.at in old and lease.at not in new for lease in leases())):
+            loss = "DHCP ends for them" if had_dhcp else "they stay, but requests that name the pool do not get them"
+            yield f"the pool {name} loses {count_text(count, 'lease')}: {loss}"
 
 
 def _confirm(options: argparse.Namespace, losses: list[str]) -> None:

@@ -28,7 +28,7 @@ def _addresses(options: argparse.Namespace) -> None:
     if options.json:
         print_json(found)
     elif not found["addresses"]:
-        print("no spare addresses: set `standby` of a pool, and run `ringipam apply`")
+        print("no spare addresses: they come some seconds after `ringipam apply` of a pool with `standby`")
     else:
         rows = [
             (one["address"], one["pool"], one["state"], one["since"], " ".join(one["used_by"]) or one["problem"])

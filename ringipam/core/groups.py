@@ -87,8 +87,10 @@ class Groups(Part):
         """The virtual addresses that are configured on this host, also by an earlier process."""
         self._unfit: tuple[str, ...] = ()
         self._unfit_why: Mapping[str, str] = {}
+        self._why_ms = 0
+        """When reasons are published again. The output of a check may differ each time."""
         self._changed: dict[str, tuple[Group, int]] = {}
-        """Group → its settings, and since when they are known."""
+        """Group → its settings, and when they last changed."""
         self._was_available: dict[str, int] = {}
         """Group → when it changed from mode `available` to `majority`."""
         self._kept_ms = -KEPT_MS
@@ -140,8 +142,8 @@ class Groups(Part):
 
     def _note_changes(self) -> None:
         for name, group in self._settings.items():
-            before = self._changed.get(name, (group, 0))[0]
-            if name not in self._changed or before != group:
+            before = self._changed.setdefault(name, (group, -MATURE_MS))[0]
+            if before != group:
                 self._changed[name] = group, self.effects.now
             bid = self._bids.get(name)
             if before.mode == AVAILABLE != group.mode and bid is not None and bid.has_it:
@@ -239,7 +241,7 @@ class Groups(Part):
         for name, group in self._settings.items():
             able = self._able(name, group)
             if reason := self._missing_tag(group):
-                found.append(f"the group {name} is nowhere: {reason}")
+                found.append(f"no host may take the group {name}: {reason}")
             if not able or self._has_only_a_part(able[0], name):
                 reasons = "; ".join(f"{host}: {why}" for host, why in self._problems(name, group).items())
                 if reasons:
@@ -266,6 +268,10 @@ class Groups(Part):
             return "moved there by hand"
         if host == group.prefer:
             return "preferred"
+        if not best:
+            return "stays there, as no other host can have it"
+        if group.prefer and group.prefer not in map(name_of, (self.me, *self.members.others())):
+            return f"there is no host {group.prefer}"
         if group.prefer and best != group.prefer:
             return f"{group.prefer} cannot have it now"
         if host == best:
@@ -395,7 +401,7 @@ class Groups(Part):
         return self._present.isdisjoint(at for at, _, _ in group.placed)
 
     def _should_ask(self, name: str, group: Group) -> bool:
-        if not self._can_have(name, group) or not self._virtual.usable(name, group):
+        if not (self._can_have(name, group) or self._stays(name, group)) or not self._virtual.usable(name, group):
             return False
         if self._is_invited(name):
             return True
@@ -424,7 +430,7 @@ class Groups(Part):
             return ""
         if self._has_only_a_part(self.me, name) and not self._has_only_a_part(best, name):
             # After a change, the others need a moment to say that an interface is missing there, too.
-            return best if self.effects.now >= self._changed[name][1] + MATURE_MS else ""
+            return "" if self._is_just_changed(name) else best
         if group.mode == AVAILABLE:
             holders = [peer for peer in self._able(name, group) if peer == self.me or name in self._serving(peer).holds]
             first = min(holders, key=partial(self._rank, name, group), default=self.me)
@@ -475,22 +481,29 @@ class Groups(Part):
 
     def _can_have(self, name: str, group: Group) -> bool:
         """Whether this host can have a group now."""
-        return name not in self._unfit and self._may_have(group)
+        return name not in self._unfit and group.admits(self.settings.tags) and self._may_have()
 
-    def _may_have(self, group: Group) -> bool:
+    def _may_have(self) -> bool:
         return (
             self.effects.now < self._kept_ms + KEPT_MS
-            and group.admits(self.settings.tags)
             and not self._drained(self.me)
             and not self.history.fenced
             and self.members.me.standing is Standing.MEMBER
         )
 
     def _stays(self, name: str, group: Group) -> bool:
-        """Whether a group stays up here although its check fails, as it fails on all hosts: it may be wrong."""
+        """Whether this host keeps a group that it cannot have, as no other can: the check or the plan may be wrong.
+
+        After a change of the plan, the others need a moment to say so. A group that is on its way here is kept, too.
+        """
         bid = self._bids.get(name)
-        has_it = bid is not None and bid.has_it
-        return has_it and name in self._unfit and not self._best(name, group) and self._may_have(group)
+        is_here = (bid is not None and bid.has_it) or self._is_invited(name)
+        if not is_here or not self._may_have() or not (group.admits(self.settings.tags) or self._missing_tag(group)):
+            return False
+        return not self._best(name, group) or self._is_just_changed(name)
+
+    def _is_just_changed(self, name: str) -> bool:
+        return self.effects.now < self._changed[name][1] + MATURE_MS
 
     def _pinned(self, name: str) -> str:
         """Return the name of the host to which an operator has moved a group, or ""."""
@@ -540,7 +553,8 @@ class Groups(Part):
         holds = tuple(sorted(name for name, bid in self._bids.items() if bid.has_it))
         able = not self.history.fenced and self.members.me.standing is Standing.MEMBER
         why = self.members.me.serving.why if self.members.me.serving is not None else ()
-        if {text.partition(": ")[0] for text in why} != self._unfit_why.keys():  # the output of a check changes often
+        if {text.partition(": ")[0] for text in why} != self._unfit_why.keys() or self.effects.now >= self._why_ms:
+            self._why_ms = self.effects.now + MATURE_MS
             why = tuple(f"{name}: {reason}" for name, reason in sorted(self._unfit_why.items()))
         serving = Serving(holds, self._unfit if able else tuple(sorted(self._settings)), why)
         if serving != self.members.me.serving and self.effects.now < self._kept_ms + KEPT_MS:

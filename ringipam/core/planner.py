@@ -17,6 +17,7 @@ from ringipam.core.part import Part, Verbs
 from ringipam.core.settings import NEVER, name_of
 from ringipam.core.state import State
 from ringipam.core.strangers import GONE, SEARCHED
+from ringipam.core.voters import Voters
 from ringipam.errors import FencedError, InUseError, NotReadyError, OutOfRangeError, RequestError, RingIpamError
 from ringipam.lease import Lease, lasting_class
 from ringipam.messages import Standing
@@ -36,9 +37,10 @@ PLANNED = POOL_PREFIX, GROUP_PREFIX
 
 
 class Planner(Part):
-    def __init__(self, state: State, explaining: Explaining) -> None:
+    def __init__(self, state: State, explaining: Explaining, voters: Voters) -> None:
         super().__init__(state)
         self._explaining = explaining
+        self._voters = voters
         self._shown: dict[str, object] = {}
         self._shown_for: object = None
         self._searching: dict[int, tuple[Apply, Plan, int]] = {}
@@ -93,7 +95,8 @@ class Planner(Part):
         able = self.members.me.standing is Standing.MEMBER and not self.history.on_hold
         if not growing or not able or not self._has_three_hosts or self.me > min(others):
             return
-        if all(self.members.alive_ms(peer, self.effects.now) >= STEADY_MS for peer in others):
+        has_voters = len(self._voters.current.members) >= 3  # else the loss of one host takes the group down
+        if has_voters and all(self.members.alive_ms(peer, self.effects.now) >= STEADY_MS for peer in others):
             groups = {name: replace(self.shared.plan.group[name], mode=MAJORITY) for name in growing}
             self.shared.change(Plan(group=groups).documents() | {f"{GROWS}{name}": "" for name in growing})
             self.effects.log(
@@ -240,7 +243,7 @@ class Planner(Part):
             return []
         meaning = {
             "majority": "is up nowhere while the host that votes is down (see `ringipam groups`)",
-            "available": "is up on both hosts if they cannot reach each other",
+            "available": "is up on two hosts if they cannot reach each other",
         }
         notes = [f"group {name} {meaning[mode]}" for name, mode in new if mode]
         return [*notes, 'a third host prevents that, with mode = "majority"; it can be one that only votes (--voter)']

@@ -11,11 +11,12 @@ from hashlib import blake2b
 from ringipam.core.durable import PutMeta, Replica, Stored
 from ringipam.core.leases import digest, leases_after, leases_within
 from ringipam.core.links import Links
-from ringipam.core.part import Messages, Part
+from ringipam.core.part import Messages, Part, Verbs
 from ringipam.core.settings import NEVER, name_of
 from ringipam.core.state import State
 from ringipam.errors import PeerError
 from ringipam.messages import (
+    Ack,
     CompareReplica,
     CopyLeases,
     DropReplica,
@@ -26,6 +27,7 @@ from ringipam.messages import (
     ReplicaStored,
     Standing,
 )
+from ringipam.verbs import Farewell
 
 COPY_INTERVAL_MS = 900
 """How long changes are collected. A container that starts and stops within this time costs nothing."""
@@ -102,6 +104,21 @@ class Replication(Part):
             ReplicaDiffers: self.differs,
             FindReplicas: self.find,
         }
+
+    def verbs(self) -> Verbs:
+        return {Farewell: self._say_farewell}
+
+    def _say_farewell(self, request: int, _: Farewell) -> None:
+        """Send the latest leases and the position at once, in case the disk is put back while the host is off (S12)."""
+        if self.possession.cluster:
+            self._copy_ms = self.effects.now
+            for copy in self._copies.values():
+                copy.due_ms = self.effects.now
+            self.tick()
+            self.members.save_positions()
+            for peer in self._links.neighbours():
+                self.effects.send(peer, Ack(0, self.members.position))
+        self.effects.reply(request, None)
 
     # ── copies of this host's leases ─────────────────────────────────────────────────────────────
 

@@ -8,7 +8,7 @@ from typing import TypeVar
 
 from ringipam.address import ALL_ADDRESSES
 from ringipam.core.links import Links
-from ringipam.core.part import Messages, Part, Verbs
+from ringipam.core.part import Messages, Part
 from ringipam.core.possession import check_ranges
 from ringipam.core.settings import NEVER, name_of
 from ringipam.core.shared import NAMESAKES
@@ -44,7 +44,6 @@ from ringipam.messages import (
     StoreLasting,
     Want,
 )
-from ringipam.verbs import Farewell
 
 T = TypeVar("T")
 
@@ -112,9 +111,6 @@ class Spreading(Part):
             RecallQuery: self.asked_to_recall,
             Recall: self.recalled,
         }
-
-    def verbs(self) -> Verbs:
-        return {Farewell: self._say_farewell}
 
     def start(self) -> None:
         self._doubt(verify=self.settings.verify)
@@ -197,14 +193,6 @@ class Spreading(Part):
         salt = self.rng.bits64().to_bytes(8, "big")
         first = first_message(self._ring_parts(), self.members.roster, self.register, salt, len(self.ranges.all))
         self.effects.send(neighbour, first)
-
-    def _say_farewell(self, request: int, _: Farewell) -> None:
-        """Without this, nobody would notice that the disk was put back to just before the latest leases (S12)."""
-        if self.possession.cluster:
-            self.members.save_positions()
-            for peer in self._links.neighbours():
-                self.effects.send(peer, Ack(0, self.members.position))
-        self.effects.reply(request, None)
 
     def _ring_parts(self) -> RingParts:
         """The ring with its fingerprints, cached until the ring changes."""

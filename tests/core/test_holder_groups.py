@@ -175,9 +175,11 @@ def test_a_group_without_a_mode_gets_a_majority_once_there_are_three_hosts(mode:
     assert all(before)
 
     world.hosts["h3"].start()
-    for _ in range(200):
+    for _ in range(350):
         world.run_for(100)
         assert [daemons.up(at) for at in addresses] == before, "no client notices"
+        shown: Any = answer(world, "h1", Show.GROUPS)
+        assert shown["groups"][0]["mode"] == "available" or len(shown["voters"]) == 3
 
     assert mode_of(world) == (mode or "majority")
 

@@ -22,6 +22,7 @@ from ringipam.verbs import (
     Allocate,
     Answer,
     ClaimAddress,
+    Farewell,
     Leased,
     LeaseList,
     Leases,
@@ -539,3 +540,13 @@ def test_status_counts_the_copies_that_were_stored_and_not_those_that_were_sent(
     for _ in range(60):
         assert copies() == {"wanted": 2, "hosts": []}
         world.run_for(700)
+
+
+def test_a_host_that_stops_copies_its_latest_leases_first() -> None:
+    world = world_of()
+    allocate(world, "h2", ["latest"])
+
+    answer(world, "h2", Farewell())
+    world.run_for(100)
+
+    assert list(copies_of(world, "h2").values()) == [{"latest"}] * 2

@@ -265,6 +265,41 @@ def test_an_address_that_no_host_can_have_takes_nothing_down_and_the_reasons_are
     lab.hosts[0].cli("apply", str(lab.hosts[0].directory / "plan"), "--yes")
 
 
+@pytest.mark.parametrize(
+    ("old", "new", "shown", "times"),
+    [
+        (f'{FREE}/24"]', f'{FREE}/24"]\ncheck = {{ http = "http://127.0.0.1:9/" }}', "cannot be reached", 3),
+        (f'{WEB}/24"]', f'{WEB}/24"]\nhosts = ["egde"]', "no host has the tag egde", 1),
+        (f"{WEB}/24", f"{WEB}/24@eth9", "there is no interface eth9", 3),
+    ],
+    ids=["check", "tag", "interface"],
+)
+def test_a_mistake_in_the_plan_takes_nothing_down(site: Site, old: str, new: str, shown: str, times: int) -> None:
+    first, address = site.lab.hosts[0], old.partition("/")[0]
+    holder, since_s = site.host_of(address), time.monotonic()
+    (first.directory / "changed").write_text(PLAN.replace(old, new))
+
+    first.cli("apply", str(first.directory / "changed"), "--yes")
+
+    until("the reason is shown", lambda: first.cli("groups").count(shown) == times)
+    time.sleep(6)  # by then, a host that could have the group would take it
+    assert site.host_of(address) == holder
+    assert site.clients.silence_s(address, since_s) < 2
+    first.cli("apply", str(first.directory / "plan"), "--yes")
+
+
+def test_apply_warns_before_it_removes_a_pool_that_is_in_use(alone: Host) -> None:
+    pools = alone.directory / "pools"
+    pools.write_text('[pool.used]\ncidr = "10.32.8.0/24"\n[pool.idle]\ncidr = "10.32.9.0/24"\n')
+    alone.cli("apply", str(pools), "--merge", "--yes")
+    alone.cli("allocate", "c1", "--pool", "used")
+
+    status, said = alone.fails("apply", str(alone.directory / "plan"), "--yes")
+
+    assert (status, said.count("warning")) == (0, 1)
+    assert "the pool used loses 1 lease" in said
+
+
 @pytest.fixture
 def alone(tmp_path: Path) -> Iterator[Host]:
     """A lone host with one group."""

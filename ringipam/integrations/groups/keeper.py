@@ -134,7 +134,7 @@ class GroupKeeper:
         running = cache(partial(is_running, netlink))
         up = {place.address: place.device for place in self._up}
         devices = _devices(self._groups.values(), there, up, running)
-        announcements.devices = {*devices.values()} - {0}
+        announcements.devices = {*devices.values(), *up.values()} - {0}
         ours = {one.interface for one in there if one.tag == VIRTUAL}
         if not keeps_tags():
             ours |= {one.interface for one in there if one.interface.address in devices}
@@ -147,6 +147,8 @@ class GroupKeeper:
         if not {name for name, *_ in answer["up"]} <= self._groups.keys():
             self._plan_due_s = 0.0  # a group was created or renamed: read the plan first
             return
+        # If the plan names an interface that is missing, an address stays on the one that it has.
+        devices = {address: device or up.get(address, 0) for address, device in devices.items()}
         wanted = {
             Interface(devices[address], address, prefix_len): (name, asked_s + left_ms / 1000)
             for name, address, prefix_len, left_ms in answer["up"]
