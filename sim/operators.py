@@ -7,7 +7,7 @@ and now and then begin on the wrong host.
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Iterable
+from collections.abc import Callable
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
@@ -44,8 +44,8 @@ STALE_MS = 12_000
 """How long a conflict is shown before somebody does something about it. After a rejoin, most end by themselves."""
 WRONG = 200
 """How often an operator begins on the wrong host, in per mille."""
-PARTED, PARTED_MS = 150, 12_000
-"""How often the network fails while a conflict is resolved, in per mille and once in a run, and for how long."""
+HASTY, PARTED_MS = 500, 10_000
+"""The share of runs, in per mille, in which the network fails while a conflict is resolved, and for how long."""
 MOVABLE = ("container", "static", "user", "machine")
 ADVISED = re.compile(r"`ringipam remove-peer ([^`]+) --off`")
 
@@ -63,7 +63,7 @@ class Operators(Orders):
         """Host, and first and last address of a conflict → since when it was shown there."""
         self._acted_ms: dict[str, int] = {}
         """What somebody did last, and when. Nobody repeats it at once."""
-        self._was_parted = False
+        self._is_hasty = self._draw.chance(HASTY)
         world.listeners.append(self._answered)
         world.loop.after(ROUND_MS, self._round)
 
@@ -228,6 +228,10 @@ class Operators(Orders):
             key = name, shown["first"], shown["last"]
             since = self._seen_ms.setdefault(key, self.world.loop.now)
             waits = "resolved by hand" in shown["advice"] or not shown["peers"]
+            is_reported = shown["advice"].startswith("shown by") and not shown["advice"].startswith(f"shown by {name}.")
+            if self._is_hasty and is_reported and self._draw.chance(500):
+                self._resolve_in_haste(name, shown)
+                return
             if not waits and self.world.loop.now - since >= STALE_MS and self._is_due(f"resolve {shown['first']}"):
                 del self._seen_ms[key]
                 self._run(name, Leases(cluster=True), partial(self._decide, name, shown))
@@ -244,20 +248,18 @@ class Operators(Orders):
         self.world.mark("operators have resolved a conflict")
         steps: list[tuple[str, Verb]] = []
         for address, leases in held.items():
-            # It is easiest to give another address to a container. Groups and spare addresses are not released.
+            # It is often easiest to give another address to a container. Groups and spare addresses are not released.
             movable = sorted(
                 (one for one in leases if one.class_ in MOVABLE), key=lambda one: -MOVABLE.index(one.class_)
             )
+            movable = self._draw.shuffled(movable) if self._draw.chance(500) else movable
             while len(leases) > 1 and movable:
                 ended = movable.pop()
                 leases.remove(ended)
                 steps.append((ended.host, Release(ended.id, ended.at)))
             if leases[0].host in self.world.hosts:
                 steps.append((leases[0].host, Resolve(address, min(end, leases[0].span.end), take=True)))
-        if self._draw.chance(PARTED) and not self._was_parted:
-            steps = [step for step in steps if step[0] == name and isinstance(step[1], Release)]
-            self._part(name, map(name_of, shown["peers"]))
-        elif self._draw.chance(WRONG):
+        if self._draw.chance(WRONG):
             steps.insert(0, (name, Resolve(start, end, take=self._draw.chance(500))))
         steps += [(host, Resolve(start, end)) for host in sorted({name, *map(name_of, shown["peers"])})]
         delay = 0
@@ -266,14 +268,17 @@ class Operators(Orders):
                 delay += 1 + self._draw.below(ROUND_MS)
                 self.world.loop.after(delay, self._run, host, verb)
 
-    def _part(self, name: str, parties: Iterable[str]) -> None:
-        """Cut off the other hosts of a conflict, just when somebody resolves it on this one."""
-        self._was_parted = True
+    def _resolve_in_haste(self, name: str, shown: dict[str, Any]) -> None:
+        """Release what this host has, and resolve the conflict at once. Just then, the other hosts are cut off."""
+        self._is_hasty = False
         self.world.mark("a conflict was resolved while its hosts were parted")
         self.world.disturbed()
-        for party in sorted((self.world.hosts.keys() - {name}) & set(parties)):
+        for party in sorted((self.world.hosts.keys() - {name}) & set(map(name_of, shown["peers"]))):
             for other in sorted(self.world.hosts.keys() - {party}):
                 cut_for(self.world, party, other, PARTED_MS)
+        for lease in shown["leases"]:
+            self._run(name, Release(lease["id"], parse_address(lease["address"])))
+        self._run(name, Resolve(parse_address(shown["first"]), parse_address(shown["last"]) + 1))
 
     @property
     def content(self) -> bool:

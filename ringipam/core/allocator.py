@@ -488,8 +488,7 @@ class Allocator(Part):
     def _free_block(self, item: _Item, verb: AllocateBlock) -> _Found | None:
         if (exactly := _claimed(verb)) is not None:
             is_taken = self.use.held(*exactly) or self.pools.unavailable(exactly)
-            is_mine = self.possession.possesses(*exactly) or self.use.take_over_lease_of_former(*exactly)
-            if is_mine and not is_taken:
+            if self.possession.possesses(*exactly) and not is_taken:
                 return _Found(exactly.start, Cidr(exactly.start, verb.prefix_len))
         for source in item.sources:
             within = source.subnet
@@ -533,9 +532,6 @@ class Allocator(Part):
         exactly = Range(verb.address, verb.address + 1)
         if self.possession.possesses(*exactly):
             return self._without_stranger(verb, subnet)
-        runs_already = not verb.is_new and self._class(verb) not in LASTING
-        if runs_already and self.use.take_over_lease_of_former(*exactly):
-            return _Found(verb.address, subnet)
         if item.waiter is None:
             item.waiter = self._searches.add_waiter(exactly, 1, exact=True)
         for peer in self._searches.owners(exactly).others:
@@ -558,6 +554,8 @@ class Allocator(Part):
             raise InUseError(
                 f"{to_address(verb.address)} is used by {user}, which has no lease: see `ringipam conflicts`"
             )
+        if lasting_class(verb.id) and (machine := self.use.last_offered_to(verb.address)) not in ("", verb.id):
+            raise InUseError(f"{machine} may still use {to_address(verb.address)} by DHCP: see `ringipam why`")
         if is_new and self.use.must_rest(verb.address, verb.address + 1):
             return None
         return _Found(verb.address, subnet)
@@ -565,6 +563,8 @@ class Allocator(Part):
     def _is_for(self, lease: Lease, verb: ClaimAddress) -> bool:
         """Whether a lease of this id answers a claim (S7). Devices of two hosts can have one id."""
         is_here = not is_device(lease) or lease.host == self.settings.name
+        if is_device(lease) and self.settings.name in self.shared.namesakes:
+            is_here &= self.possession.ring.at(lease.at).owner == self.me
         return is_here and lease.class_ != BLOCK and _same_labels(lease, verb)
 
     def record(self, request: int, verb: RecordLease) -> None:

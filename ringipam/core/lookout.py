@@ -25,6 +25,8 @@ class Lookout(Part):
         self._needs = ""
         """The content of the document that tells what this host needs."""
         self._tell_ms = 0
+        self._named = self.strangers.named
+        """As in the last answer to the daemon."""
         known = self.shared.needs.get(self.me, {}).items()
         self._had_ms = {address: self.effects.now for address, use in known if use != FOUND}
         """The addresses that this host has or had by itself → when they were last there."""
@@ -39,6 +41,8 @@ class Lookout(Part):
     def _look(self, request: int, verb: LookAround) -> None:
         is_first = not self.strangers.is_watched
         self.strangers.heard(verb.near, verb.bridged, verb.answers, self._is_held)
+        self.effects.retry_requests |= self.strangers.named != self._named
+        self.strangers.named = self._named
         needs = {at: use for at, use in verb.needs.items() if not self._is_ours(at)}
         self._note_own(needs)
         self._note_found()
@@ -101,14 +105,19 @@ class Lookout(Part):
 
     @property
     def deadline(self) -> int:
-        return self.effects.now if self._request and self.strangers.wanted else self._park_ms
+        return self.effects.now if self._request and self._has_work else self._park_ms
+
+    @property
+    def _has_work(self) -> bool:
+        return bool(self.strangers.wanted) or self._named != self.shared.named
 
     def tick(self) -> None:
         if self.strangers.is_watched:
             self._tell()
-        if not self._request or not (self.strangers.wanted or self.effects.now >= self._park_ms):
+        if not self._request or not (self._has_work or self.effects.now >= self._park_ms):
             return
-        self.effects.reply(self._request, {"search": self.strangers.next_search()})
+        self._named = self.shared.named
+        self.effects.reply(self._request, {"search": self.strangers.next_search(), "named": self._named})
         self._request, self._park_ms = 0, NEVER
 
     def cancel(self, request: int) -> None:

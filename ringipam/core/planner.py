@@ -10,7 +10,7 @@ from typing import Literal
 from msgspec import DecodeError, json
 from msgspec.structs import replace
 
-from ringipam.address import address_text, parse_address
+from ringipam.address import address_text, enclosing, parse_address
 from ringipam.core.explaining import Explaining
 from ringipam.core.groups import PINNED
 from ringipam.core.part import Part, Verbs
@@ -133,26 +133,30 @@ class Planner(Part):
         """Ask all hosts who has the new gateways and the new virtual addresses outside the ranges, then call `done`."""
         known = {pool.gateway for pool in self.shared.plan.pool.values()}
         wanted = {
-            f"the gateway of {name}": parse_address(pool.gateway)
+            parse_address(pool.gateway): f"the gateway of {name}"
             for name, pool in plan.pool.items()
             if pool.gateway and pool.gateway not in known
         }
-        wanted |= {
-            f"an address of group {name}": address
+        virtual = {
+            address: f"an address of group {name}"
             for name, group in plan.group.items()
             for address, *_ in group.placed
             if address not in self.shared.group_at and self.ranges.of(address) is None
         }
-        left = dict(list(wanted.items())[:ASKED_MAX])
+        left = dict(list((wanted | virtual).items())[:ASKED_MAX])
         if not left:
             done()
 
-        def found(use: str, leases: list[Lease]) -> None:
+        def found(address: int, leases: list[Lease]) -> None:
             if not left:
                 return  # it was refused already
-            del left[use]
+            use = left.pop(address)
             # A device that was claimed by hand can be the router.
-            users = (lease for lease in leases if lease.class_ == "container" or lasting_class(lease.id))
+            users = (
+                lease
+                for lease in leases
+                if address in virtual or lease.class_ in ("container", "spare") or lasting_class(lease.id)
+            )
             holder = next((lease for lease in users if lease.class_ != "group"), None)
             if holder is not None:
                 left.clear()
@@ -161,8 +165,8 @@ class Planner(Part):
             elif not left:
                 done()
 
-        for use, address in list(left.items()):
-            self._explaining.find_leases(address, ASK_MS, partial(found, use))
+        for address in list(left):
+            self._explaining.find_leases(address, ASK_MS, partial(found, address))
 
     def _finish(self, request: int, verb: Apply, plan: Plan) -> None:
         if verb.based_on not in ("", self._version()):
@@ -232,8 +236,10 @@ class Planner(Part):
     def _check_strangers(self, plan: Plan) -> None:
         """Refuse new virtual addresses that somebody else is known to use."""
         for name, group in plan.group.items():
-            for address, *_ in group.placed:
-                if address not in self.shared.group_at and (user := self.use.stranger(address)):
+            for address, length, _ in (place for place in group.placed if place[0] not in self.shared.group_at):
+                network = enclosing(address, length)
+                is_end = network.family == 4 and network.size > 2 and address not in network.issuable
+                if user := f"the network {network} itself" if is_end else self.use.stranger(address):
                     raise InUseError(f"group {name}: {address_text(address)} is used by {user}")
 
     def _notes(self, plan: Plan, changed: list[str]) -> list[str]:

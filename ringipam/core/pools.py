@@ -9,7 +9,7 @@ from collections.abc import Iterable, Mapping
 
 from ringipam.address import Cidr, Range
 from ringipam.plan import Pool
-from ringipam.ring.intervals import difference, merged, to_ranges
+from ringipam.ring.intervals import Intervals, difference, merged, to_ranges
 
 CACHED_MAX = 1_000
 NAMED_MAX = 5
@@ -22,6 +22,8 @@ class Pools:
         """By name. A new object after every change."""
         self.never_issued: tuple[Range, ...] = ()
         """The addresses that this host never issues."""
+        self.had_dhcp = Intervals()
+        """The addresses of pools with DHCP since the start. Machines go on when their pool is removed."""
         self._virtual: list[Range] = []
         """The addresses of groups, which are issued to nobody else."""
         self._unavailable: dict[tuple[Range, bool], list[Range]] = {}
@@ -29,6 +31,9 @@ class Pools:
 
     def set(self, pools: Mapping[str, Pool], virtual: Iterable[int]) -> None:
         self.all = pools
+        for pool in pools.values():
+            if "dhcp" in pool.announce:
+                self.had_dhcp.add(*pool.subnet.range)
         self._virtual = list(to_ranges(sorted(virtual)))
         spans = [
             span

@@ -15,7 +15,7 @@ from ringipam.core.part import Part
 from ringipam.core.rejoin import Rejoins
 from ringipam.core.settings import NEVER, name_of
 from ringipam.core.state import State
-from ringipam.lease import Lease
+from ringipam.lease import BLOCK, Lease
 from ringipam.messages import Health, Standing
 
 INTERVAL_MS = 1_000
@@ -94,7 +94,7 @@ class Recovery(Part):
         for peer in self._former_peers(dict.fromkeys([*self.members.others(), *found.replicas])):
             replica, source = found.replicas.get(peer, (None, ""))
             if peer in found.linked and (peer != self.me or self._may_run_elsewhere(found)):
-                if self.history.fenced and self.effects.now < (self._hold_until_ms or 0):
+                if self.effects.now < (self._hold_until_ms or 0):
                     return  # the links of its former process may be about to end
                 continue
             elsewhere = replica is not None and (not replica.machine or replica.machine != self.settings.machine)
@@ -150,6 +150,9 @@ class Recovery(Part):
         """
         latest = self.history.issued_after or max((lease.lease for lease in leases), default="")
         own = [lease for lease in self.leases if lease.lease > latest]
+        # Of a block that was made again, the first lease stays: the containers of both are younger than that.
+        blocks = {(lease.id, lease.span): lease for lease in leases if lease.class_ == BLOCK}
+        own = [blocks.get((lease.id, lease.span), lease) for lease in own]
 
         def is_current(lease: Lease) -> bool:
             owners = self.possession.ring.owners(*lease.span) or {"": 0}

@@ -83,7 +83,7 @@ class Resolutions(Part):
         """Raise an error if this host itself knows two holders of an address."""
         for piece in doubtful:
             for lease in self.register.held_within(*piece):
-                if (other := self.leases.at(lease.at)) is not None:
+                if (other := self.leases.at(lease.at) or self.leases.block_over(lease.at)) is not None:
                     both = f"{lease.id} and {other.id} both have {lease.address}"
                     raise RequestError(f"{both}: release one of them, and resolve it then")
 

@@ -11,7 +11,7 @@ from collections.abc import Iterable, Mapping
 
 from msgspec.structs import replace
 
-from ringipam.address import Cidr, Range
+from ringipam.address import Cidr, Range, enclosing
 from ringipam.beats import VOTERS, read_voters
 from ringipam.codec.limits import REPLACED_MAX
 from ringipam.core.durable import PutDocument, Stored
@@ -60,6 +60,8 @@ class SharedDocuments:
         self.needs: dict[str, dict[int, str]] = {}
         """Each peer → the addresses that it needs itself, and what for."""
         self.needs_changes = 0
+        self.named: dict[Cidr, str] = {}
+        """Networks of virtual addresses → the interface that their group names."""
         self.plan = Plan()
         """The plan in effect. A new object after every change of a document."""
         self.group_at: dict[int, str] = {}
@@ -164,6 +166,8 @@ class SharedDocuments:
         plan = read_documents(self.contents)
         groups, self._contested = without_contested(plan)
         self.plan = replace(plan, group=groups)
+        placed = (place for group in self.plan.group.values() for place in group.placed)
+        self.named = {enclosing(address, length): device for address, length, device in placed if device}
         self.group_at = {address: name for name, group in groups.items() for address, *_ in group.placed}
         self.pools.set(self.plan.pool, self.group_at)
 

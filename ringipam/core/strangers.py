@@ -6,7 +6,7 @@ There are two sources:
 * **Searches.** Where this host has an interface in the network of an address, its daemon asks the network by ARP or
   neighbour discovery. It does so ahead of time, so that a request seldom waits:
 
-      unknown ── nobody answers ──▶ clear ── 10 minutes, or somebody claims it ──▶ unknown
+      unknown ── nobody answers ──▶ clear ── a minute, or somebody claims it ──▶ unknown
          └────── somebody answers ──▶ taken ── 10 minutes ──▶ unknown
 
 Only an address that gets a *new* holder has to be clear. A holder keeps it over restarts and takeovers, whatever
@@ -35,7 +35,9 @@ from ringipam.ring.space import Space
 
 HOUR_MS = 3_600_000
 VALID_MS = 600_000
-"""How long the result of a search counts."""
+"""How long an answer counts."""
+CLEAR_MS, RENEW_MS = 60_000, 10_000
+"""How long it counts that nobody answered, and how much earlier that is asked again. A new device may say nothing."""
 AGAIN_MS = 10_000
 """After this time, an address that something uses is searched again if somebody waits for just this one."""
 AHEAD = 32
@@ -89,6 +91,8 @@ class Strangers:
         """The addresses to search for next."""
         self._searched: set[int] = set()
         """Those that the daemon searches for at the moment."""
+        self.named: Mapping[Cidr, str] = {}
+        """The networks of `shared.named` that the daemon has looked for."""
         self._needed_for: object = None
         self._needed: dict[int, Need] = {}
         self._spans: tuple[Range, ...] = ()
@@ -156,7 +160,7 @@ class Strangers:
         if (found := self.taken.get(address)) is None or (need is not None and need.use == OWN):
             return False
         self._shared.change({f"{ACCEPTED}{address_text(address)}": found.answer})
-        self._clear[address] = self._effects.now + VALID_MS
+        self._clear[address] = self._effects.now + CLEAR_MS
         return True
 
     def without(self, pieces: Sequence[Range]) -> Sequence[Range]:
@@ -205,6 +209,9 @@ class Strangers:
         """Whether `[start, end)` contains addresses that have to be searched for first. Begins with that."""
         if end - start > WANTED_MAX:
             return False  # a block that would take too long
+        is_awake = self.is_watched and self._effects.now < self._heard_ms + SILENT_MS
+        if is_awake and any(start in network.range for network, _ in self._shared.named.items() - self.named.items()):
+            return True  # until the daemon has said whether it can search there
         near = filter(None, (one.range.intersect(Range(start, end)) for one in self.near))
         unknown = [at for span in near for at in range(*span) if at not in self._clear and not self._answered(at)]
         self.want(unknown, urgent=True)
@@ -253,7 +260,7 @@ class Strangers:
     def _look_ahead(self, space: Space, span: Range, count: int) -> list[int]:
         free = (at for one in space.free.within(*span) for at in range(*one))
         ahead = list(islice((at for at in free if at not in self.taken or self.is_accepted(at)), count))
-        self.want([at for at in ahead if at not in self._clear])
+        self.want([at for at in ahead if self._clear.get(at, 0) < self._effects.now + RENEW_MS])
         return ahead
 
     def _count_clear(self, span: Range) -> int:
@@ -300,7 +307,7 @@ class Strangers:
             if answer:
                 self.taken[address] = Stranger(answer, known.since_ms if known is not None else now, now)
             if not answer or self.is_accepted(address):
-                self._clear[address] = now + VALID_MS
+                self._clear[address] = now + CLEAR_MS
         left, self._searched = self._searched.difference(answers), set()
         self.want(left)  # the daemon has not got to these
         self._effects.retry_requests |= bool(answers)

@@ -19,6 +19,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
 from functools import partial
+from itertools import chain
 from typing import NamedTuple
 
 from ringipam.address import Cidr, Range, address_text, parse_address
@@ -170,17 +171,6 @@ class Use:
         owner = self._possession.ring.at(address).owner
         return owner in self._history.former and not self._members.reachable(owner)
 
-    def take_over_lease_of_former(self, start: int, end: int) -> bool:
-        """Whether this host may record who has these addresses, as they belong to what it was before its data was lost.
-
-        Nobody issues them before that peer is removed.
-        """
-        owners = self._possession.ring.owners(start, end)
-        if not owners or any(self._shared.successor_of(owner) != self._me for owner in owners):
-            return False
-        self._history.add_former(owners)
-        return True
-
     def owned_elsewhere(self) -> dict[Range, Lease]:
         """Leased addresses that this peer does not own, for example after a rejoin."""
         in_blocks = (piece for one in self._ranges.all for piece in self._leases.in_blocks(*one.range))
@@ -208,7 +198,7 @@ class Use:
             owner = self._possession.ring.at(address).owner
             if not owner or address in self.contested:
                 found.setdefault(owner, []).append(Range(address, address + 1))
-        for lease in self._leases:
+        for lease in chain(self._leases, self._history.rivals.values()):
             if lease.class_ == BLOCK:
                 for start, end, claim in self._possession.ring.segments(*lease.span):
                     found.setdefault(claim.owner, []).append(Range(start, end))
@@ -309,10 +299,13 @@ class Use:
 
     def begin(self, lease: Lease) -> None:
         """Store a new lease of this host. Its address was free, claimed, or is known from a copy."""
-        for rival in [
-            one for one in self._history.rivals.values() if one.id == lease.id and one.subnet == lease.subnet
-        ]:
-            self._history.end_rival(rival)
+        for rival in self._history.rivals.values():
+            # It has its lease again, or was restarted. A container can have several addresses in one subnet.
+            if rival is lease or (
+                lease.at not in self._history.rivals and (rival.id, rival.subnet) == (lease.id, lease.subnet)
+            ):
+                self._history.end_rival(rival)
+                break
         self._take(lease)
         self._leases.add(lease)
         self._effects.change(PutLease(lease))
@@ -383,10 +376,14 @@ class Use:
 
         Every host counts from when it learns that, as any can become the owner.
         """
-        pool = self._shared.pools.all.get(self._shared.pools.of(ended.address))
-        if ended.lease.class_ == "machine" and pool is not None and "dhcp" in pool.announce:
+        if ended.lease.class_ == "machine" and ended.address in self._shared.pools.had_dhcp:
             self._offered[ended.address] = self._effects.now + self._settings.offered_ms
             self._effects.change(PutMeta(f"{OFFERED}{address_text(ended.address)}", "1"))
+
+    def last_offered_to(self, address: int) -> str:
+        """Return the removed machine that may still use an address, or ""."""
+        ended = self._register.changes.get(address)
+        return ended.lease.id if ended is not None and self._offered.get(address, 0) > self._effects.now else ""
 
     def end_offers(self) -> None:
         """Forget the addresses that no machine can use any more."""

@@ -26,8 +26,8 @@ ANNOUNCED_S = 0.0, 1.1, 2.2
 REFRESH_S = 60.0
 SEARCHES, SEARCH_S = 3, 0.1
 """How often another user of an address is searched for, and how long it may take to answer."""
-WATCHED_MAX = 150
-"""How many free addresses are watched. With more than 200 in all, the kernel passes on everything."""
+WATCHED_S = 70.0
+"""How long a free address is watched. That is longer than the result of its search counts."""
 SHOWN_S = 60.0
 """How long `status` shows another user of an address after it was heard."""
 DEFEND_S = 10.0
@@ -64,10 +64,10 @@ class Announcements:
         self._listener = Listener(self._claimed)
         self.devices: set[int] = set()
         """The neighbours on these are collected."""
-        self._sought: dict[tuple[int, int], str] = {}
-        """Device and address that this host would like to have → the MAC address of another host that has it."""
-        self._free: dict[tuple[int, int], None] = {}
-        """Device and address that nobody had when it was searched for."""
+        self._searches: list[dict[tuple[int, int], str]] = []
+        """For each search under way: device and address → the MAC address of another host that has it."""
+        self._free: dict[tuple[int, int], float] = {}
+        """Device and address that nobody had when it was searched for → until when it is watched."""
         self._rivals: dict[int, tuple[str, float]] = {}
         """Address that is up here → who else uses it, and when that was noticed last."""
         self.on_claim: Callable[[int, int, str], None] | None = None
@@ -141,24 +141,23 @@ class Announcements:
     async def find_others(self, device: int, addresses: Collection[int]) -> dict[int, str]:
         """Return which of these addresses others have, with their MAC addresses. Takes 0.3 s."""
         sought = dict.fromkeys(((device, address) for address in addresses), "")
-        self._sought |= sought
+        self._searches.append(sought)
         self._watch()
         try:
             for _ in range(SEARCHES):
                 for address in addresses:
                     self._announcer.search(device, address)
                 await trio.sleep(SEARCH_S)
-            return {address: mac for _, address in sought if (mac := self._sought[device, address])}
+            return {address: mac for (_, address), mac in sought.items() if mac}
         finally:
-            for place in sought:
-                del self._sought[place]
+            self._searches = [other for other in self._searches if other is not sought]
             self._has_changed = True
 
     def watch(self, device: int, free: Iterable[int]) -> None:
-        """Notice if somebody claims one of these addresses. Only the latest ones are remembered."""
-        self._free |= dict.fromkeys((device, address) for address in free)
-        for place in list(self._free)[:-WATCHED_MAX]:
-            del self._free[place]
+        """Notice for a while if somebody claims one of these addresses."""
+        now = now_s()
+        self._free = {place: until_s for place, until_s in self._free.items() if now < until_s}
+        self._free |= {(device, address): now + WATCHED_S for address in free}
         self._has_changed = True
 
     def check_links(self) -> None:
@@ -172,7 +171,7 @@ class Announcements:
 
     def _watch(self) -> None:
         self._has_changed = False
-        self._listener.watch([*self._sought, *self._free, *(one[:2] for one in self._until_s)])
+        self._listener.watch([*chain(*self._searches), *self._free, *(one[:2] for one in self._until_s)])
 
     def warnings(self) -> list[str]:
         """The addresses that are up here and that another machine uses, too."""
@@ -196,9 +195,10 @@ class Announcements:
 
     def _claimed(self, claim: Claim) -> None:
         """Announce an address again, as another host says that it has it."""
-        if claim[:2] in self._sought:
-            self._sought[claim[:2]] = claim.mac.hex(":")
-        elif claim[:2] in self._free and self.on_claim is not None:
+        searches = [sought for sought in self._searches if claim[:2] in sought]
+        for sought in searches:
+            sought[claim[:2]] = claim.mac.hex(":")
+        if not searches and claim[:2] in self._free and self.on_claim is not None:
             del self._free[claim[:2]]
             self.on_claim(*claim[:2], claim.mac.hex(":"))
         for place in [place for place in self._until_s if place[:2] == claim[:2]]:

@@ -7,7 +7,7 @@ from collections.abc import Collection, Iterable, Mapping
 from contextlib import suppress
 from pathlib import Path
 from random import SystemRandom
-from socket import if_indextoname
+from socket import if_indextoname, if_nameindex
 from typing import Any
 
 import trio
@@ -59,6 +59,8 @@ class Surroundings:
         """Interface → since when it is known to be up."""
         self._answers: dict[int, str] = {}
         """What the core has to hear next."""
+        self._named: Mapping[Cidr, str] = {}
+        """Networks of virtual addresses → the interface that the plan names. It may have no address there."""
         self._asking = trio.CancelScope()
         self._proxies: dict[tuple[int, str], bool] = {}
         """Interface and MAC address → whether that card answers for every address."""
@@ -122,6 +124,7 @@ class Surroundings:
         with trio.CancelScope() as self._asking:
             answer: Any = await self._asker.ask(LookAround(own, tuple(map(tuple, bridges.values())), needs, answers))
             found: Collection[int] = answer["search"]
+            self._named = answer["named"]
             return found
         return ()
 
@@ -138,7 +141,11 @@ class Surroundings:
         # What is up when the daemon starts is taken to be up since the machine has booted.
         since = now if self._up_s is not None else now - time.clock_gettime(time.CLOCK_BOOTTIME)
         self._up_s = {number: (self._up_s or {}).get(number, since) for number in known}
-        return {network: known[device] for network, device in networks(self._table.read()) if device in known}
+        numbers = {name: number for number, name in if_nameindex()} if self._named else {}
+        named = [(network, numbers.get(name, 0)) for network, name in self._named.items()]
+        return {
+            network: known[device] for network, device in (*named, *networks(self._table.read())) if device in known
+        }
 
     def _needs(self) -> Mapping[int, str]:
         """Return the addresses that this host needs itself."""
@@ -180,7 +187,8 @@ class Surroundings:
         random = SystemRandom()
         chosen = {random.randrange(*network.issuable) for _ in range(CONTROLS)} - own
         answers = await self._announcements.find_others(device, chosen)
-        return all(answers.get(address) == mac for address in chosen)
+        # Some proxies leave it to a real device to answer for its address.
+        return len(answers) == len(chosen) and 2 * list(answers.values()).count(mac) > len(chosen)
 
 
 def _answer(device: int, mac: str) -> str:

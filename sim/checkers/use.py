@@ -24,7 +24,7 @@ from ringipam.address import Range, address_text
 from ringipam.core.durable import BeginAnew, Change, Conflict, PutConflict, PutMeta, PutRound
 from ringipam.core.events import Effect, Event, Received
 from ringipam.core.settings import name_of
-from ringipam.lease import BLOCK, MODE, SPARE, STATIC, lasting_class, machine_of
+from ringipam.lease import BLOCK, MODE, SPARE, lasting_class, machine_of
 from ringipam.messages import Dispute, Envelope
 from ringipam.plan import AVAILABLE
 from ringipam.ring.intervals import Intervals
@@ -43,6 +43,7 @@ HEARD_MS = 20_000
 
 
 OFFER = "DHCP offer"
+WRONG_OFF = "a wrong --off"
 
 
 class Use(NamedTuple):
@@ -141,6 +142,10 @@ class EachAddressHasOneUser(Checker):
             self._forced.append(verb.peers)
         if isinstance(verb, Resolve) and verb.take:
             self._taken.add(verb.start, verb.end)
+            for use in self.users(Range(verb.start, verb.end)):
+                if use.host not in ("", request.host):
+                    hosts, now = frozenset([use.host]), self.world.loop.now
+                    self.lapses.append(Lapse("a wrong --take", hosts, Intervals([use.span]), "", now))
         if releases(verb) or isinstance(verb, RemoveMachine):
             self._releases.append(request)
             for number, use in list(self._told.items()):
@@ -213,8 +218,13 @@ class EachAddressHasOneUser(Checker):
         for use in self.on(name_of(conflict.source)):
             if ring is not None and use.lease is not None and conflict.start <= use.span.start < conflict.end:
                 for piece in ring.ranges_of(owner.settings.peer, *use.span):
-                    for address in range(*piece):
+                    for address in (at for at in range(*piece) if not self._is_unanswered(owner, at)):
                         self._reported.setdefault(owner.name, {})[use.lease.lease, address] = conflict.source
+
+    def _is_unanswered(self, owner: Host, address: int) -> bool:
+        """Whether a host has leased an address already, and the answer still waits for its disk."""
+        leases = owner.peer.leases.values() if owner.peer is not None else ()
+        return any(address in lease.span and lease.lease not in self._told for lease in leases)
 
     def crashed(self, host: Host) -> None:
         self._reported.pop(host.name, None)  # its last record may be lost
@@ -249,9 +259,12 @@ class EachAddressHasOneUser(Checker):
         """Why nobody could know that the address has a holder, or ""."""
         hosts = {self._known_by(new), self._known_by(old)}
         offering = {use.host for use in (new, old) if use.kind == OFFER}
+        serving = {use.host for use in (new, old) if use.kind == "group"}
         for lapse in self.lapses:
             # The DHCP server of a host that was removed by mistake goes on with all that it has offered.
-            concerned = address in lapse.addresses or offering & lapse.hosts
+            # So do its groups, which the others end without asking it.
+            goes_on = offering | serving if lapse.why == WRONG_OFF else offering
+            concerned = address in lapse.addresses or goes_on & lapse.hosts
             if concerned and hosts & lapse.hosts and not self._heard(lapse.noticed_ms):
                 return lapse.why
         if hosts & self.world.doubts.copies.keys() and self.world.doubts.excuses_lease(address):
@@ -262,8 +275,6 @@ class EachAddressHasOneUser(Checker):
         )
         if joins or self.ring_of(new) != self.ring_of(old) or not all(map(self._heard, joined_ms)):
             return "two rings"
-        if new.host == old.host in self._wiped and new.lease is not None and new.lease.class_ == STATIC:
-            return "somebody has claimed the address of a container that its host has forgotten"
         # Container engines never use an id again.
         again = new.host in self._wiped and new.holder in self._former.get(address, ())
         return "an id was used again after a disk was lost" if again else ""
@@ -317,7 +328,7 @@ class EachAddressHasOneUser(Checker):
             is_target = host.settings.peer in change.round.targets
             if self.is_off(host.name) or not (is_target or (is_forced and self._is_silent(coordinator, host))):
                 continue
-            why, noticed_ms = ("a wrong --off", None) if is_target else ("a wrong --force", self.world.loop.now)
+            why, noticed_ms = (WRONG_OFF, None) if is_target else ("a wrong --force", self.world.loop.now)
             taken = Intervals(change.round.taken)
             rests_ms = self.world.loop.now + coordinator.settings.quarantine_ms // 2  # clocks can run too fast
             self.lapses.append(Lapse(why, frozenset([host.name]), taken, host.settings.peer, noticed_ms, rests_ms))

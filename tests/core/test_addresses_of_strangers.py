@@ -488,3 +488,13 @@ def test_a_router_that_boots_more_slowly_than_the_host_keeps_its_address() -> No
     network.solo.restart()
 
     assert allocate(Network(network.solo, near=())) == "10.0.0.2"
+
+
+def test_a_device_that_comes_later_and_says_nothing_is_found_within_a_minute() -> None:
+    network = Network(Solo())
+    network.strangers.add(ip("10.0.0.1"))
+    for _ in range(12):
+        network.solo.wait(5_000)
+        network.look()
+
+    assert allocate(network) == "10.0.0.2"

@@ -141,7 +141,9 @@ def test_a_host_that_has_just_returned_takes_nothing_over_before_it_knows_the_us
     block = parse_cidr("10.0.0.64/28")
     world = put_back_beside("user:eve", AllocateBlock("network", 28, block, 5_000))
     takes = Resolve(*block.range, take=True)
-    while not isinstance(answer(world, "h2", takes), dict):
+    for _ in range(600):
+        if isinstance(taken := answer(world, "h2", takes), dict) or "both have" in str(taken):
+            break
         world.run_for(50)
     answer(world, "h3", Resolve(ip("10.0.0.70"), ip("10.0.0.70") + 1))
     world.run_for(60_000)

@@ -227,7 +227,7 @@ def leases_at(world: World, host: str, address: int) -> list[Lease]:
     return [lease for lease in listed.leases if lease.at == address]
 
 
-def test_after_a_lost_disk_and_a_reboot_addresses_can_be_claimed_again_before_the_old_peer_is_removed() -> None:
+def test_after_a_lost_disk_and_a_reboot_addresses_can_be_claimed_again_once_the_old_peer_is_removed() -> None:
     """Follows "A host's disk or data directory is lost" in docs/operations.md."""
     world = world_of(checked=False)
     host = world.hosts["h2"]
@@ -240,15 +240,15 @@ def test_after_a_lost_disk_and_a_reboot_addresses_can_be_claimed_again_before_th
     world.restart("h2")
     world.run_for(30_000)
 
-    again = [
-        answer(world, "h2", ClaimAddress("service", lease.at, 24, 10_000)),
-        answer(world, "h2", AllocateBlock("network", 28, block.lease.block, 10_000)),
-    ]
+    claim = ClaimAddress("service", lease.at, 24, 10_000)
+    assert not isinstance(answer(world, "h2", claim), Leased), "the old peer may be another machine with this name"
     [old] = [
         peer for peer in world.hosts["h1"].disk.durable.members if peer.startswith("h2.") and peer != host.settings.peer
     ]
-    assert isinstance(answer(world, "h1", RemovePeers((old,), 10_000, off=True)), dict)
+    assert isinstance(answer(world, "h2", RemovePeers((old,), 10_000, off=True)), dict)
+    asked = [world.ask("h2", verb) for verb in (claim, AllocateBlock("network", 28, block.lease.block, 60_000))]
     world.run_for(35_000)
+    again = [request.answer for request in asked]
     issued = allocate_all(world, *world.hosts)
 
     assert all(isinstance(one, Leased) for one in again), again

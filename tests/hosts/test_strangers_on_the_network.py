@@ -181,3 +181,16 @@ def test_a_switch_that_looks_for_loops_before_it_forwards_hides_no_stranger(tmp_
         time.sleep(4)  # by then, the daemon has noticed, also on a busy machine
 
         assert host.allocate("c1").partition("/")[0] not in taken
+
+
+def test_a_group_does_not_take_the_address_of_a_device_in_a_network_where_no_host_has_one(lab: Lab) -> None:
+    host = lab.hosts[0]
+    run(*entering(lab.switch), "ip", "address", "add", "203.0.113.5/24", "dev", "br0")
+    groups = (f'[group.g{last}]\naddresses = ["203.0.113.{last}/24@br0"]\n' for last in (5, 6))
+    (host.directory / "plan").write_text("".join(groups))
+
+    host.cli("apply", str(host.directory / "plan"), "--yes")
+
+    until("the free one is up", lambda: any(has(one, "203.0.113.6") for one in lab.hosts))
+    until("the reason is shown", lambda: "203.0.113.5 is used by" in host.cli("groups"))
+    assert not any(has(one, "203.0.113.5") for one in lab.hosts)

@@ -8,16 +8,19 @@ import subprocess
 import sys
 from collections.abc import Iterator
 from functools import partial
+from typing import Any
 
 import pytest
+import trio
 
 from ringipam.address import parse_address, parse_cidr
+from ringipam.integrations.announcements import open_announcements
 from ringipam.integrations.routes import next_hop, own_next_hops
 from ringipam.kernel import firewall
-from ringipam.kernel.addresses import VIRTUAL, Interface, Present, add_address, addresses, preceding
+from ringipam.kernel.addresses import VIRTUAL, AddressTable, Interface, Present, add_address, addresses, preceding
 from ringipam.kernel.links import add_bridge, add_veth, index_of, set_up
 from ringipam.kernel.namespaces import add_namespace, inside, remove_namespace
-from ringipam.kernel.netlink import Netlink
+from ringipam.kernel.netlink import INTERFACES, Changes, Netlink
 
 pytestmark = pytest.mark.root
 
@@ -99,3 +102,31 @@ def test_a_kernel_without_packet_sockets_means_that_nothing_is_announced() -> No
         pytest.skip("needs strace")
 
     assert subprocess.check_output([*refuse, sys.executable, "-c", code], text=True) == "False\n"
+
+
+def test_two_searches_for_one_address_at_the_same_time_both_find_its_user(hosts: list[str]) -> None:
+    """After a reboot, spare addresses and the search ahead of time ask for the same ones."""
+    address, found = parse_address("192.0.2.7"), []
+
+    async def search() -> None:
+        with Netlink() as netlink, Changes(INTERFACES) as changes, inside(hosts[1], Netlink) as there:
+            add_veth(netlink, "eth0", "eth0", hosts[1])
+            set_up(netlink, "eth0")
+            set_up(there, "eth0")
+            add_address(there, "eth0", "192.0.2.7/24")
+            unasked: Any = None
+
+            async def once() -> None:
+                found.extend(await announcements.find_others(index_of(netlink, "eth0"), [address]))
+
+            async with (
+                open_announcements(unasked, AddressTable(netlink, changes)) as announcements,
+                trio.open_nursery() as nursery,
+            ):
+                await trio.sleep(1.5)  # until the link runs
+                nursery.start_soon(once)
+                nursery.start_soon(once)
+
+    inside(hosts[0], partial(trio.run, search))
+
+    assert found == [address, address]
