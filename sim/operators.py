@@ -44,8 +44,10 @@ STALE_MS = 12_000
 """How long a conflict is shown before somebody does something about it. After a rejoin, most end by themselves."""
 WRONG = 200
 """How often an operator begins on the wrong host, in per mille."""
-HASTY, PARTED_MS = 500, 10_000
-"""The share of runs, in per mille, in which the network fails while a conflict is resolved, and for how long."""
+HASTY, PARTED_MS = 500, 40_000
+"""The share of runs, in per mille, in which the network fails while a conflict is resolved, and for how long.
+
+That is longer than the addresses rest."""
 MOVABLE = ("container", "static", "user", "machine")
 ADVISED = re.compile(r"`ringipam remove-peer ([^`]+) --off`")
 

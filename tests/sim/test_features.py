@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from sim.mutants import MUTANTS
-from sim.mutants.command import plan_of
+from sim.mutants.command import hunt, plan_of
 from sim.plan import Plan
 from sim.run import run
 
@@ -17,7 +17,17 @@ def test_no_address_has_two_users(seed: int) -> None:
     assert result.violation is None
 
 
-def test_a_group_that_uses_an_address_without_a_lease_is_noticed() -> None:
-    result = run(plan_of(MUTANTS["group-without-a-lease"], 0))
+def test_every_feature_has_addresses_in_these_runs() -> None:
+    missing = {"a group has an address", "a service uses a spare address", "a DHCP server offers an address"}
+    for seed in range(1, 7):
+        if missing:
+            missing -= run(Plan(seed, copies=2, features=True)).marks.keys()
 
-    assert result.checker == "EachAddressHasOneUser"
+    assert not missing
+
+
+@pytest.mark.parametrize("name", ["group-without-a-lease", "block-told-by-its-first-address"])
+def test_a_broken_rule_is_noticed(name: str) -> None:
+    found = hunt(MUTANTS[name], (plan_of(MUTANTS[name], seed) for seed in range(40)))
+
+    assert found.caught_by == "EachAddressHasOneUser"
