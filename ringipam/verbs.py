@@ -217,6 +217,8 @@ class ServeDhcp(Struct, frozen=True, gc=False):
     """The number of the last answer, whose changes are carried out. 0 to get everything."""
     problems: Mapping[int, str] = {}
     """Addresses of that answer that the server does not offer as it should, and why."""
+    has_server: bool = False
+    """The daemon was launched with a server, even if that has no network at the moment."""
 
 
 class NoteUse(Struct, frozen=True, gc=False):
@@ -241,6 +243,8 @@ class LookAround(Struct, frozen=True, gc=False):
     """The addresses that this host needs itself, and what for."""
     answers: Mapping[int, str] = {}
     """Each address that was searched for → who answered, or "" if nobody did. Also addresses that others claim."""
+    named: Mapping[Cidr, str] = {}
+    """As in the last answer that the daemon got: networks of groups, with the interfaces that it has looked for."""
 
 
 class UseSpare(Struct, frozen=True, gc=False):

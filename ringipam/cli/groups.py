@@ -67,15 +67,18 @@ def _move(options: argparse.Namespace) -> None:
 
 def _drain(options: argparse.Namespace) -> None:
     daemon = client(options)
-    found = daemon.drain(not options.off)
     here = daemon.status()["peer"]["name"]
+    mine = {group["group"] for group in daemon.groups()["groups"] if group["host"] == here}
+    found = daemon.drain(not options.off)
     for _ in range(0 if options.off else round(LEAVE_S / LOOK_S)):
-        if all(group["host"] != here or group["group"] in found["nowhere"] for group in daemon.groups()["groups"]):
+        # If the daemon ends before another host has a group, the voters go on waiting for it.
+        moving = (group for group in daemon.groups()["groups"] if group["group"] not in found["nowhere"])
+        if all(group["host"] != here and (group["host"] or group["group"] not in mine) for group in moving):
             break
         time.sleep(LOOK_S)
     else:
         if not options.off:
-            raise RequestTimeoutError("some virtual addresses are still here: see `ringipam groups`, and repeat it")
+            raise RequestTimeoutError("some virtual addresses have not moved yet: see `ringipam groups`, and repeat it")
     leave = "no virtual address is left on this host"
     if found["nowhere"]:
         leave = f"down now, as no other host can take over: {', '.join(found['nowhere'])} (`ringipam drain --off`)"

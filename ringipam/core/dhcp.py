@@ -10,6 +10,7 @@ from dataclasses import dataclass
 from itertools import islice
 
 from msgspec import json
+from msgspec.structs import replace
 
 from ringipam.address import Cidr, address_text
 from ringipam.core.part import Part, Verbs
@@ -130,7 +131,7 @@ class Dhcp(Part):
             problems = (verb.problems.get(at) or self._rival(at) for at in sorted(wait.addresses))
             wait.on_result(next(filter(None, problems), ""))
         self._request, self._park_ms = request, self.effects.now + (HOLD_MS if self.history.on_hold else PARK_MS)
-        self._publish(is_settled)
+        self._publish(is_settled, verb.has_server)
         self._answer()
 
     def _wanted(self) -> dict[str, Pool]:
@@ -144,7 +145,17 @@ class Dhcp(Part):
         )
         return dict(islice(found, DHCP_POOLS_MAX))
 
-    def _publish(self, is_settled: bool) -> None:
+    def _allowed(self) -> dict[str, Pool]:
+        """The parts of these pools of which the others were told. A pool may have got another size since."""
+        told = sorted(self.shared.dhcp.get(self.me, ()), key=lambda one: one.size)
+        return {
+            name: pool if one.range.covers(pool.subnet.range) else replace(pool, cidr=str(one))
+            for name, pool in self._wanted().items()
+            for one in told
+            if one.range.intersect(pool.subnet.range)
+        }
+
+    def _publish(self, is_settled: bool, has_server: bool) -> None:
         """Tell the others which subnets this host serves: before it begins, and after it has ended.
 
         `is_settled` says that the server does what the last answer asked for.
@@ -158,7 +169,9 @@ class Dhcp(Part):
         # could offer an address that was given away.
         is_known = all(self.members.alive_ms(peer, self.effects.now) >= TOGETHER_MS for peer in others)
         if others and not (is_known and self.register.compared):
-            wanted &= told
+            # What ends now cannot begin again, and a network may only be away for a moment.
+            stays = has_server and self.members.me.standing is Standing.MEMBER
+            wanted = told if stays else {str(pool.subnet) for pool in self._allowed().values()}
         self.effects.warnings.pop("dhcp", None)
         if new and (away := [name_of(peer) for peer in others if not self.members.reachable(peer)]):
             self.effects.warn(
@@ -175,7 +188,7 @@ class Dhcp(Part):
         if not self._request or (self.history.on_hold and not self.history.fenced):
             return  # a fenced host ends its server
         told = self.shared.dhcp.get(self.me, ())
-        served = {name: pool for name, pool in self._wanted().items() if pool.subnet in told}
+        served = self._allowed()
         is_new = self._is_new or served != self._served
         if is_new:
             self._served = served

@@ -481,6 +481,9 @@ class Groups(Part):
 
     def _can_have(self, name: str, group: Group) -> bool:
         """Whether this host can have a group now."""
+        verifies = self.history.unconfirmed and self.history.trusts_from_ms is None
+        if verifies and not self.history.heard and group.mode == AVAILABLE:
+            return False  # it may have been removed, and the group deleted
         return name not in self._unfit and group.admits(self.settings.tags) and self._may_have()
 
     def _may_have(self) -> bool:

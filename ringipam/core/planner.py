@@ -19,7 +19,7 @@ from ringipam.core.state import State
 from ringipam.core.strangers import GONE, SEARCHED
 from ringipam.core.voters import Voters
 from ringipam.errors import FencedError, InUseError, NotReadyError, OutOfRangeError, RequestError, RingIpamError
-from ringipam.lease import Lease, lasting_class
+from ringipam.lease import MODE, Lease, group_id, lasting_class
 from ringipam.messages import Standing
 from ringipam.plan import AVAILABLE, GROUP_PREFIX, MAJORITY, POOL_PREFIX, Plan, check_groups_elsewhere, read_documents
 from ringipam.verbs import Apply
@@ -67,6 +67,7 @@ class Planner(Part):
         check_groups_elsewhere(verb.plan)
         plan = self._with_modes(verb.plan)
         self._check_modes(plan)
+        self._check_owners(plan)
         if verb.based_on not in ("", self._version()):
             raise RequestError("the address plan was changed meanwhile: apply yours again to see the difference")
         self._searching[request] = verb, plan, self.effects.now + SEARCH_MS
@@ -232,6 +233,19 @@ class Planner(Part):
                     f"group {name}: {', '.join(silent)} cannot be reached, and may have its addresses up in mode"
                     " available: start it again, or remove it if it is off for good"
                 )
+
+    def _check_owners(self, plan: Plan) -> None:
+        """Refuse a change that takes an address down until its owner, who cannot be reached, has changed the lease."""
+        for name, group in plan.group.items():
+            for address, *_ in group.placed if group != self.shared.plan.group.get(name) else ():
+                lease, owner = self.register.at(address), self.possession.ring.at(address).owner
+                if lease is None or lease.class_ != "group" or owner == self.me or self.members.reachable(owner):
+                    continue
+                if lease.id != group_id(name) or (lease.labels.get(MODE), group.mode) == (MAJORITY, AVAILABLE):
+                    raise NotReadyError(
+                        f"group {name}: {name_of(owner)} owns {lease.address} and cannot be reached: start it again,"
+                        " or remove it if it is off for good"
+                    )
 
     def _check_strangers(self, plan: Plan) -> None:
         """Refuse new virtual addresses that somebody else is known to use."""

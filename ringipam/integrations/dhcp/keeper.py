@@ -90,7 +90,7 @@ class DhcpKeeper:
                     places, look_s = await self._find_places(netlink), trio.current_time() + LOOK_S
                 if self._process is not None and self._process.poll() is not None:
                     raise OSError(0, f"dnsmasq has ended: {self._said}")
-                answer: Any = await self._asker.ask(ServeDhcp(tuple(places), done, problems))
+                answer: Any = await self._asker.ask(ServeDhcp(tuple(places), done, problems, bool(self._server)))
                 problems = await self._carry_out(answer, places, nursery)
                 done, self._problem = answer["number"], next(iter(problems.values()), "")
                 if problems:

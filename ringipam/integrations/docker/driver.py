@@ -110,7 +110,7 @@ class Driver:
 
     # ── addresses ────────────────────────────────────────────────────────────────────────────────
 
-    async def request_address(self, pool_id: str, wanted: str = "", *, gateway: bool = False) -> str:
+    async def request_address(self, pool_id: str, wanted: str = "", *, gateway: bool = False, new: bool = True) -> str:
         """Lease an address for a container or a gateway, or an auxiliary address. Returns `ADDRESS/LEN`."""
         pool = parse_pool_id(pool_id)
         address = _inside(pool, wanted) if wanted else None
@@ -130,7 +130,7 @@ class Driver:
             return (await self._leased(verb)).interface
         prefix_len = pool.subnet.prefix_len
         labels |= {NAMED: "1"}
-        claim = ClaimAddress(ANONYMOUS, address, prefix_len, TIMEOUT_MS, labels=labels, class_="container", is_new=True)
+        claim = ClaimAddress(ANONYMOUS, address, prefix_len, TIMEOUT_MS, labels=labels, class_="container", is_new=new)
         try:
             return (await self._leased(claim)).interface
         except InUseError as error:

@@ -190,7 +190,7 @@ class Reconciler:
             for subnet in {subnet for subnet, _ in self._subnets(snapshot) if address in subnet.range}:
                 pool = Pool(LOCAL, subnet, block=blocks.get(subnet))
                 try:
-                    await driver.request_address(str(pool), address_text(address))
+                    await driver.request_address(str(pool), address_text(address), new=False)
                     _log.info(
                         "leased %s again: a running container has it, but Docker released it", address_text(address)
                     )
