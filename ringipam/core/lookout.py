@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from contextlib import suppress
 
-from ringipam.core.needs import FOUND, HAD, HAD_MS, NEEDS, write_needs
+from ringipam.core.needs import FOUND, HAD, HAD_MS, NEEDS, TALKS, write_needs
 from ringipam.core.part import Part, Verbs
 from ringipam.core.settings import NEVER
 from ringipam.core.state import State
@@ -25,8 +25,7 @@ class Lookout(Part):
         self._needs = ""
         """The content of the document that tells what this host needs."""
         self._tell_ms = 0
-        self._named = self.strangers.named
-        """As in the last answer to the daemon."""
+        self._talked_to = self.strangers.talked_to
         known = self.shared.needs.get(self.me, {}).items()
         self._had_ms = {address: self.effects.now for address, use in known if use != FOUND}
         """The addresses that this host has or had by itself → when they were last there."""
@@ -41,12 +40,14 @@ class Lookout(Part):
     def _look(self, request: int, verb: LookAround) -> None:
         is_first = not self.strangers.is_watched
         self.strangers.heard(verb.near, verb.bridged, verb.answers, self._is_held)
-        self.effects.retry_requests |= self.strangers.named != self._named
-        self.strangers.named = self._named
-        needs = {at: use for at, use in verb.needs.items() if not self._is_ours(at)}
+        self.effects.retry_requests |= self.strangers.named != verb.named
+        self.strangers.named = verb.named
+        told = {**dict.fromkeys(sorted(self.strangers.talked_to), TALKS), **verb.needs}
+        needs = {at: use for at, use in told.items() if not self._is_ours(at)}
+        self._talked_to = self.strangers.talked_to
         self._note_own(needs)
         self._note_found()
-        had = {at: HAD for at in self._had_ms if at not in verb.needs and not self._is_ours(at)}
+        had = {at: HAD for at in self._had_ms if at not in told and not self._is_ours(at)}
         found = {at: FOUND for at in self._found_ms if at not in needs}
         self._needs = write_needs([*self._parted(needs), *self._parted(had), found])
         self._request, self._park_ms = request, self.effects.now + (0 if is_first else PARK_MS)
@@ -109,15 +110,15 @@ class Lookout(Part):
 
     @property
     def _has_work(self) -> bool:
-        return bool(self.strangers.wanted) or self._named != self.shared.named
+        is_new = self._talked_to != self.strangers.talked_to
+        return is_new or bool(self.strangers.wanted) or self.strangers.named != self.shared.named
 
     def tick(self) -> None:
         if self.strangers.is_watched:
             self._tell()
         if not self._request or not (self._has_work or self.effects.now >= self._park_ms):
             return
-        self._named = self.shared.named
-        self.effects.reply(self._request, {"search": self.strangers.next_search(), "named": self._named})
+        self.effects.reply(self._request, {"search": self.strangers.next_search(), "named": self.shared.named})
         self._request, self._park_ms = 0, NEVER
 
     def cancel(self, request: int) -> None:

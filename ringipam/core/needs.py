@@ -13,6 +13,7 @@ from ringipam.ring.intervals import to_ranges
 NEEDS = "needs/"
 """The name of such a document is this and the id of the peer."""
 OWN = "its own address"
+TALKS = "an address that it talks to"
 FOUND = "a device that answered"
 """The address of something without a lease that this host has found on its network."""
 HAD = "an address that it had"

@@ -37,6 +37,7 @@ class NextHops(Part):
     def _find(self, request: int, verb: FindRoutes) -> None:
         if verb.next_hops is not None:
             self._publish(verb.next_hops)
+            self.strangers.talked_to = verb.foreign
         members = {member.peer: member for member in self.members.all()}
         at = (
             self.possession.ring_changes,

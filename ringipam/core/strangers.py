@@ -37,7 +37,7 @@ HOUR_MS = 3_600_000
 VALID_MS = 600_000
 """How long an answer counts."""
 CLEAR_MS, RENEW_MS = 60_000, 10_000
-"""How long it counts that nobody answered, and how much earlier that is asked again. A new device may say nothing."""
+"""How long an address stays clear, and how early its search is repeated. A new device may say nothing."""
 AGAIN_MS = 10_000
 """After this time, an address that something uses is searched again if somebody waits for just this one."""
 AHEAD = 32
@@ -91,6 +91,8 @@ class Strangers:
         """The addresses to search for next."""
         self._searched: set[int] = set()
         """Those that the daemon searches for at the moment."""
+        self.talked_to: frozenset[int] = frozenset()
+        """Addresses in the ranges that this host reaches outside the cluster, such as that of an operator."""
         self.named: Mapping[Cidr, str] = {}
         """The networks of `shared.named` that the daemon has looked for."""
         self._needed_for: object = None

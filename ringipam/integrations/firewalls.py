@@ -67,4 +67,6 @@ class Firewalls:
         if self._changes is not None and (self._changes.any() or wanted != self._nftables):
             self._nftables = None  # an error is tried again
             self._closed = await in_thread(nftables.admit, *wanted)
-            self._nftables, self._ranges = wanted, wanted.ranges
+            self._ranges = wanted.ranges
+            if set(self._closed.values()) <= {nftables.OWNED}:
+                self._nftables = wanted

@@ -48,7 +48,7 @@ class _Container(NamedTuple):
     mtu: int
 
 
-def check_hosts(here: str, others: Iterable[str], leases: Iterable[Lease]) -> list[Tested]:
+def check_hosts(here: str, others: Collection[str], leases: Iterable[Lease]) -> list[Tested]:
     """Test each other host, once for each family in which both hosts have containers."""
     held: dict[str, list[int]] = {}
     # A runtime's newest containers are the most likely ones to be running.
@@ -56,6 +56,7 @@ def check_hosts(here: str, others: Iterable[str], leases: Iterable[Lease]) -> li
         if lease.class_ in ("container", STATIC) and not lease.id.startswith(GATEWAY):
             held.setdefault(lease.host, []).append(lease.at)
     own = set(held.pop(here, ()))
+    held = {host: ats for host, ats in held.items() if host in others}
     found: list[Tested] = []
     try:
         with Netlink() as netlink:
@@ -70,7 +71,7 @@ def check_hosts(here: str, others: Iterable[str], leases: Iterable[Lease]) -> li
     except OSError as error:
         why = f"cannot send from a container: {error.strerror}"
     for host in set(others) - {one.host for one in found}:
-        found.append(Tested(host, "", "", "not tested", why if host in held else f"{host} has no container"))
+        found.append(Tested(host, "", "", "not tested", why if host in held else f"no container of {host} is known"))
     return sorted(found)
 
 
@@ -159,7 +160,10 @@ def _lost_later(netlink: Netlink, host: str, target: int, replies: Mapping[Ping,
         return f"packets get to {last}; then a firewall drops them, or the container does not answer: {there}"
     if hops := [hop for hop in _next_hop(netlink, target) if _is_answered(replies, Ping(hop))]:
         setting = FORWARDING[family_of(target)]
-        return f"{address_text(hops[0])} answers, but forwards nothing: check `sysctl {setting}` there, and {there}"
+        return (
+            f"{address_text(hops[0])} answers, but packets for containers do not pass: check its routes, its"
+            f" `sysctl {setting}`, and the firewalls there and here"
+        )
     return (
         f"nothing comes back from {host}: it is off or has no route back, or a firewall here or in the network drops"
         f" the addresses of containers: {there}"

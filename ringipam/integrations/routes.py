@@ -129,7 +129,7 @@ class RouteKeeper:
             named = ", ".join(map(address_text, list(self._foreign)[:NAMED_MAX]))
             found.append(
                 f"this host talks to {named}, which lies in the cluster's ranges and is no container: routes leave"
-                " that out. Others in that network cannot reach this host: exclude it, or choose another range"
+                " that out until a restart. Unless you have, exclude its network on all hosts, or choose another range"
             )
         if missing and self._refused.keys() < {entry.prefix for entry in self._shown if entry.route}:
             hosts = ", ".join(sorted(missing))
@@ -238,10 +238,10 @@ class RouteKeeper:
         A route of ours would cut them off, and end the session of an operator who works from there.
         """
         known = len(self._foreign)
-        near = shared_networks(netlink, addresses(netlink), self._hosts(), self._scopes)
         found: set[int] = set()
         servers = set(name_servers())
         with self._reporting("routes"), Netlink(NETLINK_SOCK_DIAG) as sockets:
+            near = shared_networks(netlink, addresses(netlink), self._hosts(), self._scopes)
             hops = {one.gateway for one in routes(netlink, 0) if one.protocol != PROTOCOL and one.gateway is not None}
             found = {
                 address
@@ -305,7 +305,8 @@ class RouteKeeper:
                 where = f"{host} ({told}) is on no IPv{prefix.family} network of this host"
                 yield Entry(prefix, host, None, f"{where}: a routing daemon can carry the routes, see docs/routes.md")
             else:
-                yield Entry(prefix, host, None, f"{host} keeps no routes itself: see `ringipam routes` there")
+                why = f"{host} keeps no routes itself, or shares no network with the others: see docs/routes.md"
+                yield Entry(prefix, host, None, why)
 
     def _exported(self) -> Iterator[Entry]:
         """Yield the routes to this host's own ranges. If a bridge has such a range, its route leads there."""

@@ -122,7 +122,9 @@ class Surroundings:
                 bridges.setdefault(link.number, []).append(network)
         own = tuple(one for one, link in near.items() if link.number not in bridges)
         with trio.CancelScope() as self._asking:
-            answer: Any = await self._asker.ask(LookAround(own, tuple(map(tuple, bridges.values())), needs, answers))
+            answer: Any = await self._asker.ask(
+                LookAround(own, tuple(map(tuple, bridges.values())), needs, answers, self._named)
+            )
             found: Collection[int] = answer["search"]
             self._named = answer["named"]
             return found

@@ -40,7 +40,9 @@ def admit(port: int, ranges: Sequence[Cidr], hosts: Sequence[Cidr], devices: Seq
         lines = []
         arriving = [way for way in ways if way.startswith("-i")]
         ways += [f"-i {ROUTED}+ -o {ROUTED}+ -s {one}" for one in inside]
-        rules = {"filter": (ways, known), "nat": ([f"-s {one}" for one in inside], inside), "raw": (arriving, inside)}
+        # A container that reaches itself by a published port needs another source address.
+        direct = [f"-s {one} -m conntrack ! --ctstate DNAT" for one in inside]
+        rules = {"filter": (ways, known), "nat": (direct, inside), "raw": (arriving, inside)}
         for table in _tables(program):
             sources, accepted = rules[table]
             lines += [f"*{table}", f":{chain} - [0:0]", f":{targets} - [0:0]"]

@@ -18,19 +18,20 @@ from itertools import takewhile
 from typing import NamedTuple
 
 from ringipam.address import Cidr, address_text
-from ringipam.kernel.firewall import HOOKS, PROGRAMS, ROUTED, output_of
+from ringipam.kernel.firewall import HOOKS, ROUTED, output_of
 
 NETLINK_NETFILTER, RULES = 12, 1 << 6
 """The protocol and the group for `Changes`."""
 MARK = "ringipam-"
 FAMILIES = {"ip": (4,), "ip6": (6,), "inet": (4, 6)}
+OWNED = "another program owns it"
 DOCKER = "docker-bridges"
 POLICIES = ("kube-", "calico", "cilium")
 """Tables whose names begin like this keep containers apart on purpose."""
 CHAIN = re.compile(r"^\tchain (\S+) \{[^\n]*\n(.*?)^\t\}", re.MULTILINE | re.DOTALL)
 HOOK = re.compile(r"\btype (\w+) hook (\w+)")
 RULE = re.compile(rf'(?:comment "({MARK}[^"]*)")? # handle (\d+)$', re.MULTILINE)
-DROPS, TRANSLATES = re.compile(r"\b(drop|reject)\b"), re.compile(r"\b(masquerade|snat)\b")
+DROPS, TRANSLATES = re.compile(r"\b(drop|reject|vmap)\b"), re.compile(r"\b(masquerade|snat)\b")
 
 Json = dict[str, object]
 
@@ -47,7 +48,7 @@ class _Chain(NamedTuple):
     place: Json
     """Family, table and name, as in commands."""
     hook: str
-    """Where it sees packets; "" if it does ours no harm."""
+    """Its hook, or "" if it needs no rules of ours."""
     rules: list[tuple[str, str]]
     """The mark, or "", and the handle of each rule."""
 
@@ -70,15 +71,24 @@ def admit(port: int, ranges: Sequence[Cidr], hosts: Sequence[Cidr], devices: Seq
                 ]
                 first = list(takewhile(bool, (found for found, _ in chain.rules)))
                 deletions = _deletions(chain, mine)
-                if not first.count(mark) == len(deletions) == len(wanted):
+                is_current = first.count(mark) == len(deletions) == len(wanted)
+                if not is_current:
                     commands += deletions
                     commands += [{"insert": {"rule": {**chain.place, "comment": mark, "expr": one}}} for one in wanted]
             _change(commands)
         except OSError as error:
-            is_owned = re.search(r"^\tflags .*\bowner\b", text, re.MULTILINE)
-            if text and not all(f"saddr {one} " in text for one in ranges if one.family in FAMILIES[table.family]):
-                closed[table] = "another program owns it" if is_owned else str(error)
+            if not re.search(r"^\tflags .*\bowner\b", text, re.MULTILINE):
+                closed[table] = str(error)
+            elif not all(_accepts(text, one) for one in ranges if one.family in FAMILIES[table.family]):
+                closed[table] = OWNED
     return closed
+
+
+def _accepts(text: str, within: Cidr) -> bool:
+    """Whether a table has the rule of our advice."""
+    return any(
+        all(part in line for part in (f"saddr {within} ", f"daddr {within} ", " accept")) for line in text.splitlines()
+    )
 
 
 def withdraw() -> None:
@@ -134,7 +144,7 @@ def _hook(table: Table, chain: str, body: str) -> str:
         return ""
     kind, hook = found.groups()
     is_like_iptables = table.family != "inet" and table.name in {*HOOKS, "mangle", "security"} and chain == hook.upper()
-    if is_like_iptables and shutil.which(PROGRAMS[FAMILIES[table.family][0]]):
+    if is_like_iptables:  # iptables would read our rules without their addresses
         return ""
     # Before routing, other tables than Docker's drop forged packets.
     filters = kind == "filter" and (hook == "forward" or (hook == "prerouting" and table.name == DOCKER))
@@ -169,7 +179,8 @@ def _rules(
         return [*tests, {"accept": None}]
 
     if hook == "postrouting":
-        return [accept(inside, inside)]
+        # A container that reaches itself by a published port needs another source address.
+        return [[_match({"&": [{"ct": {"key": "status"}}, "dnat"]}, 0), *accept(inside, inside)]]
     if hook == "prerouting":
         return [accept(known, inside, iifname=name) for name in devices]
     between_hosts = [accept(known, known, **{way: name}) for name in devices for way in ("iifname", "oifname")]

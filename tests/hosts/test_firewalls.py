@@ -164,10 +164,11 @@ def test_routes_names_a_host_that_does_not_forward(site: Site) -> None:
     first, second, _ = site.hosts
     run(*second.inside, "sysctl", "-qw", "net.ipv4.ip_forward=0")
     try:
-        assert failures(first) == {
-            ("h2", 4): "192.168.77.2 answers, but forwards nothing: check `sysctl net.ipv4.ip_forward` there, and run"
-            " `ringipam routes` on h2"
-        }
+        said = (
+            "192.168.77.2 answers, but packets for containers do not pass: check its routes, its"
+            " `sysctl net.ipv4.ip_forward`, and the firewalls there and here"
+        )
+        until(said, lambda: failures(first) == {("h2", 4): said}, PATIENCE_S)
         assert "failed: this host does not forward packets: run `sysctl -w net.ipv4.ip_forward=1`" in routes(second)
     finally:
         run(*second.inside, "sysctl", "-qw", "net.ipv4.ip_forward=1")
@@ -178,7 +179,7 @@ def test_routes_finds_that_large_packets_get_lost(site: Site) -> None:
     run(*port, "1400")
     try:
         said = "packets of 1420 bytes are lost, small ones pass: set the MTU of the containers to 1400"
-        assert failures(site.hosts[0]) == {("h3", 4): said, ("h3", 6): said}
+        until(said, lambda: failures(site.hosts[0]) == {("h3", 4): said, ("h3", 6): said}, PATIENCE_S)
     finally:
         run(*port, "1500")
 
@@ -201,15 +202,16 @@ def test_routes_claims_nothing_where_it_cannot_test(site: Site) -> None:
 
 def test_firewalld_and_the_command_for_one_that_owns_its_table(site: Site) -> None:
     first, second, _ = site.hosts
-    with owned(second, "inet firewalld", forward_chain("reject")):
+    with owned(second, "inet firewalld", forward_chain(f"ip saddr {RANGES[0]} drop; ip6 saddr {RANGES[1]} drop")):
         (warning,) = until("it warns", lambda: second.view("routes")["problems"], PATIENCE_S)
         assert warning in routes(second)
         assert warning in second.view("status")["warnings"]
     with ExitStack() as stack:
         shells = [stack.enter_context(firewalld(host)) for host in site.hosts]
         site.check()
-        assert not second.view("routes")["problems"]
+        until("the warning ends", lambda: not second.view("routes")["problems"], PATIENCE_S)
         second.stop()
+        stack.callback(launch, second)
         routes(second, "--remove")
         assert "ringipam" not in nft(second, "list table inet firewalld")
         run(*second.inside, "ip", "route", "add", site.bridged["h1"], "via", first.address)

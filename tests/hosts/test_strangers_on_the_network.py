@@ -161,6 +161,7 @@ def test_a_switch_that_looks_for_loops_before_it_forwards_hides_no_stranger(tmp_
         until("the hosts know each other", lambda: all(each.alive() == 1 for each in lab.hosts))
         host.stop()
         run(*entering(lab.switch), "ip", "link", "set", "p1", "down")
+        until("the link is down", lambda: "state DOWN" in run(*host.inside, "ip", "link", "show", "br0"))
         host.launch(*lab.peers_of(host))
         # The port listens for 6 s, learns for 6 s, and then forwards. With the usual settings it takes 30 s.
         run(

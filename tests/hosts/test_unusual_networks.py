@@ -124,3 +124,4 @@ def test_ssh_sessions_from_inside_the_ranges_go_on_among_many_other_connections(
         until("the owners have changed", lambda: third.address not in ours(first) + ours(second), 40)
         check("leave")
         assert operators[1] in second.cli("status")
+        assert second.cli("allocate", "c1", "--subnet", "10.64.1.0/30").strip() == "10.64.1.2/30"

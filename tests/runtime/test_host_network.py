@@ -8,6 +8,8 @@ import subprocess
 import sys
 from collections.abc import Iterator
 from functools import partial
+from socket import create_connection, create_server
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -16,7 +18,7 @@ import trio
 from ringipam.address import parse_address, parse_cidr
 from ringipam.integrations.announcements import open_announcements
 from ringipam.integrations.routes import next_hop, own_next_hops
-from ringipam.kernel import firewall
+from ringipam.kernel import firewall, nftables
 from ringipam.kernel.addresses import VIRTUAL, AddressTable, Interface, Present, add_address, addresses, preceding
 from ringipam.kernel.links import add_bridge, add_veth, index_of, set_up
 from ringipam.kernel.namespaces import add_namespace, inside, remove_namespace
@@ -75,7 +77,9 @@ def test_daemons_on_one_host_have_firewall_rules_of_their_own(hosts: list[str]) 
         inside(hosts[0], partial(firewall.admit, port, [one], [], [device]))
 
     assert all(map(are_first, ranges))
-    assert all(f"-s {one} -j RINGIPAM-{port}-TO" in nat("-S") for port, one in ranges.items())
+    assert all(
+        f"-s {one} -m conntrack ! --ctstate DNAT -j RINGIPAM-{port}-TO" in nat("-S") for port, one in ranges.items()
+    )
     nat("-I", "POSTROUTING", "-j", "MASQUERADE")
     assert not any(map(are_first, ranges))
     inside(hosts[0], firewall.withdraw)
@@ -114,13 +118,13 @@ def test_two_searches_for_one_address_at_the_same_time_both_find_its_user(hosts:
             set_up(netlink, "eth0")
             set_up(there, "eth0")
             add_address(there, "eth0", "192.0.2.7/24")
-            unasked: Any = None
+            node: Any = SimpleNamespace(ask=lambda _: trio.sleep_forever())
 
             async def once() -> None:
                 found.extend(await announcements.find_others(index_of(netlink, "eth0"), [address]))
 
             async with (
-                open_announcements(unasked, AddressTable(netlink, changes)) as announcements,
+                open_announcements(node, AddressTable(netlink, changes)) as announcements,
                 trio.open_nursery() as nursery,
             ):
                 await trio.sleep(1.5)  # until the link runs
@@ -130,3 +134,31 @@ def test_two_searches_for_one_address_at_the_same_time_both_find_its_user(hosts:
     inside(hosts[0], partial(trio.run, search))
 
     assert found == [address, address]
+
+
+@pytest.mark.skipif(shutil.which("nft") is None, reason="needs nft")
+@pytest.mark.parametrize("kind", ["iptables", "nftables"])
+def test_a_container_still_reaches_its_own_published_port(hosts: list[str], kind: str) -> None:
+    host, container, _ = hosts
+    publish = {
+        "iptables": """
+            iptables -t nat -A PREROUTING -p tcp --dport 8080 -j DNAT --to 10.32.0.2:80
+            iptables -t nat -A POSTROUTING -s 10.32.0.2 -j MASQUERADE""",
+        "nftables": """nft 'table ip ports {
+            chain inward { type nat hook prerouting priority -100; tcp dport 8080 dnat to 10.32.0.2:80; }
+            chain back { type nat hook postrouting priority 100; ip saddr 10.32.0.2 masquerade; }; }'""",
+    }
+    script = f"""
+        ip link add veth0 up type veth peer eth0 netns {container}; ip address add 10.32.0.1/24 dev veth0
+        ip -n {container} link set eth0 up; ip -n {container} address add 10.32.0.2/24 dev eth0
+        sysctl -qw net.ipv4.ip_forward=1
+        {publish[kind]}"""
+    inside(host, partial(subprocess.check_call, ["sh", "-ec", script]))
+
+    assert not inside(host, partial((firewall if kind == "iptables" else nftables).admit, 6783, [RANGE], [], ["eth0"]))
+
+    with (
+        inside(container, partial(create_server, ("", 80))),
+        inside(container, partial(create_connection, ("10.32.0.1", 8080), 10)) as connection,
+    ):
+        assert connection.getpeername() == ("10.32.0.1", 8080)
