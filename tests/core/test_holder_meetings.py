@@ -13,6 +13,7 @@ from test_holder_rings import give_up, two_rings
 from test_replicas import SOON_MS, leases_on, world_of
 
 from ringipam.address import address_text, parse_cidr
+from ringipam.core.rng import Rng
 from ringipam.errors import InUseError
 from ringipam.lease import Lease
 from ringipam.plan import Group, Plan, Pool
@@ -143,3 +144,14 @@ def test_two_hosts_with_one_name_do_not_share_a_device() -> None:
     world.run_for(3_000)
 
     assert isinstance(answer(world, "h3", claim), InUseError)
+
+
+def test_no_lease_number_is_used_twice_while_the_clock_is_behind() -> None:
+    """With the number of a user's lease, that of a container would replace it on the disk."""
+    latest, numbers = Rng(0).number(2_000_000), []
+    for process in map(Rng, (1, 2)):
+        process.continue_after(latest)
+        numbers += [process.number(1_000_000) for _ in range(100)]
+
+    assert len(set(numbers)) == 200
+    assert min(numbers) > latest
