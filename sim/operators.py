@@ -28,7 +28,7 @@ from ringipam.verbs import (
     Show,
     Verb,
 )
-from sim.faults.fault import cut_for
+from sim.faults.fault import crash_for
 from sim.orders import DECIDED_MS, TIMEOUT_MS, Orders
 
 if TYPE_CHECKING:
@@ -45,7 +45,7 @@ STALE_MS = 12_000
 WRONG = 200
 """How often an operator begins on the wrong host, in per mille."""
 HASTY, PARTED_MS = 500, 40_000
-"""The share of runs, in per mille, in which the network fails while a conflict is resolved, and for how long.
+"""The share of runs, in per mille, in which daemons stop while a conflict is resolved, and for how long.
 
 That is longer than the addresses rest."""
 MOVABLE = ("container", "static", "user", "machine")
@@ -231,7 +231,7 @@ class Operators(Orders):
             since = self._seen_ms.setdefault(key, self.world.loop.now)
             waits = "resolved by hand" in shown["advice"] or not shown["peers"]
             is_reported = shown["advice"].startswith("shown by") and not shown["advice"].startswith(f"shown by {name}.")
-            if self._is_hasty and is_reported and self._draw.chance(500):
+            if self._is_hasty and is_reported and self.world.healing:  # or the end of the faults would cut it short
                 self._resolve_in_haste(name, shown)
                 return
             if not waits and self.world.loop.now - since >= STALE_MS and self._is_due(f"resolve {shown['first']}"):
@@ -271,13 +271,12 @@ class Operators(Orders):
                 self.world.loop.after(delay, self._run, host, verb)
 
     def _resolve_in_haste(self, name: str, shown: dict[str, Any]) -> None:
-        """Release what this host has, and resolve the conflict at once. Just then, the other hosts are cut off."""
+        """Release what this host has, and resolve the conflict at once. Just then, the other daemons stop."""
         self._is_hasty = False
         self.world.mark("a conflict was resolved while its hosts were parted")
         self.world.disturbed()
         for party in sorted((self.world.hosts.keys() - {name}) & set(map(name_of, shown["peers"]))):
-            for other in sorted(self.world.hosts.keys() - {party}):
-                cut_for(self.world, party, other, PARTED_MS)
+            crash_for(self.world, party, PARTED_MS)  # its containers go on, and none is released
         for lease in shown["leases"]:
             self._run(name, Release(lease["id"], parse_address(lease["address"])))
         self._run(name, Resolve(parse_address(shown["first"]), parse_address(shown["last"]) + 1))
