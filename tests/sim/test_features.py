@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from sim.mutants import MUTANTS
-from sim.mutants.command import hunt, plan_of
+from sim.mutants.command import hunt, plan_of, shown
 from sim.plan import Plan
 from sim.run import run
 
@@ -26,8 +26,8 @@ def test_every_feature_has_addresses_in_these_runs() -> None:
     assert not missing
 
 
-@pytest.mark.parametrize("name", ["group-without-a-lease", "block-told-by-its-first-address"])
+@pytest.mark.parametrize("name", ["group-without-a-lease", "no-time-to-object", "conflict-ends-unheard"])
 def test_a_broken_rule_is_noticed(name: str) -> None:
-    found = hunt(MUTANTS[name], (plan_of(MUTANTS[name], seed) for seed in range(40)))
+    found = hunt(MUTANTS[name], [shown(MUTANTS[name]), *(plan_of(MUTANTS[name], seed) for seed in range(40))])
 
     assert found.caught_by == "EachAddressHasOneUser"
