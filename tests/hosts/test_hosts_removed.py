@@ -119,6 +119,10 @@ def test_d1_two_operators_remove_the_owner_of_most_of_the_range_at_once_and_one_
     assert assert_no_address_twice([h1, h2]) == 4
 
 
+def is_resolved(status: int, error: str) -> bool:
+    return status == 0 or "nothing is in doubt there" in error
+
+
 def test_a_host_removed_while_it_was_cut_off_fences_itself_and_rejoins_with_its_leases(
     make_lab: Callable[..., Lab],
 ) -> None:
@@ -151,9 +155,10 @@ def test_a_host_removed_while_it_was_cut_off_fences_itself_and_rejoins_with_its_
     assert leases_of(h3) == kept
     for address in doubtful:
         # This is refused until the owner knows that the address is in doubt, which takes some seconds.
+        # Meanwhile h3 can get the address back by its own claim, and then nothing is left to resolve.
         taken = ("conflicts", "resolve", address, "--take", "--yes")
-        until(f"{address} is h3's", lambda taken=taken: h3.fails(*taken)[0] == 0)
-        h1.cli("conflicts", "resolve", address, "--yes")
+        until(f"{address} is h3's", lambda taken=taken: is_resolved(*h3.fails(*taken)))
+        assert is_resolved(*h1.fails("conflicts", "resolve", address, "--yes"))
     # `resolve` waits until the others were heard for 20 s.
     until("the leases are at home", lambda: not h1.in_doubt() and not h3.in_doubt(), 60)
     assert h3.state() == "ready"
