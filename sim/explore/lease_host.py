@@ -209,7 +209,7 @@ class Host:
             groups._answers[address] = {voters: dict(found) for voters, found in kept.items() if found}
         for bid in groups._bids.values():
             bid.refusing.clear()
-        groups._begun_ms = groups._due_ms = groups._kept_ms = voters._due_ms = 0
+        groups._begun_ms = groups._due_ms = groups._kept_ms = groups._why_ms = voters._due_ms = 0
         supporter._supported = {at: one for at, one in supporter._supported.items() if one.until_ms > now}
         _ = voters.deadline  # notes when this host has learned of the present set
         if voters.silent_until_ms <= now or not any(self.peer in one.members for one in self.sets):
