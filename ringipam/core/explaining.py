@@ -10,7 +10,7 @@ from ringipam.core.events import FindPastLeases
 from ringipam.core.part import Messages, Part, Verbs
 from ringipam.core.settings import NEVER, name_of
 from ringipam.core.state import State
-from ringipam.lease import ENDING, Lease, age_text, as_claimed
+from ringipam.lease import ENDING, SPARE, Lease, age_text, as_claimed
 from ringipam.messages import AddressFound, AddressQuery, PastLease
 from ringipam.verbs import Why
 
@@ -83,7 +83,7 @@ class Explaining(Part):
     def past_read(self, read: int, past: tuple[PastLease, ...]) -> None:
         """The disk has answered: who had the address on this host."""
         asker, query = self._reads.pop(read, ("", None))
-        past = tuple(one._replace(id=one.id.replace(" ", "")) for one in past)  # as ids have no spaces
+        past = tuple(one._replace(id=one.id.replace(" ", "")) for one in past)  # messages allow none in ids
         if query is None:
             return
         found = AddressFound(query.number, tuple(self._leases_at(query.address)), past)
@@ -110,7 +110,9 @@ class Explaining(Part):
             return
         inquiry.waiting.discard(sender)
         inquiry.leases.update((lease.lease, lease) for lease in message.leases)
-        inquiry.past.update(((past.lease, past.id, past.since), past) for past in message.past)
+        for past in message.past:
+            shown = past.id.replace("(", " (") if past.id.startswith(SPARE) else past.id  # its state follows
+            inquiry.past[past.lease, past.id, past.since] = past._replace(id=shown)
         if not inquiry.waiting:
             self._answer(message.number)
 

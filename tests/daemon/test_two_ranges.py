@@ -55,7 +55,9 @@ def test_a_second_host_needs_no_range_and_both_issue_addresses_of_both_families(
         stack.callback(second.wait)
         stack.callback(second.kill)
         other = stack.enter_context(Client(tmp_path / "s2"))
-        until("the second host answers", (tmp_path / "s2").exists)
+        status = [*PROGRAM, "status", "--socket", str(tmp_path / "s2")]
+        until("the second host has a socket", (tmp_path / "s2").exists)
+        until("it answers", lambda: subprocess.run(status, capture_output=True, check=False).returncode == 0)
 
         leases = [lease for i in range(8) for c in (other, one) for lease in c.allocate_all(f"c{i}", [FOUR, SIX])]
 

@@ -8,6 +8,7 @@ import subprocess
 import sys
 from collections import Counter
 from collections.abc import Iterator
+from contextlib import ExitStack
 
 import pytest
 from lab import Host, Lab, run, until
@@ -101,9 +102,13 @@ def test_a_service_makes_an_address_active_and_another_one_replaces_it(site: Sit
     host = site.lab.hosts[0]
     address = min(site.states(host))
 
-    with subprocess.Popen(
-        [*host.inside, sys.executable, "-c", SERVICE, address], stdout=subprocess.PIPE, text=True
-    ) as service:
+    with (
+        subprocess.Popen(
+            [*host.inside, sys.executable, "-c", SERVICE, address], stdout=subprocess.PIPE, text=True
+        ) as service,
+        ExitStack() as ending,
+    ):
+        ending.callback(service.kill)  # otherwise a failure would wait for it for ever
         assert service.stdout is not None
         service.stdout.readline()
         until("the address is active", lambda: site.states(host)[address] == "active")
