@@ -36,7 +36,7 @@ MUTANTS = (
     ),
     _mutant(
         "block-told-by-its-first-address",
-        1,
+        32,
         "The owner of a leased block learns only of its first address.",
         Edit(
             Use.leased_not_owned,
