@@ -41,7 +41,7 @@ class Site:
     outsider: socket
 
     def missing(self) -> set[tuple[str, str]]:
-        """Who does not reach whom. On one host, Docker keeps its networks apart from others."""
+        """Return the pairs whose packets are lost. On one host, Docker keeps its networks apart from others."""
         found = set()
         for name, own in self.bridged.items():
             here = {at: one for at, one in self.sockets.items() if self.host_of[at] == name}
