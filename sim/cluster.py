@@ -284,9 +284,12 @@ class World:
     def run_for(self, ms: int) -> None:
         self.loop.run_until(self.loop.now + ms)
 
-    def run_until(self, predicate: Callable[[], bool], limit_ms: int) -> bool:
-        """Whether `predicate` became true within `limit_ms`."""
-        return predicate() or self.loop.run_until(self.loop.now + limit_ms, predicate)
+    def run_until(self, predicate: Callable[[], bool], limit_ms: int, step_ms: int = 0) -> bool:
+        """Whether `predicate` became true within `limit_ms`. It is asked every `step_ms`, or after every event."""
+        end = self.loop.now + limit_ms
+        while step_ms and self.loop.now < end and not predicate():
+            self.loop.run_until(min(end, self.loop.now + step_ms))
+        return predicate() or self.loop.run_until(end, predicate)
 
     # ── users ────────────────────────────────────────────────────────────────────────────────────
 

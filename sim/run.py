@@ -38,6 +38,7 @@ WAITS_MS, SHORT_WAITS_MS = (2_000, 10_000, 20_000), (1_000, 2_000, 5_000)
 BACKOFF_MS = 3_000
 PATIENCE_MS = 100_000
 """If rings differ at the end, the run continues until they are equal or `ConvergesInTime` fails."""
+LOOK_MS = 200
 FAST_HOUSEKEEPING_MS = 1_000
 """The period of housekeeping in half of the seeds, so that one run shows its effects."""
 REST = 300
@@ -154,7 +155,9 @@ class Run:
             world.run_for(plan.quiet_ms + plan.faulty_ms + 12_000)
             world.heal()
             world.run_for(plan.faulty_ms - 12_000)
-            world.run_until(lambda: world.converged and world.orders.content, PATIENCE_MS)
+            # With all features, asking this after every event would take a fifth of the time.
+            step_ms = LOOK_MS if plan.features else 0
+            world.run_until(lambda: world.converged and world.orders.content, PATIENCE_MS, step_ms)
             if self.rests and self.features is None:
                 world.run_for(REST_MS)
                 # Merging many fragments takes longer than that, and other hosts may not know the last grant yet.

@@ -242,7 +242,9 @@ class Confirmations(Part):
             self._finish(task, self._too_late(task))
         elif self.effects.now >= task.ask_ms:
             segments = tuple(self.possession.ring.segments(address, address + 1))
-            missing = [peer for peer in self.members.others() if peer not in task.confirmed]
+            missing = [
+                peer for peer in filter(self.members.reachable, self.members.others()) if peer not in task.confirmed
+            ]
             self._ask(task, missing, lambda number: StoreLasting(number, segments, (change,)))
             for peer in members:
                 if peer not in witnessed:

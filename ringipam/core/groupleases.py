@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+from functools import partial
+
 from ringipam.core.lasting import Lasting
 from ringipam.core.part import Part
 from ringipam.core.settings import NEVER
 from ringipam.core.state import State
+from ringipam.errors import RingIpamError
 from ringipam.lease import MODE, group_id
 from ringipam.plan import AVAILABLE, MAJORITY
 
@@ -20,6 +23,8 @@ class GroupLeases(Part):
         self._lasting = lasting
         self._unused_ms: dict[int, int] = {}
         """Leased address that its group does not have any more → since when this host knows that."""
+        self._ending: set[int] = set()
+        """Addresses whose end waits for the other members."""
         self._due_ms = self.effects.now
 
     @property
@@ -46,5 +51,9 @@ class GroupLeases(Part):
         is_known = self.shared.compared or not self.members.others()
         self._unused_ms = {at: self._unused_ms.get(at, self.effects.now) for at in unused if is_known}
         for address, since_ms in self._unused_ms.items():
-            if self.effects.now >= since_ms + UNUSED_MS:
-                self._lasting.end([unused[address]], lambda _: None)
+            if self.effects.now >= since_ms + UNUSED_MS and address not in self._ending:
+                self._ending.add(address)
+                self._lasting.end([unused[address]], partial(self._ended, address))
+
+    def _ended(self, address: int, _: RingIpamError | None) -> None:
+        self._ending.discard(address)

@@ -76,7 +76,7 @@ class Spares(Part):
         if self._former != self.history.former:  # leases were restored from a copy
             self._former = self.history.former
             self._ids |= {lease.id for lease in self.leases if spare_pool(lease.id)}
-        return [lease for holder in self._ids for lease in self.leases.of(holder) if STATE in lease.labels]
+        return [lease for holder in sorted(self._ids) for lease in self.leases.of(holder) if STATE in lease.labels]
 
     def left_alone(self) -> list[Lease]:
         """Return the leases of addresses that another host on the network uses."""
