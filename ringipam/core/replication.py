@@ -94,6 +94,8 @@ class Replication(Part):
         self._check_ms = self.effects.now
         self._copy_ms = NEVER
         self._lacking_since_ms: int | None = None
+        self._farewell: int | None = None
+        """The request of a host that is stopping."""
 
     def messages(self) -> Messages:
         return {
@@ -118,7 +120,21 @@ class Replication(Part):
             self.members.save_positions()
             for peer in self._links.neighbours():
                 self.effects.send(peer, Ack(0, self.members.position))
-        self.effects.reply(request, None)
+        self._farewell = request
+        self._end_farewell()
+
+    def _end_farewell(self) -> None:
+        """Let the host stop once its linked holders have all leases. The caller limits the wait."""
+        if self._farewell is None:
+            return
+        copies = (self._copies[peer] for peer in self._holders if self._links.link_to(peer) is not None)
+        if self.history.on_hold or not any(copy.number for copy in copies):
+            self.effects.reply(self._farewell, None)
+            self._farewell = None
+
+    def cancel(self, request: int) -> None:
+        if request == self._farewell:
+            self._farewell = None
 
     # ── copies of this host's leases ─────────────────────────────────────────────────────────────
 
@@ -262,6 +278,7 @@ class Replication(Part):
         if copy is not None and peer in self._holders:
             copy.is_stored |= copy.sent_all
             self._continue(peer, copy)
+            self._end_farewell()
         elif copy is not None:  # it has dropped the replica
             known = list(self._copies)
             del self._copies[peer]

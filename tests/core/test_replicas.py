@@ -550,3 +550,16 @@ def test_a_host_that_stops_copies_its_latest_leases_first() -> None:
     world.run_for(100)
 
     assert list(copies_of(world, "h2").values()) == [{"latest"}] * 2
+
+
+def test_a_host_that_stops_right_after_its_start_compares_and_copies_first() -> None:
+    """The first messages after a start only compare the replica."""
+    world = world_of()
+    world.crash("h2")
+    world.restart("h2")
+    allocate(world, "h2", ["latest"])
+
+    answer(world, "h2", Farewell())
+    world.crash("h2")
+
+    assert list(copies_of(world, "h2").values()) == [{"latest"}] * 2

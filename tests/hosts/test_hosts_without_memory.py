@@ -57,6 +57,7 @@ def rolled_back(lab: Lab) -> set[str]:
     for number in range(2):
         h1.allocate(f"lost-{number}")
     until("h2 has heard that h1 went on, and has it on its disk", lambda: known_of(h2, h1) > before)
+    until("h2 has a copy of its leases", lambda: len(rows(h2, "SELECT * FROM copies")) == len(leases_of(h1)))
     assert h1.view("ring") == ring
     held = {lease["address"] for lease in leases_of(h1)}
     h1.stop()
