@@ -229,7 +229,11 @@ class Operators(Orders):
         for shown in answer["conflicts"]:
             key = name, shown["first"], shown["last"]
             since = self._seen_ms.setdefault(key, self.world.loop.now)
-            waits = "resolved by hand" in shown["advice"] or not shown["peers"]
+            removed = ADVISED.findall(shown["advice"])
+            if removed and self._is_off(name_of(removed[0])) and self._is_due("remove"):
+                self.remove(name, *removed)
+            is_patient = not self._draw.chance(WRONG)
+            waits = "resolved by hand" in shown["advice"] or not shown["peers"] or (bool(removed) and is_patient)
             is_reported = shown["advice"].startswith("shown by") and not shown["advice"].startswith(f"shown by {name}.")
             if self._is_hasty and is_reported and self.world.healing:  # or the end of the faults would cut it short
                 self._resolve_in_haste(name, shown)

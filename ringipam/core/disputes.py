@@ -116,6 +116,7 @@ class Disputes(Part):
     def raised(self, holder: str, dispute: Dispute) -> None:
         """Another host has leases in this peer's ranges. Store a conflict for them, then confirm."""
         check_ranges(dispute.ranges, ALL_ADDRESSES)
+        self.members.note_running(holder)
         for start, end in dispute.ranges:
             if self.members.gone(dispute.continues) and name_of(dispute.continues) == name_of(holder):
                 # from now on the conflict is with the new peer, which can end it by a claim

@@ -113,6 +113,11 @@ class Leaving(Part):
             raise RequestError("a removal is under way here: wait until it is over")
         if self.possession.conflicts:
             raise RequestError("addresses are in doubt here: see `ringipam conflicts`, resolve them first")
+        if (brought := self.use.reserved()) and not verb.drop_leases:
+            raise RequestError(
+                f"{brought[0].id} has {brought[0].address} from another ring, and this one does not know that yet: see"
+                " `ringipam status`, or --drop-leases if nobody uses it"
+            )
         leases = [lease for lease in self.leases if _is_used(lease)]
         if leases and not verb.drop_leases and self._departure is None:
             named = ", ".join(f"{lease.id} ({lease.address})" for lease in leases[:LEASES_NAMED])

@@ -21,6 +21,8 @@ MEMBERS_MAX = 20_000
 NOT_UPGRADED = "not upgraded"
 """The key in `meta` of the peers that this one has not heard since it was upgraded from a release that speaks no common
 protocol."""
+STILL_RUNNING = "still running"
+"""The key in `meta` of `Members.still_running`."""
 
 
 class Members(Membership):
@@ -53,6 +55,8 @@ class Members(Membership):
         """Coordinator → a pledge to it whose targets were released, although its outcome is not known yet."""
         self.not_upgraded = stored.meta.get(NOT_UPGRADED, "").split()
         """Peers that may still run a release which cannot talk to this one, and issue addresses there."""
+        self.still_running = stored.meta.get(STILL_RUNNING, "").split()
+        """Peers that have reported leases after they were removed, so their machines are not off (safety.md S34)."""
         self.heard_ms: dict[str, int] = {}
         """When each peer last sent a probe or an answer, directly or by relay."""
         for peer, (address, standing) in sorted(stored.members.items()):
@@ -83,6 +87,21 @@ class Members(Membership):
         This peer confirms no lasting lease of such a peer, as the removal may have missed it (S29).
         """
         return self.is_fenced_off(peer) or any(peer in pledge.targets for pledge in self.awaited.values())
+
+    def note_running(self, peer: str) -> None:
+        """A peer has reported leases."""
+        if self.gone(peer) and peer not in self.still_running:
+            self._store_running([*self.still_running, peer])
+
+    def note_off(self, peer: str) -> None:
+        """An operator says that the machine of a peer is off."""
+        left = [one for one in self.still_running if name_of(one) != name_of(peer)]
+        if left != self.still_running:
+            self._store_running(left)
+
+    def _store_running(self, peers: list[str]) -> None:
+        self.still_running = peers
+        self._effects.change(PutMeta(STILL_RUNNING, " ".join(peers)))
 
     def await_outcome(self, coordinator: str, pledge: Pledge) -> None:
         if coordinator not in self.awaited:

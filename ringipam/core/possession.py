@@ -301,6 +301,12 @@ class Possession:
         """
         if len(self.conflicts) >= CONFLICTS_MAX:
             start, end = self.ring.contiguous_range(start)
+        for known in self.conflicts_within(start, end):
+            if not {*peers} <= {*known.peers}:  # a further party has to be heard, too (S34)
+                wider = self.conflicts[known.start, known.end] = known._replace(
+                    peers=tuple(sorted({*known.peers, *peers}))
+                )
+                self._effects.change(PutConflict(wider))
         for piece in difference([(start, end)], list(self.in_conflict.within(start, end))):
             self.in_conflict.add(*piece)
             self.follower.lost(*piece)
@@ -323,10 +329,10 @@ class Possession:
     def end_conflict(self, start: int, end: int, source: str = "") -> None:
         """End the conflicts over `[start, end)`.
 
-        With `source`, only those that `source` reported and is a party to.
+        With `source`, only those that `source` reported, and of which it is the only other party.
         """
         for conflict in self.conflicts_within(start, end):
-            if source and (source != conflict.source or source not in conflict.peers):
+            if source and (source != conflict.source or {*conflict.peers} - {self._me} != {source}):
                 continue
             del self.conflicts[conflict.start, conflict.end]
             self._effects.change(DropConflict(conflict.start, conflict.end))

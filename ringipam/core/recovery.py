@@ -123,10 +123,11 @@ class Recovery(Part):
         self._due_ms = self.effects.now + (INTERVAL_MS if leases is None else 0)
         if leases is None:
             return
-        restored, lost = self._restorable(leases)
+        restored, lost = self._restorable(peer, leases)
         owners = (self.possession.ring.at(lease.at).owner for lease in restored)
+        earlier = (owner for owner in owners if name_of(owner) == self.settings.name)
         mine = [self.me] if self.history.fenced else []
-        former = tuple(dict.fromkeys([*self.history.former, *mine, peer, *filter(None, owners)]))
+        former = tuple(dict.fromkeys([*self.history.former, *mine, peer, *earlier]))
         if self.history.fenced:
             self._searching = True  # until this host is the new peer
             self._rejoins.restore(restored, former, lost)
@@ -134,19 +135,20 @@ class Recovery(Part):
         new = [lease for lease in restored if self.leases.at(lease.at) is None]
         for lease in new:
             self.use.begin(lease)
+            self.use.compare_with_lasting(lease)
         for rival in lost:
             self.possession.add_conflict(*rival.span, (self.me, peer), peer)
             self.history.add_rival(rival)
         self.history.add_former(former)
         self.effects.log("warning", f"restored {len(new)} leases of {peer} from a copy on another host")
 
-    def _restorable(self, leases: list[Lease]) -> tuple[list[Lease], list[Lease]]:
+    def _restorable(self, peer: str, leases: list[Lease]) -> tuple[list[Lease], list[Lease]]:
         """The leases of a replica and those that this host made later, none of which excludes another; and those that
         were left out although a container may have them.
 
-        The replica may lack the last second, in which an address can have been released, and granted to another host or
-        issued to a user. So its leases at such addresses are left out. What this host issued later is kept, so that a
-        conflict becomes known.
+        The replica may lack the last second, in which `peer` can have released an address, and granted it to another
+        host or issued it to a user. Such leases are left out. Others are kept even if somebody else has the address, as
+        is what this host issued later, so that a conflict becomes known.
         """
         latest = self.history.issued_after or max((lease.lease for lease in leases), default="")
         own = [lease for lease in self.leases if lease.lease > latest]
@@ -155,9 +157,10 @@ class Recovery(Part):
         own = [blocks.get((lease.id, lease.span), lease) for lease in own]
 
         def is_current(lease: Lease) -> bool:
-            owners = self.possession.ring.owners(*lease.span) or {"": 0}
-            free = not any(exclude_each_other(lease, other) for other in self.register.held_within(*lease.span))
-            return free and all(not owner or name_of(owner) == self.settings.name for owner in owners)
+            claims = self.possession.ring.columns(*lease.span)[1]
+            granted = any(one.writer == peer and name_of(one.owner) != self.settings.name for one in claims)
+            lasting = (one for one in self.register.within(*lease.span) if one.held and one.claim.owner == peer)
+            return not granted and not any(exclude_each_other(lease, one.lease) for one in lasting)
 
         numbers = {lease.lease for lease in own}
 

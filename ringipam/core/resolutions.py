@@ -1,7 +1,8 @@
 """Ends conflicts over addresses when an operator says so, and nobody who took part in them objects.
 
 An operator can be wrong, or resolve a conflict here while a host that has the address is cut off. So the addresses stay
-in conflict until everybody who reported them has been heard again, and did not repeat the report, or was removed.
+in conflict until everybody who reported them has been heard again, and did not repeat the report, or was removed. A
+removal counts only if the host has reported nothing since, and has not become a new peer.
 """
 
 from __future__ import annotations
@@ -95,16 +96,25 @@ class Resolutions(Part):
         return sorted({name_of(peer) for one in found for peer in one.parties if not self._agrees(peer, one.since_ms)})
 
     def _agrees(self, peer: str, since_ms: int) -> bool:
-        """Whether a peer is gone, or was heard long enough after an operator's word to have objected."""
-        has_namesake = name_of(peer) in self.shared.namesakes
-        successors = (
-            one for one in self.members.others() if one == peer or (name_of(one) == name_of(peer) and not has_namesake)
-        )
-        return self.members.gone(peer) or any(
+        """Whether the host of a peer is off, or was heard long enough after an operator's word to have objected."""
+        if not (speakers := self._speakers(peer)):
+            return not self.runs_removed(peer)
+        return any(
             self.members.heard_ms.get(one, 0) >= since_ms + SILENT_MS
             and self.members.alive_ms(one, self.effects.now) >= SILENT_MS
-            for one in successors
+            for one in speakers
         )
+
+    def _speakers(self, peer: str) -> list[str]:
+        """The members that may have the leases of a peer: it, and those that its host has become."""
+        name = name_of(peer)
+        is_unique = name not in self.shared.namesakes and name != self.settings.name
+        return [one for one in self.members.others() if one == peer or (is_unique and name_of(one) == name)]
+
+    def runs_removed(self, peer: str) -> bool:
+        """Whether a peer has reported leases since its removal, and has not rejoined."""
+        is_mine = name_of(peer) == self.settings.name and self.settings.name not in self.shared.namesakes
+        return peer in self.members.still_running and not is_mine and not self._speakers(peer)
 
     def _raised(self, holder: str, dispute: Dispute) -> None:
         """A host still has addresses of which an operator said that it does not."""

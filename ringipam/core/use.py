@@ -378,7 +378,8 @@ class Use:
 
         Every host counts from when it learns that, as any can become the owner.
         """
-        if ended.lease.class_ == "machine" and ended.address in self._shared.pools.had_dhcp:
+        may_lack_pools = not self._shared.compared and bool(self._members.others())
+        if ended.lease.class_ == "machine" and (ended.address in self._shared.pools.had_dhcp or may_lack_pools):
             self._offered[ended.address] = self._effects.now + self._settings.offered_ms
             self._effects.change(PutMeta(f"{OFFERED}{address_text(ended.address)}", "1"))
 
@@ -452,6 +453,10 @@ class Use:
         self._reserved[lease.at] = lease
         self._effects.store_rests(self.space.remove(*lease.span))
 
+    def reserved(self) -> list[Lease]:
+        """The leases from another ring whose addresses this host still asks for."""
+        return list(self._reserved.values())
+
     def end_reservation(self, address: int) -> None:
         if self._reserved.pop(address, None) is not None:
             self.free(address, address + 1)
@@ -498,6 +503,16 @@ class Use:
                 self._learned(change, known)
         self._end_taken()
 
+    def compare_with_lasting(self, lease: Lease) -> None:
+        """Record a conflict if a user, machine, device or group has an address of a lease of this host."""
+        for change in self._register.within(*lease.span):
+            if change.held and exclude_each_other(lease, change.lease):
+                self._add_conflict(change, lease)
+
+    def _add_conflict(self, change: Registration, lease: Lease) -> None:
+        owner, holders = change.claim.owner, (change.lease.id, lease.id)
+        self._possession.add_conflict(change.address, change.address + 1, (self._me, owner), owner, holders)
+
     def _learned(self, change: Registration, known: Lease | None) -> None:
         address, claim = change.address, self._possession.ring.at(change.address)
         if change.held and change.claim.owner == self._me:
@@ -514,9 +529,7 @@ class Use:
             self._leases.remove(container)  # two hosts have brought it from another ring
             self._effects.change(DropLease(container.lease))
         elif change.held and container is not None:
-            owner = change.claim.owner
-            holders = change.lease.id, container.id
-            self._possession.add_conflict(address, address + 1, (self._me, owner), owner, holders)
+            self._add_conflict(change, container)
         if not change.held:
             self._note_offer(change)
         if not self._possession.possesses_ignoring_hold(address, address + 1):

@@ -312,6 +312,12 @@ class Views(Part):
         }
 
     def _advice(self, conflict: Conflict) -> str:
+        for peer in filter(self._resolutions.runs_removed, conflict.peers):
+            return (
+                f"{name_of(peer)} was removed while it was running, and `ringipam list --cluster` does not show its"
+                f" leases: run `ringipam rejoin` there first. If it is off for good now, run `ringipam remove-peer"
+                f" {peer} --off` again"
+            )
         if waits_for := self._resolutions.waits_for(conflict.start, conflict.end):
             return (
                 f"resolved by hand; it is issued again once {' and '.join(waits_for)} was heard and did not object. If"

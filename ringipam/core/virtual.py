@@ -114,6 +114,11 @@ class VirtualAddresses(Part):
         is_change = labels.get(MODE) == MAJORITY and lease.labels.get(MODE) in (AVAILABLE, CHANGING)
         return {**labels, MODE: CHANGING} if is_change else labels
 
+    def is_changing(self, group: Group) -> bool:
+        """Whether some member may still take a group for one in mode `available`."""
+        leases = filter(None, (self.register.at(address) for address, *_ in group.placed))
+        return group.mode != AVAILABLE and any(one.labels.get(MODE) in (AVAILABLE, CHANGING) for one in leases)
+
     def must_stop(self, change: Registration) -> list[str]:
         """The members that have to confirm that they use an address only as this change of its lease allows."""
         labels = change.lease.labels

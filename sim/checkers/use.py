@@ -22,8 +22,9 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from ringipam.address import Range, address_text
 from ringipam.core.durable import BeginAnew, Change, Conflict, PutConflict, PutMeta, PutRound
-from ringipam.core.events import Effect, Event, Received
+from ringipam.core.events import Asked, Effect, Event, Received, Reply
 from ringipam.core.settings import name_of
+from ringipam.core.virtual import CHANGING
 from ringipam.lease import BLOCK, MODE, SPARE, lasting_class, machine_of
 from ringipam.messages import Dispute, Envelope
 from ringipam.plan import AVAILABLE
@@ -140,17 +141,25 @@ class EachAddressHasOneUser(Checker):
         verb = request.verb
         if isinstance(verb, RemovePeers) and verb.force:
             self._forced.append(verb.peers)
-        if isinstance(verb, Resolve) and verb.take:
-            self._taken.add(verb.start, verb.end)
-            for use in self.users(Range(verb.start, verb.end)):
-                if use.host not in ("", request.host):
-                    hosts, now = frozenset([use.host]), self.world.loop.now
-                    self.lapses.append(Lapse("a wrong --take", hosts, Intervals([use.span]), "", now))
         if releases(verb) or isinstance(verb, RemoveMachine):
             self._releases.append(request)
             for number, use in list(self._told.items()):
                 if self._ends(request, use):
                     del self._told[number]
+
+    def acted(self, host: Host, event: Event | None, effects: list[Effect]) -> None:
+        """Note a `--take` that was carried out while another host uses the address."""
+        if not (isinstance(event, Asked) and isinstance(event.verb, Resolve) and event.verb.take):
+            return
+        if any(
+            isinstance(one, Reply) and one.request == event.request and isinstance(one.answer, dict) for one in effects
+        ):
+            span = Range(event.verb.start, event.verb.end)
+            self._taken.add(*span)
+            for use in self.users(span):
+                if use.host not in ("", host.name):
+                    hosts, now = frozenset([use.host]), self.world.loop.now
+                    self.lapses.append(Lapse("a wrong --take", hosts, Intervals([use.span]), "", now))
 
     def _ends(self, request: Request, use: Use) -> bool:
         """Whether somebody has stopped to use an address before this request."""
@@ -243,15 +252,22 @@ class EachAddressHasOneUser(Checker):
         return False
 
     def _is_shared(self, new: Use, old: Use) -> bool:
-        """Whether a group may be up on two hosts: in mode `available`, according to the one that knows it better."""
+        """Whether a group may be up on two hosts: in mode `available`, according to the one that knows it better.
+
+        A change to `majority` holds once every member has stored it. Until then, a host that has not heard of it acts
+        as before, and no protocol can stop that. A host that has heard of it must not bring the group up a second time.
+        """
         leases = [
             change
             for name in (new.host, old.host)
             if (change := self.world.hosts[name].disk.durable.register.get(new.span.start)) is not None
         ]
         latest = max(leases, key=lambda change: change.stamp, default=None)
+        mode = latest.lease.labels.get(MODE) if latest is not None else AVAILABLE
+        known = self.world.hosts[new.host].disk.durable.register.get(new.span.start)
+        is_unaware = mode == CHANGING and known is not None and known.lease.labels.get(MODE) == AVAILABLE
         # A voter that has lost its memory can vote twice.
-        return latest is None or latest.lease.labels.get(MODE) == AVAILABLE or bool(self.world.doubts.forgetful)
+        return mode == AVAILABLE or is_unaware or bool(self.world.doubts.forgetful)
 
     # ── what cannot be prevented ─────────────────────────────────────────────────────────────────
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import pytest
 from holders import answer
 
 from ringipam.lease import Lease
@@ -73,5 +74,24 @@ def test_it_rests_with_a_new_owner_too() -> None:
     world.run_for(60_000)
 
     claimed = [answer(world, other, Allocate(f"c{number}", SPAN, 2_000)) for number in range(6)]
+
+    assert lease.at not in [found.lease.at for found in claimed if isinstance(found, Leased)]
+
+
+@pytest.mark.parametrize("seed", range(4))
+def test_it_rests_with_a_host_that_has_joined_since(seed: int) -> None:
+    """That host can learn of the removal before it learns that the pool has DHCP."""
+    world, lease = removed()
+    name = f"new{seed}"
+    world.add_host(name, "observer", ["h1"]).start()
+    world.run_for(15_000)
+    owner = world.hosts[world.owner_of(str(lease.address))]
+    world.orders.kill(owner)
+    world.run_for(12_000)
+    removal = answer(world, name, RemovePeers((owner.settings.peer,), 20_000, off=True))
+    assert isinstance(removal, dict), removal
+    world.run_for(60_000)
+
+    claimed = [answer(world, name, Allocate(f"c{number}", SPAN, 2_000)) for number in range(6)]
 
     assert lease.at not in [found.lease.at for found in claimed if isinstance(found, Leased)]

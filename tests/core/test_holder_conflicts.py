@@ -9,6 +9,7 @@ from solo import ip
 from test_replicas import SOON_MS, allocate, world_of
 
 from ringipam.address import address_text, parse_cidr
+from ringipam.config import parse_init
 from ringipam.errors import RequestTimeoutError
 from ringipam.verbs import (
     Allocate,
@@ -21,6 +22,7 @@ from ringipam.verbs import (
     Release,
     RemovePeers,
     Resolve,
+    Show,
     Verb,
 )
 from sim.cluster import World
@@ -193,3 +195,97 @@ def test_an_address_that_was_taken_over_rests_although_its_container_ends_at_onc
 
     refused = answer(world, "h1", Allocate("next", None, 5_000))
     assert not isinstance(refused, Leased), "h2 has the address, and could not say so yet"
+
+
+def reported_by_a_removed_host() -> tuple[World, int]:
+    """h2 was removed by mistake, has reported the address of its container, and is cut off before it has rejoined."""
+    world = world_of(address_range="10.0.0.0/27", checked=False)
+    [lease] = allocate(world, "h2", ["stays"])
+    cut_off(world, "h2")
+    remove(world, "h2")
+    world.network.mend_all()
+    world.run_for(12_000)
+    assert in_doubt(world, "h1") == [str(lease.address)]
+    cut_off(world, "h2")
+    return world, lease.at
+
+
+def remove(world: World, host: str) -> None:
+    assert isinstance(answer(world, "h1", RemovePeers((world.hosts[host].settings.peer,), 10_000, off=True)), dict)
+
+
+def is_issued_after_resolve(world: World, address: int, *hosts: str) -> bool:
+    answer(world, "h1", Resolve(address, address + 1))
+    world.run_for(65_000)
+    return address_text(address) in allocate_all(world, *hosts)
+
+
+@pytest.mark.parametrize("restarts", [False, True])
+def test_a_removal_does_not_end_the_wait_for_a_host_that_has_reported_a_lease_since(restarts: bool) -> None:
+    world, address = reported_by_a_removed_host()
+    if restarts:
+        world.crash("h1")
+        world.restart("h1")
+        world.run_for(5_000)
+
+    assert not is_issued_after_resolve(world, address, *OTHERS)
+    assert "h2 was removed while it was running" in str(answer(world, "h1", Show.CONFLICTS))
+
+
+def test_the_wait_for_a_removed_host_ends_when_it_is_switched_off_and_removed_again() -> None:
+    world, address = reported_by_a_removed_host()
+    world.crash("h2")
+
+    remove(world, "h2")
+
+    assert is_issued_after_resolve(world, address, *OTHERS)
+
+
+def test_the_removal_of_a_former_peer_does_not_end_the_wait_for_its_host() -> None:
+    """The report came from the former peer, and the new one is cut off before it can repeat it."""
+    world, address = reported_by_a_removed_host()
+    former = world.hosts["h2"].settings.peer
+    world.network.mend_all()
+    world.run_for(5_000)
+    assert isinstance(answer(world, "h2", Rejoin()), dict)
+    cut_off(world, "h2")
+    assert isinstance(answer(world, "h1", RemovePeers((former,), 10_000, off=True, force=True)), dict)
+
+    assert not is_issued_after_resolve(world, address, *OTHERS)
+
+
+def test_a_conflict_waits_for_every_host_that_has_reported_the_address() -> None:
+    """Two hosts were removed by mistake, one after the other, and each has a container with the address."""
+    world = world_of(5, address_range="10.0.0.0/27", checked=False)
+    hosts = list(world.hosts)
+    address = allocate(world, "h2", ["on-h2"])[0].at
+    for host, heir in (("h2", "h3"), ("h3", "")):
+        world.network.cut_between([host], [other for other in hosts if other != host])
+        world.run_for(12_000)
+        remove(world, host)
+        world.run_for(35_000)
+        assert not heir or isinstance(answer(world, heir, ClaimAddress("on-h3", address, 27, 10_000)), Leased)
+    for host in ("h2", "h3"):
+        for other in ("h1", "h4", "h5"):
+            world.mend(host, other)
+        world.run_for(15_000)
+    world.network.cut_between(["h3"], ["h1", "h4", "h5"])
+    answer(world, "h2", Release("on-h2"))
+    assert isinstance(answer(world, "h2", Rejoin()), dict)
+    world.run_for(12_000)
+
+    assert not is_issued_after_resolve(world, address, "h1", "h4")
+
+
+def test_a_lease_in_conflict_is_restored_after_its_host_has_lost_its_disk() -> None:
+    world, address = conflict()
+    world.network.mend_all()
+    world.run_for(12_000)
+    world.crash("h2")
+    world.lose_disk(world.hosts["h2"], parse_init("observer", ()))
+    world.restart("h2")
+    world.run_for(15_000)
+    answer(world, "h1", Release("moves"))
+
+    assert "stays" in str(answer(world, "h1", Leases(cluster=True)))
+    assert not is_issued_after_resolve(world, address, *OTHERS)

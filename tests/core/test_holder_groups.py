@@ -187,3 +187,22 @@ def test_a_group_without_a_mode_gets_a_majority_once_there_are_three_hosts(mode:
 def mode_of(world: World) -> str:
     found: Any = answer(world, "h1", Show.GROUPS)
     return str(found["groups"][0]["mode"])
+
+
+def test_status_names_the_host_that_may_still_bring_a_group_up_in_the_old_mode() -> None:
+    world, daemons = ring_with_daemons(address_range="10.0.0.0/26")
+    daemons.shared.add(WEB)
+    apply(world, "h1", web=Group(("10.0.0.20/26",), prefer="h1", mode="available"))
+    world.run_for(15_000)
+    for other in ("h1", "h2"):
+        world.cut("h3", other)
+
+    apply(world, "h1", web=Group(("10.0.0.20/26",), prefer="h1", mode="majority"))
+    world.run_for(20_000)
+
+    assert daemons.up(WEB) == ["h1", "h3"]
+    assert "web can be up twice until h3 has confirmed" in str(answer(world, "h1", Show.STATUS))
+    world.network.mend_all()
+    world.run_for(20_000)
+    assert daemons.up(WEB) == ["h1"]
+    assert "can be up twice" not in str(answer(world, "h1", Show.STATUS))

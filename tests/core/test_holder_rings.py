@@ -6,12 +6,25 @@ from collections.abc import Sequence
 
 from holders import allocate_all, answer, apply
 
-from ringipam.address import parse_address
+from ringipam.address import parse_address, parse_cidr
 from ringipam.config import parse_init
 from ringipam.errors import RequestError
 from ringipam.lease import Lease
 from ringipam.plan import Group
-from ringipam.verbs import Allocate, ClaimAddress, Connect, Leased, LeaseList, Leases, PutMachine, Rejoin, Release, Show
+from ringipam.verbs import (
+    AddRange,
+    Allocate,
+    ClaimAddress,
+    Connect,
+    Leased,
+    LeaseList,
+    Leases,
+    Leave,
+    PutMachine,
+    Rejoin,
+    Release,
+    Show,
+)
 from sim.cluster import World
 
 STAYS, GIVEN_UP = ("h1", "h2", "h3"), ("h4", "h5", "h6")
@@ -187,3 +200,18 @@ def test_users_keep_their_addresses_though_only_one_other_host_can_be_reached() 
     issued = allocate_all(world, "h2")
 
     assert not {str(lease.address) for lease in users} & issued.keys()
+
+
+def test_a_host_does_not_leave_with_the_last_record_of_a_user() -> None:
+    """The ring that stays does not manage the address, so it cannot store the lease."""
+    world, _ = two_rings()
+    assert isinstance(answer(world, "h4", AddRange(parse_cidr("10.9.0.0/28"), 10_000)), dict)
+    leased(answer(world, "h4", Allocate("user:bob", parse_cidr("10.9.0.0/28"), 10_000)))
+    world.run_for(5_000)
+    give_up(world, ["h5"])
+
+    refused = answer(world, "h5", Leave(10_000))
+
+    assert isinstance(refused, RequestError)
+    assert "user:bob has 10.9.0.1 from another ring" in refused.message
+    assert isinstance(answer(world, "h5", Leave(10_000, drop_leases=True)), dict)
