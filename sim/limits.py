@@ -10,7 +10,6 @@ from contextlib import contextmanager
 from types import ModuleType
 
 from ringipam.core import (
-    brought,
     donor,
     groupleases,
     leaving,
@@ -53,7 +52,6 @@ SMALL: tuple[tuple[ModuleType, str, int], ...] = (
 SHORT: tuple[tuple[ModuleType, str, int], ...] = (
     (groupleases, "UNUSED_MS", 4_000),
     (groupleases, "CHECK_MS", 1_000),
-    (brought, "PATIENCE_MS", 10_000),
     (spares, "RETRY_MS", 4_000),
     (voters, "LOST_MS", 12_000),
 )

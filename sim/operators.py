@@ -135,6 +135,8 @@ class Operators(Orders):
         elif name in self._given_up[:1] and self.world.elapsed_ms > 2 * DECIDED_MS:
             self._join_first_ring(name, status)
         else:
+            if name in self._given_up:  # with an empty disk, it can have joined the first ring by itself
+                self._join_first_ring(name, status)
             self._run(name, Show.CONFLICTS, partial(self._settle, name))
             self._run(name, Show.PEERS, partial(self._remove_dead, name, status))
         if self.adding and state == "ready" and self._is_due("add a range"):
@@ -153,7 +155,7 @@ class Operators(Orders):
     # ── two rings ────────────────────────────────────────────────────────────────────────────────
 
     def _join_first_ring(self, name: str, status: dict[str, Any]) -> None:
-        """Follow "Two rings" on one host of the second ring: connect, rejoin, and go on when it has changed."""
+        """Follow "Two rings" on one host of the second ring: connect, rejoin, compare its containers, and go on."""
         stay = [other for other in self.world.members() if other.name not in self._given_up and other.up]
         if not stay:
             return
@@ -164,13 +166,17 @@ class Operators(Orders):
             if not status["cluster"]:
                 return
             if status["cluster"] == other["cluster"]:
-                self._given_up.remove(name)
-                self.world.mark("a host has changed to the other ring")
-            elif self._is_due(f"connect {name}"):
+                self._stop_unlisted([name], partial(self._has_changed, name))
+            elif name == self._given_up[0] and self._is_due(f"connect {name}"):
                 self._run(name, Connect(stay[0].settings.address))
                 self.world.loop.after(3_000, self._run, name, Rejoin())
 
         self._run(stay[0].name, Show.STATUS, compare)
+
+    def _has_changed(self, name: str) -> None:
+        if name in self._given_up:
+            self._given_up.remove(name)
+            self.world.mark("a host has changed to the other ring")
 
     # ── dead hosts and former peers ──────────────────────────────────────────────────────────────
 

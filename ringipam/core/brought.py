@@ -3,13 +3,15 @@
 All hosts of the old ring know these leases, and the first one that comes asks for all of them:
 
     brought ── nobody has the address ──▶ a lasting lease again
-       └────── somebody has it ── the owner in the old ring comes, or nobody for some minutes ──▶ a conflict
+       └────── somebody has it ─────────▶ a conflict
 
-Only one host should raise a conflict. So that is left to the one that owned the address in the old ring, while it may
-still come. It then keeps the lease as one of its own, until an operator has resolved the conflict (core/disputes.py).
+In a conflict, the host keeps the lease as one of its own, until an operator has resolved it (core/disputes.py). It says
+so in a shared document, so that hosts that come later do not raise the conflict again.
 """
 
 from __future__ import annotations
+
+from contextlib import suppress
 
 from msgspec import json
 from msgspec.structs import replace
@@ -21,13 +23,12 @@ from ringipam.core.part import Part
 from ringipam.core.rejoin import BROUGHT, FIRST_MAC, brought
 from ringipam.core.search import Searches, Waiter
 from ringipam.core.settings import NEVER
+from ringipam.core.shared import KEPT
 from ringipam.core.state import State
+from ringipam.errors import RequestError
 from ringipam.lease import DEVICE, Lease, is_device, machine_of
-from ringipam.messages import Denial
 
 CHECK_MS = 1_000
-PATIENCE_MS = 300_000
-"""How long a host leaves conflicts to the former owners of the addresses. A random part is added."""
 CONFIRM_MS = 10_000
 ASKED_MAX = 64
 """How many addresses are asked for at the same time."""
@@ -38,16 +39,12 @@ class Brought(Part):
         super().__init__(state)
         self._searches = searches
         self._lasting = lasting
-        data = json.decode(stored.meta.get(BROUGHT) or "{}")
-        self._leases = {name: list(map(Lease.from_json, some)) for name, some in data.items()}
-        for lease in (one for some in self._leases.values() for one in some):
+        self._leases = list(map(Lease.from_json, json.decode(stored.meta.get(BROUGHT) or "[]")))
+        for lease in self._leases:
             self.use.reserve(lease)
         self._asked: dict[int, Waiter] = {}
         """Address → the search for it."""
-        self._taken: set[int] = set()
-        """Addresses that somebody has in this ring."""
         self._check_ms = self.effects.now
-        self._alone_ms = self.effects.now + self.rng.between(PATIENCE_MS, 2 * PATIENCE_MS) if data else NEVER
 
     @property
     def deadline(self) -> int:
@@ -57,14 +54,10 @@ class Brought(Part):
         if self.effects.now < self._check_ms:
             return
         self._check_ms = self.effects.now + CHECK_MS
-        is_known = self.register.compared or not self.members.others()
+        is_known = (self.register.compared and self.shared.compared) or not self.members.others()
         if not self.possession.complete() or not is_known or self.history.on_hold or self._lasting.obstacle():
             return
-        left = {
-            name: [lease for lease in leases if not self._is_settled(lease, name)]
-            for name, leases in self._leases.items()
-        }
-        left = {name: leases for name, leases in left.items() if leases}
+        left = [lease for lease in self._leases if not self._is_settled(lease)]
         if left != self._leases:
             self._leases = left
             self.effects.change(brought(left))
@@ -79,11 +72,14 @@ class Brought(Part):
             )
         return replace(lease, labels=labels)
 
-    def _is_settled(self, brought: Lease, owner: str) -> bool:
+    def _is_settled(self, brought: Lease) -> bool:
         """Take the next step for a lease. Returns whether there is none left."""
         lease = self._as_here(brought)
         known = self.register.changes.get(lease.at)
-        if known is not None and (known.lease.lease == lease.lease or (known.held and known.lease.id == lease.id)):
+        is_lasting = known is not None and (
+            known.lease.lease == lease.lease or (known.held and known.lease.id == lease.id)
+        )
+        if is_lasting or f"{KEPT}{lease.lease}" in self.shared.contents:
             self._stop(lease.at)  # another host was faster
             self.use.end_reservation(lease.at)
             return True
@@ -95,24 +91,27 @@ class Brought(Part):
             )
             return False
         self.effects.warnings.pop(f"brought {lease.address}", None)
-        if owner == self.settings.name or self.effects.now >= self._alone_ms:
-            self._stop(lease.at)
+        waiter = self._asked.get(lease.at)
+        if self.possession.possesses(*lease.span) and self._is_free(lease):
+            self._lasting.issue(lease)
+            self._lasting.confirm(lease, self.effects.now + CONFIRM_MS, lambda _: None)
+        elif self._is_out_of_reach(lease.at, waiter):
             self._insist_on(lease)
-            return True
-        if self.possession.possesses(*lease.span):
-            self._stop(lease.at)
-            self.use.end_reservation(lease.at)
-            if self.use.holder(lease.at) is None:
-                self._lasting.issue(lease)
-                self._lasting.confirm(lease, self.effects.now + CONFIRM_MS, lambda _: None)
-                return True
-        elif lease.at in self._asked:
-            if any(denied.reason is Denial.IN_USE for denied in self._asked[lease.at].refused.values()):
-                self._stop(lease.at)
-                self._taken.add(lease.at)
-        elif lease.at not in self._taken and len(self._asked) < ASKED_MAX:
-            self._asked[lease.at] = self._searches.add_waiter(Range(*lease.span), 1, exact=True)
-        return False
+        else:
+            if waiter is None and len(self._asked) < ASKED_MAX:
+                self._asked[lease.at] = self._searches.add_waiter(Range(*lease.span), 1, exact=True)
+            return False
+        self._stop(lease.at)
+        return True
+
+    def _is_free(self, lease: Lease) -> bool:
+        self.use.end_reservation(lease.at)
+        return self.use.holder(lease.at) is None
+
+    def _is_out_of_reach(self, address: int, waiter: Waiter | None) -> bool:
+        """Whether the owner has refused, cannot be asked, or is this host."""
+        owner = self.possession.ring.at(address).owner
+        return (waiter is not None and bool(waiter.refused)) or owner == self.me or not self.members.reachable(owner)
 
     def _stop(self, address: int) -> None:
         if (waiter := self._asked.pop(address, None)) is not None:
@@ -121,10 +120,13 @@ class Brought(Part):
     def _insist_on(self, lease: Lease) -> None:
         """Keep a lease even if somebody else has the address. Then that is a conflict."""
         self.use.end_reservation(lease.at)
+        with suppress(RequestError):  # with too many documents, later hosts keep the lease, too
+            self.shared.change({f"{KEPT}{lease.lease}": "1"})
         rival = self.leases.at(lease.at)
         if rival is None:
             # An operator has to release it here, and finds this host in the list.
             self.use.begin(lease if is_device(lease) else replace(lease, host=self.settings.name))
+            self.use.compare_with_lasting(lease)
             return
         self.possession.add_conflict(*lease.span, (self.me,), self.me, (lease.id, rival.id))
         text = f"{lease.id} has lost {lease.address}, which {rival.id} has here: allocate another address"

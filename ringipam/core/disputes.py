@@ -59,9 +59,9 @@ class Disputes(Part):
         return {Dispute: self.raised, Disputed: self.acknowledged}
 
     @property
-    def _carried_key(self) -> tuple[tuple[Cidr, ...], tuple[str, ...], int]:
-        """Changes when a range is added or leases are restored. Each can bring leases at addresses of other owners."""
-        return self.ranges.all, self.history.former, len(self.leases.lasting)
+    def _carried_key(self) -> tuple[tuple[Cidr, ...], tuple[str, ...], int, int]:
+        """Changes with everything that can bring leases to addresses of other owners."""
+        return self.ranges.all, self.history.former, len(self.leases.lasting), self.possession.overwrites
 
     @property
     def deadline(self) -> int:
@@ -120,6 +120,7 @@ class Disputes(Part):
         for start, end in dispute.ranges:
             if self.members.gone(dispute.continues) and name_of(dispute.continues) == name_of(holder):
                 # from now on the conflict is with the new peer, which can end it by a claim
+                self.members.note_stopped(dispute.continues)
                 self.possession.end_conflict(start, end, dispute.continues)
             for piece in self.possession.ring.ranges_of(self.me, start, end):
                 self.possession.add_conflict(*piece, (self.me, holder), holder)

@@ -223,6 +223,7 @@ class Donor(Part):
             self._links.follow(introduce.member)
         elif renamed or not self.members.may_be_removed(sender):
             self.members.learn([introduce.member], sender)
+            self.members.note_stopped(sender)
             self.effects.send(sender, Introduced(introduce.member.peer))
 
     def introduced(self, witness: str, message: Introduced) -> None:

@@ -269,6 +269,8 @@ class Groups(Part):
                 return f"{address_text(address)} is used by {user}"
         if reason := self._missing_tag(group):
             return reason
+        if not host and self._verifies:
+            return self.history.on_hold
         if not host:
             return "no host can have it" if not best else f"{best} is taking it over, if most voters can be reached"
         if host == self._pinned(name):
@@ -488,10 +490,15 @@ class Groups(Part):
 
     def _can_have(self, name: str, group: Group) -> bool:
         """Whether this host can have a group now."""
-        verifies = self.history.unconfirmed and self.history.trusts_from_ms is None
-        if verifies and not self.history.heard and group.mode == AVAILABLE:
-            return False  # it may have been removed, and the group deleted
-        return name not in self._unfit and group.admits(self.settings.tags) and self._may_have()
+        return name not in self._unfit and group.admits(self.settings.tags) and self._may_have() and not self._verifies
+
+    @property
+    def _verifies(self) -> bool:
+        """Whether this host waits for `--on-restart verify`, and has heard no host whose data is confirmed.
+
+        All hosts that it reaches may have been removed, and the group deleted.
+        """
+        return self.history.unconfirmed and self.history.trusts_from_ms is None and not self.members.heard_ms
 
     def _may_have(self) -> bool:
         return (

@@ -58,7 +58,7 @@ class Members(Membership):
         self.still_running = stored.meta.get(STILL_RUNNING, "").split()
         """Peers that have reported leases after they were removed, so their machines are not off (safety.md S34)."""
         self.heard_ms: dict[str, int] = {}
-        """When each peer last sent a probe or an answer, directly or by relay."""
+        """When each peer last sent a probe or an answer with confirmed data, directly or by relay."""
         for peer, (address, standing) in sorted(stored.members.items()):
             if peer == settings.peer:
                 self.publish(standing=standing)
@@ -93,11 +93,10 @@ class Members(Membership):
         if self.gone(peer) and peer not in self.still_running:
             self._store_running([*self.still_running, peer])
 
-    def note_off(self, peer: str) -> None:
-        """An operator says that the machine of a peer is off."""
-        left = [one for one in self.still_running if name_of(one) != name_of(peer)]
-        if left != self.still_running:
-            self._store_running(left)
+    def note_stopped(self, peer: str) -> None:
+        """A peer was removed once more, or its host has become a new one."""
+        if peer in self.still_running:
+            self._store_running([one for one in self.still_running if one != peer])
 
     def _store_running(self, peers: list[str]) -> None:
         self.still_running = peers

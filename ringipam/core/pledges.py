@@ -255,7 +255,7 @@ class Pledges(Part):
         for peer in targets:
             known = self.members.get(peer) or Member(peer, "", 0, Health.DEAD, ())
             self.members.learn([known._replace(health=Health.DEAD, standing=Standing.REMOVED)], self.me)
-            self.members.note_off(peer)
+            self.members.note_stopped(peer)
             self.members.outcome_known(peer)  # this removal has also collected what that peer's rounds changed
         self._forget_range()
         # A pledge to a departed coordinator is still needed while one of its targets is a member.

@@ -92,6 +92,8 @@ class Possession:
         """Nobody owns anything in it as long as this peer belongs to no `cluster`."""
         self.ring_changes = 0
         """Counts the joins that changed the ring. Caches of ring data compare it."""
+        self.overwrites = 0
+        """Counts how often another peer has taken addresses from this one."""
         self.epoch = max([int(stored.meta.get("epoch", "0")), *(claim.epoch for claim in stored.tokens.values())])
         """The highest epoch promised or seen (safety.md S9)."""
         self.conflicts = dict(stored.conflicts)
@@ -286,6 +288,7 @@ class Possession:
         If this peer is fenced, it possesses nothing, so only the addresses that it has leased are in conflict. Leases
         and links stay.
         """
+        self.overwrites += 1
         if not self._history.fenced:
             self.add_conflict(start, end, peers, source)
             return

@@ -151,7 +151,7 @@ class Recovery(Part):
         is what this host issued later, so that a conflict becomes known.
         """
         latest = self.history.issued_after or max((lease.lease for lease in leases), default="")
-        own = [lease for lease in self.leases if lease.lease > latest]
+        own = [lease for lease in self.leases if lease.lease > latest or not self.history.fenced]
         # Of a block that was made again, the first lease stays: the containers of both are younger than that.
         blocks = {(lease.id, lease.span): lease for lease in leases if lease.class_ == BLOCK}
         own = [blocks.get((lease.id, lease.span), lease) for lease in own]
@@ -160,7 +160,8 @@ class Recovery(Part):
             claims = self.possession.ring.columns(*lease.span)[1]
             granted = any(one.writer == peer and name_of(one.owner) != self.settings.name for one in claims)
             lasting = (one for one in self.register.within(*lease.span) if one.held and one.claim.owner == peer)
-            return not granted and not any(exclude_each_other(lease, one.lease) for one in lasting)
+            later = (one.lease for one in lasting if one.lease.lease > lease.lease)
+            return not granted and not any(exclude_each_other(lease, one) for one in later)
 
         numbers = {lease.lease for lease in own}
 

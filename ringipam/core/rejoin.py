@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Sequence
 
 from msgspec import json
 from msgspec.structs import replace
@@ -12,7 +12,7 @@ from ringipam.core.election import Election
 from ringipam.core.events import Rebuild
 from ringipam.core.links import Links
 from ringipam.core.part import Messages, Part, Verbs
-from ringipam.core.settings import NEVER, name_of
+from ringipam.core.settings import NEVER
 from ringipam.core.state import State
 from ringipam.errors import NotReadyError, RequestError
 from ringipam.lease import Lease, machine_of
@@ -28,12 +28,12 @@ INTRODUCE_INTERVAL_MS = 500
 FIRST_MAC = "first mac"
 """A label of these leases only: the MAC address by which the machine is registered."""
 BROUGHT = "brought"
-"""The key in `meta` of the leases that are still to be asked for: name of the former owner → its leases."""
+"""The key in `meta` of the leases that are still to be asked for."""
 
 
-def brought(leases: Mapping[str, Iterable[Lease]]) -> PutMeta:
+def brought(leases: Iterable[Lease]) -> PutMeta:
     """Return what a host stores of these leases when it leaves their ring for another one."""
-    data = {name: [lease.as_json() for lease in some] for name, some in leases.items()}
+    data = [lease.as_json() for lease in leases]
     return PutMeta(BROUGHT, json.encode(data).decode() if data else "")
 
 
@@ -174,12 +174,12 @@ class Rejoins(Part):
         }
 
     def _shared_leases(self) -> list[Lease]:
-        """The leases of users, machines and devices, which all hosts of this ring know."""
-        return [lease for lease in self.register.held_within() if lease.class_ != "group"]
+        """The leases of users, machines and devices, which all hosts of this ring know, or those of an earlier one."""
+        return [*(lease for lease in self.register.held_within() if lease.class_ != "group"), *self.use.reserved()]
 
     def _with_machine(self, lease: Lease) -> Lease:
         """Note which machine has a lease, as the other ring may have another one of that name."""
-        mac = self.shared.mac_of(machine_of(lease.id)) if machine_of(lease.id) else ""
+        mac = self.shared.mac_of(machine_of(lease.id)) if machine_of(lease.id) and FIRST_MAC not in lease.labels else ""
         return replace(lease, labels={**lease.labels, FIRST_MAC: mac}) if mac else lease
 
     def _finish_rejoin(self, request: int, verb: Rejoin) -> None:
@@ -195,10 +195,7 @@ class Rejoins(Part):
         if self.members.me.standing is Standing.REMOVED:
             self.effects.change(PutMeta("continues", self.me))
         if not same_ring and not verb.drop_leases:
-            by_owner: dict[str, list[Lease]] = {}
-            for lease in map(self._with_machine, shared):
-                by_owner.setdefault(name_of(self.possession.ring.at(lease.at).owner), []).append(lease)
-            self.effects.change(brought(by_owner))
+            self.effects.change(brought(map(self._with_machine, shared)))
         if not self.history.fenced and (others := self._links.other_ring()) is not None:
             # Otherwise members of the old ring would dial the new peer, and it would join them again.
             self.effects.change(PutMeta("given up", self.possession.cluster))

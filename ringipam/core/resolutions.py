@@ -2,7 +2,7 @@
 
 An operator can be wrong, or resolve a conflict here while a host that has the address is cut off. So the addresses stay
 in conflict until everybody who reported them has been heard again, and did not repeat the report, or was removed. A
-removal counts only if the host has reported nothing since, and has not become a new peer.
+removal counts only if the host has reported nothing since. If the host has become a new peer, that one is heard, too.
 """
 
 from __future__ import annotations
@@ -93,28 +93,25 @@ class Resolutions(Part):
     def waits_for(self, start: int, end: int) -> list[str]:
         """The hosts that still have to be heard about resolved conflicts in a range."""
         found = [one for piece, one in self._resolved.items() if piece.start < end and start < piece.end]
-        return sorted({name_of(peer) for one in found for peer in one.parties if not self._agrees(peer, one.since_ms)})
+        missing = {peer for one in found for peer in one.parties if not self._agrees(peer, one.since_ms)}
+        return sorted({name_of(peer) if self.members.gone(peer) else self.members.title(peer) for peer in missing})
 
     def _agrees(self, peer: str, since_ms: int) -> bool:
         """Whether the host of a peer is off, or was heard long enough after an operator's word to have objected."""
-        if not (speakers := self._speakers(peer)):
-            return not self.runs_removed(peer)
-        return any(
+        if peer in self.members.still_running:
+            return False
+        speakers = self._successors(peer) if self.members.gone(peer) else [peer]
+        return not speakers or any(
             self.members.heard_ms.get(one, 0) >= since_ms + SILENT_MS
             and self.members.alive_ms(one, self.effects.now) >= SILENT_MS
             for one in speakers
         )
 
-    def _speakers(self, peer: str) -> list[str]:
-        """The members that may have the leases of a peer: it, and those that its host has become."""
+    def _successors(self, peer: str) -> list[str]:
+        """The members that may have the leases of a peer that is gone. A name does not prove that they have all."""
         name = name_of(peer)
         is_unique = name not in self.shared.namesakes and name != self.settings.name
-        return [one for one in self.members.others() if one == peer or (is_unique and name_of(one) == name)]
-
-    def runs_removed(self, peer: str) -> bool:
-        """Whether a peer has reported leases since its removal, and has not rejoined."""
-        is_mine = name_of(peer) == self.settings.name and self.settings.name not in self.shared.namesakes
-        return peer in self.members.still_running and not is_mine and not self._speakers(peer)
+        return [one for one in self.members.others() if is_unique and name_of(one) == name]
 
     def _raised(self, holder: str, dispute: Dispute) -> None:
         """A host still has addresses of which an operator said that it does not."""

@@ -30,6 +30,10 @@ BY_OPERATORS = "pool/", "group/", MACHINE
 """The documents that operators change begin with one of these. The hosts write the others."""
 NAMESAKES = "namesakes/"
 """The documents that name the hosts of which there are two."""
+KEPT = "brought/"
+"""The documents that name leases of another ring which some host has kept as its own (core/brought.py)."""
+MANY = MACHINE, NEEDS, KEPT
+"""The kinds of documents of which there can be `MACHINES_MAX`."""
 DOCUMENTS_MAX, MACHINES_MAX = 5_000, 100_000
 """Including deleted ones, which stay so that no late message brings them back."""
 TOGETHER_MAX = 64
@@ -101,7 +105,7 @@ class SharedDocuments:
         news = [version for version in versions if self._add(version)]
         if not news:
             return
-        if not all(version.name.startswith((MACHINE, DHCP, NEEDS)) for version in news):  # there can be thousands
+        if not all(version.name.startswith((*MANY, DHCP)) for version in news):  # there can be thousands
             self._read_plan()
         self._effects.retry_requests = True
         if rumour is not None:
@@ -137,12 +141,12 @@ class SharedDocuments:
 
     def _has_too_many(self, name: str) -> bool:
         """Whether there are too many documents of this kind for a new one."""
-        if name.startswith((MACHINE, NEEDS)):
+        if name.startswith(MANY):
             return self._machines >= MACHINES_MAX
         return len(self.documents) - self._machines >= DOCUMENTS_MAX
 
     def _keep(self, name: str, versions: tuple[DocumentVersion, ...]) -> None:
-        self._machines += name.startswith((MACHINE, NEEDS)) and name not in self.documents
+        self._machines += name.startswith(MANY) and name not in self.documents
         self.documents[name] = versions
         self._members.roster.put_entry(name, repr(versions))
         self.contents.pop(name, None)

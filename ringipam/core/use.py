@@ -198,8 +198,7 @@ class Use:
             owner = self._possession.ring.at(address).owner
             if not owner or address in self.contested:
                 found.setdefault(owner, []).append(Range(address, address + 1))
-        mine = (lease for lease in self._reserved.values() if lease.host == self._settings.name)
-        brought = (lease for lease in mine if not self._possession.ring.at(lease.at).owner)
+        brought = (lease for lease in self._reserved.values() if not self._possession.ring.at(lease.at).owner)
         for lease in chain(self._leases, self._history.rivals.values(), brought):
             if lease.class_ == BLOCK:
                 for start, end, claim in self._possession.ring.segments(*lease.span):

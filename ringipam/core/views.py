@@ -312,11 +312,11 @@ class Views(Part):
         }
 
     def _advice(self, conflict: Conflict) -> str:
-        for peer in filter(self._resolutions.runs_removed, conflict.peers):
+        for peer in (peer for peer in conflict.peers if peer in self.members.still_running):
             return (
                 f"{name_of(peer)} was removed while it was running, and `ringipam list --cluster` does not show its"
-                f" leases: run `ringipam rejoin` there first. If it is off for good now, run `ringipam remove-peer"
-                f" {peer} --off` again"
+                f" leases: run `ringipam rejoin` there first. If it has rejoined, or is off for good, run"
+                f" `ringipam remove-peer {peer} --off` again"
             )
         if waits_for := self._resolutions.waits_for(conflict.start, conflict.end):
             return (

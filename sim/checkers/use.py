@@ -107,6 +107,8 @@ class EachAddressHasOneUser(Checker):
         """Owner's host → number of a lease elsewhere and one of its addresses → the peer that has reported it."""
         self._taken = Intervals()
         """The addresses of `conflicts resolve --take`, which waits for nobody."""
+        self._excused: set[frozenset[tuple[int, str]]] = set()
+        """Who has an address together with whom, as that could not be prevented."""
         self._seen = 0
         """How many of the world's lapses are in `lapses`."""
 
@@ -198,8 +200,13 @@ class EachAddressHasOneUser(Checker):
         for old in self.users(new.span):
             shared = new.span.intersect(old.span)
             assert shared is not None
-            if not self._agree(new, old) and not self._excuse(shared.start, new, old):
+            pair = frozenset((shared.start, use.lease.lease if use.lease else use.holder) for use in (new, old))
+            # A group that moves to another host is no new holder, and no conflict may keep it from a takeover.
+            if self._agree(new, old) or (new.kind == "group" and old.lease is not None and pair in self._excused):
+                continue
+            if not self._excuse(shared.start, new, old):
                 self.fail(f"{address_text(shared.start)} is used by the {new}, and by the {old}")
+            self._excused.add(pair)
 
     def _check_promises(self, new: Use) -> None:
         """A new container or block has the address of another one. Fail if its host had reason to wait."""

@@ -48,7 +48,7 @@ MUTANTS = (
         "conflict-ends-unheard",
         19,
         "A conflict ends although the host that reported it was not heard since.",
-        Edit(Resolutions._agrees, "return any(", "return True or any("),
+        Edit(Resolutions._agrees, "return not speakers or any(", "return True or any("),
     ),
     _mutant(
         "no-time-to-object",

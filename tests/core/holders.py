@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
+from ringipam.lease import Lease
 from ringipam.plan import Group, Plan
 from ringipam.verbs import Allocate, Answer, Apply, ClaimAddress, KeepGroups, Leased, Show, Verb
 from sim.cluster import Request, World
@@ -37,6 +38,11 @@ def answer(world: World, host: str, verb: Verb, limit_ms: int = 40_000) -> Answe
     request = world.ask(host, verb)
     world.run_until(lambda: not request.open, limit_ms)
     return request.answer
+
+
+def leased(found: object) -> Lease:
+    assert isinstance(found, Leased), found
+    return found.lease
 
 
 def apply(world: World, host: str, **groups: Group) -> None:

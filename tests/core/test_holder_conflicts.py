@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import dataclasses
+
 import pytest
-from holders import allocate_all, answer, in_doubt
+from holders import allocate_all, answer, in_doubt, leased
 from msgspec.structs import replace
 from solo import ip
 from test_replicas import SOON_MS, allocate, world_of
@@ -289,3 +291,77 @@ def test_a_lease_in_conflict_is_restored_after_its_host_has_lost_its_disk() -> N
 
     assert "stays" in str(answer(world, "h1", Leases(cluster=True)))
     assert not is_issued_after_resolve(world, address, *OTHERS)
+
+
+def test_a_replacement_with_the_same_name_does_not_speak_for_a_removed_host_that_is_running() -> None:
+    world, address = reported_by_a_removed_host()
+    spare = world.add_host("spare", "observer", ["h1"])
+    spare.settings = dataclasses.replace(spare.settings, peer="h2.00000000beef")
+    world.cut("h2", "spare")
+    spare.start()
+    world.run_for(15_000)
+
+    assert not is_issued_after_resolve(world, address, *OTHERS), "the first h2 has reported it, and was not heard since"
+
+
+def test_the_removal_of_an_earlier_peer_does_not_end_the_wait_for_a_removed_host_that_is_running() -> None:
+    world = world_of(address_range="10.0.0.0/27", checked=False)
+    earlier = world.hosts["h2"].settings.peer
+    world.crash("h2")
+    world.lose_disk(world.hosts["h2"], parse_init("observer", ()))
+    world.restart("h2")
+    world.run_for(15_000)
+    [lease] = allocate(world, "h2", ["stays"])
+    cut_off(world, "h2")
+    both = (earlier, world.hosts["h2"].settings.peer)
+    assert isinstance(answer(world, "h1", RemovePeers(both[1:], 10_000, off=True, force=True)), dict)
+    world.network.mend_all()
+    world.run_for(12_000)
+    assert in_doubt(world, "h1") == [str(lease.address)]
+    cut_off(world, "h2")
+    assert isinstance(answer(world, "h1", RemovePeers((earlier,), 10_000, off=True)), dict)
+
+    assert not is_issued_after_resolve(world, lease.at, *OTHERS)
+
+
+def test_an_owner_goes_on_to_report_a_lease_whose_address_was_taken() -> None:
+    """--take was run on the wrong host. `resolve` without --take is meant to be safe."""
+    world, address = conflict()
+    world.network.mend_all()
+    world.run_for(12_000)
+    assert isinstance(answer(world, "h2", Resolve(address, address + 1, take=True)), dict)
+    world.run_for(5_000)
+    answer(world, "h2", Release("stays"))
+    world.run_for(5_000)
+    for host in ("h1", "h2"):
+        answer(world, host, Resolve(address, address + 1))
+        world.run_for(30_000)
+    world.run_for(65_000)
+
+    assert address_text(address) not in allocate_all(world, "h2", "h3", "h4"), "h1 has a lease of it"
+
+
+def test_a_new_peer_without_the_leases_does_not_speak_for_the_one_that_reported_them() -> None:
+    """h2 loses its data directory, and the host with the copy of its leases is restarted in the same minute."""
+    world = world_of(copies=1, address_range="10.0.0.0/27", checked=False)
+    [lease] = allocate(world, "h2", ["stays"])
+    cut_off(world, "h2")
+    remove(world, "h2")
+    world.run_for(35_000)
+    leased(answer(world, "h1", ClaimAddress("moves", lease.at, 27, 10_000)))
+    world.network.mend_all()
+    world.run_for(12_000)
+    assert isinstance(answer(world, "h2", Rejoin()), dict)
+    world.run_for(15_000)
+    peer = world.hosts["h2"].settings.peer
+    [holder] = [name for name, host in world.hosts.items() if peer in host.disk.durable.replicas]
+    for name in ("h2", holder):
+        world.crash(name)
+    world.lose_disk(world.hosts["h2"], parse_init("observer", ()))
+    world.restart("h2")
+    world.run_for(20_000)
+    world.restart(holder)
+    world.run_for(30_000)
+    answer(world, "h1", Release("moves"))
+
+    assert not is_issued_after_resolve(world, lease.at, *OTHERS), "the old peer of h2 was not removed"

@@ -2,17 +2,18 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from typing import Any, Literal
 
 import pytest
-from holders import Daemons, allocate_all, answer, apply, in_doubt
+from holders import Daemons, allocate_all, answer, apply, in_doubt, leased
 from solo import ip
 
 from ringipam.address import parse_cidr
 from ringipam.errors import InUseError
 from ringipam.lease import spare_id
 from ringipam.plan import Group
-from ringipam.verbs import AddRange, Allocate, AllocateBlock, ClaimAddress, Leased, MoveGroup, Show
+from ringipam.verbs import AddRange, Allocate, AllocateBlock, ClaimAddress, Leased, MoveGroup, RemovePeers, Show
 from sim.cluster import World
 
 Mode = Literal["majority", "available"]
@@ -206,3 +207,29 @@ def test_status_names_the_host_that_may_still_bring_a_group_up_in_the_old_mode()
     world.run_for(20_000)
     assert daemons.up(WEB) == ["h1"]
     assert "can be up twice" not in str(answer(world, "h1", Show.STATUS))
+
+
+@pytest.mark.parametrize("mode", ["available", "majority"])
+def test_with_verify_two_removed_hosts_that_are_switched_on_together_bring_up_no_group(mode: Mode) -> None:
+    """Both were off when they were removed. They reach each other before they reach h1."""
+    world, daemons = ring_with_daemons()
+    apply(world, "h1", web=Group(("10.0.0.20/24",), mode=mode, prefer="h2"))
+    world.run_for(30_000)
+    rack = ["h2", "h3"]
+    for name in rack:
+        world.crash(name)
+    world.run_for(15_000)
+    peers = tuple(world.hosts[name].settings.peer for name in rack)
+    assert isinstance(answer(world, "h1", RemovePeers(peers, 10_000, off=True)), dict)
+    apply(world, "h1")
+    world.run_for(150_000)
+    leased(answer(world, "h1", ClaimAddress("container", WEB, 24, 10_000, is_new=True)))
+
+    world.network.cut_between(rack, ["h1"])
+    for name in rack:
+        world.hosts[name].settings = replace(world.hosts[name].settings, verify=True)
+        world.restart(name)
+    world.run_for(40_000)
+
+    assert not isinstance(answer(world, "h2", Allocate("waits", None, 2_000)), Leased)
+    assert daemons.up(WEB) == [], "a container on h1 has it"

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 
 import pytest
-from holders import allocate_all, answer, in_doubt
+from holders import allocate_all, answer, in_doubt, leased
 from test_replicas import SOON_MS, allocate, leases_on, world_of
 
 from ringipam.address import parse_address, to_address
@@ -254,3 +254,52 @@ def test_after_a_lost_disk_and_a_reboot_addresses_can_be_claimed_again_once_the_
     assert all(isinstance(one, Leased) for one in again), again
     used = {str(to_address(at)) for at in (lease.at, *range(*block.lease.span))}
     assert not used & issued.keys()
+
+
+def test_a_lease_in_conflict_with_a_user_is_restored() -> None:
+    address = parse_address("10.0.0.70")
+    world = world_of(checked=False)
+    host = world.hosts["h2"]
+    former, earlier = host.settings.peer, host.disk.read()
+    leased(answer(world, "h2", ClaimAddress("user:eve", address, 24, 5_000)))
+    world.run_for(2_000)
+    world.crash("h2")
+    world.went_back(host, earlier, "its disk was put back")
+    world.network.cut_between(["h2"], ["h1", "h3", "h4"])
+    world.restart("h2")
+    world.run_for(5_000)
+    leased(answer(world, "h2", ClaimAddress("c", address, 24, 5_000)))
+    world.network.mend_all()
+    world.run_for(40_000)
+    assert isinstance(answer(world, "h2", RemovePeers((former,), 10_000, off=True)), dict)
+    world.run_for(10_000)
+    assert "c" in leases_on(world, "h2")
+    assert in_doubt(world, "h2") == ["10.0.0.70"]
+    world.crash("h2")
+    world.lose_disk(host, parse_init("observer", ()))
+    world.restart("h2")
+    world.run_for(20_000)
+
+    assert "c" in leases_on(world, "h2"), "the copies have it, and c is running"
+
+
+def test_a_host_back_from_a_second_ring_finds_both_holders_though_its_clock_was_set_back() -> None:
+    world = world_of(checked=False)
+    host = world.hosts["h1"]
+    [old] = allocate(world, "h1", ["old"])
+    world.run_for(5_000)
+    world.crash("h1")
+    world.lose_disk(host, parse_init("alone", ()))
+    host.settings = replace(host.settings, dial=())
+    world.network.cut_between(["h1"], ["h2", "h3", "h4"])
+    host.clock.set(world.loop.now, step_ms=-3_600_000)
+    world.restart("h1")
+    world.run_for(10_000)
+    leased(answer(world, "h1", ClaimAddress("new", old.at, 24, 5_000)))
+    world.network.mend_all()
+    answer(world, "h1", Connect("h2:6783"))
+    world.run_for(3_000)
+    assert isinstance(answer(world, "h1", Rejoin()), dict)
+    world.run_for(30_000)
+
+    assert str(old.address) in in_doubt(world, "h1"), "old and new both use it"

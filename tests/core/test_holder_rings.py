@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from holders import allocate_all, answer, apply
+from holders import allocate_all, answer, apply, leased
+from solo import ip
 
 from ringipam.address import parse_address, parse_cidr
 from ringipam.config import parse_init
@@ -47,11 +48,6 @@ def two_rings() -> tuple[World, Lease]:
         assert isinstance(answer(world, host, Allocate(f"first-on-{host}", None, 10_000)), Leased)
     world.run_for(5_000)
     return world, leased(answer(world, "h4", Allocate(ANN, None, 10_000)))
-
-
-def leased(found: object) -> Lease:
-    assert isinstance(found, Leased), found
-    return found.lease
 
 
 def give_up(world: World, hosts: Sequence[str] = GIVEN_UP) -> None:
@@ -215,3 +211,71 @@ def test_a_host_does_not_leave_with_the_last_record_of_a_user() -> None:
     assert isinstance(refused, RequestError)
     assert "user:bob has 10.9.0.1 from another ring" in refused.message
     assert isinstance(answer(world, "h5", Leave(10_000, drop_leases=True)), dict)
+
+
+def test_the_address_of_a_brought_user_is_not_issued_when_its_other_holder_ends() -> None:
+    """Ann's former owner h4 has not come yet. h5 has, and knows her. The container in the ring that stays ends."""
+    world, lease = two_rings()
+    leased(answer(world, "h1", ClaimAddress("container", lease.at, 27, 5_000)))
+    world.run_for(5_000)
+    give_up(world, ["h5"])
+
+    answer(world, "h1", Release("container"))
+    world.run_for(60_000)
+
+    assert str(lease.address) not in allocate_all(world, *STAYS), "ann has it, and h5 knows that"
+
+
+def test_a_host_that_changes_its_ring_twice_still_knows_the_users_of_the_first() -> None:
+    side = {"h1": ["h2"], "h2": ["h1"], "h3": [], "h4": []}
+    world = World(
+        hosts=list(side),
+        init=lambda name: "consensus=2" if side[name] else "alone",
+        address_range="10.0.0.0/27",
+        copies=1,
+        checked=False,
+        dial=side.__getitem__,
+    )
+    for host in ("h1", "h3", "h4"):
+        leased(answer(world, host, Allocate(f"first-on-{host}", None, 10_000)))
+    extra = parse_cidr("10.9.0.0/28")
+    assert isinstance(answer(world, "h4", AddRange(extra, 10_000)), dict)
+    leased(answer(world, "h4", Allocate("user:bob", extra, 10_000)))
+    for host, to in (("h4", "h3"), ("h4", "h1"), ("h3", "h1")):
+        answer(world, host, Connect(f"{to}:6783"))
+        world.run_for(3_000)
+        assert isinstance(answer(world, host, Rejoin()), dict)
+        world.run_for(10_000)
+    assert len({one.disk.durable.meta["cluster"] for one in world.hosts.values()}) == 1
+
+    assert isinstance(answer(world, "h1", AddRange(extra, 10_000)), dict)
+    world.run_for(30_000)
+
+    assert not isinstance(answer(world, "h1", ClaimAddress("c", ip("10.9.0.1"), 28, 10_000, is_new=True)), Leased)
+
+
+def test_the_range_that_status_asks_for_gives_nobody_the_address_of_a_brought_user() -> None:
+    world, _ = two_rings()
+    extra = parse_cidr("10.9.0.0/28")
+    assert isinstance(answer(world, "h4", AddRange(extra, 10_000)), dict)
+    bob = leased(answer(world, "h4", Allocate("user:bob", extra, 10_000)))
+    world.run_for(5_000)
+    give_up(world, ["h5", "h6"])
+    assert "ringipam range add" in str(answer(world, "h5", Show.STATUS))
+
+    assert isinstance(answer(world, "h1", AddRange(extra, 10_000)), dict)
+    container = leased(answer(world, "h1", Allocate("container", extra, 10_000)))
+
+    assert container.address != bob.address
+
+
+def test_a_user_that_was_released_in_a_conflict_is_not_brought_again() -> None:
+    world, lease = two_rings()
+    leased(answer(world, "h1", ClaimAddress("container", lease.at, 27, 5_000)))
+    give_up(world, ["h5"])
+    assert isinstance(answer(world, "h5", Release(ANN)), LeaseList)
+
+    give_up(world, ["h4", "h6"])
+    world.run_for(700_000)
+
+    assert answer(world, "h1", Leases(ANN, cluster=True)) == LeaseList(())
