@@ -272,9 +272,9 @@ def spare_pool(holder: str) -> str:
     return holder.removeprefix(SPARE).rpartition(":")[0] if holder.startswith(SPARE) else ""
 
 
-def is_idle_spare(lease: Lease) -> bool:
-    """Whether a lease is a spare address that nobody uses, although it may be configured."""
-    return bool(spare_pool(lease.id)) and lease.labels.get(STATE) in (RESERVED, STANDBY)
+def is_configured_spare(lease: Lease) -> bool:
+    """Whether a lease is a spare address that may be on an interface."""
+    return bool(spare_pool(lease.id)) and lease.labels.get(STATE) in (RESERVED, STANDBY, ACTIVE)
 
 
 def state_since(lease: Lease) -> datetime:

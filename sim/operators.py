@@ -60,7 +60,7 @@ class Operators(Orders):
         self._given_up = list(given_up)
         """The hosts of a second ring, which are to join the first."""
         self._draw: Rng = world.stream("operators")
-        self._then: dict[int, Then] = {}
+        self._then: dict[int, tuple[Then, bool]] = {}
         self._seen_ms: dict[tuple[str, str, str], int] = {}
         """Host, and first and last address of a conflict → since when it was shown there."""
         self._acted_ms: dict[str, int] = {}
@@ -71,25 +71,25 @@ class Operators(Orders):
 
     # ── answers ──────────────────────────────────────────────────────────────────────────────────
 
-    def _run(self, host: str, verb: Verb, then: Then = lambda answer: None) -> None:
+    def _run(self, host: str, verb: Verb, then: Then = lambda answer: None, *, thinks: bool = True) -> None:
         """Run a command, and go on when it has succeeded."""
         if self.world.hosts[host].up:
             request = self.world.ask(host, verb)
             if request.answered_ms is None:
-                self._then[request.number] = then
+                self._then[request.number] = then, thinks
             else:
-                self._go_on(request.answer, then)
+                self._go_on(request.answer, then, thinks)
 
     def _answered(self, request: Request) -> None:
         if isinstance(request.verb, AddRange) and not isinstance(request.answer, RequestTimeoutError | NotReadyError):
             self.adding.pop(request.verb.range, None)  # it is there, or can never be added
         then = self._then.pop(request.number, None)
         if then is not None:
-            self._go_on(request.answer, then)
+            self._go_on(request.answer, *then)
 
-    def _go_on(self, answer: Answer, then: Then) -> None:
+    def _go_on(self, answer: Answer, then: Then, thinks: bool) -> None:
         if not isinstance(answer, RingIpamError):
-            self.world.loop.after(1 + self._draw.below(ROUND_MS), then, answer)
+            self.world.loop.after(1 + self._draw.below(ROUND_MS) * thinks, then, answer)
 
     def _is_due(self, what: str) -> bool:
         """Whether nobody has done the same a short while ago."""
@@ -278,7 +278,17 @@ class Operators(Orders):
         for host, verb in steps:
             if host in self.world.hosts:
                 delay += 1 + self._draw.below(ROUND_MS)
-                self.world.loop.after(delay, self._run, host, verb)
+                self.world.loop.after(delay, self._resolve if isinstance(verb, Resolve) else self._run, host, verb)
+
+    def _resolve(self, host: str, verb: Resolve) -> None:
+        """If a device answers for the address, the command asks whether to ignore that. Nobody agrees."""
+
+        def unless_a_device(answer: dict[str, Any]) -> None:
+            others = (shown["first"] for shown in answer["conflicts"] if "used_by" in shown)
+            if verb.end - verb.start > 1 or verb.start not in map(parse_address, others):
+                self._run(host, verb)
+
+        self._run(host, Show.CONFLICTS, unless_a_device, thinks=False)
 
     def _resolve_in_haste(self, name: str, shown: dict[str, Any]) -> None:
         """Release what this host has, and resolve the conflict at once. Just then, the other daemons stop."""

@@ -20,7 +20,7 @@ from ringipam.core.settings import NEVER, name_of
 from ringipam.core.state import State
 from ringipam.errors import FencedError, NotReadyError, PeerError, RequestError, RequestTimeoutError
 from ringipam.gossip.antientropy import compare_register
-from ringipam.lease import ACTIVE, GATEWAY, STATE, Lease, is_idle_spare, spare_pool
+from ringipam.lease import ACTIVE, GATEWAY, STATE, Lease, is_configured_spare, spare_pool
 from ringipam.messages import LeaveConfirmed, LeaveNotice, Standing
 from ringipam.ring.shares import divide_among_heirs
 from ringipam.verbs import Leave
@@ -86,7 +86,7 @@ class Leaving(Part):
         self._requests[request] = self.effects.now + verb.timeout_ms, verb.timeout_ms
         if self._departure is None:
             for lease in list(self.leases):
-                if not is_idle_spare(lease):  # the daemon removes the others from the interfaces first
+                if not is_configured_spare(lease):  # the daemon removes the others from the interfaces first
                     self._allocator.drop_lease(lease)
             self.members.set_standing(Standing.LEAVING)
             self.effects.log("warning", "leaving the ring: all ranges go to heirs")
@@ -113,11 +113,7 @@ class Leaving(Part):
             raise RequestError("a removal is under way here: wait until it is over")
         if self.possession.conflicts:
             raise RequestError("addresses are in doubt here: see `ringipam conflicts`, resolve them first")
-        if (brought := self.use.reserved()) and not verb.drop_leases:
-            raise RequestError(
-                f"{brought[0].id} has {brought[0].address} from another ring, and this one does not know that yet: see"
-                " `ringipam status`, or --drop-leases if nobody uses it"
-            )
+        self._check_lasting(verb)
         leases = [lease for lease in self.leases if _is_used(lease)]
         if leases and not verb.drop_leases and self._departure is None:
             named = ", ".join(f"{lease.id} ({lease.address})" for lease in leases[:LEASES_NAMED])
@@ -126,6 +122,15 @@ class Leaving(Part):
                 f"{len(leases)} leases are held here: {named}{more}; stop those containers and release them, or"
                 " --drop-leases if they are gone already"
             )
+
+    def _check_lasting(self, verb: Leave) -> None:
+        """Raise an error if only this host knows a user, machine or device (S36). They do not end with containers."""
+        for lease in (*self.leases.lasting.values(), *self.use.reserved()):
+            has = f"{lease.id} has {lease.address} from another ring"
+            if self.ranges.of(lease.at) is not None:
+                raise RequestError(f"{has}, which only this host knows yet: see `ringipam conflicts`, or try again")
+            if not verb.drop_leases:
+                raise RequestError(f"{has}, outside the ranges: see `ringipam status`, or --drop-leases to forget it")
 
     def cancel(self, request: int) -> None:
         self._requests.pop(request, None)
@@ -152,7 +157,7 @@ class Leaving(Part):
         departure = self._departure
         if departure is None:
             return ""
-        if any(map(is_idle_spare, self.leases)):
+        if any(map(is_configured_spare, self.leases)):
             return "spare addresses to be removed from the interfaces"
         if self.shared.dhcp.get(self.me):
             return "the DHCP server of this host to stop"
@@ -184,7 +189,7 @@ class Leaving(Part):
         departure = self._departure
         if departure is None:
             return
-        if any(map(is_idle_spare, self.leases)) or self.shared.dhcp.get(self.me):
+        if any(map(is_configured_spare, self.leases)) or self.shared.dhcp.get(self.me):
             departure.ask_ms = self.effects.now + ASK_INTERVAL_MS  # the daemon is about to end these
             return
         # A member that has not confirmed may still grant this peer something. So nothing is given away before all have.

@@ -190,7 +190,7 @@ class Rejoins(Part):
         plan = self._plan(verb, self._new_peer())
         same_ring, shared = bool(self.history.fenced and self._witnesses()), self._shared_leases()
         if verb.drop_leases:
-            self.use.keep_only(())
+            self.use.keep_only(list(self.leases.lasting.values()) if same_ring else ())  # users are no containers
         self._begin_anew(same_ring=same_ring)
         if self.members.me.standing is Standing.REMOVED:
             self.effects.change(PutMeta("continues", self.me))

@@ -122,6 +122,7 @@ class Spares(Part):
         """Change the state of an address if what the daemon has seen demands it."""
         state, address = lease.labels[STATE], lease.at
         is_used = MARKED in lease.labels or (seen.used is not None and address in seen.used)
+        is_used &= self.members.me.standing is not Standing.LEAVING  # the operator has said that nothing uses it
         if state == RESERVED and lease.lease in self._ending:
             if address not in seen.configured:
                 self._release(lease)

@@ -25,7 +25,7 @@ from ringipam.core.durable import BeginAnew, Change, Conflict, PutConflict, PutM
 from ringipam.core.events import Asked, Effect, Event, Received, Reply
 from ringipam.core.settings import name_of
 from ringipam.core.virtual import CHANGING
-from ringipam.lease import BLOCK, MODE, SPARE, lasting_class, machine_of
+from ringipam.lease import BLOCK, MODE, SPARE, STATIC, lasting_class, machine_of
 from ringipam.messages import Dispute, Envelope
 from ringipam.plan import AVAILABLE
 from ringipam.ring.intervals import Intervals
@@ -170,7 +170,11 @@ class EachAddressHasOneUser(Checker):
             return False
         if use.host:
             return use.host == request.host and frees(request.verb, use.lease)
-        return ends(request.verb, use.lease)
+        # Without its pool, a device has an ordinary lease. `leave` lists it, and an operator can drop it.
+        is_dropped = (
+            use.lease.class_ == STATIC and self._known_by(use) == request.host and frees(request.verb, use.lease)
+        )
+        return is_dropped or ends(request.verb, use.lease)
 
     def answered(self, request: Request) -> None:
         for verb, leased in answers(request):

@@ -24,6 +24,7 @@ from ringipam.verbs import (
     PutMachine,
     Rejoin,
     Release,
+    RemovePeers,
     Show,
 )
 from sim.cluster import World
@@ -279,3 +280,20 @@ def test_a_user_that_was_released_in_a_conflict_is_not_brought_again() -> None:
     world.run_for(700_000)
 
     assert answer(world, "h1", Leases(ANN, cluster=True)) == LeaseList(())
+
+
+def test_a_user_in_conflict_is_not_dropped_with_the_containers_of_a_host() -> None:
+    world, lease = two_rings()
+    leased(answer(world, "h1", ClaimAddress("container", lease.at, 27, 5_000)))
+    give_up(world, ["h5"])
+    world.network.cut_between(["h5"], STAYS)
+    world.run_for(12_000)
+    assert isinstance(answer(world, "h1", RemovePeers((world.hosts["h5"].settings.peer,), 10_000, off=True)), dict)
+    world.network.mend_all()
+    world.run_for(12_000)
+
+    assert isinstance(answer(world, "h5", Rejoin(drop_leases=True)), dict)
+    world.run_for(1_000)
+
+    assert ANN in str(answer(world, "h5", Leases(ANN)))
+    assert isinstance(answer(world, "h5", Leave(5_000, drop_leases=True)), RequestError)

@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 import pytest
+from holders import answer
 from hypothesis import given
 from hypothesis import strategies as st
 from msgspec.structs import asdict, replace
@@ -17,8 +18,9 @@ from ringipam.core.spares import CONFIRM_S, RETRY_MS
 from ringipam.errors import NotFoundError, RequestError
 from ringipam.lease import ACTIVE, RESERVED, STANDBY, STATE, UNALLOCATED, UNMANAGED
 from ringipam.plan import Plan, Pool, read_plan
-from ringipam.verbs import Allocate, Apply, ClaimAddress, KeepSpares, Leased, Release, UseSpare
-from sim.spares import NEIGHBOURS, run
+from ringipam.verbs import Allocate, Apply, ClaimAddress, KeepSpares, Leased, Leave, Prime, Release, UseSpare
+from sim.cluster import World
+from sim.spares import NEIGHBOURS, Interfaces, run
 
 POOL = Pool("10.0.0.0/26", announce=("arp",), standby=1, test="10.0.0.254", release_after_s=60)
 
@@ -289,3 +291,20 @@ def test_an_address_that_a_service_has_claimed_stays_on_the_interface() -> None:
     answer: Any = solo.answer(KeepSpares(frozenset({leased.lease.at, leased.lease.at + 1})))
 
     assert answer["claimed"] == [leased.lease.at]
+
+
+def test_a_host_that_leaves_gives_a_used_address_away_only_once_it_is_off_the_interface() -> None:
+    world = World(hosts=3, copies=1, checked=False, quarantine_ms=0)
+    interfaces = Interfaces(world, world.stream("strangers"))
+    interfaces.strangers.clear()
+    answer(world, "h1", Prime(10_000))
+    answer(world, "h1", Apply(Plan(pool={"public": POOL})))
+    world.run_for(10_000)
+    [address] = interfaces.used["h1"] = set(interfaces.on["h1"])
+    world.run_for(5_000)
+    interfaces.used["h1"] = set()
+    answer(world, "h1", UseSpare(address))
+
+    assert isinstance(answer(world, "h1", Leave(20_000, drop_leases=True)), dict)
+
+    assert not interfaces.on["h1"]

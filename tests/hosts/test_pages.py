@@ -102,7 +102,9 @@ class Machine:
         return {"args": arguments, "cwd": self.home, "env": {**environment, "PATH": path}, "stderr": subprocess.STDOUT}
 
     def output(self, text: str) -> str:
-        return subprocess.run(**self.command(text), stdout=subprocess.PIPE, text=True, check=False).stdout
+        done = subprocess.run(**self.command(text), stdout=subprocess.PIPE, text=True, check=False)
+        print(f"{self.home.name}$ {text}\n{done.stdout}exit status {done.returncode}")
+        return done.stdout
 
     def begin(self, text: str) -> subprocess.Popen[str]:
         with (self.home / "log").open("a") as log:
@@ -143,9 +145,10 @@ def machine(lab: Lab, number: int, directory: Path) -> Iterator[Machine]:
             found = Machine(
                 ["nsenter", "--target", str(process.pid), "--mount", "--uts", "--net", f"--wd={home}", "--"], home
             )
-            yield found
-            for other in found.others:
-                if other.poll() is None:
+            try:
+                yield found
+            finally:
+                for other in found.others:
                     end(other)
         finally:
             process.kill()
