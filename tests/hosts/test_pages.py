@@ -58,7 +58,7 @@ def steps(page: str) -> Iterator[Step]:
         for line in text.splitlines():
             if prompt := PROMPT.fullmatch(line):
                 found.append(Step(prompt[1], prompt[2].partition("   #")[0], [], plan))
-            elif found:
+            elif found and line.strip():  # in a list, the end of a block is indented
                 found[-1].shown.append(line)
         yield from found
 
@@ -135,7 +135,7 @@ def machine(lab: Lab, number: int, directory: Path) -> Iterator[Machine]:
     host, hosts = lab.hosts[number - 1], directory / "hosts"
     hosts.write_text("".join(f"{one.address} host{one.number}\n" for one in lab.hosts))
     setup = PRIVATE.format(hosts=hosts, name=f"host{number}")
-    command = [*host.inside, "unshare", "--mount", "--uts", "sh", "-c", f"{setup} && echo ready && exec sleep 300"]
+    command = [*host.inside, "unshare", "--mount", "--uts", "sh", "-c", f"{setup} && echo ready && exec sleep 900"]
     with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as process:
         try:
             assert process.stdout is not None
