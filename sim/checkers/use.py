@@ -109,6 +109,7 @@ class EachAddressHasOneUser(Checker):
         """The addresses of `conflicts resolve --take`, which waits for nobody."""
         self._excused: set[frozenset[tuple[int, str]]] = set()
         """Who has an address together with whom, as that could not be prevented."""
+        self._started_ms: dict[str, int] = {}
         self._seen = 0
         """How many of the world's lapses are in `lapses`."""
 
@@ -292,15 +293,16 @@ class EachAddressHasOneUser(Checker):
             # So do its groups, which the others end without asking it.
             goes_on = offering | serving if lapse.why == WRONG_OFF else offering
             concerned = address in lapse.addresses or goes_on & lapse.hosts
-            if concerned and hosts & lapse.hosts and not self._heard(lapse.noticed_ms):
+            if concerned and hosts & lapse.hosts and not self._heard(lapse.noticed_ms, *lapse.hosts):
                 return lapse.why
         if hosts & self.world.doubts.copies.keys() and self.world.doubts.excuses_lease(address):
             return "a copy of a disk is in use"
-        joined_ms = [self._rings.since_ms[use.host] for use in (new, old) if use.host in self._rings.since_ms]
+        joined = (use.host for use in (new, old) if use.host in self._rings.since_ms)
+        are_heard = all(self._heard(self._rings.since_ms[host], host) for host in joined)
         joins = any(
             self._rings.of.get(use.host, self._ring(use.host)) != self._ring(use.host) for use in (new, old) if use.host
         )
-        if joins or self.ring_of(new) != self.ring_of(old) or not all(map(self._heard, joined_ms)):
+        if joins or self.ring_of(new) != self.ring_of(old) or not are_heard:
             return "two rings"
         # Container engines never use an id again.
         again = new.host in self._wiped and new.holder in self._former.get(address, ())
@@ -313,9 +315,15 @@ class EachAddressHasOneUser(Checker):
         changes = [host.disk.durable.register.get(use.span.start) for host in self.world.hosts.values()]
         return "" if any(one is not None and one.lease.id == use.holder for one in changes) else use.lease.host
 
-    def _heard(self, since_ms: int | None) -> bool:
-        """Whether a host could be heard for long enough since then, and since the last fault."""
-        return since_ms is not None and self.world.loop.now >= max(since_ms, self.world.calm_since) + HEARD_MS
+    def _heard(self, since_ms: int | None, *hosts: str) -> bool:
+        """Whether these hosts could be heard for long enough since then, since their start and since the last fault."""
+        if since_ms is None or not all(self.world.hosts[name].up for name in hosts):
+            return False
+        started_ms = (self._started_ms.get(name, 0) for name in hosts)
+        return self.world.loop.now >= max(since_ms, self.world.calm_since, *started_ms) + HEARD_MS
+
+    def restarted(self, host: Host) -> None:
+        self._started_ms[host.name] = self.world.loop.now
 
     def _ring(self, host: str) -> str:
         return self.world.hosts[host].disk.durable.meta.get("cluster", "")
