@@ -128,7 +128,10 @@ class Doubts:
             if host.wanted and not host.stranger and host.settings.peer in change.round.targets
         ]
         self.removed_alive.update(alive)
-        if alive or self._at_large(self.removed_alive):
+        # A removed host is not asked, so it also loses the addresses that its former peers own.
+        removed = (host for host in self.world.hosts.values() if host.settings.peer in self.removed_alive)
+        former = {peer for host in removed for peer in host.disk.durable.meta.get("former", "").split()}
+        if alive or self._at_large(self.removed_alive) or not former.isdisjoint(change.round.targets):
             for start, end in change.round.taken:
                 self.over(start, end)
 

@@ -46,6 +46,7 @@ from ringipam.lease import (
     NO_LABELS,
     STANDBY,
     STATE,
+    STATIC,
     USED_BY,
     VIA,
     WITHHELD,
@@ -252,7 +253,9 @@ class Allocator(Part):
         if len(found) < len(pending.items):
             return
         leased = tuple(
-            self._save_labels(one) if isinstance(one, Leased) else self._issue(item.verb, one)
+            self._save_labels(one)
+            if isinstance(one, Leased)
+            else self._issue(item.verb, one, alone=item.verb is pending.verb)
             for item, one in zip(pending.items, found, strict=True)
         )
         self._finish(request, AllLeased(leased) if isinstance(pending.verb, AllocateAll) else leased[0])
@@ -423,10 +426,12 @@ class Allocator(Part):
             raise NotReadyError(LEAVING)
         return bool(verb is not None and self._class(verb) in LASTING and self._lasting.obstacle())
 
-    def _issue(self, verb: SingleRequest | RecordLease, found: _Found) -> Leased:
+    def _issue(self, verb: SingleRequest | RecordLease, found: _Found, *, alone: bool = True) -> Leased:
         address, subnet, issuable = found
         shown = to_address(address)
         labels, class_ = verb.labels or NO_LABELS, self._class(verb)
+        if class_ == DEVICE and not alone:  # all or none are stored here, and other hosts learn of it in a moment
+            class_ = STATIC
         if class_ in LASTING:  # these labels are ours
             labels = {
                 key: value for key, value in labels.items() if key not in OURS_ONLY and not key.startswith(USED_BY)

@@ -34,6 +34,8 @@ class Recovery(Part):
         self._searching = False
         self._earlier = frozenset({*self.members.others(), self.history.formerly})
         """The peers that the disk knew at the start. With an old disk, later peers of this host are not among them."""
+        self._commit = self.history.commits.number
+        """The last commit that the disk had at the start."""
         self._settled: set[str] = set()
         """Former peers whose leases cannot be restored."""
         self._reported: set[str] = set()
@@ -107,7 +109,8 @@ class Recovery(Part):
         usable = sorted(usable, key=lambda one: (one[1] == self.me, one[0]))[:1]
         for _, peer, source in usable:
             self._searching = True
-            self._listings.fetch(peer, source, partial(self._restore, peer))
+            is_newer = peer != self.me or found.replicas[peer][0].commit > self._commit
+            self._listings.fetch(peer, source, partial(self._restore, peer, is_newer))
 
     def _may_run_elsewhere(self, found: Found) -> bool:
         """Whether another process of this peer may be running, from a copy of its data.
@@ -118,12 +121,12 @@ class Recovery(Part):
             map(self.members.reachable, found.waiting)
         )
 
-    def _restore(self, peer: str, leases: list[Lease] | None) -> None:
+    def _restore(self, peer: str, is_newer: bool, leases: list[Lease] | None) -> None:
         self._searching = False
         self._due_ms = self.effects.now + (INTERVAL_MS if leases is None else 0)
         if leases is None:
             return
-        restored, lost = self._restorable(peer, leases)
+        restored, lost = self._restorable(peer, leases, replaces=is_newer and bool(self.history.fenced))
         owners = (self.possession.ring.at(lease.at).owner for lease in restored)
         earlier = (owner for owner in owners if name_of(owner) == self.settings.name)
         mine = [self.me] if self.history.fenced else []
@@ -142,16 +145,17 @@ class Recovery(Part):
         self.history.add_former(former)
         self.effects.log("warning", f"restored {len(new)} leases of {peer} from a copy on another host")
 
-    def _restorable(self, peer: str, leases: list[Lease]) -> tuple[list[Lease], list[Lease]]:
+    def _restorable(self, peer: str, leases: list[Lease], *, replaces: bool) -> tuple[list[Lease], list[Lease]]:
         """The leases of a replica and those that this host made later, none of which excludes another; and those that
         were left out although a container may have them.
 
         The replica may lack the last second, in which `peer` can have released an address, and granted it to another
         host or issued it to a user. Such leases are left out. Others are kept even if somebody else has the address, as
-        is what this host issued later, so that a conflict becomes known.
+        is what this host issued later, so that a conflict becomes known. Only a replica that is newer than an old disk
+        `replaces` the earlier leases there.
         """
         latest = self.history.issued_after or max((lease.lease for lease in leases), default="")
-        own = [lease for lease in self.leases if lease.lease > latest or not self.history.fenced]
+        own = [lease for lease in self.leases if lease.lease > latest or not replaces]
         # Of a block that was made again, the first lease stays: the containers of both are younger than that.
         blocks = {(lease.id, lease.span): lease for lease in leases if lease.class_ == BLOCK}
         own = [blocks.get((lease.id, lease.span), lease) for lease in own]

@@ -415,12 +415,13 @@ class Use:
             pieces = [Range(start, end)] if mine and not self._held_at(start, end) else []
         else:
             held = (Range(lease.at, lease.at + 1) for lease in self._held_at(start, end))
-            holes = merged((*held, *self._ranges.excluded.within(start, end)))
+            objected = (Range(*rest[:2]) for rest in self.space.resting(start, end) if rest.strict)  # these go on
+            holes = merged((*held, *objected, *self._ranges.excluded.within(start, end)))
             pieces = difference(self._possession.undoubted(start, end), holes)
         now, until = self._effects.now, self._objections.pop(start, 0)
         rest_ms = self._settings.named_ms if was_named else self._settings.quarantine_ms
         for piece in pieces:
-            if until > now and start == piece[0] and end - start == 1:
+            if until > now and start == piece[0]:
                 until = max(until, now + self._settings.quarantine_ms)
                 self._effects.store_rests(self.space.rest(*piece, until, strict=True))
             elif rest_ms:

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, NoReturn
 
-from ringipam.core.durable import Change, PutLease, PutMeta
+from ringipam.core.durable import Change, DropLease, DropMeta, PutLease, PutMeta
 from ringipam.core.events import Effect, Event
+from ringipam.core.history import RIVAL
 from ringipam.lease import LASTING
 from ringipam.verbs import AllLeased, AllocateAll, Leased, Leave, Reconcile, Rejoin, Release, Verb
 
@@ -65,8 +66,14 @@ def restores(changes: tuple[Change, ...]) -> bool:
 
 
 def restored(changes: tuple[Change, ...]) -> set[str]:
-    """The numbers of the leases that a host gets back from a replica in this record."""
-    return {change.lease.lease for change in changes if type(change) is PutLease} if restores(changes) else set()
+    """The numbers of the leases that a host gets back from a replica in this record.
+
+    One whose address was issued again comes back later, when that lease ends.
+    """
+    rivals = {change.key.removeprefix(RIVAL) for change in changes if type(change) is DropMeta}
+    put = [change.lease for change in changes if type(change) is PutLease]
+    ends = any(type(change) is DropLease for change in changes)
+    return {one.lease for one in put if restores(changes) or (ends and str(one.address) in rivals)}
 
 
 class Violation(Exception):  # noqa: N818  the word of the field

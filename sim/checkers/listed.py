@@ -5,6 +5,8 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from ringipam.address import address_text
+from ringipam.core.disputes import Disputes
+from ringipam.core.peer import Peer
 from sim.checkers.base import Checker
 
 if TYPE_CHECKING:
@@ -62,9 +64,19 @@ class DoubtfulIsListed(Checker):
         text = address_text(address)
         if not _lists(other, address):
             self.fail(f"{host.name} is fenced off and leases {text}, which {other.name} owns and does not list")
-        if host.settings.peer in self.world.doubts.removed_alive and not _lists(host, address):
+        if (
+            host.settings.peer in self.world.doubts.removed_alive
+            and not _lists(host, address)
+            and not _carries(host, address)
+        ):
             self.fail(f"{host.name} was removed and leases {text}, which {other.name} owns and it does not list")
 
 
 def _lists(host: Host, address: int) -> bool:
     return any(start <= address < end for start, end in host.disk.durable.conflicts)
+
+
+def _carries(host: Host, address: int) -> bool:
+    """Whether `conflicts` shows an address that was never this peer's own, for which it stores no conflict."""
+    parts = host.peer._parts if isinstance(host.peer, Peer) else ()
+    return any(one.start <= address < one.end for part in parts if isinstance(part, Disputes) for one in part.carried())

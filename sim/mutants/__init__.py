@@ -40,7 +40,7 @@ MUTANTS: dict[str, Mutant] = {
 """Caught by a checker on some seed, or by exploration."""
 TESTED: dict[str, Mutant] = {
     mutant.name: mutant
-    for theme in (rules, replicas, lasting, pools, groups, spares, machines, edge)
+    for theme in (rules, replicas, lasting, pools, groups, spares, machines, edge, use)
     for mutant in getattr(theme, "TESTED", theme.MUTANTS)
 }
 """Caught by the unit tests."""

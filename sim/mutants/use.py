@@ -2,13 +2,19 @@
 
 from __future__ import annotations
 
+from ringipam.core.brought import Brought
 from ringipam.core.confirmations import Confirmations
+from ringipam.core.groups import Groups
+from ringipam.core.leaving import Leaving
+from ringipam.core.members import Members
 from ringipam.core.pools import Pools
+from ringipam.core.possession import Possession
+from ringipam.core.recovery import Recovery
 from ringipam.core.resolutions import Resolutions
 from ringipam.core.strangers import Strangers
 from ringipam.core.use import Use
 from ringipam.core.virtual import VirtualAddresses
-from sim.mutants.mutant import Edit, Mutant, Shown
+from sim.mutants.mutant import Edit, Mutant, Shown, caught_by_tests
 
 
 def _mutant(name: str, seed: int, does: str, *edits: Edit) -> Mutant:
@@ -51,6 +57,12 @@ MUTANTS = (
         Edit(Resolutions._agrees, "return not speakers or any(", "return True or any("),
     ),
     _mutant(
+        "removed-host-counts-as-off",
+        0,
+        "A conflict ends without a word of a removed host, although that has reported a lease since.",
+        Edit(Members.note_running, "if self.gone(peer) and", "if False and"),
+    ),
+    _mutant(
         "no-time-to-object",
         7,
         "A group or a fixed container gets an address whose former holder was not heard yet.",
@@ -83,3 +95,55 @@ MUTANTS = (
         Edit(Use._held_at, ", *self._register.held_within(start, end)", ""),
     ),
 )
+
+TESTED = (
+    caught_by_tests(
+        "S34",
+        "only-the-first-reporter-counts",
+        "A conflict waits only for the first host that has reported it.",
+        Edit(Possession.add_conflict, "if not {*peers} <= {*known.peers}:", "if False:"),
+    ),
+    caught_by_tests(
+        "S34",
+        "new-peer-is-not-heard",
+        "A conflict ends with the removal of a former peer, whose host has the leases now.",
+        Edit(Resolutions._successors, "if is_unique and", "if False and"),
+    ),
+    caught_by_tests(
+        "S27",
+        "leases-in-conflict-are-not-restored",
+        "Recovery leaves out every lease whose address another host owns.",
+        Edit(Recovery._restorable, "one.writer == peer and ", ""),
+    ),
+    caught_by_tests(
+        "S27",
+        "older-replica-replaces-the-disk",
+        "A host with an old disk drops its leases that an even older replica lacks.",
+        Edit(Recovery._found, "peer != self.me or found.replicas[peer][0].commit > self._commit", "True"),
+    ),
+    caught_by_tests(
+        "S36",
+        "refused-user-is-not-reported",
+        "A host says nothing of a user from another ring whose address somebody has.",
+        Edit(Brought._is_out_of_reach, "bool(waiter.refused)", "False"),
+    ),
+    caught_by_tests(
+        "S36",
+        "leaves-with-the-last-record",
+        "A host leaves although no other one knows a user that it has brought.",
+        Edit(Leaving._check, "self._check_lasting(verb)", "pass"),
+    ),
+    caught_by_tests(
+        "S12",
+        "groups-ignore-verify",
+        "With --on-restart verify, a host brings groups up before anybody has confirmed its data.",
+        Edit(Groups._can_have, " and not self._verifies", ""),
+    ),
+    caught_by_tests(
+        "S20",
+        "block-ends-strict-rests",
+        "The release of a block ends the strict rests of its addresses.",
+        Edit(Use.free, "if rest.strict)", "if False)"),
+    ),
+)
+"""Rules for histories that seeds seldom reach."""

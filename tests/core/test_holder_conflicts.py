@@ -289,7 +289,7 @@ def test_a_lease_in_conflict_is_restored_after_its_host_has_lost_its_disk() -> N
     world.run_for(15_000)
     answer(world, "h1", Release("moves"))
 
-    assert "stays" in str(answer(world, "h1", Leases(cluster=True)))
+    assert "stays" in str(answer(world, "h2", Leases()))
     assert not is_issued_after_resolve(world, address, *OTHERS)
 
 
@@ -365,3 +365,23 @@ def test_a_new_peer_without_the_leases_does_not_speak_for_the_one_that_reported_
     answer(world, "h1", Release("moves"))
 
     assert not is_issued_after_resolve(world, lease.at, *OTHERS), "the old peer of h2 was not removed"
+
+
+def test_an_address_in_a_block_rests_in_full_although_the_block_ends() -> None:
+    """The conflict is over an address inside a block of h1. Its other holder gets time to object, as always."""
+    world = world_of(address_range="10.0.0.0/27", checked=False)
+    address = ip("10.0.0.9")
+    assert world.owner_of("10.0.0.9") == "h2"
+    leased(answer(world, "h2", ClaimAddress("stays", address, 27, 5_000)))
+    cut_off(world, "h2")
+    remove(world, "h2")
+    world.run_for(35_000)
+    leased(answer(world, "h1", AllocateBlock("net", 30, parse_cidr("10.0.0.8/30"), 5_000)))
+    world.network.mend_all()
+    world.run_for(12_000)
+    assert isinstance(answer(world, "h1", Resolve(address, address + 1, take=True)), dict)
+
+    answer(world, "h1", Release("net"))
+
+    refused = answer(world, "h1", ClaimAddress("next", address, 27, 1_000, is_new=True))
+    assert isinstance(refused, RequestTimeoutError), refused

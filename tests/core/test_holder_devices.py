@@ -10,7 +10,9 @@ from ringipam.errors import InUseError, NotFoundError, NotReadyError
 from ringipam.plan import Plan, Pool
 from ringipam.verbs import (
     AddressMachine,
+    AllLeased,
     Allocate,
+    AllocateAll,
     Apply,
     AssociateMachine,
     ClaimAddress,
@@ -144,3 +146,14 @@ def test_a_device_of_another_host_with_the_same_id_has_its_address_for_itself() 
 
     assert isinstance(answer(world, "h3", ClaimAddress("printer", ip("10.0.0.200"), 26, 5_000)), InUseError)
     assert isinstance(answer(world, "h2", ClaimAddress("printer", ip("10.0.0.200"), 26, 5_000)), Leased)
+
+
+def test_an_address_for_a_device_that_is_claimed_together_with_another_is_known_to_all_hosts() -> None:
+    world = world_of()
+    answer(world, "h1", Apply(Plan(pool={"printers": Pool("10.0.0.0/28", managed=False)})))
+    both = ClaimAddress("laser1", ip("10.0.0.9"), 28, 5_000), Allocate("laser1", None, 5_000)
+
+    assert isinstance(answer(world, "h1", AllocateAll(both, 5_000)), AllLeased)
+
+    world.run_for(3_000)
+    assert all(ip("10.0.0.9") in host.disk.durable.register for host in world.hosts.values())

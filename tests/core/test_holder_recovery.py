@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 from holders import allocate_all, answer, in_doubt, leased
-from test_replicas import SOON_MS, allocate, leases_on, world_of
+from test_replicas import SOON_MS, allocate, copies_of, leases_on, world_of
 
 from ringipam.address import parse_address, to_address
 from ringipam.config import parse_init
@@ -303,3 +303,29 @@ def test_a_host_back_from_a_second_ring_finds_both_holders_though_its_clock_was_
     world.run_for(30_000)
 
     assert str(old.address) in in_doubt(world, "h1"), "old and new both use it"
+
+
+def test_a_copy_that_is_older_than_the_old_disk_takes_no_lease_away() -> None:
+    """The host with the current copy is down, and one that was away has an old one."""
+    world = world_of(copies=1, checked=False)
+    host = world.hosts["h2"]
+    allocate(world, "h2", ["first"])
+    world.run_for(SOON_MS)
+    [away] = copies_of(world, "h2")
+    world.crash(away)
+    world.run_for(15_000)
+    allocate(world, "h2", ["second"])
+    world.run_for(SOON_MS)
+    earlier = host.disk.read()
+    allocate(world, "h2", ["forgotten"])
+    world.run_for(5_000)
+    [current] = copies_of(world, "h2").keys() - {away}
+    for name in ("h2", current):
+        world.crash(name)
+    world.went_back(host, earlier, "its disk was put back")
+    for name in (away, "h2"):
+        world.restart(name)
+    world.run_for(30_000)
+
+    assert host.disk.durable.meta["former"]
+    assert {"first", "second"} <= set(leases_on(world, "h2"))
