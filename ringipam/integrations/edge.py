@@ -32,6 +32,7 @@ from ringipam.address import Cidr, Range, address_text, enclosing, family_of
 from ringipam.errors import (
     InUseError,
     NoSpaceError,
+    NotFoundError,
     NotReadyError,
     OutOfRangeError,
     RequestError,
@@ -257,10 +258,26 @@ class EdgeAsker:
                     self._restore_routes([lease.at])
                     self._look_for_conflicts()
                 if lease.at in self._leased and lease.at not in self._conflicts:
-                    return Leased(self._leased[lease.at], new=False)
+                    return await self._relabel(self._leased[lease.at], verb)
                 with suppress(RingIpamError):
                     await self.ask(Release(lease.id, lease=lease.lease))  # another host has it
         return None
+
+    async def _relabel(self, lease: Lease, verb: Single) -> Leased | None:
+        """Store the labels of a repeated request, as they say where the container runs now. None if the lease ended."""
+        labels = {**verb.labels, TICKET: lease.labels[TICKET]}
+        if not verb.same or labels == lease.labels:
+            return Leased(lease, new=False)
+        wanted = RecordLease(lease.lease, lease.id, lease.at, lease.prefix_len, lease.class_, labels)
+        try:
+            answer = await self._asker.ask(wanted)
+        except NotFoundError:
+            return None
+        assert isinstance(answer, Leased)
+        if self._leased.get(lease.at) is not lease:
+            return None
+        self._leased[lease.at] = answer.lease
+        return answer
 
     async def _new(self, verb: Single, place: Place, due_s: float) -> Leased:
         if isinstance(verb, ClaimAddress) and (group := self._virtual.get(verb.address)):

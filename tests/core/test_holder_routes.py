@@ -22,10 +22,11 @@ from ringipam.errors import InUseError, NoSpaceError, RequestError, RingIpamErro
 from ringipam.integrations.edge import EdgeAsker
 from ringipam.kernel.netlink import Netlink
 from ringipam.kernel.routes import PROTOCOL, Route, put_route, routes
-from ringipam.lease import Lease
+from ringipam.lease import TICKET, Lease
 from ringipam.messages import DocumentVersion
 from ringipam.plan import Group, Plan, Pool
-from ringipam.tickets import Ticket, read_ticket
+from ringipam.server.questions import leases_of
+from ringipam.tickets import Ticket, read_record, read_ticket
 from ringipam.verbs import Allocate, Answer, Apply, ClaimAddress, Leased, Question, Release, Verb
 from sim.cluster import World
 
@@ -348,5 +349,34 @@ def test_no_container_gets_the_address_of_a_group_in_a_pool_that_is_unique_by_ro
                 await asker.ask(ClaimAddress("wanted", parse_address("10.61.0.3"), 29, 5_000, settle_ms=100))
 
         assert issued == {f"10.60.0.{last}" for last in (2, 4, 5, 6)} | {f"10.61.0.{last}" for last in (1, 2, 4, 5, 6)}
+
+    in_own_network(play)
+
+
+@pytest.mark.root
+@pytest.mark.parametrize("boot", ["boot", "other"])
+def test_a_repeated_request_stores_where_the_container_runs_now(boot: str) -> None:
+    """Otherwise the reaper, or a late DEL, releases the address of a running container."""
+
+    async def add(asker: EdgeAsker, netns: str) -> Lease:
+        labels = {"network": "edge", "netns": netns}
+        subnet = parse_cidr("10.60.0.0/25")
+        await asker.ask(Allocate("web", subnet, 20_000, labels=labels, same=("network",), settle_ms=100))
+        (stored,) = await leases_of(asker, "web")
+        return stored
+
+    async def play() -> None:
+        world = site()
+        async with daemon(world, "h2") as asker:
+            before = await add(asker, "old")
+        if boot == "other":
+            flush()
+
+        async with daemon(world, "h2", boot) as asker:
+            after = await add(asker, "new")
+            await pass_time(world, 2)
+
+        assert (after.lease, after.labels["netns"]) == (before.lease, "new")
+        assert routed() == {before.at, read_record(after.at, after.labels[TICKET]).ticket.route}
 
     in_own_network(play)
