@@ -15,7 +15,7 @@ def add_commands(commands: Commands[argparse.ArgumentParser]) -> None:
     actions = machine.add_subparsers(
         metavar="add|address|attach|detach|list|remove", required=True, parser_class=Parser, prog="ringipam machine"
     )
-    add = add_command(actions, "add", "add a machine, or change its MAC address", _add)
+    add = add_command(actions, "add", "add a machine, or change its MAC address once the old hardware is off", _add)
     address = add_command(actions, "address", "allocate an address for a machine; repeated, it is the same", _address)
     attach = add_command(actions, "attach", "note that a machine uses the address of a user", _attach)
     detach = add_command(actions, "detach", "end that", _attach)
@@ -36,8 +36,13 @@ def add_commands(commands: Commands[argparse.ArgumentParser]) -> None:
 
 
 def _add(options: argparse.Namespace) -> None:
-    client(options).add_machine(options.machine, options.mac)
+    daemon = client(options)
+    former = next((one for one in daemon.machines()["machines"] if one["machine"] == options.machine), None)
+    daemon.add_machine(options.machine, options.mac)
     _done(options)
+    if former is not None and former["mac"] != options.mac.lower():
+        text = f"the old hardware of {options.machine} ({former['mac']}) must be off: the new one gets its addresses"
+        print(f"ringipam: {text}", file=sys.stderr)
 
 
 def _address(options: argparse.Namespace) -> None:

@@ -112,6 +112,15 @@ def test_m1_a_machine_keeps_its_address_with_new_hardware(site: Lab) -> None:
     assert address_of(site.hosts[0], "other") != address
 
 
+def test_only_a_change_of_the_mac_address_says_that_the_old_hardware_must_be_off(site: Lab) -> None:
+    def said(mac: str) -> str:
+        command = *RINGIPAM, "machine", "add", "swapped", "--mac", mac, "--socket", str(site.hosts[2].socket)
+        return subprocess.run(command, capture_output=True, text=True, check=True).stderr
+
+    assert said("02:00:00:00:01:0a") == said("02:00:00:00:01:0A") == ""
+    assert "the old hardware of swapped (02:00:00:00:01:0a) must be off" in said("02:00:00:00:01:0b")
+
+
 def test_m2_further_interfaces_get_addresses_until_the_machine_is_removed(site: Lab) -> None:
     first, second = Nic(site.hosts[0]), Nic(site.hosts[0])
     machine(site.hosts[2], "add", "two", "--mac", first.mac)
