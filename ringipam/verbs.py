@@ -309,6 +309,16 @@ class Why(Struct, frozen=True, gc=False):
     timeout_ms: int = 2_000
 
 
+class CheckGateway(Struct, frozen=True, gc=False):
+    """Ask whether this host may put an address on its own interface, as the gateway of containers.
+
+    Answered with a dictionary: `is_certain` is false if it may, although a host that could know better is silent.
+    """
+
+    address: int
+    timeout_ms: int = 2_000
+
+
 class Prime(Struct, frozen=True, gc=False):
     """Form the ring if there is none, and wait for it. Answered with None."""
 
@@ -415,6 +425,7 @@ Verb = (
     | Drain
     | Farewell
     | Why
+    | CheckGateway
     | Prime
     | Connect
     | Forget

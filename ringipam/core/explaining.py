@@ -10,12 +10,16 @@ from ringipam.core.events import FindPastLeases
 from ringipam.core.part import Messages, Part, Verbs
 from ringipam.core.settings import NEVER, name_of
 from ringipam.core.state import State
+from ringipam.errors import InUseError, NotReadyError
 from ringipam.lease import ENDING, SPARE, Lease, age_text, as_claimed
 from ringipam.messages import AddressFound, AddressQuery, PastLease
-from ringipam.verbs import Why
+from ringipam.verbs import CheckGateway, Why
 
 READS_MAX = 100
 """Questions of other hosts that wait for the disk. A hostile member could otherwise send them without end."""
+
+Found = Callable[[list[Lease], set[str]], None]
+"""Gets the leases of an address, and the peers that have not answered."""
 
 
 @dataclass(slots=True)
@@ -27,10 +31,12 @@ class _Inquiry:
     waiting: set[str]
     """The peers that have not answered."""
     leases: dict[str, Lease] = field(default_factory=dict)
-    done: Callable[[list[Lease]], None] | None = None
-    """Gets the leases, instead of a user."""
+    done: Found | None = None
+    """Gets the result, instead of a user."""
     past: dict[tuple[str, str, str], PastLease] = field(default_factory=dict)
     """By number, id and first second. A spare address has a line for each of its states."""
+    unasked: set[str] = field(default_factory=set)
+    """The peers that could not be reached."""
 
 
 class Explaining(Part):
@@ -46,13 +52,34 @@ class Explaining(Part):
         return {AddressQuery: self.asked, AddressFound: self.found}
 
     def verbs(self) -> Verbs:
-        return {Why: self.ask}
+        return {Why: self.ask, CheckGateway: self._check_gateway}
 
     def ask(self, request: int, verb: Why) -> None:
         """Ask all reachable members, as any of them may have had the address."""
         self._inquire(_Inquiry(request, verb.address, self.effects.now + verb.timeout_ms, set()))
 
-    def find_leases(self, address: int, timeout_ms: int, done: Callable[[list[Lease]], None]) -> None:
+    def _check_gateway(self, request: int, verb: CheckGateway) -> None:
+        """Refuse a gateway that somebody has, or that is new while its owner is silent."""
+        address, shown = verb.address, address_text(verb.address)
+
+        def found(leases: list[Lease], silent: set[str]) -> None:
+            owner = self.possession.ring.at(address).owner
+            if (holder := self.use.holder_of_gateway(address, leases)) is not None:
+                text = f"{shown} cannot be the gateway: {holder.id} on {holder.host} has it"
+                self.effects.reply(request, InUseError(text))
+            elif owner in silent and not self.use.is_gateway_already(address, owner):
+                text = (
+                    f"{name_of(owner)} owns the gateway {shown} and cannot be reached: start it again, or remove it"
+                    " if it is off for good"
+                )
+                self.effects.reply(request, NotReadyError(text))
+            else:
+                is_certain = owner not in silent if owner else self.possession.complete() and not silent
+                self.effects.reply(request, {"is_certain": is_certain})
+
+        self.find_leases(address, verb.timeout_ms, found)
+
+    def find_leases(self, address: int, timeout_ms: int, done: Found) -> None:
         """Call `done` with the leases of an address on all hosts that can be reached."""
         own = {lease.lease: lease for lease in self._leases_at(address)}
         self._inquire(_Inquiry(0, address, self.effects.now + timeout_ms, set(), own, done))
@@ -61,6 +88,7 @@ class Explaining(Part):
         self._counter += 1
         number, peers = self._counter, [peer for peer in self.members.others() if self.members.reachable(peer)]
         inquiry.waiting = {*peers} if inquiry.done else {self.me, *peers}
+        inquiry.unasked = {*self.members.others()} - {*peers}
         self._inquiries[number] = inquiry
         query = AddressQuery(number, inquiry.address)
         for peer in peers:
@@ -119,7 +147,7 @@ class Explaining(Part):
     def _answer(self, number: int) -> None:
         inquiry = self._inquiries.pop(number)
         if inquiry.done is not None:
-            inquiry.done(list(inquiry.leases.values()))
+            inquiry.done(list(inquiry.leases.values()), inquiry.waiting | inquiry.unasked)
             return
         address, owner = inquiry.address, self.possession.ring.at(inquiry.address).owner
         within = self.ranges.of(address)

@@ -148,7 +148,7 @@ class Planner(Part):
         if not left:
             done()
 
-        def found(address: int, leases: list[Lease]) -> None:
+        def found(address: int, leases: list[Lease], _: set[str]) -> None:
             if not left:
                 return  # it was refused already
             use = left.pop(address)

@@ -141,6 +141,10 @@ class Strangers:
         found = self.taken.get(address)
         return found.answer if found is not None and not self.is_accepted(address) else ""
 
+    def peers_with(self, address: int) -> set[str]:
+        """The peers that have an address on an interface by themselves, or had it some days ago."""
+        return {peer for peer, needs in self._shared.needs.items() if needs.get(address) in (OWN, HAD)}
+
     def is_groups(self, address: int) -> bool:
         """Whether a group has had this address. Then a member answers, or did so when it died."""
         group = self._shared.group_at.get(address)

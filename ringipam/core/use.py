@@ -37,7 +37,7 @@ from ringipam.core.settings import Settings
 from ringipam.core.shared import SharedDocuments
 from ringipam.core.strangers import Strangers
 from ringipam.errors import PeerError
-from ringipam.lease import BLOCK, LASTING, NAMED, STATIC, Lease, group_id
+from ringipam.lease import BLOCK, GATEWAY, LASTING, NAMED, STATIC, Lease, as_claimed, group_id
 from ringipam.messages import COUNTER_MAX, Free, Registration, Rest
 from ringipam.ring.intervals import Intervals, covering_ranges, difference, merged, to_ranges
 from ringipam.ring.quarantine import Rows
@@ -143,6 +143,22 @@ class Use:
             return Holder(reserved.id, reserved.host)
         group = self._shared.group_at.get(address)
         return Holder(group_id(group), "all hosts") if group else None
+
+    def holder_of_gateway(self, address: int, leases: Iterable[Lease]) -> Holder | None:
+        """Return who keeps this host from taking an address as a gateway. `leases` are its leases on all hosts.
+
+        Hosts can share a gateway. A claim of one that this host has already only keeps it from containers.
+        """
+        is_mine = self._me in self._strangers.peers_with(address)
+        for lease in leases:
+            if not lease.id.startswith(GATEWAY) and not (is_mine and as_claimed(lease).class_ == STATIC):
+                return Holder(lease.id, lease.host, lease)
+        group = self._shared.group_at.get(address)
+        return Holder(group_id(group), "all hosts") if group else None
+
+    def is_gateway_already(self, address: int, owner: str) -> bool:
+        """Whether a host other than its owner has an address, or had it lately. Then it was not issued since (S37)."""
+        return bool(self._strangers.peers_with(address) - {owner})
 
     def held(self, start: int, end: int) -> list[Lease]:
         """All leases that cover an address of `[start, end)`: of this host, or lasting ones."""

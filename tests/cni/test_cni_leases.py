@@ -464,6 +464,27 @@ async def test_a_container_is_not_the_gateway_that_the_host_is_about_to_be(cni: 
     assert (await cni("ADD", conf(ipam=network, type="macvlan"))).done, "there, a container can be the gateway"
 
 
+@pytest.mark.parametrize("holder", ["db", "group:router"])
+async def test_a_host_takes_no_gateway_that_a_claim_or_a_group_has(cni: Host, holder: str) -> None:
+    await cni.node.prime()
+    if holder == "db":
+        await cni.node.claim("db", "10.1.2.9/24")
+    else:
+        await cni.node.apply({"group": {"router": {"addresses": ["10.1.2.9/24"]}}})
+    network = {"subnet": SUBNET, "gateway": "10.1.2.9"}
+
+    refused = await cni("ADD", conf(ipam=network, **PTP))
+
+    assert (refused.number, holder in refused.message) == (7, True)
+    assert (await cni("ADD", conf(ipam=network, type="macvlan"))).done, "there, the host does not take it"
+
+
+async def test_a_gateway_that_a_host_has_leased_can_be_named(cni: Host) -> None:
+    (gateway,) = gateways(await cni("ADD", conf(**PTP)))
+
+    assert (await cni("ADD", conf(ipam={"subnet": SUBNET, "gateway": gateway}, **PTP), container="c2")).done
+
+
 async def test_a_gateway_is_leased_in_the_range_from_which_the_address_comes(cni: Host) -> None:
     network = conf(ipam={"ranges": [[{"subnet": "10.1.4.0/30"}, {"subnet": "10.1.5.0/24"}]]}, **PTP)
     await cni.node.claim("x", "10.1.4.1/30")

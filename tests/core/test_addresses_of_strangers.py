@@ -7,14 +7,16 @@ from dataclasses import replace
 from typing import Any
 
 import pytest
+from holders import answer as answer_of
 from solo import Solo, ip
+from test_replicas import world_of
 from test_weave_defects import B
 
 from ringipam.address import Cidr, parse_cidr
-from ringipam.core.needs import HAD_MS
+from ringipam.core.needs import HAD_MS, OWN
 from ringipam.core.settings import name_of
 from ringipam.core.strangers import AGAIN_MS, AHEAD, SILENT_MS, VALID_MS
-from ringipam.errors import InUseError, NoSpaceError, NotFoundError, RingIpamError
+from ringipam.errors import InUseError, NoSpaceError, NotFoundError, NotReadyError, RingIpamError
 from ringipam.lease import FOREIGN
 from ringipam.messages import DocumentVersion, Health, Member, Members, Standing
 from ringipam.plan import Group, Plan, Pool
@@ -22,6 +24,7 @@ from ringipam.verbs import (
     Allocate,
     AllocateBlock,
     Apply,
+    CheckGateway,
     ClaimAddress,
     KeepGroups,
     Leased,
@@ -498,3 +501,30 @@ def test_a_device_that_comes_later_and_says_nothing_is_found_within_a_minute() -
         network.look()
 
     assert allocate(network) == "10.0.0.2"
+
+
+def test_a_gateway_whose_owner_is_silent_is_taken_only_if_a_host_has_it_already() -> None:
+    world = world_of(checked=False)
+    address = answer_of(world, "h2", Allocate("db", None, 5_000)).lease.at  # type: ignore[union-attr]
+    answer_of(world, "h2", Release("db"))
+    world.run_for(5_000)
+    assert answer_of(world, "h1", CheckGateway(address)) == {"is_certain": True}
+
+    world.crash("h2")
+    assert isinstance(answer_of(world, "h1", CheckGateway(address)), NotReadyError)
+
+    world.ask("h1", LookAround((), (), {address: OWN}, {}))
+    world.run_for(5_000)
+    for host in "h1", "h3":
+        assert answer_of(world, host, CheckGateway(address)) == {"is_certain": False}
+
+
+def test_a_host_keeps_a_gateway_that_was_claimed_to_keep_it_from_containers() -> None:
+    network = Network(Solo())
+    assert isinstance(network.answer(ClaimAddress("router", ip("10.0.0.9"), 24, 5_000)), Leased)
+    assert isinstance(network.answer(CheckGateway(ip("10.0.0.9"))), InUseError)
+
+    network.look(needs={ip("10.0.0.9"): OWN})
+    network.solo.wait(5_000)
+
+    assert network.answer(CheckGateway(ip("10.0.0.9"))) == {"is_certain": True}

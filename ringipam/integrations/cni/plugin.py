@@ -11,7 +11,7 @@ from typing import Any
 import trio
 
 from ringipam.address import Cidr, parse_cidr, to_address
-from ringipam.errors import NoSpaceError, NotFoundError, RequestTimeoutError, RingIpamError
+from ringipam.errors import InUseError, NoSpaceError, NotFoundError, RequestTimeoutError, RingIpamError
 from ringipam.integrations.cni import results
 from ringipam.integrations.cni.call import (
     Call,
@@ -65,13 +65,13 @@ from ringipam.integrations.cni.requested import Attachment, assign_to_sets, read
 from ringipam.integrations.cni.resolvconf import read_dns
 from ringipam.integrations.cni.tombstones import Tombstones
 from ringipam.kernel.routes import may_change_routes
-from ringipam.lease import NAMED, VIA, Lease, gateway_id, lasting_class, network
+from ringipam.lease import NAMED, VIA, Lease, gateway_id, network
 from ringipam.plan import pool_named
 from ringipam.server.connection import caller_process, came_over_tcp
 from ringipam.server.http import Response
 from ringipam.server.questions import default_subnets, leases_of, planned_pools, release, subnets_in
 from ringipam.server.routes import Arguments, Asker
-from ringipam.verbs import AllLeased, Allocate, AllocateAll, ClaimAddress, Leased, Show, Source, Why
+from ringipam.verbs import AllLeased, Allocate, AllocateAll, CheckGateway, ClaimAddress, Leased, Show, Source
 
 ADD_MS = 10_000
 """Timeout for space from other hosts. Runtimes give a plugin a minute or more."""
@@ -82,8 +82,6 @@ NO_DEFAULT = ("electing", "no_space")
 """States in which a host without a free address in the default subnets may have free addresses in others."""
 READS_AT_ONCE = 8
 """Threads that read files named by calls. They have their own limit, as a disk or network that hangs may block them."""
-USERS = "container", "block", "machine"
-"""The classes of leases whose address is no gateway."""
 STATUS_S = 2.0
 EXHAUSTED_S = 30.0
 """How long STATUS reports that an ADD found no free address, unless one was released or issued since."""
@@ -120,7 +118,7 @@ class Plugin:
         self._default: tuple[Cidr, ...] = ()
         self._default_until_s = 0.0
         self._gateways: set[int] = set()
-        """Those that no container had."""
+        """Those that nobody had."""
         self._exhausted: dict[str, tuple[float, str]] = {}
         """By network: until when STATUS reports the error of the last ADD, and that error."""
         self._verbs: dict[str, Callable[[Call, Network], Awaitable[bytes]]] = {
@@ -224,19 +222,19 @@ class Plugin:
         return read_sets(network, ipam, () if read_settle_ms(ipam) else await self._default_subnets())
 
     async def _check_gateways(self, sets: Sequence[Pools]) -> None:
-        """Raise CniError 7 if a container has the address that this host is about to get as a gateway.
+        """Raise CniError 7 if somebody has the address that this host is about to get as a gateway.
 
         Later nobody can get it, as it is the host's own.
         """
         for pool in (pool for pools in sets for pool in pools if not pool.host_gateway):
             if pool.gateway is None or pool.gateway in self._gateways:
                 continue
-            answer: Any = await self._asker.ask(Why(pool.gateway))
-            for lease in answer["leases"]:
-                if lease["class"] in USERS or lasting_class(lease["id"]) == "user":
-                    text = f"{lease['address']} cannot be the gateway: {lease['id']} on {lease['host']} has it"
-                    raise CniError(BAD_CONFIG, text)
-            self._gateways.add(pool.gateway)
+            try:
+                answer: Any = await self._asker.ask(CheckGateway(pool.gateway))
+            except InUseError as error:
+                raise CniError(BAD_CONFIG, error.message) from None
+            if answer["is_certain"]:
+                self._gateways.add(pool.gateway)
 
     async def _default_subnets(self) -> tuple[Cidr, ...]:
         if trio.current_time() >= self._default_until_s:
