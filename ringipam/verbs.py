@@ -102,6 +102,12 @@ class RecordLease(Struct, frozen=True, gc=False):
     prefix_len: int
     class_: str
     labels: Mapping[str, str]
+    is_named: bool = False
+    """The holder asks for just this address."""
+    is_new: bool = True
+    """The holder does not use the address yet."""
+    dry_run: bool = False
+    """Only check a new lease. Answered with a dictionary: `is_searching` while the network is asked for strangers."""
 
 
 class Release(Struct, frozen=True, gc=False):

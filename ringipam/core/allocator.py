@@ -583,6 +583,13 @@ class Allocator(Part):
         if verb.lease and (lease is None or lease.lease != verb.lease):
             raise NotFoundError(f"{to_address(verb.address)} was released meanwhile")
         if holder is None:
+            is_searching = verb.dry_run and verb.is_new and self.use.must_search(verb.address, verb.address + 1)
+            user = self.use.stranger_against(verb.address, is_named=verb.is_named, is_new=verb.is_new)
+            if user and not is_searching:
+                raise InUseError(f"{to_address(verb.address)} is used by {user}, which has no lease")
+            if verb.dry_run:
+                self.effects.reply(request, {"is_searching": is_searching})
+                return
             leased = self._issue(verb, _Found(verb.address, enclosing(verb.address, verb.prefix_len)))
         elif verb.lease and lease is not None:
             leased = self._save_labels(Leased(replace(lease, labels=verb.labels), new=False))

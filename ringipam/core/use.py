@@ -306,6 +306,13 @@ class Use:
         need = self._strangers.needed.get(address)
         return str(need) if need is not None and need.use == OWN and need.host != self._settings.name else None
 
+    def stranger_against(self, address: int, *, is_named: bool, is_new: bool) -> str:
+        """Return what keeps a holder from getting an address that it has chosen outside the ranges, or "" (S37)."""
+        if not is_new:
+            return self.own_of_another(address) or ""
+        need = None if is_named else self._strangers.needed.get(address)
+        return self.stranger(address) or str(need or "")
+
     def look_ahead(self) -> None:
         """Search for strangers at the addresses that are issued next."""
         pools = self._shared.pools

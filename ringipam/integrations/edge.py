@@ -86,6 +86,8 @@ READS_MAX = 5
 """How often all routes are read until none changes meanwhile."""
 RECOVERY_S = 10.0
 """How long requests wait after a start until this host knows its leases, if the routes show that some are missing."""
+SEARCH_S = 3.0
+"""How long a request waits at most while the network is asked whether a device has an address."""
 RANDOM_TRIES = 64
 LISTED_MAX = 1 << 16
 """In networks with more addresses, a free one is only searched for at random."""
@@ -292,11 +294,31 @@ class EdgeAsker:
             if address is None and isinstance(verb, ClaimAddress):
                 raise InUseError(f"{address_text(verb.address)} is in use: a route leads to it")
             if address is None:
-                raise NoSpaceError(f"no free address in {place.subnet}: routes lead to all of them")
+                raise NoSpaceError(f"no free address in {place.subnet}: routes lead to all of them, or others use them")
             wanted = RecordLease("", verb.id, address, place.subnet.prefix_len, verb.class_, verb.labels)
-            if leased := await self._try(wanted, place.settle_s):
-                return leased
+            if isinstance(verb, ClaimAddress):
+                wanted = replace(wanted, is_named=True, is_new=verb.is_new)
+            only = Range(address, address + 1)
+            try:
+                await self._check_strangers(wanted)
+                # Meanwhile, another request or host may have chosen the address.
+                is_free = self._pick(place._replace(parts=(only,))) is not None
+                if is_free and (leased := await self._try(wanted, place.settle_s)):
+                    return leased
+            except InUseError:
+                if isinstance(verb, ClaimAddress):
+                    raise
+                place = place._replace(parts=tuple(difference(place.parts, [only])))
         raise RequestTimeoutError(f"{tries} addresses of {place.subnet} were taken by other hosts at the same moment")
+
+    async def _check_strangers(self, wanted: RecordLease) -> None:
+        """Raise InUseError if something uses an address. That comes first, as our route would cut it off."""
+        due_s = trio.current_time() + SEARCH_S
+        while True:
+            answer: Any = await self._asker.ask(replace(wanted, dry_run=True))
+            if not answer["is_searching"] or trio.current_time() >= due_s:
+                return
+            await trio.sleep(SEARCH_S / 100)
 
     def _pick(self, place: Place) -> int | None:
         """Return a random address to which no route leads, and which no group has."""

@@ -29,6 +29,7 @@ from ringipam.verbs import (
     KeepGroups,
     Leased,
     LookAround,
+    RecordLease,
     Release,
     Resolve,
     Show,
@@ -85,6 +86,19 @@ def test_a_container_gets_no_address_of_a_stranger() -> None:
     network = Network(Solo(), "10.0.0.1", "10.0.0.2")
 
     assert [allocate(network, holder) for holder in ("a", "b")] == ["10.0.0.3", "10.0.0.4"]
+
+
+def test_an_address_that_is_unique_by_routes_is_searched_first() -> None:
+    network = Network(Solo(), "10.60.0.9", near=(parse_cidr("10.60.0.0/24"),))
+    taken, free = (
+        RecordLease("", "c1", ip(one), 24, "container", {}, dry_run=True) for one in ("10.60.0.9", "10.60.0.8")
+    )
+    assert network.answer(taken) == network.answer(free) == {"is_searching": True}
+
+    network.look(dict.fromkeys([taken.address], PRINTER) | {free.address: ""})
+
+    assert isinstance(network.answer(taken), InUseError)
+    assert network.answer(free) == {"is_searching": False}
 
 
 def test_addresses_are_searched_ahead_of_time_so_that_a_request_does_not_wait() -> None:

@@ -18,6 +18,7 @@ from trio.testing import MockClock
 from ringipam.address import Cidr, parse_address, parse_cidr
 from ringipam.config import parse_init
 from ringipam.core.durable import PutDocument
+from ringipam.core.needs import OWN
 from ringipam.errors import InUseError, NoSpaceError, RequestError, RingIpamError, StoreError
 from ringipam.integrations.edge import EdgeAsker
 from ringipam.kernel.netlink import Netlink
@@ -27,7 +28,7 @@ from ringipam.messages import DocumentVersion
 from ringipam.plan import Group, Plan, Pool
 from ringipam.server.questions import leases_of
 from ringipam.tickets import Ticket, read_record, read_ticket
-from ringipam.verbs import Allocate, Answer, Apply, ClaimAddress, Leased, Question, Release, Verb
+from ringipam.verbs import Allocate, Answer, Apply, ClaimAddress, Leased, LookAround, Question, Release, Verb
 from sim.cluster import World
 
 CLONE_NEWNET = 0x40000000
@@ -378,5 +379,39 @@ def test_a_repeated_request_stores_where_the_container_runs_now(boot: str) -> No
 
         assert (after.lease, after.labels["netns"]) == (before.lease, "new")
         assert routed() == {before.at, read_record(after.at, after.labels[TICKET]).ticket.route}
+
+    in_own_network(play)
+
+
+async def allocate_all(asker: EdgeAsker, subnet: str) -> set[int]:
+    """Allocate until no address is free. Returns the last byte of each address."""
+    found: set[int] = set()
+    with suppress(NoSpaceError):
+        while True:
+            leased = await asker.ask(Allocate(f"c{len(found)}", parse_cidr(subnet), 20_000, settle_ms=100))
+            assert isinstance(leased, Leased)
+            found.add(leased.lease.at & 255)
+    return found
+
+
+@pytest.mark.root
+def test_no_new_holder_gets_the_address_of_a_member_and_an_old_one_keeps_it() -> None:
+    def claim(holder: str, address: str) -> ClaimAddress:
+        return ClaimAddress(holder, parse_address(address), 29, 5_000, settle_ms=100)
+
+    async def play() -> None:
+        world = site()
+        async with daemon(world, "h2") as asker:
+            await asker.ask(claim("old", "10.61.0.2"))
+        own = dict.fromkeys(map(parse_address, ("10.61.0.2", "10.61.0.3")), OWN)
+        world.ask("h1", LookAround((), (), own, {}))
+        world.run_for(5_000)
+        flush()
+
+        async with daemon(world, "h2", boot="other") as asker:
+            with pytest.raises(InUseError, match="h1, as its own address"):
+                await asker.ask(claim("new", "10.61.0.3"))
+            assert await allocate_all(asker, "10.61.0.0/29") == {1, 4, 5, 6}
+            assert parse_address("10.61.0.2") in routed()
 
     in_own_network(play)
