@@ -50,6 +50,7 @@ from ringipam.kernel.routes import (
     delete_route,
     leads_elsewhere,
     may_change_routes,
+    parts_elsewhere,
     put_route,
     routes,
 )
@@ -121,6 +122,8 @@ class EdgeAsker:
         """Encoded address → the ticket that this host has published."""
         self._numbers: dict[int, set[int]] | None = None
         """Encoded address → the numbers of all tickets, also of this host. None until they are read."""
+        self._network_changes = 0
+        """Grows whenever a route to more than one address may have changed."""
         self._leased: dict[int, Lease] = {}
         self._returning: set[int] = set()
         """Addresses that this host is taking again after its restart."""
@@ -328,7 +331,7 @@ class EdgeAsker:
             address = _nth(place.parts, secrets.randbelow(total))
             if address in self._virtual or encoded(address) in self._held or encoded(address) in numbers:
                 continue
-            is_elsewhere = leads_elsewhere(self._netlink, address)
+            is_elsewhere = leads_elsewhere(self._netlink, address, place.subnet)
             if is_elsewhere is None:
                 break  # perhaps a route to the whole network refuses packets
             if not is_elsewhere:
@@ -337,7 +340,8 @@ class EdgeAsker:
             return None
         taken = {route.destination.start for route in routes(self._netlink, 0) if route.destination.size == 1}
         taken |= self._virtual.keys()
-        free = [at for part in place.parts for at in range(*part) if at not in taken and encoded(at) not in numbers]
+        parts = difference(place.parts, parts_elsewhere(self._netlink, place.subnet))
+        free = [at for part in parts for at in range(*part) if at not in taken and encoded(at) not in numbers]
         return secrets.choice(free) if free else None
 
     async def _try(self, wanted: RecordLease, settle_s: float) -> Leased | None:
@@ -345,6 +349,7 @@ class EdgeAsker:
         address = wanted.address
         ticket = new_ticket(address, int(time.time()), secrets.randbits(32))
         self._held[ticket.address] = ticket
+        network_changes = self._network_changes
         try:
             try:
                 add_route(self._netlink, _route_to(ticket.route))
@@ -359,7 +364,8 @@ class EdgeAsker:
             numbers = self._refresh().get(ticket.address, set())
             is_elsewhere = bool(leads_elsewhere(self._netlink, address))
             # If somebody has deleted the ticket, other hosts may have chosen the address.
-            if ticket.number not in numbers or not may_keep(ticket.number, numbers - {ticket.number}, is_elsewhere):
+            is_won = ticket.number in numbers and may_keep(ticket.number, numbers - {ticket.number}, is_elsewhere)
+            if not is_won or (self._network_changes != network_changes and self._is_in_foreign_network(wanted)):
                 self._withdraw([address])
                 return None
             record = Record(ticket.held, self._boot, settle_s)
@@ -370,6 +376,11 @@ class EdgeAsker:
         except BaseException:
             self._withdraw([address])
             raise
+
+    def _is_in_foreign_network(self, wanted: RecordLease) -> bool:
+        """Whether a route leads to a part of the subnet with this address. A lookup would only find our own route."""
+        parts = parts_elsewhere(self._netlink, enclosing(wanted.address, wanted.prefix_len))
+        return any(part.size > 1 and wanted.address in part for part in parts)
 
     async def close(self) -> None:
         """Refuse the requests that wait for the routes of others."""
@@ -414,6 +425,7 @@ class EdgeAsker:
         changes = self._changes.read()
         if changes is None or self._numbers is None:
             self._numbers, changes = {}, []
+            self._network_changes += 1
             for _ in range(READS_MAX):
                 changes += [(True, route) for route in routes(self._netlink, 0, [socket.AF_INET6])]
                 meanwhile = self._changes.read()
@@ -422,6 +434,7 @@ class EdgeAsker:
                 changes += meanwhile or []
         for is_new, route in changes:
             start = route.destination.start
+            self._network_changes += route.destination.size > 1
             ticket = read_ticket(start) if route.destination.size == 1 else None
             is_ours = start in self._leased if ticket is None else self._held.get(ticket.address) == ticket
             if is_ours and not is_new:
@@ -532,6 +545,7 @@ class EdgeAsker:
         try:
             with going_on():
                 is_taken = encoded(lease.at) in self._refresh() or leads_elsewhere(self._netlink, lease.at)
+                is_taken = is_taken or self._is_in_foreign_network(wanted)
                 if is_taken or not await self._try(wanted, settle_s):
                     await self._asker.ask(Release(lease.id, lease=lease.lease))
                     logger.warning("%s of %s was taken by another host while this one was off", lease.address, lease.id)

@@ -9,7 +9,7 @@ from collections.abc import Iterable
 from contextlib import suppress
 from typing import NamedTuple
 
-from ringipam.address import IPV4, Cidr, family_of, parse_cidr
+from ringipam.address import IPV4, Cidr, Range, family_of, parse_cidr
 from ringipam.kernel.netlink import (
     CREATE,
     EXCLUSIVE,
@@ -152,9 +152,9 @@ def add_route(netlink: Netlink, route: Route) -> None:
     netlink.ask(NEW_ROUTE, _body(route, 0, UNREACHABLE), CREATE | EXCLUSIVE)
 
 
-def leads_elsewhere(netlink: Netlink, address: int) -> bool | None:
-    """Return whether there is a route to exactly this address that is not ours. None if a route refuses packets to it,
-    which can be ours."""
+def leads_elsewhere(netlink: Netlink, address: int, within: Cidr | None = None) -> bool | None:
+    """Return whether a route that is not ours leads to exactly this address, or to a part of `within` that contains it.
+    None if a route refuses packets to it, which can be ours."""
     try:
         entry = _find(netlink, address, MATCHING)
     except OSError as error:
@@ -164,7 +164,15 @@ def leads_elsewhere(netlink: Netlink, address: int) -> bool | None:
     if entry is None:
         return False
     _, length, _, _, _, owner, *_ = HEAD.unpack_from(entry)
-    return bool(length == 8 * len(pack_address(address)) and owner != PROTOCOL)
+    is_specific = length == 8 * len(pack_address(address)) or (within is not None and length > within.prefix_len)
+    return bool(is_specific and owner != PROTOCOL)
+
+
+def parts_elsewhere(netlink: Netlink, within: Cidr) -> list[Range]:
+    """Return the parts of a network that have a more specific route, which is not ours. It reads all routes."""
+    found = routes(netlink, 0, [family_number(within.start)])
+    foreign = (route.destination for route in found if route.protocol != PROTOCOL)
+    return [one.range for one in foreign if one.prefix_len > within.prefix_len and one.start in within.range]
 
 
 def reaches_elsewhere(netlink: Netlink, address: int, within: Cidr) -> bool:

@@ -415,3 +415,32 @@ def test_no_new_holder_gets_the_address_of_a_member_and_an_old_one_keeps_it() ->
             assert parse_address("10.61.0.2") in routed()
 
     in_own_network(play)
+
+
+@pytest.mark.root
+@pytest.mark.parametrize("device", [LOOPBACK, 0])
+def test_a_route_to_a_part_of_the_subnet_takes_its_addresses(device: int) -> None:
+    async def play() -> None:
+        with Netlink() as netlink:
+            put_route(netlink, Route(parse_cidr("10.61.0.0/28"), LOOPBACK, protocol=BIRD, metric=32))
+            put_route(netlink, Route(parse_cidr("10.61.0.8/29"), device, protocol=BIRD, metric=32))
+        async with daemon(site(), "h2") as asker:
+            assert await allocate_all(asker, "10.61.0.0/28") == set(range(1, 8))
+
+    in_own_network(play)
+
+
+@pytest.mark.root
+def test_an_address_is_given_up_if_a_route_to_its_network_arrives_during_the_wait() -> None:
+    async def arrive() -> None:
+        await trio.sleep(1)
+        with Netlink() as netlink:
+            put_route(netlink, Route(parse_cidr("10.61.0.8/29"), LOOPBACK, protocol=BIRD, metric=32))
+
+    async def play() -> None:
+        async with daemon(site(), "h2") as asker, trio.open_nursery() as nursery:
+            nursery.start_soon(arrive)
+            with pytest.raises(InUseError, match="a route leads to it"):
+                await asker.ask(ClaimAddress("web", parse_address("10.61.0.9"), 24, 20_000, settle_ms=2_000))
+
+    in_own_network(play)
