@@ -378,6 +378,8 @@ class Apply(Struct, frozen=True, gc=False):
     based_on: str = ""
     """The `version` of the plan that the operator has seen. If it is no longer the latest one, nothing is changed."""
     dry_run: bool = False
+    routed: frozenset[int] = frozenset()
+    """The virtual addresses of the plan that are taken according to the routing table. The daemon adds them."""
 
 
 class Resolve(Struct, frozen=True, gc=False):

@@ -126,6 +126,7 @@ class Planner(Part):
 
     def _try_to_finish(self, request: int, verb: Apply, plan: Plan) -> None:
         try:
+            self._check_routed(verb)  # after the hosts were asked, as they can name the container
             self._finish(request, verb, plan)
         except RingIpamError as error:  # there are too many names, for example
             self.effects.reply(request, error)
@@ -255,6 +256,11 @@ class Planner(Part):
                 is_end = network.family == 4 and network.size > 2 and address not in network.issuable
                 if user := f"the network {network} itself" if is_end else self.use.stranger(address):
                     raise InUseError(f"group {name}: {address_text(address)} is used by {user}")
+
+    def _check_routed(self, verb: Apply) -> None:
+        """Refuse new virtual addresses that a container has by its routes, also if its host does not answer."""
+        if new := [at for at in verb.routed if at not in self.shared.group_at and self.ranges.of(at) is None]:
+            raise InUseError(f"{address_text(min(new))} cannot be an address of a group: a route leads to it")
 
     def _notes(self, plan: Plan, changed: list[str]) -> list[str]:
         """Say what a mode means in a cluster without three hosts."""

@@ -66,6 +66,7 @@ from ringipam.verbs import (
     AllocateAll,
     AllocateBlock,
     Answer,
+    Apply,
     ClaimAddress,
     Leased,
     LeaseList,
@@ -149,6 +150,8 @@ class EdgeAsker:
                 return await self._asker.ask(verb) if place is None else await self._lease(verb, place)
             case AllocateAll():
                 return await self._lease_all(verb)
+            case Apply() if verb.plan.group:
+                verb = replace(verb, routed=_routed(verb.plan))
             case AllocateBlock(pool=pool) if pool and pool in await self._planned():
                 raise RequestError(f"the pool {pool} has no blocks, as its addresses are unique by routes")
         answer = await self._asker.ask(verb)
@@ -594,6 +597,19 @@ class EdgeAsker:
             {"prefix": str(_route_to(at).destination), "host": lease.host, "via": "", "device": "", "problem": ""}
             for at, lease in sorted(self._leased.items())
         ]
+
+
+def _routed(plan: Plan) -> frozenset[int]:
+    """Return the virtual addresses that have a ticket, or a route of their own from a routing daemon.
+
+    Both stay while the ringipam daemon of their host is down. The ticket can arrive seconds after the route.
+    """
+    with Netlink() as netlink:
+        found = [route for route in routes(netlink, 0) if route.destination.size == 1]
+    tickets = {ticket.address for route in found if (ticket := read_ticket(route.destination.start))}
+    learned = {route.destination.start for route in found if route.is_learned}
+    virtual = (address for group in plan.group.values() for address, _, _ in group.placed)
+    return frozenset(address for address in virtual if address in learned or encoded(address) in tickets)
 
 
 def _nth(parts: Sequence[Range], number: int) -> int:

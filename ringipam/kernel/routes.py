@@ -29,6 +29,8 @@ from ringipam.kernel.netlink import (
 
 PROTOCOL = 201
 """Marks our routes: `ip route show proto 201`. No routing daemon uses this number."""
+BY_HAND = 4
+"""Routes of the kernel and of operators have protocol numbers up to this one."""
 METRIC = 6783
 """Of all our routes, as another metric makes a second route to the same prefix. Other programs use lower ones, so their
 routes to the same prefix have priority, and ours never replaces them."""
@@ -60,6 +62,11 @@ class Route(NamedTuple):
     gateway: int | None = None
     protocol: int = PROTOCOL
     metric: int = METRIC
+
+    @property
+    def is_learned(self) -> bool:
+        """Whether a routing daemon has learned it from another host."""
+        return self.gateway is not None and self.protocol > BY_HAND and self.protocol != PROTOCOL
 
 
 class Way(NamedTuple):

@@ -27,7 +27,7 @@ from ringipam.lease import TICKET, Lease
 from ringipam.messages import DocumentVersion
 from ringipam.plan import Group, Plan, Pool
 from ringipam.server.questions import leases_of
-from ringipam.tickets import Ticket, read_record, read_ticket
+from ringipam.tickets import Ticket, new_ticket, read_record, read_ticket
 from ringipam.verbs import Allocate, Answer, Apply, ClaimAddress, Leased, LookAround, Question, Release, Verb
 from sim.cluster import World
 
@@ -442,5 +442,25 @@ def test_an_address_is_given_up_if_a_route_to_its_network_arrives_during_the_wai
             nursery.start_soon(arrive)
             with pytest.raises(InUseError, match="a route leads to it"):
                 await asker.ask(ClaimAddress("web", parse_address("10.61.0.9"), 24, 20_000, settle_ms=2_000))
+
+    in_own_network(play)
+
+
+@pytest.mark.root
+@pytest.mark.parametrize("has_ticket", [True, False])
+def test_a_group_gets_no_address_that_a_container_of_a_silent_host_has_by_routes(has_ticket: bool) -> None:
+    async def play() -> None:
+        world, address = site(), parse_address("10.61.0.9")
+        world.crash("h3")
+        if has_ticket:
+            publish_elsewhere(address, new_ticket(address, 1, 1).held)
+        else:
+            with Netlink() as netlink:
+                put_route(netlink, Route(Cidr(address, 32), LOOPBACK, parse_address("10.99.0.3"), BIRD, 32))
+
+        async with daemon(world, "h2") as asker:
+            with pytest.raises(InUseError, match="a route leads to it"):
+                await asker.ask(Apply(Plan(group={"web": Group(("10.61.0.9/24",))})))
+            assert await asker.ask(Apply(Plan(group={"web": Group(("10.61.0.10/24",))})))
 
     in_own_network(play)
