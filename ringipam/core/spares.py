@@ -124,7 +124,7 @@ class Spares(Part):
         is_used = MARKED in lease.labels or (seen.used is not None and address in seen.used)
         is_used &= self.members.me.standing is not Standing.LEAVING  # the operator has said that nothing uses it
         if state == RESERVED and lease.lease in self._ending:
-            if address not in seen.configured:
+            if seen.configured.isdisjoint(range(*lease.span)):
                 self._release(lease)
             elif is_used:  # a service was faster than the daemon
                 self._ending.discard(lease.lease)

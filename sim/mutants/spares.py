@@ -42,7 +42,7 @@ MUTANTS = (
         "D7",
         "released-while-configured",
         "An address is free for other hosts while it is still configured here.",
-        Edit(Spares._advance, "if address not in seen.configured:", "if True:"),
+        Edit(Spares._advance, "if seen.configured.isdisjoint(range(*lease.span)):", "if True:"),
     ),
     caught_by_tests(
         "D6",

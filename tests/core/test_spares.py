@@ -18,7 +18,18 @@ from ringipam.core.spares import CONFIRM_S, RETRY_MS
 from ringipam.errors import NotFoundError, RequestError
 from ringipam.lease import ACTIVE, RESERVED, STANDBY, STATE, UNALLOCATED, UNMANAGED
 from ringipam.plan import Plan, Pool, read_plan
-from ringipam.verbs import Allocate, Apply, ClaimAddress, KeepSpares, Leased, Leave, Prime, Release, UseSpare
+from ringipam.verbs import (
+    Allocate,
+    AllocateBlock,
+    Apply,
+    ClaimAddress,
+    KeepSpares,
+    Leased,
+    Leave,
+    Prime,
+    Release,
+    UseSpare,
+)
 from sim.cluster import World
 from sim.spares import NEIGHBOURS, Interfaces, run
 
@@ -228,6 +239,21 @@ def test_d1_a_pool_with_blocks_keeps_whole_blocks() -> None:
     answer: Any = agent.solo.answer(KeepSpares())
 
     assert answer["wanted"] == [("spare:public:1", "public", 29)]
+
+
+def test_a_block_stays_leased_while_any_of_its_addresses_is_configured() -> None:
+    solo = Agent(replace(POOL, block=30)).solo
+    solo.answer(KeepSpares())
+    block = solo.answer(AllocateBlock("spare:public:1", 30, None, 1_000, {STATE: RESERVED}, "public"))
+    assert isinstance(block, Leased)
+    solo.wait(CONFIRM_S * 1000)
+    solo.answer(KeepSpares())  # it was not confirmed in time, and is given up
+
+    solo.answer(KeepSpares(frozenset({block.lease.at + 3})))
+    assert block.lease.lease in solo.stored.leases
+
+    solo.answer(KeepSpares())
+    assert block.lease.lease not in solo.stored.leases
 
 
 def test_each_state_is_a_line_in_the_history_of_the_address() -> None:
