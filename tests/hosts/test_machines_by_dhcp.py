@@ -332,3 +332,46 @@ def test_a_dnsmasq_of_the_user_serves_although_it_runs_as_nobody(tmp_path: Path)
         machine(host, "add", "m1", "--mac", nic.mac)
 
         assert nic.boot() == address
+
+
+def test_no_address_is_released_while_a_dnsmasq_that_the_daemon_cannot_find_offers_it(tmp_path: Path) -> None:
+    """Under another name it is hidden, as in another PID namespace."""
+    with Lab(tmp_path, 1, POOL) as lab, ExitStack() as stack:
+        (host,) = lab.hosts
+        (tmp_path / "hosts").mkdir()
+        (tmp_path / "hidden").symlink_to("/usr/sbin/dnsmasq")
+        (tmp_path / "conf").write_text(
+            "port=0\nleasefile-ro\nuser=root\ndhcp-range=192.168.77.0,static,255.255.255.0\n"
+            f"dhcp-hostsdir={tmp_path}/hosts\ndhcp-authoritative\n"
+        )
+
+        def start(program: Path) -> subprocess.Popen[bytes]:
+            command = [*host.inside, str(program), "-k", "--pid-file", "-C", f"{tmp_path}/conf"]
+            server = stack.enter_context(subprocess.Popen(command))
+            stack.callback(server.kill)
+            return server
+
+        def stop(server: subprocess.Popen[bytes]) -> None:
+            server.kill()
+            server.wait()
+
+        server = start(Path("/usr/sbin/dnsmasq"))
+        host.launch("--init", "alone", "--dhcp", f"{tmp_path}/hosts")
+        host.cli("prime")
+        (tmp_path / "plan").write_text(PLAN)
+        host.cli("apply", str(tmp_path / "plan"), "--yes")
+        until("it serves the pool", lambda: POOL in serving(host), 60)
+        nic = Nic(host)
+        machine(host, "add", "m1", "--mac", nic.mac)
+        address = address_of(host, "m1")
+        stop(server)
+        server = start(tmp_path / "hidden")
+        until("the hidden one serves", lambda: nic.boot() == address)
+
+        assert "DHCP server" in refusal(host, "machine", "remove", "m1")
+        assert address in host.cli("list", "--cluster")
+        until("status says why", lambda: told(host, "same PID namespace"))
+
+        stop(server)
+        command = *RINGIPAM, "machine", "remove", "m1", "--socket", str(host.socket)
+        until("no server offers it", lambda: not run(*command, check=False) and not host.view("machines")["machines"])

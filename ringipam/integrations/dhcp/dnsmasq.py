@@ -32,6 +32,10 @@ FILES_MAX = 2_000
 ANSWER_S = 0.05
 READ_S = 2.5
 """How long dnsmasq may take to read all files. With 10,000 machines it takes a quarter of a second."""
+SILENT_S = 0.5
+"""If no server answers for so long, none is running."""
+PROBE_MAC = "02:72:69:6e:67:00"
+UNSEEN = "the daemon cannot find the process of dnsmasq: run both in the same PID namespace"
 IN_DELETE_SELF = 0x400
 OPTION = re.compile(r'^[ \t]*(dhcp-hostsdir|conf-file|conf-dir|C|7)\s*=?\s*"?(/[^\s,"]*)', re.MULTILINE)
 OPTIONS_MAX = 1_000
@@ -77,17 +81,18 @@ class Hosts:
         file.chmod(0o644)
         return file
 
-    async def read_again(self, relays: Collection[Relay], lost: Mapping[int, str]) -> None:
+    async def read_again(self, relays: Collection[Relay], lost: Mapping[int, str]) -> bool:
         """Let dnsmasq forget everything but the present entries, and wait until it has. Raises OSError.
 
-        `lost` are the addresses that other interfaces had, with their MAC addresses.
+        `lost` are the addresses that other interfaces had, with their MAC addresses. Returns whether a dnsmasq was
+        found.
         """
         # In each network, an address that no machine has is offered to an invented interface. That shows that the files
         # were read.
         invented = "02:" + secrets.token_bytes(5).hex(":")
         self._write_all([f"{invented},{address_text(relay.network.start)}\n" for relay in relays])
         if not (readers := find_readers(self.directory)):  # it reads them when it starts
-            return
+            return False
         for reader in readers:
             try:
                 os.kill(reader, signal.SIGHUP)
@@ -102,6 +107,22 @@ class Hosts:
             for address, mac in lost.items():
                 if address in relay.network.range:
                     relay.release(address, mac)
+        return True
+
+    async def check_unread(self, relays: Collection[Relay]) -> None:
+        """Raise OSError if a dnsmasq answers that this daemon cannot find. It goes on offering all former entries."""
+        # It ignores a second entry for an address. So this one never changes, and differs from that of `read_again`.
+        probes = {relay: relay.network.range.end - 1 for relay in relays}
+        file = self._written(f"{PROBE_MAC},{address_text(address)}\n" for address in probes.values())
+        file = file.rename(self.directory / f"{OURS}probe")
+        try:
+            with trio.move_on_after(SILENT_S):
+                while probes:
+                    for relay, address in probes.items():
+                        if (await relay.offers([PROBE_MAC], ANSWER_S)).get(PROBE_MAC) == address_text(address):
+                            raise OSError(0, UNSEEN)
+        finally:
+            file.unlink(missing_ok=True)
 
     def _write_all(self, more: list[str]) -> None:
         """Replace all our files by one, which dnsmasq reads only after SIGHUP, as it does not watch for links."""

@@ -155,7 +155,9 @@ class DhcpKeeper:
         lost = {address: mac for address, mac in former.items() if new.get(address) != mac}
         if answer["all"] or lost or self._hosts.has_many_files:
             entries.update(new)
-            await self._hosts.read_again([self._relays[network] for network in served], lost)
+            is_read = await self._hosts.read_again([self._relays[network] for network in served], lost)
+            if not is_read and self._server != DHCP_OWN:
+                await self._hosts.check_unread(self._relays.values())
         elif new:
             self._hosts.add(new)
         if self._server == DHCP_OWN:
