@@ -7,6 +7,7 @@ import sys
 
 from ringipam.cli.arguments import Commands, Parser, add_command, add_json, add_socket, add_timeout, client
 from ringipam.cli.output import print_json, print_table
+from ringipam.lease import MAC_LABEL
 
 
 def add_commands(commands: Commands[argparse.ArgumentParser]) -> None:
@@ -37,11 +38,11 @@ def add_commands(commands: Commands[argparse.ArgumentParser]) -> None:
 
 def _add(options: argparse.Namespace) -> None:
     daemon = client(options)
-    former = next((one for one in daemon.machines()["machines"] if one["machine"] == options.machine), None)
+    former = {lease.labels.get(MAC_LABEL) for lease in daemon.lookup(f"machine:{options.machine}")}
     daemon.add_machine(options.machine, options.mac)
     _done(options)
-    if former is not None and former["mac"] != options.mac.lower():
-        text = f"the old hardware of {options.machine} ({former['mac']}) must be off: the new one gets its addresses"
+    for mac in filter(None, former - {options.mac.lower()}):
+        text = f"the old hardware of {options.machine} ({mac}) must be off: the new one gets its addresses"
         print(f"ringipam: {text}", file=sys.stderr)
 
 

@@ -37,7 +37,7 @@ from ringipam.core.settings import Settings
 from ringipam.core.shared import SharedDocuments
 from ringipam.core.strangers import Strangers
 from ringipam.errors import PeerError
-from ringipam.lease import BLOCK, GATEWAY, LASTING, NAMED, STATIC, Lease, as_claimed, group_id
+from ringipam.lease import BLOCK, FOREIGN, GATEWAY, LASTING, NAMED, STATIC, VIA, Lease, as_claimed, group_id
 from ringipam.messages import COUNTER_MAX, Free, Registration, Rest
 from ringipam.ring.intervals import Intervals, covering_ranges, difference, merged, to_ranges
 from ringipam.ring.quarantine import Rows
@@ -147,11 +147,13 @@ class Use:
     def holder_of_gateway(self, address: int, leases: Iterable[Lease]) -> Holder | None:
         """Return who keeps this host from taking an address as a gateway. `leases` are its leases on all hosts.
 
-        Hosts can share a gateway. A claim of one that this host has already only keeps it from containers.
+        Hosts can share a gateway. A claim by hand only keeps it from containers, unless a device answered for it and
+        this host has not had it yet.
         """
         is_mine = self._me in self._strangers.peers_with(address)
         for lease in leases:
-            if not lease.id.startswith(GATEWAY) and not (is_mine and as_claimed(lease).class_ == STATIC):
+            is_claim = as_claimed(lease).class_ == STATIC and VIA not in lease.labels
+            if not lease.id.startswith(GATEWAY) and not (is_claim and (is_mine or FOREIGN not in lease.labels)):
                 return Holder(lease.id, lease.host, lease)
         group = self._shared.group_at.get(address)
         return Holder(group_id(group), "all hosts") if group else None

@@ -28,7 +28,7 @@ MUTANTS = (
     _mutant(
         "restores-what-others-own",
         "A host takes over a lease whose address its former peer had granted to another host.",
-        Edit(Recovery._restorable, "not owner or name_of(owner) == self.settings.name", "True"),
+        Edit(Recovery._restorable, "return not granted and ", "return "),
     ),
     _mutant(
         "old-data-replaces-replicas",

@@ -464,18 +464,20 @@ async def test_a_container_is_not_the_gateway_that_the_host_is_about_to_be(cni: 
     assert (await cni("ADD", conf(ipam=network, type="macvlan"))).done, "there, a container can be the gateway"
 
 
-@pytest.mark.parametrize("holder", ["db", "group:router"])
-async def test_a_host_takes_no_gateway_that_a_claim_or_a_group_has(cni: Host, holder: str) -> None:
+async def test_a_host_takes_a_gateway_that_was_claimed_for_it(cni: Host) -> None:
+    await cni.node.claim("gateway", "10.1.2.9/24")
+
+    assert (await cni("ADD", conf(ipam={"subnet": SUBNET, "gateway": "10.1.2.9"}, **PTP))).done
+
+
+async def test_a_host_takes_no_gateway_that_a_group_has(cni: Host) -> None:
     await cni.node.prime()
-    if holder == "db":
-        await cni.node.claim("db", "10.1.2.9/24")
-    else:
-        await cni.node.apply({"group": {"router": {"addresses": ["10.1.2.9/24"]}}})
+    await cni.node.apply({"group": {"router": {"addresses": ["10.1.2.9/24"]}}})
     network = {"subnet": SUBNET, "gateway": "10.1.2.9"}
 
     refused = await cni("ADD", conf(ipam=network, **PTP))
 
-    assert (refused.number, holder in refused.message) == (7, True)
+    assert (refused.number, "group:router" in refused.message) == (7, True)
     assert (await cni("ADD", conf(ipam=network, type="macvlan"))).done, "there, the host does not take it"
 
 

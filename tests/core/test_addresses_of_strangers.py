@@ -533,8 +533,8 @@ def test_a_gateway_whose_owner_is_silent_is_taken_only_if_a_host_has_it_already(
         assert answer_of(world, host, CheckGateway(address)) == {"is_certain": False}
 
 
-def test_a_host_keeps_a_gateway_that_was_claimed_to_keep_it_from_containers() -> None:
-    network = Network(Solo())
+def test_a_host_takes_the_address_of_a_claimed_router_only_if_it_had_that_gateway_before() -> None:
+    network = Network(Solo(), "10.0.0.9")
     assert isinstance(network.answer(ClaimAddress("router", ip("10.0.0.9"), 24, 5_000)), Leased)
     assert isinstance(network.answer(CheckGateway(ip("10.0.0.9"))), InUseError)
 

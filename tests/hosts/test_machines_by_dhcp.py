@@ -117,7 +117,9 @@ def test_only_a_change_of_the_mac_address_says_that_the_old_hardware_must_be_off
         command = *RINGIPAM, "machine", "add", "swapped", "--mac", mac, "--socket", str(site.hosts[2].socket)
         return subprocess.run(command, capture_output=True, text=True, check=True).stderr
 
-    assert said("02:00:00:00:01:0a") == said("02:00:00:00:01:0A") == ""
+    assert said("02:00:00:00:01:0a") == ""
+    address_of(site.hosts[2], "swapped")
+    assert said("02:00:00:00:01:0A") == ""
     assert "the old hardware of swapped (02:00:00:00:01:0a) must be off" in said("02:00:00:00:01:0b")
 
 
