@@ -576,7 +576,9 @@ class Recall(Struct, frozen=True, gc=False):
 
     position: Position | None
     contested: bool = False
-    """The sender has links with two processes of the receiver. Until one of them has ended, this confirms nothing."""
+    """This confirms nothing yet: the sender has links with two processes of the receiver, or leases to report."""
+    members: int = 0
+    """How many members the sender knows. A receiver that knows fewer has yet to learn whom else it must hear."""
 
 
 class DuplicateIdentity(Struct, frozen=True, gc=False):

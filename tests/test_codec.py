@@ -233,7 +233,7 @@ BODIES: dict[type, st.SearchStrategy[Any]] = {
     ),
     messages.LeasePage: st.builds(messages.LeasePage, counts, some(leases()), lease_ids),
     messages.RecallQuery: st.builds(messages.RecallQuery),
-    messages.Recall: st.builds(messages.Recall, positions, st.booleans()),
+    messages.Recall: st.builds(messages.Recall, positions, st.booleans(), st.integers(0, 20_000)),
     messages.DuplicateIdentity: st.builds(messages.DuplicateIdentity, words),
     messages.AskRemoval: st.builds(
         messages.AskRemoval, counts, some(peer_ids), st.booleans(), widths, widths, spans, digests, counts, digests

@@ -113,7 +113,7 @@ BODIES = {
     25: record(messages.LeaseQuery, count, lease_id, where),
     26: record(messages.LeasePage, count, many(lease, LEASES_MAX), lease_id),
     27: record(messages.RecallQuery),
-    28: record(messages.Recall, position, flag, added=1),
+    28: record(messages.Recall, position, flag, count, added=2),
     29: record(messages.DuplicateIdentity, word),
     30: record(messages.AskRemoval, count, peers, flag, wide, wide, spans, digest, count, digest),
     31: record(messages.PromiseRemoval, count, wide, spans, segments, spans, peers, spans, count, changes),

@@ -518,6 +518,8 @@ class Allocator(Part):
             if lease is not None:
                 return self._existing(lease, verb)
         if self.ranges.all and self.ranges.of(verb.address) is None:
+            if self.ranges.may_contain(verb.address):
+                return None  # until this host knows whether that range was added
             if lasting_class(verb.id):
                 raise OutOfRangeError(
                     f"{shown} lies outside {self.ranges}: users and machines can only claim addresses inside"
@@ -580,6 +582,8 @@ class Allocator(Part):
             raise OutOfRangeError(f"{to_address(verb.address)} lies inside {self.ranges}, where the ring decides")
         holder = self.use.holder(verb.address)
         lease = holder.lease if holder is not None else None
+        if holder is None and self.ranges.may_contain(verb.address):
+            raise NotReadyError(f"{to_address(verb.address)} lies in a range that is being added: try again")
         if verb.lease and (lease is None or lease.lease != verb.lease):
             raise NotFoundError(f"{to_address(verb.address)} was released meanwhile")
         if holder is None:

@@ -6,7 +6,7 @@ All hosts of the old ring know these leases, and the first one that comes asks f
        └────── somebody has it ─────────▶ a conflict
 
 In a conflict, the host keeps the lease as one of its own, until an operator has resolved it (core/disputes.py). It says
-so in a shared document, so that hosts that come later do not raise the conflict again.
+so in a shared document, so that hosts that come later do not raise the conflict again while it is a member.
 """
 
 from __future__ import annotations
@@ -79,7 +79,8 @@ class Brought(Part):
         is_lasting = known is not None and (
             known.lease.lease == lease.lease or (known.held and known.lease.id == lease.id)
         )
-        if is_lasting or f"{KEPT}{lease.lease}" in self.shared.contents:
+        keeper = self.shared.contents.get(f"{KEPT}{lease.lease}")
+        if is_lasting or (keeper is not None and not self.members.gone(keeper)):
             self._stop(lease.at)  # another host was faster
             self.use.end_reservation(lease.at)
             return True
@@ -95,7 +96,7 @@ class Brought(Part):
         if self.possession.possesses(*lease.span) and self._is_free(lease):
             self._lasting.issue(lease)
             self._lasting.confirm(lease, self.effects.now + CONFIRM_MS, lambda _: None)
-        elif self._is_out_of_reach(lease.at, waiter):
+        elif self._is_out_of_reach(lease, waiter):
             self._insist_on(lease)
         else:
             if waiter is None and len(self._asked) < ASKED_MAX:
@@ -108,10 +109,12 @@ class Brought(Part):
         self.use.end_reservation(lease.at)
         return self.use.holder(lease.at) is None
 
-    def _is_out_of_reach(self, address: int, waiter: Waiter | None) -> bool:
-        """Whether the owner has refused, cannot be asked, or is this host."""
-        owner = self.possession.ring.at(address).owner
-        return (waiter is not None and bool(waiter.refused)) or owner == self.me or not self.members.reachable(owner)
+    def _is_out_of_reach(self, lease: Lease, waiter: Waiter | None) -> bool:
+        """Whether the owner has refused, cannot be asked, or is this host. It may be bringing the lease itself."""
+        refusals = waiter.refused.values() if waiter is not None else ()
+        is_refused = any(denied.holder != lease.id for denied in refusals)
+        owner = self.possession.ring.at(lease.at).owner
+        return is_refused or owner == self.me or not self.members.reachable(owner)
 
     def _stop(self, address: int) -> None:
         if (waiter := self._asked.pop(address, None)) is not None:
@@ -121,12 +124,14 @@ class Brought(Part):
         """Keep a lease even if somebody else has the address. Then that is a conflict."""
         self.use.end_reservation(lease.at)
         with suppress(RequestError):  # with too many documents, later hosts keep the lease, too
-            self.shared.change({f"{KEPT}{lease.lease}": "1"})
+            self.shared.change({f"{KEPT}{lease.lease}": self.me})
         rival = self.leases.at(lease.at)
         if rival is None:
             # An operator has to release it here, and finds this host in the list.
             self.use.begin(lease if is_device(lease) else replace(lease, host=self.settings.name))
             self.use.compare_with_lasting(lease)
+            if (block := self.leases.block_over(lease.at)) is not None:
+                self.possession.add_conflict(*lease.span, (self.me,), self.me, (lease.id, block.id))
             return
         self.possession.add_conflict(*lease.span, (self.me,), self.me, (lease.id, rival.id))
         text = f"{lease.id} has lost {lease.address}, which {rival.id} has here: allocate another address"

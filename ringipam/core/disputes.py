@@ -33,7 +33,7 @@ recorded again before the address is issued."""
 class Disputes(Part):
     def __init__(self, state: State, links: Links, searches: Searches) -> None:
         super().__init__(state)
-        self._links = links
+        links.owes_report = self._owes_report
         self._searches = searches
         self._number = self.history.boot << 32
         self._told: dict[str, tuple[int, tuple[Range, ...]]] = {}
@@ -107,6 +107,17 @@ class Disputes(Part):
                 self._number += 1
                 self._told[owner] = self._number, ranges
                 self.effects.send(owner, Dispute(self._number, ranges, self.history.continues))
+
+    def _owes_report(self, owner: str) -> bool:
+        """Whether an owner must not count this host as heard yet (S12), as it would issue addresses leased here.
+
+        It is told at once.
+        """
+        ranges = self.use.leased_not_owned().get(owner, ()) if self._must_tell else ()
+        is_owed = bool(ranges) and ranges != self.acknowledged_by.get(owner, (0, ()))[1]
+        if is_owed and not self.members.gone(owner):
+            self._tell_ms = self.effects.now
+        return is_owed
 
     def acknowledged(self, owner: str, message: Disputed) -> None:
         number, ranges = self._told.get(owner, (0, ()))

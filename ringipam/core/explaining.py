@@ -130,7 +130,8 @@ class Explaining(Part):
             if lease.at == address
         )
         own = self.leases.at(address) or self.leases.block_over(address)
-        return [lease for lease in (own, self.register.at(address), next(copied, None)) if lease is not None]
+        found = own, self.register.at(address), next(copied, None), *self.use.reserved(address, address + 1)
+        return [lease for lease in found if lease is not None]
 
     def found(self, sender: str, message: AddressFound) -> None:
         inquiry = self._inquiries.get(message.number)

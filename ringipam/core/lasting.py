@@ -18,7 +18,7 @@ from ringipam.core.settings import NEVER, name_of
 from ringipam.core.state import State
 from ringipam.core.virtual import VirtualAddresses
 from ringipam.errors import NotFoundError, NotReadyError, RingIpamError
-from ringipam.lease import DEVICE, ENDING, EXPOSED, MAC_LABEL, STATIC, VIA, WITHHELD, Lease, is_device
+from ringipam.lease import DEVICE, ENDING, EXPOSED, MAC_LABEL, PASSED, STATIC, VIA, WITHHELD, Lease, is_device
 from ringipam.messages import Registration
 from ringipam.plan import Pool
 from ringipam.verbs import ClaimAddress, LeaseList, Release
@@ -60,7 +60,7 @@ class Lasting(Part):
     def pass_on(self, lease: Lease, holder: str) -> None:
         """Give an address to another holder, without a moment in which nobody has it."""
         number, since = self.rng.number(self.effects.now), self.effects.date()
-        new = replace(lease, lease=number, id=holder, since=since)
+        new = replace(lease, lease=number, id=holder, since=since, labels={**lease.labels, PASSED: "1"})
         self.issue(new)
         self.confirm(new, self.effects.now + RELEASE_MS, lambda _: None)
 
@@ -69,7 +69,8 @@ class Lasting(Part):
 
         If a machine has another MAC address than the lease, no server offers the address to anybody for a moment.
         """
-        mac, current = self.shared.mac_of(lease.id), self.register.at(lease.at) or lease
+        current = self.register.at(lease.at) or lease
+        mac = self.shared.mac_for(current)
 
         def label(error: RingIpamError | None = None) -> None:
             if error is None:
@@ -110,14 +111,11 @@ class Lasting(Part):
         held = [lease for lease in self.register.of_all(verb.id, held=True) if matches(lease, verb)]
         if verb.address is None and verb.lease is None:
             # Each host can have claimed a device under the same id, and then releases its own.
-            there = {name_of(peer) for peer in self.members.others()} - {self.settings.name}
-            elsewhere = [lease for lease in held if is_device(lease) and lease.host in there]
+            elsewhere = [lease for lease in held if is_device(lease) and lease.host != self.settings.name]
             held = [lease for lease in held if lease not in elsewhere]
             if elsewhere and not held:
                 one = elsewhere[0]
-                raise NotFoundError(
-                    f"{one.id} was claimed on {one.host}: name its address, {one.address}, or run this there"
-                )
+                raise NotFoundError(f"{one.id} was claimed on {one.host}: name its address, {one.address}")
         released = [lease for lease in self.register.of_all(verb.id, held=False) if matches(lease, verb)]
         if not (held or released):
             raise NotReadyError(NOT_COMPARED) if self._confirmations.may_lack_leases() else no_such_lease(verb)
@@ -216,7 +214,7 @@ class Lasting(Part):
         odd: dict[int, int] = {}
         busy = self._confirmations.addresses()
         for lease in self.register.of_machines():
-            mac, labels = self.shared.mac_of(lease.id), lease.labels
+            mac, labels = self.shared.mac_for(lease), lease.labels
             is_mine = self.possession.ring.at(lease.at).owner == self.me and lease.at not in busy
             is_possible = labels.get(WITHHELD) == mac or not self._dhcp.unreached(lease)
             if mac and labels.get(MAC_LABEL) != mac and is_mine and is_possible:

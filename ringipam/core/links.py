@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from dataclasses import dataclass, field
 
 from msgspec.structs import replace
@@ -108,6 +109,8 @@ class Links(Part):
 
         They elect a new ring, so `connect` and `forget` do not change them (safety.md S5).
         """
+        self.owes_report: Callable[[str], bool] = lambda _: False
+        """Returns whether a peer has yet to learn of leases of this host in its ranges (core/disputes.py)."""
         self._wishes = Wishes(stored, state.effects)
         for address in (*self.settings.dial, *self._wishes.connected):
             if address not in self._wishes.forgotten:  # a member there is dialled all the same
@@ -442,7 +445,7 @@ class Links(Part):
         """What this peer remembers of the history of `peer`."""
         hellos = [link.hello for link in self._links.values() if link.hello and link.peer == peer]
         processes = {(hello.boot, hello.nonce) for hello in hellos}
-        return Recall(self.history.positions.get(peer), contested=len(processes) > 1)
+        return Recall(self.history.positions.get(peer), len(processes) > 1 or self.owes_report(peer), len(self.members))
 
     def _send(self, link: int, body: Body) -> None:
         """Send over a link that may not be usable."""

@@ -19,7 +19,7 @@ from ringipam.core.part import Part, Verbs
 from ringipam.core.settings import name_of
 from ringipam.core.state import State
 from ringipam.errors import InUseError, NotFoundError, NotReadyError, RingIpamError
-from ringipam.lease import LAST_USE, USED_BY, Lease, lasting_class, machine_id
+from ringipam.lease import LAST_USE, MAC_LABEL, USED_BY, Lease, lasting_class, machine_id
 from ringipam.machine import MACHINE, Machine
 from ringipam.verbs import AddressMachine, Allocate, AssociateMachine, NoteUse, PutMachine, RemoveMachine
 
@@ -67,6 +67,11 @@ class Machines(Part):
         if verb.name in self._changing:
             raise NotReadyError(f"the machine {verb.name} is being changed by another request: repeat yours")
         former = self.shared.machines.get(verb.name)
+        for lease in () if former else (*self.register.of(holder), *self.leases.of(holder)):  # from another ring
+            if (mac := lease.labels.get(MAC_LABEL, verb.mac)) != verb.mac:
+                raise InUseError(
+                    f"a machine {verb.name} has {lease.address} with {mac}: add that one, or choose another name"
+                )
         leases = self.register.of(machine_id(verb.name)) if former and former.mac != verb.mac else []
         self._lasting.check_servers(leases)
         self._store(verb.name, Machine(verb.mac, former.floating if former else ()))

@@ -83,8 +83,10 @@ class Resolutions(Part):
     def _check_holders(self, doubtful: Intervals) -> None:
         """Raise an error if this host itself knows two holders of an address."""
         for piece in doubtful:
-            for lease in self.register.held_within(*piece):
-                if (other := self.leases.at(lease.at) or self.leases.block_over(lease.at)) is not None:
+            brought = (lease for lease in self.leases.lasting.values() if lease.at in Range(*piece))
+            for lease in (*self.register.held_within(*piece), *brought):
+                own = self.leases.at(lease.at)
+                if (other := own if own not in (None, lease) else self.leases.block_over(lease.at)) is not None:
                     both = f"{lease.id} and {other.id} both have {lease.address}"
                     raise RequestError(f"{both}: release one of them, and resolve it then")
 

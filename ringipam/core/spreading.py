@@ -247,7 +247,7 @@ class Spreading(Part):
     def recalled(self, sender: str, recall: Recall) -> None:
         """A peer tells which position of this peer's history it remembers (safety.md S12)."""
         self.history.confront(recall.position, sender)
-        if recall.contested:
+        if recall.contested or recall.members > len(self.members):
             return
         if self.history.unconfirmed and not self.history.heard:
             self._cycle_ms = self.effects.now  # others can be reached now: ask them at once

@@ -22,7 +22,7 @@ from functools import partial
 from itertools import chain
 from typing import NamedTuple
 
-from ringipam.address import Cidr, Range, address_text, parse_address
+from ringipam.address import ALL_ADDRESSES, Cidr, Range, address_text, parse_address
 from ringipam.core.durable import DropLease, DropMeta, PutLease, PutMeta, Stored
 from ringipam.core.effects import Effects
 from ringipam.core.events import LeaseEnded
@@ -169,7 +169,7 @@ class Use:
 
     def _held_at(self, start: int, end: int) -> list[Lease]:
         """The leases whose first address lies there. Addresses inside blocks can be leased again."""
-        return [*self.leases_within(start, end), *self._register.held_within(start, end)]
+        return [*self.leases_within(start, end), *self._register.held_within(start, end), *self.reserved(start, end)]
 
     def leases_within(self, start: int, end: int) -> list[Lease]:
         """The leases of this host whose first address lies there."""
@@ -470,7 +470,7 @@ class Use:
         self._rest_offered([Range(start, end)])
         for lo, hi in (*self._ranges.excluded.within(start, end), *self._possession.in_conflict.within(start, end)):
             rows(self.space.remove(lo, hi))
-        for lease in (*self._held_at(start, end), *(one for at, one in self._reserved.items() if start <= at < end)):
+        for lease in self._held_at(start, end):
             rows(self._hold(lease.at))
 
     def reserve(self, lease: Lease) -> None:
@@ -478,9 +478,9 @@ class Use:
         self._reserved[lease.at] = lease
         self._effects.store_rests(self.space.remove(*lease.span))
 
-    def reserved(self) -> list[Lease]:
+    def reserved(self, start: int = ALL_ADDRESSES.start, end: int = ALL_ADDRESSES.end) -> list[Lease]:
         """The leases from another ring whose addresses this host still asks for."""
-        return list(self._reserved.values())
+        return [lease for at, lease in self._reserved.items() if start <= at < end] if self._reserved else []
 
     def end_reservation(self, address: int) -> None:
         if self._reserved.pop(address, None) is not None:

@@ -23,7 +23,7 @@ from ringipam.core.part import Part
 from ringipam.core.settings import NEVER
 from ringipam.core.state import State
 from ringipam.core.strangers import SEARCHED
-from ringipam.lease import ENDING, MODE, Lease, group_id
+from ringipam.lease import ENDING, MODE, PASSED, Lease, group_id
 from ringipam.messages import Registration
 from ringipam.plan import AVAILABLE, MAJORITY, Group
 
@@ -77,7 +77,7 @@ class VirtualAddresses(Part):
 
     def _is_free_outside(self, address: int) -> bool:
         """Whether nobody else uses an address outside the ranges. Once a group had it, that is not asked again."""
-        if self.leases.at(address) is not None:
+        if self.use.held(address, address + 1):
             return False
         if self.strangers.is_groups(address):
             return True
@@ -109,9 +109,10 @@ class VirtualAddresses(Part):
         return {key: value for key, value in wanted.items() if lease.labels.get(key, "") != value}
 
     def first_labels(self, lease: Lease) -> dict[str, str]:
-        """Like `labels`, but a change to mode `majority` is announced first."""
+        """Like `labels`, but a change is announced first if it ends a mode in which others may have the address up."""
         labels = self.labels(lease)
         is_change = labels.get(MODE) == MAJORITY and lease.labels.get(MODE) in (AVAILABLE, CHANGING)
+        is_change |= labels.get(MODE) == AVAILABLE and PASSED in lease.labels  # only voters keep the former group away
         return {**labels, MODE: CHANGING} if is_change else labels
 
     def is_changing(self, group: Group) -> bool:

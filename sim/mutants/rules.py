@@ -298,7 +298,7 @@ MUTANTS = (
         "S13",
         "twins-confirmed",
         "A member confirms the data of a new process while an older one is linked.",
-        Edit(Links.recall, "contested=len(processes) > 1", "contested=False"),
+        Edit(Links.recall, "len(processes) > 1 or ", ""),
     ),
     _mutant(
         "S13",

@@ -6,11 +6,13 @@ from ringipam.core.brought import Brought
 from ringipam.core.confirmations import Confirmations
 from ringipam.core.groups import Groups
 from ringipam.core.leaving import Leaving
+from ringipam.core.links import Links
 from ringipam.core.members import Members
 from ringipam.core.pools import Pools
 from ringipam.core.possession import Possession
 from ringipam.core.recovery import Recovery
 from ringipam.core.resolutions import Resolutions
+from ringipam.core.spreading import Spreading
 from ringipam.core.strangers import Strangers
 from ringipam.core.use import Use
 from ringipam.core.virtual import VirtualAddresses
@@ -125,7 +127,7 @@ TESTED = (
         "S36",
         "refused-user-is-not-reported",
         "A host says nothing of a user from another ring whose address somebody has.",
-        Edit(Brought._is_out_of_reach, "bool(waiter.refused)", "False"),
+        Edit(Brought._is_out_of_reach, "return is_refused or ", "return "),
     ),
     caught_by_tests(
         "S36",
@@ -138,6 +140,24 @@ TESTED = (
         "groups-ignore-verify",
         "With --on-restart verify, a host brings groups up before anybody has confirmed its data.",
         Edit(Groups._can_have, " and not self._verifies", ""),
+    ),
+    caught_by_tests(
+        "S12",
+        "confirmed-before-the-report",
+        "A member confirms the data of a host before it has reported its leases in the ranges of that host.",
+        Edit(Links.recall, " or self.owes_report(peer)", ""),
+    ),
+    caught_by_tests(
+        "S12",
+        "confirmed-without-newcomers",
+        "A host that was off issues addresses before it knows the members that have joined since.",
+        Edit(Spreading.recalled, " or recall.members > len(self.members)", ""),
+    ),
+    caught_by_tests(
+        "V6",
+        "passed-lease-is-shared-at-once",
+        "A group changes to mode `available` while the group that had its address may be up.",
+        Edit(VirtualAddresses.first_labels, "and PASSED in lease.labels", "and False"),
     ),
     caught_by_tests(
         "S20",

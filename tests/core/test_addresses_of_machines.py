@@ -3,10 +3,20 @@
 from __future__ import annotations
 
 import pytest
-from holders import answer
+from holders import answer, leased
+from solo import ip
 
 from ringipam.lease import Lease
-from ringipam.verbs import AddressMachine, Allocate, Leased, PutMachine, RemoveMachine, RemovePeers
+from ringipam.verbs import (
+    AddressMachine,
+    Allocate,
+    ClaimAddress,
+    Leased,
+    PutMachine,
+    Release,
+    RemoveMachine,
+    RemovePeers,
+)
 from sim.cluster import World
 from sim.dhcp import POOL, SPAN, begin
 
@@ -21,10 +31,10 @@ def removed() -> tuple[World, Lease]:
     world.run_for(20_000)
     for number in (1, 2):
         answer(world, "h1", PutMachine(f"m{number}", f"02:00:5e:10:00:0{number}"))
-    leased = answer(world, "h1", AddressMachine("m1", POOL, 8_000))
-    assert isinstance(leased, Leased), leased
+    found = answer(world, "h1", AddressMachine("m1", POOL, 8_000))
+    assert isinstance(found, Leased), found
     assert answer(world, "h1", RemoveMachine("m1")) is None
-    return world, leased.lease
+    return world, found.lease
 
 
 def next_address(world: World, host: str) -> int:
@@ -95,3 +105,24 @@ def test_it_rests_with_a_host_that_has_joined_since(seed: int) -> None:
     claimed = [answer(world, name, Allocate(f"c{number}", SPAN, 2_000)) for number in range(6)]
 
     assert lease.at not in [found.lease.at for found in claimed if isinstance(found, Leased)]
+
+
+def test_two_machines_that_got_one_name_in_a_partition_keep_their_addresses() -> None:
+    servers = begin(1)
+    world = servers.world
+    for host, address in (("h1", "10.0.0.2"), ("h2", "10.0.0.5")):  # each side owns a part of the pool
+        leased(answer(world, host, ClaimAddress("c", ip(address), 29, 8_000)))
+        answer(world, host, Release("c"))
+    world.run_for(5_000)
+    world.network.cut_between(["h1", "h3"], ["h2", "h4"])
+    world.run_for(15_000)
+    has = {}
+    for host, mac in (("h1", "02:00:5e:10:00:01"), ("h2", "02:00:5e:10:00:02")):
+        assert answer(world, host, PutMachine("m1", mac)) is None
+        has[leased(answer(world, host, AddressMachine("m1", POOL, 8_000))).at] = mac
+
+    world.network.mend_all()
+    for _ in range(90):
+        world.run_for(1_000)
+        for offers in servers.offers.values():
+            assert offers.items() <= has.items(), "the other machine got it by DHCP a minute ago"

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from holders import allocate_all, answer
+from holders import allocate_all, answer, leased
 from solo import ip
-from test_replicas import world_of
+from test_replicas import allocate, world_of
 
 from ringipam.errors import InUseError, NotFoundError, NotReadyError
 from ringipam.plan import Plan, Pool
@@ -19,6 +19,7 @@ from ringipam.verbs import (
     Leased,
     LeaseList,
     Leases,
+    Leave,
     PutMachine,
     Release,
     RemoveMachine,
@@ -157,3 +158,19 @@ def test_an_address_for_a_device_that_is_claimed_together_with_another_is_known_
 
     world.run_for(3_000)
     assert all(ip("10.0.0.9") in host.disk.durable.register for host in world.hosts.values())
+
+
+def test_a_repeated_release_of_a_container_does_not_end_a_device_of_a_host_that_is_gone() -> None:
+    world = world_of(checked=False)
+    assert isinstance(answer(world, "h1", Apply(Plan(pool={"p": Pool("10.0.0.192/26", managed=False)}))), dict)
+    world.run_for(2_000)
+    address = ip("10.0.0.200")
+    leased(answer(world, "h3", ClaimAddress("db", address, 26, 5_000)))
+    assert isinstance(answer(world, "h3", Leave(20_000)), dict)
+    world.run_for(10_000)
+    allocate(world, "h1", ["db"])
+
+    for _ in range(2):
+        answer(world, "h1", Release("db"))
+
+    assert not isinstance(answer(world, "h1", ClaimAddress("other", address, 26, 5_000)), Leased)

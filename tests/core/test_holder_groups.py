@@ -12,8 +12,19 @@ from solo import ip
 from ringipam.address import parse_cidr
 from ringipam.errors import InUseError
 from ringipam.lease import spare_id
-from ringipam.plan import Group
-from ringipam.verbs import AddRange, Allocate, AllocateBlock, ClaimAddress, Leased, MoveGroup, RemovePeers, Show
+from ringipam.plan import Group, Plan
+from ringipam.verbs import (
+    AddRange,
+    Allocate,
+    AllocateBlock,
+    Apply,
+    ClaimAddress,
+    Leased,
+    MoveGroup,
+    RecordLease,
+    RemovePeers,
+    Show,
+)
 from sim.cluster import World
 
 Mode = Literal["majority", "available"]
@@ -233,3 +244,34 @@ def test_with_verify_two_removed_hosts_that_are_switched_on_together_bring_up_no
 
     assert not isinstance(answer(world, "h2", Allocate("waits", None, 2_000)), Leased)
     assert daemons.up(WEB) == [], "a container on h1 has it"
+
+
+def test_a_renamed_group_does_not_become_available_while_the_old_one_is_up_elsewhere() -> None:
+    world, daemons = ring_with_daemons(5, "10.0.0.0/26")
+    daemons.shared.add(WEB)
+    apply(world, "h1", web=Group(("10.0.0.20/26",), prefer="h1", mode="majority"))
+    world.run_for(75_000)
+    assert world.owner_of("10.0.0.20") == "h1"
+    world.network.cut_between(["h1", "h2"], ["h3", "h4", "h5"])
+    world.run_for(20_000)
+
+    apply(world, "h1", db=Group(("10.0.0.20/26",), prefer="h1", mode="majority"))
+    world.run_for(20_000)
+    answer(world, "h1", Apply(Plan(group={"db": Group(("10.0.0.20/26",), prefer="h1", mode="available")})))
+    world.run_for(20_000)
+
+    assert len({daemons.group_of[host, WEB] for host in daemons.up(WEB)}) == 1
+
+
+@pytest.mark.parametrize("kind", ["routes", "claim"])
+def test_nobody_takes_an_address_as_outside_in_a_range_that_was_perhaps_added(kind: str) -> None:
+    world, _ = parted_as_a_range_is_added()
+    address = ip("10.1.0.1")
+    first = leased(answer(world, "h3", Allocate("by-ring", parse_cidr("10.1.0.0/24"), 5_000)))
+    assert first.at == address
+
+    verbs = {
+        "routes": RecordLease("", "c", address, 24, "container", {}),
+        "claim": ClaimAddress("c", address, 24, 5_000, outside=True),
+    }
+    assert not isinstance(answer(world, "h1", verbs[kind]), Leased)

@@ -4,17 +4,22 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from holders import allocate_all, answer, apply, leased
+import pytest
+from holders import Daemons, allocate_all, answer, apply, in_doubt, leased
 from solo import ip
+from test_replicas import leases_on
 
 from ringipam.address import parse_address, parse_cidr
 from ringipam.config import parse_init
 from ringipam.errors import RequestError
 from ringipam.lease import Lease
-from ringipam.plan import Group
+from ringipam.plan import Group, Plan, Pool
 from ringipam.verbs import (
     AddRange,
+    AddressMachine,
     Allocate,
+    AllocateBlock,
+    Apply,
     ClaimAddress,
     Connect,
     Leased,
@@ -25,11 +30,14 @@ from ringipam.verbs import (
     Rejoin,
     Release,
     RemovePeers,
+    Resolve,
     Show,
+    Verb,
 )
 from sim.cluster import World
 
 STAYS, GIVEN_UP = ("h1", "h2", "h3"), ("h4", "h5", "h6")
+MAC, OTHER = "02:00:5e:10:00:01", "02:00:5e:10:00:02"
 ANN = "user:ann"
 FAR = [parse_address(f"10.0.0.{number}") for number in (20, 21, 22)]
 
@@ -297,3 +305,121 @@ def test_a_user_in_conflict_is_not_dropped_with_the_containers_of_a_host() -> No
 
     assert ANN in str(answer(world, "h5", Leases(ANN)))
     assert isinstance(answer(world, "h5", Leave(5_000, drop_leases=True)), RequestError)
+
+
+@pytest.mark.parametrize("holder", ["container", "user:bob"])
+def test_an_owner_that_was_off_while_two_rings_were_joined_issues_no_address_that_was_brought(holder: str) -> None:
+    """The owner has heard every member, also the one with the lease, before it issues."""
+    world, _ = two_rings()
+    address = ip("10.0.0.22")
+    leased(answer(world, "h5", ClaimAddress(holder, address, 27, 5_000)))
+    world.run_for(5_000)
+    world.crash("h3")
+    give_up(world)
+    world.run_for(30_000)
+
+    world.restart("h3")
+    asked = [world.ask("h3", Allocate(f"boot{number}", None, 10_000)) for number in range(4)]
+    world.run_for(20_000)
+
+    assert address not in [one.answer.lease.at for one in asked if isinstance(one.answer, Leased)]
+
+
+def test_hosts_that_know_a_user_keep_it_if_the_host_that_came_first_is_dead() -> None:
+    world, lease = two_rings()
+    leased(answer(world, "h1", ClaimAddress("container", lease.at, 27, 5_000)))
+    give_up(world, ["h5"])
+    world.crash("h5")
+    world.run_for(12_000)
+    assert isinstance(answer(world, "h1", RemovePeers((world.hosts["h5"].settings.peer,), 10_000, off=True)), dict)
+
+    give_up(world, ["h4", "h6"])
+    answer(world, "h1", Release("container"))
+    answer(world, "h1", Resolve(lease.at, lease.at + 1))
+    world.run_for(65_000)
+
+    assert str(lease.address) not in allocate_all(world, *STAYS), "h4 and h6 knew that ann has it"
+
+
+def test_a_new_machine_does_not_get_the_address_of_a_brought_one_with_its_name() -> None:
+    world, _ = two_rings()
+    metal = Plan(pool={"metal": Pool("10.0.0.16/29")})
+    for host in ("h1", "h4"):
+        assert isinstance(answer(world, host, Apply(metal)), dict)
+    assert answer(world, "h4", PutMachine("m1", MAC)) is None
+    brought = leased(answer(world, "h4", AddressMachine("m1", "metal", 8_000)))
+    world.run_for(5_000)
+    give_up(world)
+    assert answer(world, "h1", Show.MACHINES)["machines"] == [], "the name looks free"
+
+    answer(world, "h1", PutMachine("m1", OTHER))
+    new = answer(world, "h1", AddressMachine("m1", "metal", 8_000))
+
+    assert not isinstance(new, Leased) or new.lease.at != brought.at
+
+
+def test_a_group_gets_no_address_of_a_brought_user_outside_the_ranges() -> None:
+    world, _ = two_rings()
+    daemons = Daemons(world)
+    extra = parse_cidr("10.9.0.0/28")
+    assert isinstance(answer(world, "h4", AddRange(extra, 10_000)), dict)
+    bob = leased(answer(world, "h4", Allocate("user:bob", extra, 10_000)))
+    world.run_for(5_000)
+    give_up(world)
+
+    answer(world, "h5", Apply(Plan(group={"web": Group((bob.interface,), prefer="h5")})))
+    world.run_for(30_000)
+
+    assert daemons.up(bob.at) == []
+
+
+def test_the_range_that_status_asks_for_gives_no_claim_the_address_of_a_brought_user() -> None:
+    world, _ = two_rings()
+    extra = parse_cidr("10.9.0.0/28")
+    assert isinstance(answer(world, "h4", AddRange(extra, 10_000)), dict)
+    bob = leased(answer(world, "h4", Allocate("user:bob", extra, 10_000)))
+    world.run_for(5_000)
+    give_up(world, ["h5"])
+
+    assert isinstance(answer(world, "h1", AddRange(extra, 10_000)), dict)
+
+    assert not isinstance(answer(world, "h1", ClaimAddress("c", bob.at, 28, 10_000, is_new=True)), Leased)
+
+
+def second_ring(before: Verb, address: str) -> World:
+    """h1 loses its disk, founds a second ring in which ann gets `address`, and returns as "Two rings" says."""
+    world = World(
+        hosts=3,
+        address_range="10.0.0.0/26",
+        init="consensus=3",
+        copies=2,
+        checked=False,
+        dial=lambda name: [] if name == "h1" else ["h1", "h2", "h3"],
+    )
+    leased(answer(world, "h1", Allocate("first", None, 20_000)))
+    world.run_for(5_000)
+    leased(answer(world, "h1", before))
+    world.run_for(8_000)
+    former = world.hosts["h1"].settings.peer
+    world.network.cut_between(["h1"], ["h2", "h3"])
+    world.crash("h1")
+    world.lose_disk(world.hosts["h1"], parse_init("alone", ()))
+    world.restart("h1")
+    world.run_for(8_000)
+    leased(answer(world, "h1", ClaimAddress(ANN, ip(address), 26, 9_000)))
+    world.network.mend_all()
+    answer(world, "h1", Connect("h2:6783"))
+    world.run_for(3_000)
+    assert isinstance(answer(world, "h1", Rejoin()), dict)
+    world.run_for(30_000)
+    assert before.id in leases_on(world, "h1")
+    assert isinstance(answer(world, "h1", RemovePeers((former,), 10_000, off=True)), dict)
+    world.run_for(60_000)
+    return world
+
+
+def test_a_brought_user_inside_a_restored_block_is_a_conflict() -> None:
+    world = second_ring(AllocateBlock("net", 29, parse_cidr("10.0.0.8/29"), 5_000), "10.0.0.10")
+
+    assert "10.0.0.10" in str(answer(world, "h2", Leases(ANN, cluster=True)))
+    assert any(in_doubt(world, host) for host in world.hosts), "the block and ann both have 10.0.0.10"

@@ -242,7 +242,7 @@ def test_s12_a_member_keeps_the_furthest_point_of_each_other_durably_and_holds_i
 
     messages = [effect.message for effect in effects if isinstance(effect, Send)]
     sent = [message.body for message in messages if isinstance(message, Envelope)]
-    assert Recall(Position("n1", 110, 5)) in sent
+    assert Recall(Position("n1", 110, 5), members=2) in sent
 
 
 def test_s12_what_a_newcomer_heard_of_a_rolled_back_peer_does_not_make_others_forget() -> None:
@@ -256,7 +256,7 @@ def test_s12_what_a_newcomer_heard_of_a_rolled_back_peer_does_not_make_others_fo
     solo.sent.clear()
     solo.link(C)
 
-    assert solo.sent_to(C)[0] == Recall(Position("m1", 110, 5))
+    assert solo.sent_to(C)[0] == Recall(Position("m1", 110, 5), members=3)
 
 
 # ── S13: copies of a disk ────────────────────────────────────────────────────────────────────────
@@ -367,7 +367,7 @@ def test_s13_a_member_that_is_linked_with_two_processes_of_a_peer_confirms_neith
 
     effects = greet(solo, 2, boot=copy)
 
-    assert said_over(2, effects)[0] == Recall(None, contested=True)
+    assert said_over(2, effects)[0] == Recall(None, contested=True, members=2)
     older = 1 if copy == 3 else 2
     ping = next(body for body in said_over(older, effects) if isinstance(body, Ping))
     effects = solo.step(Received(older, Envelope(solo.ring_id(), Ack(ping.sequence))))
@@ -380,13 +380,13 @@ def test_s13_a_new_process_is_confirmed_once_the_older_one_does_not_answer() -> 
     greet(solo, 1, boot=1)
     greet(solo, 2, boot=2)
     query = Received(2, Envelope(solo.ring_id(), RecallQuery()))
-    assert said_over(2, solo.step(query)) == [Recall(None, contested=True)]
+    assert said_over(2, solo.step(query)) == [Recall(None, contested=True, members=2)]
 
     solo.wait(GREETING_TIMEOUT_MS)
     assert any(isinstance(effect, Close) and effect.link == 1 for effect in solo.effects)
     solo.step(LinkDown(1, "a later start of this peer is linked"))
 
-    assert said_over(2, solo.step(query)) == [Recall(None)]
+    assert said_over(2, solo.step(query)) == [Recall(None, members=2)]
 
 
 def test_s13_a_contested_answer_does_not_confirm_the_data_of_a_host() -> None:
@@ -554,9 +554,9 @@ def test_a_host_that_asks_is_told_how_far_its_history_had_come() -> None:
     solo = owner_of_all()
     position = Position("nonce", 7, 7)
     solo.link(B)
-    assert solo.receive(B, RecallQuery()) == [Recall(None)]
+    assert solo.receive(B, RecallQuery()) == [Recall(None, members=2)]
     solo.receive(B, Ping(1, position))
-    assert solo.receive(B, RecallQuery()) == [Recall(position)]
+    assert solo.receive(B, RecallQuery()) == [Recall(position, members=2)]
 
 
 def test_with_verify_a_host_that_is_alone_has_nobody_to_ask() -> None:
