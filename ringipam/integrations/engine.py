@@ -27,6 +27,8 @@ from ringipam.integrations.cni.netns import PROC, listed_addresses
 CONTAINER_ID = re.compile(r"[0-9a-f]{64}")
 STOPPED = frozenset({"exited", "stopped", "dead"})
 """States of a container that has run and is stopped. In all other states it is running, or will run."""
+JOINS = "container:"
+"""The network mode of a container that uses the network of another one begins with it. The full id follows."""
 NEVER = "0001-01-01T00:00:00Z"
 EVENTS = "/events?filters=%7B%22type%22%3A%5B%22container%22%5D%7D"
 
@@ -82,6 +84,22 @@ class Engine:
         if not all(CONTAINER_ID.fullmatch(container) and state for container, state in states.items()):
             raise _unexpected("its list of containers")
         return states
+
+    async def joined_networks(self) -> set[str]:
+        """Return the containers in whose network namespace another one is running (`--net container:ID`).
+
+        The namespace keeps its addresses, also if the container that it was made for is stopped or removed.
+        """
+        listed = await self._list("/containers/json?all=1")
+        modes = {_get(one, "Id", str): _get(_get(one, "HostConfig", dict), "NetworkMode", str) for one in listed}
+        joins = {one: mode.removeprefix(JOINS) for one, mode in modes.items() if mode.startswith(JOINS)}
+        joined: set[str] = set()
+        for one in listed:
+            if _get(one, "State", str) not in (*STOPPED, "created"):
+                container = _get(one, "Id", str)
+                while container := joins.pop(container, ""):  # that one may have joined a third
+                    joined.add(container)
+        return joined
 
     async def state(self, container: str) -> State | None:
         """Return the state of a container, or None if it does not exist."""

@@ -49,7 +49,7 @@ MUTANTS = (
         "An ADD does not wait until the releases that were left as files are carried out.",
         RULE,
         (Edit(Plugin._add, "if not self.tombstones.empty:", "if False:"),),
-        Shown(88),
+        Shown(166),
     ),
     Mutant(
         "add-of-a-running-container",
@@ -127,7 +127,7 @@ MUTANTS = (
         "A container that ran again unnoticed is taken for one that was stopped all the time.",
         RULE,
         (Edit(_Watch._end_grace, "time.time() - state.ended_s < GRACE_S - CLOCKS_DIFFER_S", "False"),),
-        Shown(69),
+        Shown(70),
     ),
     Mutant(
         "reconcile-frees-the-young",

@@ -19,6 +19,7 @@ class FakeEngine:
         self.path = path
         self.root = "/var/lib/docker"
         self.states: dict[str, str] = {}
+        self.network_modes: dict[str, str] = {}
         self.heads_at_once = True
         """If False, an event stream begins with its first event, as with Podman."""
         self.instead: dict[str, tuple[int, bytes]] = {}
@@ -93,7 +94,10 @@ class FakeEngine:
         if path == "/info":
             return 200, json.dumps({"ID": "A:B", "DockerRootDir": self.root}).encode()
         if path == "/containers/json":
-            listed = [{"Id": container, "Names": ["/n"], "State": state} for container, state in self.states.items()]
+            listed = [
+                {"Id": one, "State": state, "HostConfig": {"NetworkMode": self.network_modes.get(one, "none")}}
+                for one, state in self.states.items()
+            ]
             return 200, json.dumps(listed).encode()
         if self.holding is not None:
             await self.holding.wait()

@@ -99,6 +99,29 @@ async def test_a_removed_container_loses_its_address_at_once(
         assert held(book) == {D}
 
 
+@pytest.mark.parametrize(("action", "state"), [("destroy", None), ("die", "exited")])
+@pytest.mark.parametrize("is_direct", [True, False])
+async def test_an_address_stays_while_another_container_runs_in_the_network_of_its_holder(
+    clock: MockClock, engine: FakeEngine, book: FakeNode, action: str, state: str | None, is_direct: bool
+) -> None:
+    between, idle = "b" * 64, "e" * 64
+    engine.states = {between: "exited", idle: "created"}
+    engine.network_modes = dict.fromkeys((between, idle), f"container:{C}")
+    engine.network_modes[D] = f"container:{C if is_direct else between}"
+    async with watching(book, engine) as watcher:
+        await started(engine, watcher)
+        await engine.happen(D, "start", "running")
+
+        await engine.happen(C, action, state)
+        await trio.sleep(LONG)
+        before = held(book)
+        await engine.happen(D, "die", "exited")
+        await trio.sleep(CHECK_INTERVAL_S + GRACE_S + 1)
+
+    assert before == {C}
+    assert held(book) == set()
+
+
 async def test_a_container_that_ran_again_unnoticed_has_the_whole_grace_since_it_stopped(
     clock: MockClock, engine: FakeEngine, book: FakeNode
 ) -> None:

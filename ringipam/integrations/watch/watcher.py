@@ -6,6 +6,7 @@ list of containers. The rules:
 
 * While an engine does not answer, no lease of its containers is released.
 * A container counts as gone only if this engine has reported it before.
+* A container keeps its leases while another one is running in its network namespace.
 * Just before a release, the engine is asked about the container once more.
 * A lease is released by its number (safety.md S22), and only if it has no label `ringipam.via`.
 """
@@ -257,8 +258,8 @@ class _Watch:
     async def _end_grace(self, container: str, end_s: float) -> None:
         """Release the leases of a container if it is still stopped. Claimed ones stay until it is removed."""
         leases = await self._leases_of(container)
-        if not leases:
-            return
+        if not leases or container in await self._engine.joined_networks():
+            return  # if it has leases, a later check finds it again
         state = await self._state(container)
         if state is not None and time.time() - state.ended_s < GRACE_S - CLOCKS_DIFFER_S:
             self._begin_grace(container)  # it was started again, and the events were lost
@@ -277,10 +278,12 @@ class _Watch:
         return state
 
     async def _release_all(self, container: str) -> None:
-        """Release the leases of a container that is gone. If that fails, the next check tries again."""
+        """Release the leases of a container that is gone. If any is left, the next check tries again."""
         leases = await self._leases_of(container)
         if leases:
             self._sightings.add(self._place, [container])
+            if container in await self._engine.joined_networks():
+                return
         for lease in leases:
             await self._release(lease, "is gone")
         self._sightings.discard(self._place, [container])
