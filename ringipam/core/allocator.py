@@ -399,6 +399,7 @@ class Allocator(Part):
             return None  # all hosts will know it in a moment
         if not isinstance(verb, AllocateBlock) and verb.same and lease.labels != verb.labels:
             lease = replace(lease, labels=verb.labels)
+        self.leases.asked[lease.lease] = self.effects.now  # it may be for a new container with the same id
         return Leased(lease, new=False)
 
     def _save_labels(self, leased: Leased) -> Leased:
@@ -626,7 +627,8 @@ class Allocator(Part):
         """Release leases without a holder, in one step, so that no lease made meanwhile is released (S22)."""
         # After a correction of the clock, the dates do not tell how old the leases are.
         knows_ages = self.effects.now >= self.effects.corrected_ms + verb.older_than_ms
-        found = orphaned(self.leases, verb, self.effects.now + self.effects.behind_ms) if knows_ages else []
+        leases = self.leases.not_asked_after(self.effects.now - verb.older_than_ms)
+        found = orphaned(leases, verb, self.effects.now + self.effects.behind_ms) if knows_ages else []
         if not verb.dry_run:
             for lease in found:
                 self.drop_lease(lease)

@@ -91,6 +91,8 @@ class LeaseBook:
         self.by_number: SortedDict = SortedDict({lease.lease: lease for lease in found})
         self.changed: dict[str, bool] = {}
         """Leases that began, ended or got other labels since the last copy: number → whether it began since then."""
+        self.asked: dict[str, int] = {}
+        """Number of a lease → when a repeated request last got it. It is not stored, as that would cost a commit."""
         self._by_id: dict[str, tuple[Lease, ...]] = {}
         """Oldest first. Nearly every id has one lease, for which a tuple takes the least memory."""
         self._by_address: dict[int, Lease] = {lease.at: lease for lease in found}
@@ -142,6 +144,7 @@ class LeaseBook:
         del self.by_number[lease.lease]
         del self._by_address[lease.at]
         self.lasting.pop(lease.lease, None)
+        self.asked.pop(lease.lease, None)
         if not self.changed.pop(lease.lease, False):  # a lease that is not copied yet costs nothing
             self.changed[lease.lease] = False
         left = tuple(other for other in self._by_id[lease.id] if other.lease != lease.lease)
@@ -156,6 +159,10 @@ class LeaseBook:
     def of(self, holder: str) -> list[Lease]:
         """The leases of one id, oldest first."""
         return list(self._by_id.get(holder, ()))
+
+    def not_asked_after(self, at_ms: int) -> Iterator[Lease]:
+        """The leases that no repeated request has got after this time."""
+        return (lease for lease in self if self.asked.get(lease.lease, at_ms) <= at_ms)
 
     def addresses(self) -> Iterable[int]:
         """All leased addresses, unordered."""

@@ -67,6 +67,19 @@ def test_a_container_that_started_after_the_list_was_made_keeps_its_address() ->
     assert reconciled(solo, older_than_s=2) == []
 
 
+def test_a_lease_that_was_asked_for_again_is_as_young_as_that_request() -> None:
+    solo = Solo()
+    solo.allocate("web")
+    solo.wait(61_000)
+    solo.allocate("web")  # for a new container, which the list lacks
+    assert [type(effect).__name__ for effect in solo.effects] == ["Reply"]
+
+    solo.wait(59_000)
+    assert reconciled(solo) == []
+    solo.wait(1_000)
+    assert reconciled(solo) == ["web"]
+
+
 def test_a_container_without_an_id_keeps_its_address_as_no_list_can_name_it() -> None:
     solo = Solo()
     address = str(solo.allocate("_").address)
