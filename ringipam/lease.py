@@ -22,6 +22,8 @@ LABELS_MAX = 32
 LABEL_LENGTH_MAX = 256
 VIA = "ringipam.via"
 """The label that names the integration that made a lease. Only that integration releases it."""
+ROLE = "ringipam.role"
+"""The label that says what a lease of Docker is for."""
 CONTAINER_ID_LENGTH = 64
 SHORT_ID_LENGTH = 12
 """The part of a container's id that Docker and Podman show by default."""
@@ -262,6 +264,11 @@ def machine_of(holder: str) -> str:
 def gateway_id(subnet: Cidr) -> str:
     """Return the holder of a host's gateway in a subnet."""
     return f"{GATEWAY}{subnet}"
+
+
+def is_own_gateway(lease: Lease) -> bool:
+    """Return whether a host has chosen this gateway for itself. Only one that a user has named can be shared."""
+    return lease.id.startswith(GATEWAY) and (lease.labels.get(VIA) == "cni" or lease.labels.get(ROLE) == "gateway")
 
 
 def spare_id(pool: str, number: int) -> str:

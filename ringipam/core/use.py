@@ -37,7 +37,19 @@ from ringipam.core.settings import Settings
 from ringipam.core.shared import SharedDocuments
 from ringipam.core.strangers import Strangers
 from ringipam.errors import PeerError
-from ringipam.lease import BLOCK, FOREIGN, GATEWAY, LASTING, NAMED, STATIC, VIA, Lease, as_claimed, group_id
+from ringipam.lease import (
+    BLOCK,
+    FOREIGN,
+    GATEWAY,
+    LASTING,
+    NAMED,
+    STATIC,
+    VIA,
+    Lease,
+    as_claimed,
+    group_id,
+    is_own_gateway,
+)
 from ringipam.messages import COUNTER_MAX, Free, Registration, Rest
 from ringipam.ring.intervals import Intervals, covering_ranges, difference, merged, to_ranges
 from ringipam.ring.quarantine import Rows
@@ -147,13 +159,16 @@ class Use:
     def holder_of_gateway(self, address: int, leases: Iterable[Lease]) -> Holder | None:
         """Return who keeps this host from taking an address as a gateway. `leases` are its leases on all hosts.
 
-        Hosts can share a gateway. A claim by hand only keeps it from containers, unless a device answered for it and
-        this host has not had it yet.
+        Hosts can share a gateway, and a claim by hand only keeps it from containers. But a host that has not had it yet
+        takes none that another host has chosen for itself, or for which a device answered.
         """
         is_mine = self._me in self._strangers.peers_with(address)
         for lease in leases:
             is_claim = as_claimed(lease).class_ == STATIC and VIA not in lease.labels
             if not lease.id.startswith(GATEWAY) and not (is_claim and (is_mine or FOREIGN not in lease.labels)):
+                return Holder(lease.id, lease.host, lease)
+            is_here = lease.host == self._settings.name or lease.lease in self._leases.by_number
+            if is_own_gateway(lease) and not (is_here or is_mine):
                 return Holder(lease.id, lease.host, lease)
         group = self._shared.group_at.get(address)
         return Holder(group_id(group), "all hosts") if group else None

@@ -17,7 +17,7 @@ from ringipam.core.needs import HAD_MS, OWN
 from ringipam.core.settings import name_of
 from ringipam.core.strangers import AGAIN_MS, AHEAD, SILENT_MS, VALID_MS
 from ringipam.errors import InUseError, NoSpaceError, NotFoundError, NotReadyError, RingIpamError
-from ringipam.lease import FOREIGN
+from ringipam.lease import FOREIGN, ROLE, VIA
 from ringipam.messages import DocumentVersion, Health, Member, Members, Standing
 from ringipam.plan import Group, Plan, Pool
 from ringipam.verbs import (
@@ -531,6 +531,30 @@ def test_a_gateway_whose_owner_is_silent_is_taken_only_if_a_host_has_it_already(
     world.run_for(5_000)
     for host in "h1", "h3":
         assert answer_of(world, host, CheckGateway(address)) == {"is_certain": False}
+
+
+@pytest.mark.parametrize(
+    ("labels", "is_shared"),
+    [
+        ({VIA: "cni"}, False),
+        ({VIA: "docker", ROLE: "gateway"}, False),
+        ({VIA: "docker", ROLE: "shared-gateway"}, True),
+    ],
+)
+def test_a_host_takes_the_own_gateway_of_another_only_if_it_has_it_already(
+    labels: dict[str, str], is_shared: bool
+) -> None:
+    world = world_of(checked=False)
+    leased = answer_of(world, "h2", Allocate("gateway:10.0.0.0/24", None, 5_000, "static", labels))
+    assert isinstance(leased, Leased)
+    check = CheckGateway(leased.lease.at)
+
+    assert answer_of(world, "h2", check) == {"is_certain": True}
+    assert isinstance(answer_of(world, "h1", check), dict if is_shared else InUseError)
+
+    world.ask("h1", LookAround((), (), {check.address: OWN}, {}))
+    world.run_for(5_000)
+    assert answer_of(world, "h1", check) == {"is_certain": True}
 
 
 def test_a_host_takes_the_address_of_a_claimed_router_only_if_it_had_that_gateway_before() -> None:

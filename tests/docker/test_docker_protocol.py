@@ -17,7 +17,7 @@ from ringipam import Config, RequestError, StoreError
 from ringipam.address import address_text, number_of, parse_address, parse_cidr
 from ringipam.integrations.docker.pools import parse_pool_id
 from ringipam.integrations.docker.service import open_docker
-from ringipam.verbs import ClaimAddress, Leased
+from ringipam.verbs import Allocate, ClaimAddress, Leased
 
 POOL = {"AddressSpace": "local", "Pool": "10.32.5.0/24", "SubPool": "", "Options": None, "V6": False}
 NET = "local:10.32.5.0/24"
@@ -505,6 +505,16 @@ async def test_the_own_gateway_of_a_host_is_no_shared_one(tmp_path: Path) -> Non
             refused = await second.gateway(NET, own.partition("/")[0])
 
     assert "is in use" in refused
+
+
+async def test_the_own_gateway_of_a_host_with_cni_is_no_shared_one(tmp_path: Path) -> None:
+    async with plugin(tmp_path / "a", insecure=True) as first:
+        subnet = parse_cidr("10.32.5.0/24")
+        own = await first.node.ask(Allocate(f"gateway:{subnet}", subnet, 30_000, "static", {"ringipam.via": "cni"}))
+        assert isinstance(own, Leased)
+        other = {"insecure": True, "name": "host2", "peers": [first.node.listening], "init": "observer"}
+        async with plugin(tmp_path / "b", **other) as second:
+            assert "is in use" in await second.gateway(NET, str(own.lease.address))
 
 
 async def test_a_gateway_given_back_stays_taken_while_nobody_knows_who_else_has_it(tmp_path: Path) -> None:

@@ -25,7 +25,7 @@ from ringipam.integrations.docker.pools import (
     planned,
     without_subnet,
 )
-from ringipam.lease import NAMED, VIA, Lease
+from ringipam.lease import NAMED, ROLE, VIA, Lease, is_own_gateway
 from ringipam.plan import pool_named
 from ringipam.server.questions import leases_of, planned_pools, ranges, release
 from ringipam.server.routes import Asker
@@ -37,7 +37,7 @@ UNUSED_BLOCKS_MAX = 32
 """Maximum number of blocks that were chosen for networks that do not exist yet. If a block overlaps a route of the
 host, Docker refuses it without releasing it, and asks again, endlessly."""
 DOCKER = "docker"
-POOL, ROLE = "ringipam.pool", "ringipam.role"
+POOL = "ringipam.pool"
 GATEWAY, SHARED_GATEWAY, ENDPOINT, BLOCK = "gateway", "shared-gateway", "endpoint", "pool"
 """Values of the label `ROLE`. The user or the address plan has named a shared gateway, and other hosts may use it."""
 GATEWAYS = (GATEWAY, SHARED_GATEWAY)
@@ -206,7 +206,7 @@ class Driver:
         """Return whether a gateway was named by a user. One that a host has chosen is only its own."""
         answer = await self._asker.ask(Leases(pool.gateway_holder, cluster=True))
         assert isinstance(answer, LeaseList)
-        return all(lease.labels.get(ROLE) != GATEWAY for lease in answer.leases if lease.at == address)
+        return not any(is_own_gateway(lease) for lease in answer.leases if lease.at == address)
 
     async def _leased(self, verb: Allocate | AllocateBlock | ClaimAddress) -> Lease:
         answer = await self._asker.ask(verb)

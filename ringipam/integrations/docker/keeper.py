@@ -20,11 +20,11 @@ import trio
 from ringipam.address import Cidr, address_text
 from ringipam.errors import InUseError, RingIpamError
 from ringipam.integrations.apiclient import ApiError
-from ringipam.integrations.docker.driver import BLOCK, DOCKER, GATEWAY, GATEWAYS, POOL, ROLE, Driver, Gateway
+from ringipam.integrations.docker.driver import BLOCK, DOCKER, GATEWAY, GATEWAYS, POOL, Driver, Gateway
 from ringipam.integrations.docker.pools import LOCAL, Pool
 from ringipam.integrations.engine import Engine, Snapshot
 from ringipam.integrations.leases import AbandonedLeases
-from ringipam.lease import VIA, Lease
+from ringipam.lease import ROLE, VIA, Lease
 from ringipam.server.questions import leases_of, release
 from ringipam.server.routes import Asker
 from ringipam.store.files import replace_file
