@@ -464,6 +464,29 @@ async def test_a_container_is_not_the_gateway_that_the_host_is_about_to_be(cni: 
     assert (await cni("ADD", conf(ipam=network, type="macvlan"))).done, "there, a container can be the gateway"
 
 
+async def test_a_gateway_is_checked_again_after_an_add_that_failed(cni: Host) -> None:
+    network = conf(ipam={"subnet": SUBNET, "gateway": "10.1.2.1"}, **BRIDGE)
+    await cni.node.claim("other", "10.1.2.7/24")
+    assert not (await cni("ADD", network, args="IP=10.1.2.7")).done
+    await cni.node.allocate("first", subnet=SUBNET)
+
+    refused = await cni("ADD", network)
+
+    assert (refused.number, "first" in refused.message) == (7, True)
+
+
+async def test_the_gateway_of_a_later_range_is_checked_when_the_host_takes_it(cni: Host) -> None:
+    ranges = [{"subnet": "10.1.3.0/30", "gateway": "10.1.3.1"}, {"subnet": SUBNET, "gateway": "10.1.2.1"}]
+    network = conf(ipam={"ranges": [ranges]}, **BRIDGE)
+    assert (await cni("ADD", network)).done
+    await cni.node.allocate("first", subnet=SUBNET)
+
+    refused = await cni("ADD", network, container="c2")
+
+    assert (refused.number, "first" in refused.message) == (7, True)
+    assert await cni.addresses() == ["10.1.2.1", "10.1.3.2"]
+
+
 async def test_a_host_takes_a_gateway_that_was_claimed_for_it(cni: Host) -> None:
     await cni.node.claim("gateway", "10.1.2.9/24")
 

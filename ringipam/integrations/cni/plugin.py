@@ -101,6 +101,8 @@ class _Wanted:
     """If the address is unique by routes: how long to wait for those of other hosts."""
     pool: str = ""
     """In that case, the pool that the configuration names."""
+    checks_gateway: bool = False
+    """Whether this host takes the gateway, and the ring knows who has that address."""
 
 
 class Plugin:
@@ -118,7 +120,7 @@ class Plugin:
         self._default: tuple[Cidr, ...] = ()
         self._default_until_s = 0.0
         self._gateways: set[int] = set()
-        """Those that nobody had."""
+        """Those that nobody had when an ADD returned them, so that this host took them."""
         self._exhausted: dict[str, tuple[float, str]] = {}
         """By network: until when STATUS reports the error of the last ADD, and that error."""
         self._verbs: dict[str, Callable[[Call, Network], Awaitable[bytes]]] = {
@@ -166,8 +168,7 @@ class Plugin:
         settle_ms = read_settle_ms(ipam)
         pool = text(ipam, "pool", "ipam.") or "" if settle_ms else ""
         sets = await self._sets(network, ipam)
-        if takes_gateway(network) and not settle_ms:
-            await self._check_gateways(sets)
+        checks_gateway = takes_gateway(network) and not settle_ms
         requested = assign_to_sets(sets, read_requested(network, args))
         routes = results.read_routes(ipam)
         resolv_conf = text(ipam, "resolvConf", "ipam.")
@@ -176,7 +177,7 @@ class Plugin:
             dns = await trio.to_thread.run_sync(read_dns, resolv_conf, abandon_on_cancel=True, limiter=self._reads)
         labels = labels_of(call, network.name, args, self._boot, await self._namespace(call), self._processes)
         wanted = [
-            _Wanted(pools, address, {**labels, SET: str(index)}, settle_ms, pool)
+            _Wanted(pools, address, {**labels, SET: str(index)}, settle_ms, pool, checks_gateway)
             for index, (pools, address) in enumerate(zip(sets, requested, strict=True))
         ]
         async with self._locks.of(call.container):
@@ -221,20 +222,22 @@ class Plugin:
         """Return the sets of ranges. Only those without a subnet, or in the ring, need a ring. Raises CniError 7."""
         return read_sets(network, ipam, () if read_settle_ms(ipam) else await self._default_subnets())
 
-    async def _check_gateways(self, sets: Sequence[Pools]) -> None:
+    async def _check_gateways(self, pools: Iterable[Pool]) -> set[int]:
         """Raise CniError 7 if somebody has the address that this host is about to get as a gateway.
 
-        Later nobody can get it, as it is the host's own.
+        Returns those that need no further check if the ADD succeeds. Nobody can get them then, as they are the host's.
         """
-        for pool in (pool for pools in sets for pool in pools if not pool.host_gateway):
-            if pool.gateway is None or pool.gateway in self._gateways:
+        certain = set()
+        for pool in pools:
+            if pool.host_gateway or pool.gateway is None or pool.gateway in self._gateways:
                 continue
             try:
                 answer: Any = await self._asker.ask(CheckGateway(pool.gateway))
             except InUseError as error:
                 raise CniError(BAD_CONFIG, error.message) from None
             if answer["is_certain"]:
-                self._gateways.add(pool.gateway)
+                certain.add(pool.gateway)
+        return certain
 
     async def _default_subnets(self) -> tuple[Cidr, ...]:
         if trio.current_time() >= self._default_until_s:
@@ -262,18 +265,25 @@ class Plugin:
     async def _lease(self, wanted: Sequence[_Wanted], requests: Sequence[_Request]) -> list[tuple[Lease, Pool]]:
         """Make the requests, and lease gateways for this host where it has none. Return each lease with its range."""
         # If a set has several ranges, the address decides where a gateway is needed. Else one commit stores both.
+        checked = await self._check_gateways(
+            want.pools[0] for want in wanted if want.checks_gateway and len(want.pools) == 1
+        )
         first = _without_gateway(want.pools[0] for want in wanted if len(want.pools) == 1)
         leased = await self._ask(*map(_gateway_request, first.values()), *requests)
         gateways, leased = leased[: len(first)], leased[len(first) :]
         try:
             await trio.lowlevel.checkpoint_if_cancelled()  # if the caller has hung up, nobody learns of the addresses
             pools = [_pool_of(want, one.lease) for want, one in zip(wanted, leased, strict=True)]
+            checked |= await self._check_gateways(
+                pool for want, pool in zip(wanted, pools, strict=True) if want.checks_gateway and len(want.pools) > 1
+            )
             if later := [pool for subnet, pool in _without_gateway(pools).items() if subnet not in first]:
                 gateways += await self._ask(*map(_gateway_request, later))
         except BaseException:
             with trio.move_on_after(UNDO_S, shield=True):
                 await self._release([one.lease for one in leased if one.new])
             raise
+        self._gateways |= checked
         own = {one.lease.block: one.lease.at for one in gateways}
         return [
             (one.lease, replace(pool, gateway=own[pool.subnet]) if pool.host_gateway else pool)
