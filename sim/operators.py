@@ -241,7 +241,9 @@ class Operators(Orders):
             is_patient = not self._draw.chance(WRONG)
             waits = "resolved by hand" in shown["advice"] or not shown["peers"] or (bool(removed) and is_patient)
             is_reported = shown["advice"].startswith("shown by") and not shown["advice"].startswith(f"shown by {name}.")
-            if self._is_hasty and is_reported and self.world.healing:  # or the end of the faults would cut it short
+            if (
+                self._is_hasty and (is_reported or removed) and self.world.healing
+            ):  # or the end of the faults would cut it short
                 self._resolve_in_haste(name, shown)
                 return
             if not waits and self.world.loop.now - since >= STALE_MS and self._is_due(f"resolve {shown['first']}"):

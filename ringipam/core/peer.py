@@ -118,7 +118,7 @@ class Peer:
         self._leaving = Leaving(state, self._allocator, self._donor, self._removals, pledges)
         rejoins = Rejoins(state, links, self._election)
         disputes = Disputes(state, links, self._searches)
-        resolutions = Resolutions(state, disputes)
+        resolutions = Resolutions(state, links, disputes)
         self._replication = Replication(state, links, stored)
         self._explaining = Explaining(state)
         voters = Voters(state, stored)

@@ -12,11 +12,12 @@ from typing import NamedTuple
 from ringipam.address import Range, address_text
 from ringipam.claim import Claim, Segment
 from ringipam.core.disputes import REPEAT_MS, TELL_INTERVAL_MS, Disputes
+from ringipam.core.links import Links
 from ringipam.core.part import Messages, Part, Verbs
 from ringipam.core.settings import NEVER, name_of
 from ringipam.core.state import State
 from ringipam.errors import FencedError, NotFoundError, NotReadyError, RequestError
-from ringipam.messages import Dispute, Standing
+from ringipam.messages import Dispute, Ping, Standing
 from ringipam.ring.intervals import Intervals, difference
 from ringipam.verbs import Resolve
 
@@ -33,16 +34,27 @@ class _Resolution(NamedTuple):
     """The peers that took part in them, apart from this one."""
 
 
+class _Probes(NamedTuple):
+    """When the first and the latest probe of a peer came, while it had one link."""
+
+    link: int
+    first_ms: int
+    last_ms: int
+
+
 class Resolutions(Part):
-    def __init__(self, state: State, disputes: Disputes) -> None:
+    def __init__(self, state: State, links: Links, disputes: Disputes) -> None:
         super().__init__(state)
+        self._links = links
+        self._probes: dict[str, _Probes] = {}
+        """Those of peers that are running although they were removed. Nobody keeps track of their health."""
         self._disputes = disputes
         self._resolved: dict[Range, _Resolution] = {}
         """After a restart, the operator has to say it again."""
         self._check_ms = NEVER
 
     def messages(self) -> Messages:
-        return {Dispute: self._raised}
+        return {Dispute: self._raised, Ping: self._probed}
 
     def verbs(self) -> Verbs:
         return {Resolve: self.resolve}
@@ -101,7 +113,8 @@ class Resolutions(Part):
     def _agrees(self, peer: str, since_ms: int) -> bool:
         """Whether the host of a peer is off, or was heard long enough after an operator's word to have objected."""
         if peer in self.members.still_running:
-            return False
+            probes = self._probes.get(peer)
+            return probes is not None and probes.last_ms >= max(since_ms, probes.first_ms) + SILENT_MS
         speakers = self._successors(peer) if self.members.gone(peer) else [peer]
         return not speakers or any(
             self.members.heard_ms.get(one, 0) >= since_ms + SILENT_MS
@@ -114,6 +127,11 @@ class Resolutions(Part):
         name = name_of(peer)
         is_unique = name not in self.shared.namesakes and name != self.settings.name
         return [one for one in self.members.others() if is_unique and name_of(one) == name]
+
+    def _probed(self, peer: str, _: Ping) -> None:
+        if peer in self.members.still_running and (link := self._links.link_to(peer)) is not None:
+            known, now = self._probes.get(peer), self.effects.now
+            self._probes[peer] = _Probes(link, known.first_ms if known and known.link == link else now, now)
 
     def _raised(self, holder: str, dispute: Dispute) -> None:
         """A host still has addresses of which an operator said that it does not."""

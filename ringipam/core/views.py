@@ -314,8 +314,8 @@ class Views(Part):
     def _advice(self, conflict: Conflict) -> str:
         for peer in (peer for peer in conflict.peers if peer in self.members.still_running):
             return (
-                f"{name_of(peer)} was removed while it was running, and `ringipam list --cluster` does not show its"
-                f" leases: run `ringipam rejoin` there first. If it has rejoined, or is off for good, run"
+                f"{name_of(peer)} was removed while it was running: see `ringipam list` there, or `ringipam rejoin`."
+                " The conflict ends only while that host can be heard. If it has rejoined, or is off for good, run"
                 f" `ringipam remove-peer {peer} --off` again"
             )
         if waits_for := self._resolutions.waits_for(conflict.start, conflict.end):

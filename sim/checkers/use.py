@@ -228,14 +228,18 @@ class EachAddressHasOneUser(Checker):
                 self.fail(f"{both}, which had no time to object")
 
     def _is_reported(self, owner: str, holder: str, lease: Lease, address: int) -> bool:
-        """Whether a member has told the owner of a lease, and still would."""
+        """Whether a host has told the owner of a lease, and still would."""
         host, peer = self.world.hosts[holder], self._reported.get(owner, {}).get((lease.lease, address))
-        was_removed = any(lapse.peer == peer for lapse in self.lapses)
         goes_on = peer == host.settings.peer and lease.lease in host.disk.durable.leases
-        return goes_on and not was_removed and address not in self._taken
+        return goes_on and address not in self._taken
 
     def _note_report(self, owner: Host, conflict: Conflict) -> None:
         ring = owner.peer.ring if owner.peer is not None else None
+        known = owner.disk.durable.members.get(conflict.source)
+        if any(lapse.why == WRONG_OFF and lapse.peer == conflict.source for lapse in self.lapses) and not (
+            known is not None and known.standing.gone
+        ):
+            return  # the operator's word that it is off arrives later
         for use in self.on(name_of(conflict.source)):
             if ring is not None and use.lease is not None and conflict.start <= use.span.start < conflict.end:
                 for piece in ring.ranges_of(owner.settings.peer, *use.span):
@@ -358,6 +362,9 @@ class EachAddressHasOneUser(Checker):
 
         With --force, the same holds for what it had granted to a member that did not answer.
         """
+        for reports in self._reported.values():  # that word counts more than earlier reports
+            for key in [key for key, peer in reports.items() if peer in change.round.targets]:
+                del reports[key]
         is_forced = any(change.round.targets == peers for peers in self._forced)
         for host in self.world.hosts.values():
             is_target = host.settings.peer in change.round.targets

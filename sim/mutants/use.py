@@ -56,7 +56,7 @@ MUTANTS = (
         "conflict-ends-unheard",
         19,
         "A conflict ends although the host that reported it was not heard since.",
-        Edit(Resolutions._agrees, "return not speakers or any(", "return True or any("),
+        Edit(Resolutions.tick, "if all(self._agrees", "if True or all(self._agrees"),
     ),
     _mutant(
         "removed-host-counts-as-off",

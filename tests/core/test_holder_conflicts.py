@@ -13,6 +13,7 @@ from test_replicas import SOON_MS, allocate, world_of
 from ringipam.address import address_text, parse_cidr
 from ringipam.config import parse_init
 from ringipam.errors import RequestTimeoutError
+from ringipam.messages import Dispute
 from ringipam.verbs import (
     Allocate,
     AllocateBlock,
@@ -385,3 +386,25 @@ def test_an_address_in_a_block_rests_in_full_although_the_block_ends() -> None:
 
     refused = answer(world, "h1", ClaimAddress("next", address, 27, 1_000, is_new=True))
     assert isinstance(refused, RequestTimeoutError), refused
+
+
+def test_a_removed_host_that_has_released_the_address_agrees_like_any_other() -> None:
+    world, address = reported_by_a_removed_host()
+    world.network.mend_all()
+    world.run_for(5_000)
+
+    answer(world, "h2", Release("stays"))
+
+    assert is_issued_after_resolve(world, address, *OTHERS)
+
+
+def test_a_removed_host_that_is_heard_for_a_moment_has_not_agreed() -> None:
+    """Its report is lost, and its probes arrive."""
+    world, address = reported_by_a_removed_host()
+    answer(world, "h1", Resolve(address, address + 1))
+    world.run_for(30_000)
+    world.network.unsaid = frozenset({Dispute})
+    world.network.mend_all()
+    world.run_for(10_000)
+
+    assert in_doubt(world, "h1") == [address_text(address)]

@@ -145,7 +145,7 @@ def test_of_two_hosts_on_copies_of_one_disk_at_least_one_issues_nothing_after_th
 def test_a_host_that_lost_its_disk_is_a_new_peer_and_its_old_self_can_be_removed(make_lab: Callable[..., Lab]) -> None:
     lab = make_lab(2)
     h1, h2 = lab.hosts
-    lab.launch_all("--init", "consensus=2")
+    lab.launch_all("--init", "consensus=2", "--copies", "0")
     for host in lab.hosts:
         host.allocate(f"{host.name}-c")
     lost = h2.peer
@@ -169,7 +169,7 @@ def test_a_host_that_lost_its_disk_is_a_new_peer_and_its_old_self_can_be_removed
 
 def test_a_seed_with_a_new_disk_issues_nothing_before_it_has_met_the_others(make_lab: Callable[..., Lab]) -> None:
     lab = make_lab(3, "10.32.0.0/26")
-    options = ("--init", "seed=h1,h2,h3")
+    options = ("--init", "seed=h1,h2,h3", "--copies", "0")
     lab.launch_all(*options)
     for number in range(10):
         for host in lab.hosts:
