@@ -14,9 +14,10 @@ from typing import TYPE_CHECKING, Any
 from ringipam.address import parse_address
 from ringipam.core.settings import name_of
 from ringipam.errors import NotReadyError, RequestTimeoutError, RingIpamError
-from ringipam.lease import SPARE
+from ringipam.lease import SPARE, VIA
 from ringipam.verbs import (
     AddRange,
+    ClaimAddress,
     Connect,
     LeaseList,
     Leases,
@@ -30,6 +31,7 @@ from ringipam.verbs import (
 )
 from sim.faults.fault import crash_for
 from sim.orders import DECIDED_MS, TIMEOUT_MS, Orders
+from sim.workload import UNLUCKY
 
 if TYPE_CHECKING:
     from ringipam.core.rng import Rng
@@ -44,7 +46,7 @@ STALE_MS = 12_000
 """How long a conflict is shown before somebody does something about it. After a rejoin, most end by themselves."""
 WRONG = 200
 """How often an operator begins on the wrong host, in per mille."""
-HASTY, PARTED_MS = 500, 40_000
+HASTY, PARTED_MS = 400, 40_000
 """The share of runs, in per mille, in which daemons stop while a conflict is resolved, and for how long.
 
 That is longer than the addresses rest."""
@@ -232,6 +234,8 @@ class Operators(Orders):
 
     def _settle(self, name: str, answer: dict[str, Any]) -> None:
         """Look who has the addresses of the oldest conflict that `ringipam conflicts` shows."""
+        if self._is_hasty and not self.world.healing:  # the end of the faults would cut the haste short
+            return
         for shown in answer["conflicts"]:
             key = name, shown["first"], shown["last"]
             since = self._seen_ms.setdefault(key, self.world.loop.now)
@@ -240,10 +244,7 @@ class Operators(Orders):
                 self.remove(name, *removed)
             is_patient = not self._draw.chance(WRONG)
             waits = "resolved by hand" in shown["advice"] or not shown["peers"] or (bool(removed) and is_patient)
-            is_reported = shown["advice"].startswith("shown by") and not shown["advice"].startswith(f"shown by {name}.")
-            if (
-                self._is_hasty and (is_reported or removed) and self.world.healing
-            ):  # or the end of the faults would cut it short
+            if self._is_hasty and self._is_worst(name, shown):
                 self._resolve_in_haste(name, shown)
                 return
             if not waits and self.world.loop.now - since >= STALE_MS and self._is_due(f"resolve {shown['first']}"):
@@ -292,8 +293,17 @@ class Operators(Orders):
 
         self._run(host, Show.CONFLICTS, unless_a_device, thinks=False)
 
+    def _is_worst(self, name: str, shown: dict[str, Any]) -> bool:
+        """Whether this host owns an address in conflict that a container elsewhere has. It chooses the moment."""
+        host, features, address = self.world.hosts[name], self.world.features, parse_address(shown["first"])
+        assert features is not None
+        ring = host.peer.ring if host.peer is not None else None
+        parties = set(map(name_of, shown["peers"])) - {name}
+        is_used = any(address in use.span for party in parties for use in features.uses.on(party))
+        return is_used and ring is not None and ring.at(address).owner == host.settings.peer
+
     def _resolve_in_haste(self, name: str, shown: dict[str, Any]) -> None:
-        """Release what this host has, and resolve the conflict at once. Just then, the other daemons stop."""
+        """Release what this host has, resolve the conflict, and ask for the address. Just then, other daemons stop."""
         self._is_hasty = False
         self.world.mark("a conflict was resolved while its hosts were parted")
         self.world.disturbed()
@@ -301,7 +311,9 @@ class Operators(Orders):
             crash_for(self.world, party, PARTED_MS)  # its containers go on, and none is released
         for lease in shown["leases"]:
             self._run(name, Release(lease["id"], parse_address(lease["address"])))
-        self._run(name, Resolve(parse_address(shown["first"]), parse_address(shown["last"]) + 1))
+        first, length = parse_address(shown["first"]), self.world.address_range.prefix_len
+        self._run(name, Resolve(first, parse_address(shown["last"]) + 1))
+        self._run(name, ClaimAddress(f"{UNLUCKY}-in-haste", first, length, PARTED_MS, labels={VIA: "cni"}, is_new=True))
 
     @property
     def content(self) -> bool:
