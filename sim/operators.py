@@ -294,7 +294,10 @@ class Operators(Orders):
         self._run(host, Show.CONFLICTS, unless_a_device, thinks=False)
 
     def _is_worst(self, name: str, shown: dict[str, Any]) -> bool:
-        """Whether this host owns an address in conflict that a container elsewhere has. It chooses the moment."""
+        """Whether this host owns an address in conflict that a container elsewhere has.
+
+        This looks into the hosts, only to pick the worst moment for a mistake.
+        """
         host, features, address = self.world.hosts[name], self.world.features, parse_address(shown["first"])
         assert features is not None
         ring = host.peer.ring if host.peer is not None else None

@@ -2,8 +2,8 @@
 
 All hosts of the old ring know these leases, and the first one that comes asks for all of them:
 
-    brought ── nobody has the address ──▶ a lasting lease again
-       └────── somebody has it ─────────▶ a conflict
+    brought ── nobody has the address ────────────────────────▶ a lasting lease again
+       └────── somebody has it, or its owner cannot be asked ──▶ a conflict
 
 In a conflict, the host keeps the lease as one of its own, until an operator has resolved it (core/disputes.py). It says
 so in a shared document, so that hosts that come later do not raise the conflict again while it is a member.
@@ -12,6 +12,7 @@ so in a shared document, so that hosts that come later do not raise the conflict
 from __future__ import annotations
 
 from contextlib import suppress
+from itertools import chain
 
 from msgspec import json
 from msgspec.structs import replace
@@ -39,7 +40,9 @@ class Brought(Part):
         super().__init__(state)
         self._searches = searches
         self._lasting = lasting
-        self._leases = list(map(Lease.from_json, json.decode(stored.meta.get(BROUGHT) or "[]")))
+        data = json.decode(stored.meta.get(BROUGHT) or "[]")
+        listed = chain.from_iterable(data.values()) if isinstance(data, dict) else data  # older data has them by host
+        self._leases = list(map(Lease.from_json, listed))
         for lease in self._leases:
             self.use.reserve(lease)
         self._asked: dict[int, Waiter] = {}
@@ -110,7 +113,10 @@ class Brought(Part):
         return self.use.holder(lease.at) is None
 
     def _is_out_of_reach(self, lease: Lease, waiter: Waiter | None) -> bool:
-        """Whether the owner has refused, cannot be asked, or is this host. It may be bringing the lease itself."""
+        """Whether the owner has refused, cannot be asked, or is this host.
+
+        A refusal that names the same holder does not count: the owner is bringing the lease itself.
+        """
         refusals = waiter.refused.values() if waiter is not None else ()
         is_refused = any(denied.holder != lease.id for denied in refusals)
         owner = self.possession.ring.at(lease.at).owner

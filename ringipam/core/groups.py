@@ -9,7 +9,6 @@ from hashlib import blake2b
 
 from ringipam.address import address_text
 from ringipam.beats import SUPPORT_MS, Beat, GiveUp, HandOver, NewerVoters, Support, VoterSet
-from ringipam.core.confirmations import GONE_OR_BACK
 from ringipam.core.part import Messages, Part, Verbs
 from ringipam.core.settings import NEVER, name_of
 from ringipam.core.state import State
@@ -247,11 +246,12 @@ class Groups(Part):
                 reasons = "; ".join(f"{host}: {why}" for host, why in self._problems(name, group).items())
                 if reasons:
                     found.append(f"no host can have the whole group {name}: {reasons}")
-            away = [self.members.title(peer) for peer in self.members.others() if not self.members.reachable(peer)]
-            if away and self._virtual.is_changing(group):
+            hosts = ", ".join(
+                self.members.title(one) for one in self.members.others() if not self.members.reachable(one)
+            )
+            if hosts and self._virtual.is_changing(group):
                 found.append(
-                    f"the group {name} can be up twice until {', '.join(away)} has confirmed its change to mode"
-                    f" majority: {GONE_OR_BACK}"
+                    f"the group {name} can be up twice until {hosts} has confirmed its change to mode majority"
                 )
         return found
 

@@ -260,7 +260,10 @@ class Planner(Part):
     def _check_routed(self, verb: Apply) -> None:
         """Refuse new virtual addresses that a container has by its routes, also if its host does not answer."""
         if new := [at for at in verb.routed if at not in self.shared.group_at and self.ranges.of(at) is None]:
-            raise InUseError(f"{address_text(min(new))} cannot be an address of a group: a route leads to it")
+            raise InUseError(
+                f"{address_text(min(new))} cannot be an address of a group: a route leads to it. "
+                "If no container has it, withdraw that route first"
+            )
 
     def _notes(self, plan: Plan, changed: list[str]) -> list[str]:
         """Say what a mode means in a cluster without three hosts."""

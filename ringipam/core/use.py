@@ -22,6 +22,8 @@ from functools import partial
 from itertools import chain
 from typing import NamedTuple
 
+from sortedcontainers import SortedDict
+
 from ringipam.address import ALL_ADDRESSES, Cidr, Range, address_text, parse_address
 from ringipam.core.durable import DropLease, DropMeta, PutLease, PutMeta, Stored
 from ringipam.core.effects import Effects
@@ -105,7 +107,7 @@ class Use:
         """The virtual addresses that are configured on this host (core/virtual.py)."""
         self.contested: frozenset[int] = frozenset()
         """Those among them that somebody else may have."""
-        self._reserved: dict[int, Lease] = {}
+        self._reserved: SortedDict = SortedDict()
         """Addresses that this host asks for, with the leases that they are for (core/brought.py)."""
         until = effects.now + settings.offered_ms  # anew after each start, as the clock may have been wrong
         offered = (key.removeprefix(OFFERED) for key in stored.meta if key.startswith(OFFERED))
@@ -495,7 +497,7 @@ class Use:
 
     def reserved(self, start: int = ALL_ADDRESSES.start, end: int = ALL_ADDRESSES.end) -> list[Lease]:
         """The leases from another ring whose addresses this host still asks for."""
-        return [lease for at, lease in self._reserved.items() if start <= at < end] if self._reserved else []
+        return [self._reserved[at] for at in self._reserved.irange(start, end - 1)] if self._reserved else []
 
     def end_reservation(self, address: int) -> None:
         if self._reserved.pop(address, None) is not None:

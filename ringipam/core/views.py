@@ -312,16 +312,18 @@ class Views(Part):
         }
 
     def _advice(self, conflict: Conflict) -> str:
-        for peer in (peer for peer in conflict.peers if peer in self.members.still_running):
-            return (
-                f"{name_of(peer)} was removed while it was running: see `ringipam list` there, or `ringipam rejoin`."
-                " The conflict ends only while that host can be heard. If it has rejoined, or is off for good, run"
-                f" `ringipam remove-peer {peer} --off` again"
-            )
-        if waits_for := self._resolutions.waits_for(conflict.start, conflict.end):
+        waits_for = self._resolutions.waits_for(conflict.start, conflict.end)
+        removed = next((peer for peer in conflict.peers if peer in self.members.still_running), "")
+        remove = f"run `ringipam remove-peer {removed} --off` again" if removed else "remove it"
+        if waits_for:
             return (
                 f"resolved by hand; it is issued again once {' and '.join(waits_for)} was heard and did not object. If"
-                " that host is off for good, remove it"
+                f" that host is off for good, {remove}"
+            )
+        if removed:
+            return (
+                f"{name_of(removed)} was removed while it was running: run `ringipam rejoin` there, and then `ringipam"
+                f" conflicts resolve`. If it has rejoined, or is off for good, {remove}"
             )
         for address, rival in self.history.rivals.items():
             if conflict.start <= address < conflict.end:

@@ -109,7 +109,8 @@ class EachAddressHasOneUser(Checker):
         """The addresses of `conflicts resolve --take`, which waits for nobody."""
         self._excused: set[frozenset[tuple[int, str]]] = set()
         """Who has an address together with whom, as that could not be prevented."""
-        self._started_ms: dict[str, int] = {}
+        self._lives: dict[str, list[tuple[int, int]]] = {}
+        """Host → when each of its processes began and ended; 0 while it is running."""
         self._seen = 0
         """How many of the world's lapses are in `lapses`."""
 
@@ -253,6 +254,8 @@ class EachAddressHasOneUser(Checker):
 
     def crashed(self, host: Host) -> None:
         self._reported.pop(host.name, None)  # its last record may be lost
+        if lives := self._lives.get(host.name):
+            lives[-1] = lives[-1][0], self.world.loop.now
 
     def _agree(self, new: Use, old: Use) -> bool:
         """Whether two uses of one address are no conflict."""
@@ -320,14 +323,20 @@ class EachAddressHasOneUser(Checker):
         return "" if any(one is not None and one.lease.id == use.holder for one in changes) else use.lease.host
 
     def _heard(self, since_ms: int | None, *hosts: str) -> bool:
-        """Whether these hosts could be heard for long enough since then, since their start and since the last fault."""
-        if since_ms is None or not all(self.world.hosts[name].up for name in hosts):
+        """Whether these hosts could be heard for long enough since then, and since the last fault.
+
+        A host that is down cannot be heard. One that has been running for long enough was heard, whatever came later.
+        """
+        now = self.world.loop.now
+        if since_ms is None or now < max(since_ms, self.world.calm_since) + HEARD_MS:
             return False
-        started_ms = (self._started_ms.get(name, 0) for name in hosts)
-        return self.world.loop.now >= max(since_ms, self.world.calm_since, *started_ms) + HEARD_MS
+        return all(
+            any((end_ms or now) >= max(start_ms, since_ms) + HEARD_MS for start_ms, end_ms in self._lives.get(name, ()))
+            for name in hosts
+        )
 
     def restarted(self, host: Host) -> None:
-        self._started_ms[host.name] = self.world.loop.now
+        self._lives.setdefault(host.name, []).append((self.world.loop.now, 0))
 
     def _ring(self, host: str) -> str:
         return self.world.hosts[host].disk.durable.meta.get("cluster", "")

@@ -38,13 +38,13 @@ MUTANTS = (
     ),
     _mutant(
         "free-before-it-is-down",
-        43,
+        52,
         "An address that left its group is free although members may still have it up.",
         Edit(VirtualAddresses.must_stop, "ENDING in labels or", "False and"),
     ),
     _mutant(
         "block-told-by-its-first-address",
-        32,
+        1,
         "The owner of a leased block learns only of its first address.",
         Edit(
             Use.leased_not_owned,
