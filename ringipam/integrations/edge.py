@@ -151,7 +151,7 @@ class EdgeAsker:
             case AllocateAll():
                 return await self._lease_all(verb)
             case Apply() if verb.plan.group:
-                verb = replace(verb, routed=_routed(verb.plan))
+                verb = replace(verb, routed=await trio.to_thread.run_sync(_routed, verb.plan))  # a table can be large
             case AllocateBlock(pool=pool) if pool and pool in await self._planned():
                 raise RequestError(f"the pool {pool} has no blocks, as its addresses are unique by routes")
         answer = await self._asker.ask(verb)
@@ -604,7 +604,8 @@ def _routed(plan: Plan) -> frozenset[int]:
 
     Both stay while the ringipam daemon of their host is down. The ticket can arrive seconds after the route.
     """
-    with Netlink() as netlink:
+    found = []
+    with suppress(OSError), Netlink() as netlink:  # without netlink, this host gets no such routes either
         found = [route for route in routes(netlink, 0) if route.destination.size == 1]
     tickets = {ticket.address for route in found if (ticket := read_ticket(route.destination.start))}
     learned = {route.destination.start for route in found if route.is_learned}

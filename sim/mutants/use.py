@@ -54,15 +54,9 @@ MUTANTS = (
     ),
     _mutant(
         "conflict-ends-unheard",
-        19,
+        8_200_006,
         "A conflict ends although the host that reported it was not heard since.",
         Edit(Resolutions.tick, "if all(self._agrees", "if True or all(self._agrees"),
-    ),
-    _mutant(
-        "removed-host-counts-as-off",
-        0,
-        "A conflict ends without a word of a removed host, although that has reported a lease since.",
-        Edit(Members.note_running, "if self.gone(peer) and", "if False and"),
     ),
     _mutant(
         "no-time-to-object",
@@ -99,6 +93,12 @@ MUTANTS = (
 )
 
 TESTED = (
+    caught_by_tests(
+        "S34",
+        "removed-host-counts-as-off",
+        "A conflict ends without a word of a removed host, although that has reported a lease since.",
+        Edit(Members.note_running, "if self.gone(peer) and", "if False and"),
+    ),
     caught_by_tests(
         "S34",
         "only-the-first-reporter-counts",
