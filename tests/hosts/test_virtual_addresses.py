@@ -314,14 +314,18 @@ def alone(tmp_path: Path) -> Iterator[Host]:
 
 
 def test_a_host_whose_own_address_is_set_again_goes_on_to_send_from_it(alone: Host) -> None:
-    def source() -> str:
-        (way,) = json.loads(run(*alone.inside, "ip", "-json", "route", "get", "192.168.77.250"))
+    def source(*before: str) -> str:
+        commands = "".join(f"{one}\n" for one in (*before, "route get 192.168.77.250"))
+        (way,) = json.loads(run(*alone.inside, "ip", "-json", "-batch", "-", input_text=commands))
         return str(way["prefsrc"])
 
     own = f"{alone.address}/24 dev br0"
-    run(*alone.inside, "sh", "-c", f"ip addr del {own} && ip addr add {own}")
+    assert alone.daemon is not None
+    alone.daemon.send_signal(signal.SIGSTOP)  # or it can mend this before the test has seen it
+    at_first = source(f"addr del {own}", f"addr add {own}")
+    alone.daemon.send_signal(signal.SIGCONT)
 
-    assert source() == WEB
+    assert at_first == WEB
     until("the host sends from its own address", lambda: source() == alone.address)
     assert WEB in run(*alone.inside, "ip", "addr")
 
