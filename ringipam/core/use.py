@@ -579,9 +579,10 @@ class Use:
         if change.held and change.claim < claim and self._taken.first(address, address + 1) is not None:
             owner = change.claim.owner
             self._possession.add_conflict(address, address + 1, (self._me, owner), owner)
-        elif change.held and change.claim < claim:
+        elif change.held and change.claim < claim and not self._history.fenced:
             # The change is older than the grant to this peer. Only free addresses are granted, and a host that leaves
-            # first tells its heirs of all leases. So this one has ended, unless this peer knew it.
+            # first tells its heirs of all leases. So this one has ended, unless this peer knew it. A fenced peer may
+            # have forgotten it (S23).
             held = known is not None and known.lease == change.lease.lease
             self._register.put(change._replace(claim=claim, number=change.number + 1, held=held))
         if self._register.at(address) is not None:

@@ -94,6 +94,12 @@ MUTANTS = (
 
 TESTED = (
     caught_by_tests(
+        "S23",
+        "fenced-host-ends-forgotten-leases",
+        "A host with an old disk takes the lease of a user that it has forgotten for one that has ended.",
+        Edit(Use._learned, " and not self._history.fenced", ""),
+    ),
+    caught_by_tests(
         "S34",
         "removed-host-counts-as-off",
         "A conflict ends without a word of a removed host, although that has reported a lease since.",

@@ -329,3 +329,22 @@ def test_a_copy_that_is_older_than_the_old_disk_takes_no_lease_away() -> None:
 
     assert host.disk.durable.meta["former"]
     assert {"first", "second"} <= set(leases_on(world, "h2"))
+
+
+def test_a_host_with_an_old_disk_ends_no_lease_of_a_user_that_it_has_forgotten() -> None:
+    """It has merged its tokens since, so the lease looks older than its claim to the address."""
+    world = World(hosts=4, init="consensus=4", copies=2, housekeeping_ms=1_000, checked=False)
+    allocate(world, "h1", ["first"])
+    world.run_for(4_000)
+    host = world.hosts["h2"]
+    earlier = host.disk.read()
+    address = parse_address("10.0.0.128")
+    leased(answer(world, "h2", ClaimAddress("user:eve", address, 24, 5_000)))
+    world.run_for(5_000)
+    world.crash("h2")
+    world.went_back(host, earlier, "its disk was put back")
+    host.settings = replace(host.settings, copies=0)  # it stays fenced until an operator comes
+    world.restart("h2")
+    world.run_for(20_000)
+
+    assert "10.0.0.128" in str(answer(world, "h1", Leases("user:eve")))
