@@ -171,7 +171,7 @@ class Groups(Part):
         """Return until when an address may be up."""
         if group.mode == AVAILABLE:
             return self.effects.now + HOLD_MS
-        found = self._was_available.get(name, 0) + ASKED_MS
+        found = self._was_available.get(name, 0) + ASKED_MS if address in self._present else 0
         for number, answers in self._answers.get(address, {}).items():
             able, majority = self._voters.majority_of(self._sets[number])
             times = sorted((sent for voter, sent in answers.items() if voter in able), reverse=True)

@@ -94,6 +94,12 @@ MUTANTS = (
 
 TESTED = (
     caught_by_tests(
+        "V2",
+        "new-address-without-voters",
+        "A group that has just changed to mode `majority` brings a new address up without the voters.",
+        Edit(Groups._until, " if address in self._present else 0", ""),
+    ),
+    caught_by_tests(
         "S23",
         "fenced-host-ends-forgotten-leases",
         "A host with an old disk takes the lease of a user that it has forgotten for one that has ended.",
