@@ -109,6 +109,7 @@ class Brought(Part):
         return True
 
     def _is_free(self, lease: Lease) -> bool:
+        """End the reservation, which counts as a holder, and return whether nobody else has the address."""
         self.use.end_reservation(lease.at)
         return self.use.holder(lease.at) is None
 

@@ -238,6 +238,7 @@ class Groups(Part):
     def warnings(self) -> list[str]:
         """The groups that no host can have as a whole, and those whose mode does not hold yet."""
         found = []
+        hosts = ", ".join(self.members.title(one) for one in self.members.others() if not self.members.reachable(one))
         for name, group in self._settings.items():
             able = self._able(name, group)
             if reason := self._missing_tag(group):
@@ -246,9 +247,6 @@ class Groups(Part):
                 reasons = "; ".join(f"{host}: {why}" for host, why in self._problems(name, group).items())
                 if reasons:
                     found.append(f"no host can have the whole group {name}: {reasons}")
-            hosts = ", ".join(
-                self.members.title(one) for one in self.members.others() if not self.members.reachable(one)
-            )
             if hosts and self._virtual.is_changing(group):
                 found.append(
                     f"the group {name} can be up twice until {hosts} has confirmed its change to mode majority"

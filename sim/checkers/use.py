@@ -108,7 +108,7 @@ class EachAddressHasOneUser(Checker):
         self._taken = Intervals()
         """The addresses of `conflicts resolve --take`, which waits for nobody."""
         self._excused: set[frozenset[tuple[int, str]]] = set()
-        """Who has an address together with whom, as that could not be prevented."""
+        """The pairs of holders whose common address was excused."""
         self._lives: dict[str, list[tuple[int, int]]] = {}
         """Host → when each of its processes began and ended; 0 while it is running."""
         self._seen = 0
