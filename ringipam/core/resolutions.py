@@ -201,6 +201,4 @@ class Resolutions(Part):
             for lo, hi, claim in self.possession.ring.segments(start, end)
             if claim.owner != self.me
         ]
-        if self.members.others() and not self.register.compared:
-            self.use.took([Range(start, end) for start, end, _ in taken])
         self.possession.join(taken, self.me)

@@ -59,8 +59,6 @@ from ringipam.ring.space import Space
 
 OFFERED = "offered "
 """A key in `meta` begins with it for each address that a machine may still use, as it got it by DHCP."""
-TAKEN = "taken"
-"""The key in `meta` of addresses that this host took over without knowing all users and machines, as `START END …`."""
 REGISTER_MAX = 1_000_000
 """Lasting leases, including those that have ended. A hostile member could otherwise invent them without end."""
 
@@ -113,10 +111,8 @@ class Use:
         offered = (key.removeprefix(OFFERED) for key in stored.meta if key.startswith(OFFERED))
         self._offered = {parse_address(text): until for text in offered}
         """Address that a machine may still use → until when."""
-        taken = iter(map(int, stored.meta.get(TAKEN, "").split()))
         self._objections: dict[int, int] = {}
         """Address that has a holder → until when another host may say that it has the address, too."""
-        self._taken = Intervals(zip(taken, taken, strict=True))
         if possession.cluster:
             self._fill(stored)
         possession.follower = self
@@ -519,18 +515,6 @@ class Use:
         self._effects.store_rests(woken)
         self._effects.retry_requests |= bool(woken.dropped)
 
-    def took(self, pieces: Iterable[Range]) -> None:
-        """An operator lets this host take over addresses, although it may not know who has a lasting lease there."""
-        for piece in pieces:
-            self._taken.add(*piece)
-        self._effects.change(PutMeta(TAKEN, " ".join(f"{start} {end}" for start, end in self._taken)))
-
-    def _end_taken(self) -> None:
-        """By now, this host knows all lasting leases."""
-        if self._taken and self._register.compared:
-            self._taken = Intervals()
-            self._effects.change(PutMeta(TAKEN, ""))
-
     # ── lasting leases of other hosts ────────────────────────────────────────────────────────────
 
     def learn_lasting(self, changes: Iterable[Registration]) -> None:
@@ -543,7 +527,6 @@ class Use:
             known = self._register.at(change.address)
             if self._register.put(change):
                 self._learned(change, known)
-        self._end_taken()
 
     def compare_with_lasting(self, lease: Lease) -> None:
         """Record a conflict if a user, machine, device or group has an address of a lease of this host."""
@@ -576,15 +559,13 @@ class Use:
             self._note_offer(change)
         if not self._possession.possesses_ignoring_hold(address, address + 1):
             return
-        if change.held and change.claim < claim and self._taken.first(address, address + 1) is not None:
-            owner = change.claim.owner
-            self._possession.add_conflict(address, address + 1, (self._me, owner), owner)
-        elif change.held and change.claim < claim and not self._history.fenced:
-            # The change is older than the grant to this peer. Only free addresses are granted, and a host that leaves
-            # first tells its heirs of all leases. So this one has ended, unless this peer knew it. A fenced peer may
-            # have forgotten it (S23).
+        if change.held and change.claim < claim and not self._history.fenced:
+            # Only free addresses are granted, and a host that leaves first tells its heirs of all leases. So a lease
+            # that is older than a grant has ended, unless this peer knew it. A fenced peer may have forgotten it (S23).
+            # A takeover, which raises the epoch, proves nothing: it may have been forced.
             held = known is not None and known.lease == change.lease.lease
-            self._register.put(change._replace(claim=claim, number=change.number + 1, held=held))
+            if held or change.claim.epoch == claim.epoch:
+                self._register.put(change._replace(claim=claim, number=change.number + 1, held=held))
         if self._register.at(address) is not None:
             self.lost(address, address + 1)
         elif known is not None:
