@@ -1,0 +1,14 @@
+"""The list of features. Each is a folder here, which nothing else imports by name (CONTRIBUTING.md)."""
+
+from importlib import import_module
+from importlib.util import find_spec
+from types import ModuleType
+from typing import Literal
+
+FEATURES = ("by_routes", "routes", "virtual", "spares", "machines")
+
+
+def modules(kind: Literal["requests", "messages", "rules", "host", "cli"]) -> list[ModuleType]:
+    """Import the file of this kind from each feature that has one."""
+    names = (f"{__name__}.{feature}.{kind}" for feature in FEATURES)
+    return [import_module(name) for name in names if find_spec(name)]

@@ -1,0 +1,1 @@
+"""Addresses that are unique by routes alone, without the ring (docs/edge.md)."""

@@ -1,0 +1,1 @@
+"""Machines, which get their addresses by DHCP (docs/machines.md)."""

@@ -1,0 +1,1 @@
+"""Routes to the containers of other hosts (docs/routes.md)."""

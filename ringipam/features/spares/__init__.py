@@ -1,0 +1,1 @@
+"""Spare addresses, which a host keeps configured and tested (docs/spares.md)."""

@@ -1,0 +1,1 @@
+"""Virtual addresses, which move between hosts in groups (docs/groups.md)."""
