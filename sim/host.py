@@ -4,8 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import replace
+from functools import partial
 from typing import TYPE_CHECKING
 
+from ringipam import features
 from ringipam.config import Init
 from ringipam.core.durable import Change, Stored
 from ringipam.core.events import (
@@ -117,7 +119,7 @@ class Host:
 
     def build(self, stored: Stored, rng: Rng, now: int) -> Peer | ReleasedPeer:
         """A peer of the release that is installed here."""
-        make = Peer if self.core is None else self.core.make_peer
+        make = partial(Peer, features=features.rules()) if self.core is None else self.core.make_peer
         return make(self.settings, stored, rng, now)
 
     def crash(self) -> None:

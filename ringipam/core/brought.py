@@ -23,7 +23,6 @@ from ringipam.core.lasting import Lasting
 from ringipam.core.part import Part
 from ringipam.core.rejoin import BROUGHT, FIRST_MAC, brought
 from ringipam.core.search import Searches, Waiter
-from ringipam.core.settings import NEVER
 from ringipam.core.shared import KEPT
 from ringipam.core.state import State
 from ringipam.errors import RequestError
@@ -47,16 +46,12 @@ class Brought(Part):
             self.use.reserve(lease)
         self._asked: dict[int, Waiter] = {}
         """Address → the search for it."""
-        self._check_ms = self.effects.now
 
-    @property
-    def deadline(self) -> int:
-        return self._check_ms if self._leases else NEVER
+    def enter(self) -> None:
+        if self._leases:
+            self.timers.every(CHECK_MS, self._check)
 
-    def tick(self) -> None:
-        if self.effects.now < self._check_ms:
-            return
-        self._check_ms = self.effects.now + CHECK_MS
+    def _check(self) -> None:
         is_known = (self.register.compared and self.shared.compared) or not self.members.others()
         if not self.possession.complete() or not is_known or self.history.on_hold or self._lasting.obstacle():
             return
@@ -98,7 +93,7 @@ class Brought(Part):
         waiter = self._asked.get(lease.at)
         if self.possession.possesses(*lease.span) and self._is_free(lease):
             self._lasting.issue(lease)
-            self._lasting.confirm(lease, self.effects.now + CONFIRM_MS, lambda _: None)
+            self._lasting.confirm(lease, self.effects.now + CONFIRM_MS)
         elif self._is_out_of_reach(lease, waiter):
             self._insist_on(lease)
         else:

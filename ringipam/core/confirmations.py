@@ -7,24 +7,25 @@ finds it (safety.md S29).
 from __future__ import annotations
 
 from collections import OrderedDict
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import partial
 
 from msgspec.structs import replace
 
-from ringipam.core.dhcp import Dhcp
 from ringipam.core.donor import Donor
 from ringipam.core.part import Messages, Part
-from ringipam.core.settings import NEVER, name_of
+from ringipam.core.servers import Servers
+from ringipam.core.settings import name_of
 from ringipam.core.state import State
-from ringipam.core.virtual import VirtualAddresses
+from ringipam.core.users import Users
 from ringipam.errors import NotReadyError, PeerError, RingIpamError
 from ringipam.gossip.antientropy import compare_register
 from ringipam.lease import ENDING, FOREIGN, MAC_LABEL, NO_LABELS, USED_BY, WITHHELD, Lease
 from ringipam.messages import ChangeLasting, LastingAnswer, Registration, Standing, StoreLasting
 
 RETRY_MS = 500
+COMPARE_MS = 1_000
 FORWARDED_MS = 3_000
 """How long the owner tries to get a change confirmed that another host has asked for."""
 ANSWERED_MAX = 1_000
@@ -81,19 +82,22 @@ class _Task:
 
 
 class Confirmations(Part):
-    def __init__(self, state: State, donor: Donor, dhcp: Dhcp, virtual: VirtualAddresses) -> None:
+    def __init__(self, state: State, donor: Donor) -> None:
         super().__init__(state)
         self._donor = donor
-        self._dhcp = dhcp
-        self._virtual = virtual
+        self._servers = Servers(state)
+        self.users: dict[str, Users] = {}
+        """Class of lasting leases → the part of the feature that uses them."""
+        self._nobody = Users(state)
         self._counter = self.history.boot << 32
         self._tasks: list[_Task] = []
         self._withdrawn: dict[int, int] = {}
         """Address that no DHCP server offers → the number of the change that ended that."""
         self._answered: OrderedDict[tuple[str, int], str] = OrderedDict()
         """The latest requests of other hosts that were answered, with the reason for a refusal or ""."""
-        self._compare_ms = self.effects.now
-        """When to see if the register must be compared with another member's."""
+        self._timer = self.timers.new(self._go_on)
+        self._comparing = self.timers.new(self._compare, COMPARE_MS)
+        state.cancellers.append(self.cancel)
 
     def messages(self) -> Messages:
         return {StoreLasting: self.store, ChangeLasting: self.asked, LastingAnswer: self.answered}
@@ -122,6 +126,9 @@ class Confirmations(Part):
     def end(self, lease: Lease, due_ms: int, on_result: OnResult, request: int) -> None:
         """End a lease for the user's `request`, or for 0. If it has ended already, that is confirmed again."""
         self._add(_Task(lease, True, due_ms, on_result, self.register.changes[lease.at].number, request))
+
+    def users_of(self, lease: Lease) -> Users:
+        return self.users.get(lease.class_, self._nobody)
 
     def addresses(self) -> set[int]:
         """The addresses with a change that is not confirmed yet."""
@@ -170,6 +177,7 @@ class Confirmations(Part):
             self._ask(task, [owner], lambda number: ChangeLasting(number, address, lease, known, release, task.labels))
         if task.ask_ms <= self.effects.now:  # nothing can be done now
             task.ask_ms = self.effects.now + RETRY_MS
+        self._timer.within(min(task.ask_ms, task.due_ms) - self.effects.now)
 
     def _ask(self, task: _Task, peers: Sequence[str], question: Callable[[int], ChangeLasting | StoreLasting]) -> None:
         if not task.number:
@@ -224,15 +232,15 @@ class Confirmations(Part):
         have to offer the address as the change says. Only if an interface gets an address, some may learn it later.
         """
         address = change.address
-        unready = set() if task.release else set(self._dhcp.servers(change.lease))
+        unready = set() if task.release else set(self._servers.of(change.lease))
         if not task.withdraws:
-            unready.difference_update(self._dhcp.unreached(change.lease))
-        unready |= set(self._virtual.must_stop(change) if change.held else ())
+            unready.difference_update(self._servers.unreached(change.lease))
+        unready |= set(self.users_of(change.lease).must_stop(change.lease) if change.held else ())
         unready -= task.confirmed
         members = self._members()
         witnessed = list(filter(self._donor.has_witness, members))
         is_stored = len(task.confirmed.intersection(witnessed)) >= self._needed()
-        if change.held and not task.release and self._dhcp.lacks_server(change.lease):
+        if change.held and not task.release and self._servers.lacks_server(change.lease):
             is_stored = False
         if is_stored and not unready:
             if task.release and change.held and change.lease.lease == task.lease.lease:
@@ -259,19 +267,16 @@ class Confirmations(Part):
         for peer in self.members.others():
             self.effects.send(peer, StoreLasting(0, (), (ended,)))
 
-    def _when_done_here(self, changes: Iterable[Registration], on_result: Callable[[str], None]) -> None:
-        """Call `on_result` once this host uses and offers these addresses as the changes say, or with the reason why it
-        does not."""
-        machines = [change.address for change in changes if change.lease.class_ == "machine"]
-        groups = [change.lease for change in changes if change.lease.class_ == "group"]
-
-        def offered(problem: str) -> None:
-            if problem:
-                on_result(problem)
-            else:
-                self._virtual.when_down(groups, on_result)
-
-        self._dhcp.when_offered(machines, offered)
+    def _when_done_here(
+        self, changes: Sequence[Registration], on_result: Callable[[str], None], problem: str = ""
+    ) -> None:
+        """Call `on_result` once this host uses these addresses as the changes say, or with the reason why not."""
+        if problem or not changes:
+            on_result(problem)
+            return
+        first = changes[0].lease
+        later = partial(self._when_done_here, [one for one in changes if one.lease.class_ != first.class_], on_result)
+        self.users_of(first).when_done([one.lease for one in changes if one.lease.class_ == first.class_], later)
 
     def _done_here(self, task: _Task, change: Registration, problem: str) -> None:
         """This host uses or offers the address as a change says, or does not."""
@@ -298,7 +303,7 @@ class Confirmations(Part):
             first = f"`ringipam machine detach {users[0]} {known.lease.address}`"
             return NotReadyError(f"{known.lease.address} is used by the machines {', '.join(users)}: first run {first}")
         mac = task.labels.get(MAC_LABEL)
-        if mac and mac != known.lease.labels.get(MAC_LABEL) and self._dhcp.servers(known.lease):
+        if mac and mac != known.lease.labels.get(MAC_LABEL) and self._servers.of(known.lease):
             # Only an address that no server offers to anybody else may get another MAC address (S30).
             is_free = self._withdrawn.get(known.address) == known.number or known.lease.labels.get(WITHHELD) == mac
             return None if is_free else _changed_meanwhile(task)
@@ -388,21 +393,24 @@ class Confirmations(Part):
 
     # ── time ─────────────────────────────────────────────────────────────────────────────────────
 
-    @property
-    def deadline(self) -> int:
-        due = min((min(task.ask_ms, task.due_ms) for task in self._tasks), default=NEVER)
-        return min(due, self._compare_ms) if self.possession.cluster and self.may_lack_leases() else due
+    def enter(self) -> None:
+        if self.settings.copies:
+            self._comparing.within()
 
-    def tick(self) -> None:
-        if self.possession.cluster and self.settings.copies and self.effects.now >= self._compare_ms:
-            self._compare_ms = self.effects.now + RETRY_MS
-            reachable = self._reachable()
-            if self._members() and not reachable:  # the others may give addresses to users without this host
-                self.register.compared = False
-            if reachable and not self.register.compared:
-                salt = self.rng.bits64().to_bytes(8, "big")
-                self.effects.send(self.rng.pick(reachable), compare_register(self.register, salt))
+    def _compare(self) -> None:
+        """Compare the register with another member's, until this host is known to lack nothing."""
+        reachable = self._reachable()
+        if self._members() and not reachable:  # the others may give addresses to users without this host
+            self.register.compared = False
+        if reachable and not self.register.compared:
+            salt = self.rng.bits64().to_bytes(8, "big")
+            self.effects.send(self.rng.pick(reachable), compare_register(self.register, salt))
+            self._comparing.within(RETRY_MS)
+
+    def _go_on(self) -> None:
         for task in list(self._tasks):
+            if task not in self._tasks:
+                continue  # the end of another one has ended it
             if self.effects.now >= task.due_ms:
                 self._finish(task, self._too_late(task))
             else:
@@ -417,7 +425,7 @@ class Confirmations(Part):
             leaving = "this host is leaving" if self.members.me.standing is not Standing.MEMBER else ""
             doubt = "the address is in doubt: see `ringipam conflicts`"
             return NotReadyError(f"{task.title}: {self.history.on_hold or leaving or self.obstacle() or doubt}")
-        if self._dhcp.lacks_server(task.change.lease):
+        if self._servers.lacks_server(task.change.lease):
             where = self.pools.all[self.pools.of(task.lease.at)].cidr
             return NotReadyError(f"{task.title}: no host serves {where} by DHCP: launch one with --dhcp own")
         silent = [self.members.title(peer) for peer in self._members() if peer not in {*task.confirmed, *task.refused}]

@@ -24,9 +24,11 @@ class Demand(Part):
         self._obstacles = obstacles
         self._used: dict[Range, list[int]] = {}  # range → allocations in this and the previous window
         self._used_up_at: dict[Range, int] = {}  # range → `Space.taken_total` once all counted are taken
-        self._window_ends_ms = self.effects.now + USAGE_WINDOW_MS
-        self._prefetch_due_ms = NEVER
-        """When to ask for space again while a range has no free or resting address here; otherwise NEVER."""
+        self._retry = self.timers.new(self.prefetch_empty_ranges)
+        """Set while a range has no free or resting address here."""
+
+    def enter(self) -> None:
+        self.timers.every(USAGE_WINDOW_MS, self._next_window)
 
     def of(self, issuable: Range) -> int:
         """How many addresses to ask for: twice the recent use, so that a busy host seldom asks."""
@@ -64,26 +66,15 @@ class Demand(Part):
         count = self.use.space.count
         wanted = [(one, pieces) for one in ranges if (pieces := self.pools.available(one))]
         empty = [one for one, pieces in wanted if not any(count(*piece, at_most=1) for piece in pieces)]
-        self._prefetch_due_ms = self.effects.now + PREFETCH_RETRY_MS if empty else NEVER
+        self._retry.at(self.effects.now + PREFETCH_RETRY_MS if empty else NEVER)
         for issuable in empty:
             self._searches.prefetch(issuable, self.of(issuable))
 
     @property
     def is_short(self) -> bool:
         """Whether this host has no free or resting address in some range."""
-        return self._prefetch_due_ms < NEVER
+        return self._retry.due_ms < NEVER
 
-    # ── time ─────────────────────────────────────────────────────────────────────────────────────
-
-    @property
-    def deadline(self) -> int:
-        return min(self._window_ends_ms if self._used else NEVER, self._prefetch_due_ms)
-
-    def tick(self) -> None:
-        now = self.effects.now
-        if now >= self._window_ends_ms:
-            self._window_ends_ms = now + USAGE_WINDOW_MS
-            self._used = {issuable: [0, count] for issuable, (count, _) in self._used.items() if count}
-            self._used_up_at = {issuable: at for issuable, at in self._used_up_at.items() if issuable in self._used}
-        if now >= self._prefetch_due_ms:
-            self.prefetch_empty_ranges()
+    def _next_window(self) -> None:
+        self._used = {issuable: [0, count] for issuable, (count, _) in self._used.items() if count}
+        self._used_up_at = {issuable: at for issuable, at in self._used_up_at.items() if issuable in self._used}

@@ -5,19 +5,22 @@ Other hosts wait for that before they answer a user, and before an address can g
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
+from functools import partial
 from itertools import islice
 
 from msgspec import json
 from msgspec.structs import replace
 
 from ringipam.address import Cidr, address_text
-from ringipam.core.part import Part, Verbs
-from ringipam.core.settings import NEVER, name_of
+from ringipam.core.part import Verbs
+from ringipam.core.servers import offered_mac
+from ringipam.core.settings import name_of
 from ringipam.core.state import State
-from ringipam.errors import InUseError
-from ringipam.lease import MAC, MAC_LABEL, Lease, machine_id, machine_of
+from ringipam.core.users import Users
+from ringipam.core.waiting import Waiting
+from ringipam.lease import Lease
 from ringipam.machine import DHCP
 from ringipam.messages import Standing
 from ringipam.plan import DHCP_POOLS_MAX, Pool
@@ -40,12 +43,11 @@ class _Wait:
 
     addresses: frozenset[int]
     on_result: Callable[[str], None]
-    due_ms: int
     number: int = 0
     """The answer to the daemon that contains them; 0 before it is sent."""
 
 
-class Dhcp(Part):
+class Dhcp(Users):
     def __init__(self, state: State) -> None:
         super().__init__(state)
         self._networks: tuple[Cidr, ...] = ()
@@ -59,61 +61,36 @@ class Dhcp(Part):
         """The daemon has to be told everything."""
         self._number = 0
         """The number of the last answer to the daemon."""
-        self._request = 0
-        """The waiting request of the daemon, or 0 while it carries out the last answer."""
-        self._park_ms = NEVER
+        self._parked: Waiting[ServeDhcp] = Waiting(state)
+        """The request of the daemon. There is none while it carries out the last answer."""
+        self._unparking = self.timers.new(self._unpark)
         self._waits: list[_Wait] = []
 
     def verbs(self) -> Verbs:
         return {ServeDhcp: self._serve}
 
-    def when_offered(self, addresses: Iterable[int], on_result: Callable[[str], None]) -> None:
+    def when_done(self, leases: Sequence[Lease], on_result: Callable[[str], None]) -> None:
         """Call `on_result` with "" once the server of this host offers these addresses as it should, or with the reason
         why it does not. Without a server that is at once."""
         mine = self.shared.dhcp.get(self.me, ())
-        wanted = frozenset(address for address in addresses if any(address in one.range for one in mine))
+        wanted = frozenset(lease.at for lease in leases if any(lease.at in one.range for one in mine))
         if not wanted:
             on_result("")
             return
         self._changed |= wanted
-        self._waits.append(_Wait(wanted, on_result, self.effects.now + WAIT_MS))
+        self._waits.append(wait := _Wait(wanted, on_result))
+        self.timers.new(partial(self._give_up, wait)).after(WAIT_MS)
         self._answer()
 
-    def note_changes(self) -> None:
-        """Called after each step in which lasting leases changed."""
+    def _give_up(self, wait: _Wait) -> None:
+        if wait in self._waits:
+            self._waits.remove(wait)
+            wait.on_result("has a DHCP server that does not answer")
+
+    def note_changes(self, addresses: set[int]) -> None:
         if self._networks:
-            self._changed |= self.effects.registered
+            self._changed |= addresses
             self._answer()
-
-    # ── all servers ──────────────────────────────────────────────────────────────────────────────
-
-    def servers(self, lease: Lease) -> list[str]:
-        """The hosts whose DHCP servers may offer an address, whether they can be reached or not."""
-        if lease.class_ != "machine":
-            return []
-        found = (peer for peer, subnets in self.shared.dhcp.items() if any(lease.at in one.range for one in subnets))
-        return [peer for peer in found if peer in self.members and not self.members.gone(peer)]
-
-    def unreached(self, lease: Lease) -> list[str]:
-        """Those that cannot be reached. They learn of a lease later."""
-        return [peer for peer in self.servers(lease) if peer != self.me and not self.members.reachable(peer)]
-
-    def is_served(self, lease: Lease) -> bool:
-        """Whether an interface should get the address by DHCP."""
-        pool = self.pools.all.get(self.pools.of(lease.at))
-        return pool is not None and "dhcp" in pool.announce and bool(_mac(lease))
-
-    def lacks_server(self, lease: Lease) -> bool:
-        """Whether it should, and no host has a server for that."""
-        return self.is_served(lease) and not self.servers(lease)
-
-    def check_mac(self, machine: str, mac: str) -> None:
-        """Raise an error if an interface belongs to another machine."""
-        owners = {machine_of(lease.id) for lease in self.register.of_mac(mac)}
-        if (name := self.shared.machine_of_mac.get(mac)) is not None:
-            owners.add(machine_id(name))
-        if others := owners - {machine}:
-            raise InUseError(f"{mac} belongs to the machine {min(others).partition(':')[2]}")
 
     # ── the daemon ───────────────────────────────────────────────────────────────────────────────
 
@@ -130,7 +107,8 @@ class Dhcp(Part):
             self._waits.remove(wait)
             problems = (verb.problems.get(at) or self._rival(at) for at in sorted(wait.addresses))
             wait.on_result(next(filter(None, problems), ""))
-        self._request, self._park_ms = request, self.effects.now + (HOLD_MS if self.history.on_hold else PARK_MS)
+        self._parked.add(request, verb)
+        self._unparking.after(HOLD_MS if self.history.on_hold else PARK_MS)
         self._publish(is_settled, verb.has_server)
         self._answer()
 
@@ -183,9 +161,14 @@ class Dhcp(Part):
         if (now := wanted | still) != told:
             self.shared.change({f"{DHCP}{self.me}": json.encode(sorted(now)).decode() if now else ""})
 
-    def _answer(self) -> None:
+    def _unpark(self) -> None:
+        self._answer(at_once=True)
+        if self._parked.open:  # this host may not act yet
+            self._unparking.after(HOLD_MS)
+
+    def _answer(self, *, at_once: bool = False) -> None:
         """Answer the daemon if there are changes, or if somebody waits for its server."""
-        if not self._request or (self.history.on_hold and not self.history.fenced):
+        if not self._parked.open or (self.history.on_hold and not self.history.fenced):
             return  # a fenced host ends its server
         told = self.shared.dhcp.get(self.me, ())
         served = self._allowed()
@@ -195,13 +178,12 @@ class Dhcp(Part):
             self._changed = {*self._offered, *(lease.at for lease in self.register.held_within())}
         changes = self._changes()
         new = [wait for wait in self._waits if not wait.number]
-        if not (is_new or changes or new or self.effects.now >= self._park_ms):
+        if not (is_new or changes or new or at_once):
             return
         self._number += 1
         for wait in new:
             wait.number = self._number
-        self.effects.reply(
-            self._request,
+        self._parked.answer_all(
             {
                 "number": self._number,
                 "published": bool(told),
@@ -211,13 +193,13 @@ class Dhcp(Part):
                 "check": {address: self._offered.get(address, "") for wait in new for address in wait.addresses},
             },
         )
-        self._request, self._park_ms, self._is_new = 0, NEVER, False
+        self._is_new = False
 
     def _changes(self) -> dict[int, str]:
         """Return the addresses for which the server has to change something: address → MAC address, or "" for none."""
         # If an interface gets another address, it loses the one that it had.
         macs = {self._offered.get(address, "") for address in self._changed}
-        macs |= set(map(_mac, map(self.register.at, self._changed)))
+        macs |= set(map(offered_mac, map(self.register.at, self._changed)))
         pending = self._changed | {lease.at for mac in macs for lease in self.register.of_mac(mac)}
         self._changed.clear()
         entries = {address: self._entry(address) for address in pending}
@@ -230,7 +212,7 @@ class Dhcp(Part):
 
     def _entry(self, address: int) -> str:
         """The MAC address to which the server offers an address, or ""."""
-        mac = _mac(self.register.at(address))
+        mac = offered_mac(self.register.at(address))
         if not mac or not any(address in pool.subnet.range for pool in self._served.values()):
             return ""
         # A server offers an interface one address in each network. After a partition, that is the one that it got here.
@@ -242,7 +224,7 @@ class Dhcp(Part):
 
     def _rival(self, address: int) -> str:
         """Why the server does not offer an address that an interface should get, or ""."""
-        mac = _mac(self.register.at(address)) if address not in self._offered else ""
+        mac = offered_mac(self.register.at(address)) if address not in self._offered else ""
         others = [address_text(one.at) for one in self._rivals(address, mac) if one.at in self._offered]
         return f"already offers {others[0]} to {mac} by DHCP: release that first" if others else ""
 
@@ -250,28 +232,3 @@ class Dhcp(Part):
         """The leases of an interface in the network of an address, oldest first."""
         network = next((one for one in self._networks if address in one.range), None)
         return [one for one in self.register.of_mac(mac) if network is not None and one.at in network.range]
-
-    # ── time ─────────────────────────────────────────────────────────────────────────────────────
-
-    @property
-    def deadline(self) -> int:
-        return min([self._park_ms, *(wait.due_ms for wait in self._waits)])
-
-    def tick(self) -> None:
-        for wait in [wait for wait in self._waits if self.effects.now >= wait.due_ms]:
-            self._waits.remove(wait)
-            wait.on_result("has a DHCP server that does not answer")
-        if self.effects.now >= self._park_ms:
-            self._answer()
-            if self._request:  # this host may not act yet
-                self._park_ms = self.effects.now + HOLD_MS
-
-    def cancel(self, request: int) -> None:
-        if request == self._request:
-            self._request, self._park_ms = 0, NEVER
-
-
-def _mac(lease: Lease | None) -> str:
-    """The interface that gets the address of a lease by DHCP, or ""."""
-    mac = lease.labels.get(MAC_LABEL, "") if lease is not None and lease.class_ == "machine" else ""
-    return mac if MAC.fullmatch(mac) else ""

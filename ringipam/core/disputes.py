@@ -13,7 +13,7 @@ from ringipam.core.links import Links
 from ringipam.core.part import Messages, Part
 from ringipam.core.possession import check_ranges
 from ringipam.core.search import TEMPORARY, Searches, Waiter
-from ringipam.core.settings import NEVER, name_of
+from ringipam.core.settings import name_of
 from ringipam.core.state import State
 from ringipam.messages import Denial, Dispute, Disputed
 
@@ -41,6 +41,7 @@ class Disputes(Part):
         self.acknowledged_by: dict[str, tuple[int, tuple[Range, ...]]] = {}
         """Owner → when it last confirmed a dispute, and the ranges."""
         self._tell_ms = self.effects.now
+        self._checking = self.timers.new(self._check, CLAIM_INTERVAL_MS)
         self._interval_ms = 1_000
         """Short after a start, as the owner may not have been reachable yet, and `conflicts resolve` waits for it."""
         self._begun_ms = self.effects.now
@@ -53,7 +54,6 @@ class Disputes(Part):
         self._retry_ms: dict[Range, int] = {}
         self._used_there: set[Range] = set()
         """Claims that were refused, as the owner has leased the addresses."""
-        self._claim_ms = self.effects.now
 
     def messages(self) -> Messages:
         return {Dispute: self.raised, Disputed: self.acknowledged}
@@ -63,18 +63,13 @@ class Disputes(Part):
         """Changes with everything that can bring leases to addresses of other owners."""
         return self.ranges.all, self.history.former, len(self.leases.lasting), self.possession.overwrites
 
-    @property
-    def deadline(self) -> int:
-        if not self.possession.cluster or not (len(self.leases) or self.use.contested):
-            return NEVER
-        if self._carried_for != self._carried_key:
-            return self.effects.now
-        due = self._tell_ms if self._must_tell else NEVER
-        if self.history.lost_data:
-            due = min(due, max(self.effects.now, self._begun_ms) + RESTORE_MS)
-        if not self.history.fenced and (self._carried or self._claims):
-            due = min(due, self._claim_ms)
-        return due
+    def enter(self) -> None:
+        self._checking.within()
+
+    def note_changes(self) -> None:
+        """Look at once if leases may have come to addresses of other owners."""
+        if self.possession.cluster and self._carried_for != self._carried_key:
+            self._checking.within()
 
     @property
     def _must_tell(self) -> bool:
@@ -82,17 +77,14 @@ class Disputes(Part):
             return False  # some leases may have ended since: a copy will tell
         return bool(self.history.fenced or self.possession.conflicts or self._carried or self.use.contested)
 
-    def tick(self) -> None:
-        if not self.possession.cluster:
-            return
+    def _check(self) -> None:
         if self._carried_for != self._carried_key:
             self._carried_for, self._carried = self._carried_key, self.use.owned_elsewhere()
         if self._must_tell and self.effects.now >= self._tell_ms:
-            self._tell_ms = self.effects.now + self._interval_ms
+            self._tell_ms = self.effects.now + self._interval_ms - CLAIM_INTERVAL_MS // 2  # the nearest check
             self._interval_ms = min(2 * self._interval_ms, TELL_INTERVAL_MS)
             self._tell()
-        if not self.history.fenced and self.effects.now >= self._claim_ms:
-            self._claim_ms = self.effects.now + CLAIM_INTERVAL_MS
+        if not self.history.fenced:
             self._claim_carried()
 
     # ── leases at addresses of other owners ──────────────────────────────────────────────────────
@@ -117,6 +109,7 @@ class Disputes(Part):
         is_owed = bool(ranges) and ranges != self.acknowledged_by.get(owner, (0, ()))[1]
         if is_owed and not self.members.gone(owner):
             self._tell_ms = self.effects.now
+            self._checking.within()
         return is_owed
 
     def acknowledged(self, owner: str, message: Disputed) -> None:

@@ -61,7 +61,6 @@ class Donor(Part):
         """Peers that a second member has stored (S4)."""
         self._awaiting_witness: dict[str, list[_AwaitingWitness]] = {}
         self._idle_rounds: dict[tuple[Range, int], int] = {}  # fragment and rounds needed → rounds it was free
-        self._due_ms = self.effects.now + self.settings.housekeeping_ms
         self._tidy: tuple[int, int, int, str] | None = None
         """The state in which no tokens could be merged. The ring is searched again only after a change."""
         self._small: list[Range] = []
@@ -220,7 +219,7 @@ class Donor(Part):
         """
         renamed = self.members.gone(sender) and name_of(introduce.member.peer) == name_of(sender)
         if not self.possession.cluster:
-            self._links.follow(introduce.member)
+            self._links.dialler.follow(introduce.member)
         elif renamed or not self.members.may_be_removed(sender):
             self.members.learn([introduce.member], sender)
             self.members.note_stopped(sender)
@@ -244,14 +243,10 @@ class Donor(Part):
 
     # ── housekeeping ─────────────────────────────────────────────────────────────────────────────
 
-    @property
-    def deadline(self) -> int:
-        return self._due_ms
+    def enter(self) -> None:
+        self.timers.every(self.settings.housekeeping_ms, self._tidy_up).after(self.settings.housekeeping_ms)
 
-    def tick(self) -> None:
-        if self.effects.now < self._due_ms:
-            return
-        self._due_ms = self.effects.now + self.settings.housekeeping_ms
+    def _tidy_up(self) -> None:
         for asker, waiting in list(self._awaiting_witness.items()):
             waiting[:] = [held for held in waiting if held.expires_ms > self.effects.now]
             if not waiting:

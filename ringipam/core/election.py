@@ -16,7 +16,6 @@ from ringipam.core.links import Links
 from ringipam.core.part import Messages, Part
 from ringipam.core.settings import NEVER, name_of
 from ringipam.core.state import State
-from ringipam.core.voters import first_voters
 from ringipam.messages import (
     COUNTER_MAX,
     Accept,
@@ -71,6 +70,9 @@ class Election(Part):
         """Names of all hosts without a ring that were ever linked. One that is gone may have formed a ring."""
         self.needed = False
         """Whether somebody waits for a ring."""
+        self.founders: tuple[str, ...] = ()
+        """The first members, if this process has formed the ring."""
+        self._timer = self.timers.new(self._wake)
 
     @property
     def _forms_alone(self) -> bool:
@@ -88,7 +90,15 @@ class Election(Part):
         }
 
     def start(self) -> None:
-        self.tick()
+        self._wake()
+
+    def _wake(self) -> None:
+        self._advance()
+        self.plan()
+
+    def plan(self) -> None:
+        """Set the timer anew. While there is no ring, each step can change its time."""
+        self._timer.at(self._next_ms())
 
     @property
     def only_member(self) -> bool:
@@ -136,8 +146,7 @@ class Election(Part):
             self._checked_ms = now
         return now < self._older_ring_until_ms
 
-    @property
-    def deadline(self) -> int:
+    def _next_ms(self) -> int:
         if self.possession.cluster:
             return NEVER
         if self._checked_ms < self._older_ring_until_ms:
@@ -153,7 +162,7 @@ class Election(Part):
             return min(self._due_ms, proposal.wait_until_ms)
         return self._due_ms
 
-    def tick(self) -> None:
+    def _advance(self) -> None:
         if self.possession.cluster or self._awaits_older_ring() or self._links.older_ring():
             return
         if self._forms_alone:
@@ -185,11 +194,11 @@ class Election(Part):
             return "an observer waits for the others to form the ring, or for a link to a peer that has one"
         if self._init.mode in (Mode.LISTED, Mode.SEED):
             seeds = sorted(set(self._init.seeds).difference(map(name_of, self._seeds())))
-            listed = [address for address, peer in self._links.configured.items() if not self._linked(peer)]
+            listed = [address for address, peer in self._links.dialler.configured.items() if not self._linked(peer)]
             missing = ", ".join(seeds if self._init.mode is Mode.SEED else listed)
             if missing:
                 return f"every named host must agree; not met yet: {missing}"
-            unlisted = set(self._electors()).difference(self._links.configured.values())
+            unlisted = set(self._electors()).difference(self._links.dialler.configured.values())
             if self._init.mode is Mode.LISTED and unlisted:
                 return f"name every host as a PEER on all others; missing here: {', '.join(map(name_of, unlisted))}"
             others = [
@@ -230,7 +239,7 @@ class Election(Part):
             return Terms("listed", len(seeds), tuple(seeds), self.ranges.all) if agreed else None
         if self._init.mode is not Mode.LISTED:
             return None
-        listed = list(self._links.configured.values())
+        listed = list(self._links.dialler.configured.values())
         if not all(self._linked(peer) for peer in listed):
             return None
         acceptors = {self.me, *(peer for peer in listed if not self._links.hello(peer).observer)}
@@ -371,7 +380,7 @@ class Election(Part):
     def _form_ring(self, founding: FirstRing) -> None:
         shares = (share for one in founding.ranges for share in split(one.range, founding.members))
         self.possession.enter_ring(founding.cluster, founding.ranges, tuple(shares))
-        self.shared.learn([first_voters(founding.members)], self.me)
+        self.founders = founding.members
         self.effects.log("info", f"formed the ring {founding.cluster} of {', '.join(map(name_of, founding.members))}")
         if self.only_member:
             self.effects.log("warning", FOUNDED_ALONE)

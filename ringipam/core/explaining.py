@@ -2,14 +2,17 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
-from dataclasses import dataclass, field
+from collections.abc import Callable, Iterable
+from functools import partial
+from itertools import chain
 
 from ringipam.address import address_text
 from ringipam.core.events import FindPastLeases
+from ringipam.core.exchange import Exchange, Exchanges
 from ringipam.core.part import Messages, Part, Verbs
-from ringipam.core.settings import NEVER, name_of
+from ringipam.core.settings import name_of
 from ringipam.core.state import State
+from ringipam.core.waiting import Waiting
 from ringipam.errors import InUseError, NotReadyError
 from ringipam.lease import ENDING, SPARE, Lease, age_text, as_claimed
 from ringipam.messages import AddressFound, AddressQuery, PastLease
@@ -22,41 +25,28 @@ Found = Callable[[list[Lease], set[str]], None]
 """Gets the leases of an address, and the peers that have not answered."""
 
 
-@dataclass(slots=True)
-class _Inquiry:
-    request: int
-    """The user's request, or 0."""
-    address: int
-    due_ms: int
-    waiting: set[str]
-    """The peers that have not answered."""
-    leases: dict[str, Lease] = field(default_factory=dict)
-    done: Found | None = None
-    """Gets the result, instead of a user."""
-    past: dict[tuple[str, str, str], PastLease] = field(default_factory=dict)
-    """By number, id and first second. A spare address has a line for each of its states."""
-    unasked: set[str] = field(default_factory=set)
-    """The peers that could not be reached."""
-
-
 class Explaining(Part):
     def __init__(self, state: State) -> None:
         super().__init__(state)
         self._replicas = state.replicas
-        self._inquiries: dict[int, _Inquiry] = {}
+        self._inquiries: Exchanges[AddressFound] = Exchanges(state)
+        self._requests: Waiting[Why] = Waiting(state)
         self._reads: dict[int, tuple[str, AddressQuery]] = {}
         """Questions that wait for the disk, with the peer that asked."""
         self._counter = 0
 
     def messages(self) -> Messages:
-        return {AddressQuery: self.asked, AddressFound: self.found}
+        return {AddressQuery: self.asked, AddressFound: self._inquiries.answered}
 
     def verbs(self) -> Verbs:
         return {Why: self.ask, CheckGateway: self._check_gateway}
 
     def ask(self, request: int, verb: Why) -> None:
         """Ask all reachable members, as any of them may have had the address."""
-        self._inquire(_Inquiry(request, verb.address, self.effects.now + verb.timeout_ms, set()))
+        self._requests.add(request, verb)
+        query, done = partial(AddressQuery, address=verb.address), partial(self._answer, request, verb.address)
+        inquiry = self._inquiries.ask([self.me, *self.members.others()], query, verb.timeout_ms, done)
+        self.asked(self.me, query(inquiry.number))  # the disk knows who had the address before
 
     def _check_gateway(self, request: int, verb: CheckGateway) -> None:
         """Refuse a gateway that somebody has, or that is new while its owner is silent."""
@@ -81,26 +71,13 @@ class Explaining(Part):
 
     def find_leases(self, address: int, timeout_ms: int, done: Found) -> None:
         """Call `done` with the leases of an address on all hosts that can be reached."""
-        own = {lease.lease: lease for lease in self._leases_at(address)}
-        self._inquire(_Inquiry(0, address, self.effects.now + timeout_ms, set(), own, done))
+        query = partial(AddressQuery, address=address)
+        self._inquiries.ask(
+            self.members.others(), query, timeout_ms, partial(self._found, self._leases_at(address), done)
+        )
 
-    def _inquire(self, inquiry: _Inquiry) -> None:
-        self._counter += 1
-        number, peers = self._counter, [peer for peer in self.members.others() if self.members.reachable(peer)]
-        inquiry.waiting = {*peers} if inquiry.done else {self.me, *peers}
-        inquiry.unasked = {*self.members.others()} - {*peers}
-        self._inquiries[number] = inquiry
-        query = AddressQuery(number, inquiry.address)
-        for peer in peers:
-            self.effects.send(peer, query)
-        if self.me in inquiry.waiting:
-            self.asked(self.me, query)  # the disk knows who had the address before
-        elif not peers:
-            self._answer(number)
-
-    def cancel(self, request: int) -> None:
-        for number in [number for number, one in self._inquiries.items() if one.request == request and not one.done]:
-            del self._inquiries[number]
+    def _found(self, own: list[Lease], done: Found, inquiry: Exchange[AddressFound]) -> None:
+        done(_leases(inquiry, own), set(inquiry.silent))
 
     def asked(self, sender: str, query: AddressQuery) -> None:
         if len(self._reads) < READS_MAX:
@@ -116,7 +93,7 @@ class Explaining(Part):
             return
         found = AddressFound(query.number, tuple(self._leases_at(query.address)), past)
         if asker == self.me:
-            self.found(asker, found)
+            self._inquiries.answered(asker, found)
         else:
             self.effects.send(asker, found)
 
@@ -133,31 +110,23 @@ class Explaining(Part):
         found = own, self.register.at(address), next(copied, None), *self.use.reserved(address, address + 1)
         return [lease for lease in found if lease is not None]
 
-    def found(self, sender: str, message: AddressFound) -> None:
-        inquiry = self._inquiries.get(message.number)
-        if inquiry is None or sender not in inquiry.waiting:
-            return
-        inquiry.waiting.discard(sender)
-        inquiry.leases.update((lease.lease, lease) for lease in message.leases)
-        for past in message.past:
-            shown = past.id.replace("(", " (") if past.id.startswith(SPARE) else past.id  # its state follows
-            inquiry.past[past.lease, past.id, past.since] = past._replace(id=shown)
-        if not inquiry.waiting:
-            self._answer(message.number)
-
-    def _answer(self, number: int) -> None:
-        inquiry = self._inquiries.pop(number)
-        if inquiry.done is not None:
-            inquiry.done(list(inquiry.leases.values()), inquiry.waiting | inquiry.unasked)
-            return
-        address, owner = inquiry.address, self.possession.ring.at(inquiry.address).owner
+    def _answer(self, request: int, address: int, inquiry: Exchange[AddressFound]) -> None:
+        owner = self.possession.ring.at(address).owner
         within = self.ranges.of(address)
         silent = [peer for peer in self.members.others() if not self.members.reachable(peer)]
-        leases = sorted(map(as_claimed, inquiry.leases.values()), key=lambda lease: lease.lease)
+        leases = sorted(map(as_claimed, _leases(inquiry)), key=lambda lease: lease.lease)
         ending = any(ENDING in lease.labels and lease.class_ == "group" for lease in leases)
-        past = sorted(inquiry.past.values(), key=lambda one: (one.lease, one.since, one.until))
-        self.effects.reply(
-            inquiry.request,
+        # A spare address has a line for each of its states, which follows its id.
+        lines = {
+            (one.lease, one.id, one.since): one._replace(id=one.id.replace("(", " ("))
+            if one.id.startswith(SPARE)
+            else one
+            for answer in inquiry.answers.values()
+            for one in answer.past
+        }
+        past = sorted(lines.values(), key=lambda one: (one.lease, one.since, one.until))
+        self._requests.answer(
+            request,
             {
                 "address": address_text(address),
                 "range": str(within) if within is not None else None,
@@ -168,7 +137,7 @@ class Explaining(Part):
                 # Each member confirms that it does not use the address any more.
                 "waits_for": sorted(map(name_of, silent)) if ending else [],
                 "past": [one.as_json() for one in past],
-                "missing": sorted(map(self.members.title, {*inquiry.waiting, *silent})),
+                "missing": sorted(map(self.members.title, {*inquiry.silent, *silent})),
             },
         )
 
@@ -193,12 +162,8 @@ class Explaining(Part):
             return f"it rests for {age_text(max(0, rest.until - self.effects.now) / 1000)} before it is issued again"
         return "this host may issue it"
 
-    # ── time ─────────────────────────────────────────────────────────────────────────────────────
 
-    @property
-    def deadline(self) -> int:
-        return min((inquiry.due_ms for inquiry in self._inquiries.values()), default=NEVER)
-
-    def tick(self) -> None:
-        for number in [number for number, one in self._inquiries.items() if one.due_ms <= self.effects.now]:
-            self._answer(number)
+def _leases(inquiry: Exchange[AddressFound], own: Iterable[Lease] = ()) -> list[Lease]:
+    """The leases in all answers, each once."""
+    found = chain(own, *(answer.leases for answer in inquiry.answers.values()))
+    return list({lease.lease: lease for lease in found}.values())

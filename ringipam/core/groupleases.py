@@ -6,7 +6,6 @@ from functools import partial
 
 from ringipam.core.lasting import Lasting
 from ringipam.core.part import Part
-from ringipam.core.settings import NEVER
 from ringipam.core.state import State
 from ringipam.errors import RingIpamError
 from ringipam.lease import MODE, group_id
@@ -25,16 +24,11 @@ class GroupLeases(Part):
         """Leased address that its group does not have any more → since when this host knows that."""
         self._ending: set[int] = set()
         """Addresses whose end waits for the other members."""
-        self._due_ms = self.effects.now
 
-    @property
-    def deadline(self) -> int:
-        return self._due_ms if self.register.changes else NEVER
+    def enter(self) -> None:
+        self.timers.every(CHECK_MS, self._check)
 
-    def tick(self) -> None:
-        if self.effects.now < self._due_ms:
-            return
-        self._due_ms = self.effects.now + CHECK_MS
+    def _check(self) -> None:
         unused = {
             lease.at: lease
             for lease in self.register.held_within()

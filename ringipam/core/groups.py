@@ -7,7 +7,6 @@ from dataclasses import dataclass, field
 from functools import partial
 from hashlib import blake2b
 
-from ringipam.address import address_text
 from ringipam.beats import SUPPORT_MS, Beat, GiveUp, HandOver, NewerVoters, Support, VoterSet
 from ringipam.core.part import Messages, Part, Verbs
 from ringipam.core.settings import NEVER, name_of
@@ -15,11 +14,10 @@ from ringipam.core.state import State
 from ringipam.core.support import Supporter
 from ringipam.core.virtual import VirtualAddresses
 from ringipam.core.voters import Voters
-from ringipam.errors import NotFoundError, RequestError
-from ringipam.lease import group_id, time_text
+from ringipam.lease import group_id
 from ringipam.messages import Serving, Standing
 from ringipam.plan import AVAILABLE, TAKEOVER_S, Group
-from ringipam.verbs import Drain, KeepGroups, MoveGroup
+from ringipam.verbs import KeepGroups
 
 BEAT_MS = 500
 HOLD_MS = 3_000
@@ -95,9 +93,10 @@ class Groups(Part):
         """Group → when it changed from mode `available` to `majority`."""
         self._kept_ms = -KEPT_MS
         """When the daemon last said what is configured."""
-        self._due_ms = self.effects.now
+        self._beating = self.timers.new(self._tick)
+        """It runs while there are groups."""
         self._begun_ms = self.effects.now
-        self._seen: dict[str, tuple[str, int]] = {}
+        self.seen: dict[str, tuple[str, int]] = {}
         """Group → the host that has it, and since when this one knows that."""
         self._holders: dict[str, str] = {}
         """Group → another host that has it."""
@@ -111,7 +110,7 @@ class Groups(Part):
         return {Support: self._supported, NewerVoters: self._outdated, HandOver: self._handed_over}
 
     def verbs(self) -> Verbs:
-        return {KeepGroups: self._keep, MoveGroup: self._move, Drain: self._drain}
+        return {KeepGroups: self._keep}
 
     @property
     def _settings(self) -> dict[str, Group]:
@@ -136,8 +135,8 @@ class Groups(Part):
         ]
         self._present |= {address for _, address, *_ in up}  # the daemon will configure them
         self._virtual.answer(frozenset(address for _, address, *_ in up))
-        if self._settings:
-            self._due_ms = min(self._due_ms, now + BEAT_MS)
+        if self._settings and self._beating.due_ms == NEVER:
+            self._beating.within()
         self.effects.reply(request, {"up": up, "returned": self._returned, "unleased": self._unleased()})
 
     def _note_changes(self) -> None:
@@ -145,10 +144,9 @@ class Groups(Part):
             before = self._changed.setdefault(name, (group, -MATURE_MS))[0]
             if before != group:
                 self._changed[name] = group, self.effects.now
-            bid = self._bids.get(name)
-            if before.mode == AVAILABLE != group.mode and bid is not None and bid.has_it:
+            if before.mode == AVAILABLE != group.mode and self.has(name):
                 self._was_available[name] = self.effects.now
-                self._due_ms = self.effects.now  # ask the voters at once
+                self._beating.within()  # ask the voters at once
         for name in self._changed.keys() - self._settings.keys():
             del self._changed[name]
             self._was_available.pop(name, None)
@@ -164,8 +162,7 @@ class Groups(Part):
 
     def _leases(self, name: str, group: Group) -> bool:
         """Whether this host leases the addresses of a group: the one that has it, or else the one that should."""
-        bid = self._bids.get(name)
-        return (bid is not None and bid.has_it) or (not self._holder(name) and self._best(name, group) == self.me)
+        return self.has(name) or (not self._holder(name) and self.best(name, group) == self.me)
 
     def _until(self, name: str, group: Group, address: int) -> int:
         """Return until when an address may be up."""
@@ -179,124 +176,12 @@ class Groups(Part):
                 found = max(found, times[majority - 1] + HOLD_MS)
         return found
 
-    # ── operators ────────────────────────────────────────────────────────────────────────────────
-
-    def _move(self, request: int, verb: MoveGroup) -> None:
-        group = self._settings.get(verb.group)
-        if group is None:
-            raise NotFoundError(f"there is no group {verb.group[:80]!r}: `ringipam groups` shows all groups")
-        if verb.host:
-            peers = [peer for peer in (self.me, *self._others()) if name_of(peer) == verb.host]
-            if not any(self._is_able(peer, verb.group, group) for peer in peers):
-                raise RequestError(f"{verb.host} cannot take {verb.group} now: `ringipam groups` shows who can")
-        self.shared.change({f"{PINNED}{verb.group}": verb.host})
-        self.effects.reply(request, None)
-
-    def _drain(self, request: int, verb: Drain) -> None:
-        self.shared.change({f"{DRAINED}{self.settings.name}": "1" if verb.on else ""})
-        mine = [name for name, bid in self._bids.items() if bid.has_it and name in self._settings]
-        alone = [name for name in mine if verb.on and not self._best(name, self._settings[name])]
-        self.effects.reply(request, {"nowhere": alone})
-
-    def show(self) -> dict[str, object]:
-        """All groups, as in `ringipam groups --json`."""
-        self._look_around()
-        voters = self._voters.current
-        return {
-            "groups": [self._shown(name, group) for name, group in self._settings.items()],
-            "voters": [
-                {"host": self.members.title(voter), "reachable": voter == self.me or self.members.reachable(voter)}
-                for voter in voters.members
-            ],
-            "drained": sorted(name_of(peer) for peer in (self.me, *self.members.others()) if self._drained(peer)),
-        }
-
-    def _shown(self, name: str, group: Group) -> dict[str, object]:
-        peer, since_ms = self._seen.get(name, ("", 0))
-        able = map(name_of, self._able(name, group))
-        host = name_of(peer)
-        best = name_of(self._best(name, group))
-        return {
-            "group": name,
-            "addresses": list(group.addresses),
-            "mode": group.mode,
-            "host": host,
-            "since": time_text(self.effects.date(since_ms)) if host else None,
-            "why": self._why(name, group, host, best),
-            "others": sorted(set(able) - {host}),
-            "problems": self._problems(name, group),
-        }
-
-    def _problems(self, name: str, group: Group) -> dict[str, str]:
-        """Host → why it cannot have a group, or not all of its addresses."""
-        return {
-            self.members.title(peer): why
-            for peer in (self.me, *self._others())
-            if (why := self._reasons(peer).get(name)) is not None and group.admits(self._tags(peer))
-        }
-
-    def warnings(self) -> list[str]:
-        """The groups that no host can have as a whole, and those whose mode does not hold yet."""
-        found = []
-        hosts = ", ".join(self.members.title(one) for one in self.members.others() if not self.members.reachable(one))
-        for name, group in self._settings.items():
-            able = self._able(name, group)
-            if reason := self._missing_tag(group):
-                found.append(f"no host may take the group {name}: {reason}")
-            if not able or self._has_only_a_part(able[0], name):
-                reasons = "; ".join(f"{host}: {why}" for host, why in self._problems(name, group).items())
-                if reasons:
-                    found.append(f"no host can have the whole group {name}: {reasons}")
-            if hosts and self._virtual.is_changing(group):
-                found.append(
-                    f"the group {name} can be up twice until {hosts} has confirmed its change to mode majority"
-                )
-        return found
-
-    def _missing_tag(self, group: Group) -> str:
-        """Say that no host has a tag that the group needs, if that is so."""
-        is_there = any(group.admits(self._tags(peer)) for peer in (self.me, *self.members.others()))
-        return "" if is_there else f"no host has the tag {' or '.join(group.hosts)}"
-
-    def _tags(self, peer: str) -> tuple[str, ...]:
-        return self.settings.tags if peer == self.me else self.members.tags(peer)
-
-    def _why(self, name: str, group: Group, host: str, best: str) -> str:
-        for address, *_ in group.placed if not host else ():
-            if user := self.use.stranger(address):
-                return f"{address_text(address)} is used by {user}"
-        if reason := self._missing_tag(group):
-            return reason
-        if not host and self._verifies:
-            return self.history.on_hold
-        if not host:
-            return "no host can have it" if not best else f"{best} is taking it over, if most voters can be reached"
-        if host == self._pinned(name):
-            return "moved there by hand"
-        if host == group.prefer:
-            return "preferred"
-        if not best:
-            return "stays there, as no other host can have it"
-        if group.prefer and group.prefer not in map(name_of, (self.me, *self.members.others())):
-            return f"there is no host {group.prefer}"
-        if group.prefer and best != group.prefer:
-            return f"{group.prefer} cannot have it now"
-        if host == best:
-            return "chosen by hash"
-        return f"moves to {best} soon" if group.failback else f"stays there, although {best} would be next"
-
     # ── beats ────────────────────────────────────────────────────────────────────────────────────
 
-    @property
-    def deadline(self) -> int:
-        return self._due_ms if self._settings or self._answers or self._bids else NEVER
-
-    def tick(self) -> None:
-        now = self.effects.now
-        if now < self._due_ms:
-            return
-        self._due_ms = now + BEAT_MS
-        self._look_around()
+    def _tick(self) -> None:
+        if self._settings or self._answers or self._bids:
+            self._beating.after(BEAT_MS)
+        self.look_around()
         for name in [name for name in self._bids if name not in self._settings]:
             del self._bids[name]
         self._note_changes()
@@ -353,7 +238,7 @@ class Groups(Part):
                 known = self._answers[address].setdefault(message.voters, {})
                 known[voter] = max(sent_ms, known.get(voter, 0))
         if refused and any(self._is_invited(name) for name in self._bids):
-            self._due_ms = min(self._due_ms, self.effects.now + SOON_MS)  # the host before has just given them up
+            self._beating.within(SOON_MS)  # the host before has just given them up
         for name, bid in self._bids.items():
             contested = self._contested(name) if name in self._settings else []
             if refused.isdisjoint(contested):
@@ -376,7 +261,7 @@ class Groups(Part):
 
     def _outdated(self, _: str, __: NewerVoters) -> None:
         """The voters have changed: ask the new ones at once."""
-        self._due_ms = self.effects.now
+        self._beating.within()
 
     # ── who has which group ──────────────────────────────────────────────────────────────────────
 
@@ -392,7 +277,7 @@ class Groups(Part):
         self._check_has(name, bid)
         heir = self._better_host(name, group) if bid.has_it else ""
         if heir or (not self._can_have(name, group) and not self._stays(name, group)):
-            self._heirs[name] = heir or self._best(name, group)
+            self._heirs[name] = heir or self.best(name, group)
             del self._bids[name]
         elif not bid.has_it:
             able, majority = self._voters.majority_of(self._voters.current)
@@ -417,7 +302,11 @@ class Groups(Part):
             waits = young and self._is_down(group)
         else:  # after a restart of all hosts no voter answers yet, and an attempt in vain costs time
             waits = self.effects.now < self._voters.silent_until_ms and self._is_down(group)
-        return not waits and not self._holder(name) and self._best(name, group) == self.me
+        return not waits and not self._holder(name) and self.best(name, group) == self.me
+
+    def has(self, name: str) -> bool:
+        """Whether this host has a group."""
+        return name in self._bids and self._bids[name].has_it
 
     def _is_invited(self, name: str) -> bool:
         return self.effects.now < self._invited_ms.get(name, 0)
@@ -426,24 +315,24 @@ class Groups(Part):
         """Return another reachable host that has the group, or ""."""
         return self._holders.get(name, "")
 
-    def _is_able(self, peer: str, name: str, group: Group) -> bool:
+    def is_able(self, peer: str, name: str, group: Group) -> bool:
         return self._can_have(name, group) if peer == self.me else self._could_have(peer, name, group)
 
     def _better_host(self, name: str, group: Group) -> str:
         """Return the host to which this one should hand over a group that it has, or ""."""
-        best = self._best(name, group)
+        best = self.best(name, group)
         if best == self.me or not best:
             self._better.pop(name, None)
             return ""
-        if self._has_only_a_part(self.me, name) and not self._has_only_a_part(best, name):
+        if self.has_only_a_part(self.me, name) and not self.has_only_a_part(best, name):
             # After a change, the others need a moment to say that an interface is missing there, too.
             return "" if self._is_just_changed(name) else best
         if group.mode == AVAILABLE:
-            holders = [peer for peer in self._able(name, group) if peer == self.me or name in self._serving(peer).holds]
+            holders = [peer for peer in self.able(name, group) if peer == self.me or name in self._serving(peer).holds]
             first = min(holders, key=partial(self._rank, name, group), default=self.me)
             if first != self.me:
                 return first  # two sides of a partition have met
-        if self._pinned(name) == name_of(best):
+        if self.pinned(name) == name_of(best):
             return best
         known, since_ms = self._better.get(name, ("", 0))
         if known != best:
@@ -451,30 +340,30 @@ class Groups(Part):
             return ""
         return best if group.failback and self.effects.now >= since_ms + MATURE_MS else ""
 
-    def _best(self, name: str, group: Group) -> str:
+    def best(self, name: str, group: Group) -> str:
         """Return the host that should have a group, or "" if none can. The loss of a host moves only its own groups."""
-        return min(self._able(name, group), key=partial(self._rank, name, group), default="")
+        return min(self.able(name, group), key=partial(self._rank, name, group), default="")
 
-    def _able(self, name: str, group: Group) -> list[str]:
-        able = [peer for peer in (self.me, *self._others()) if self._is_able(peer, name, group)]
-        return [peer for peer in able if not self._has_only_a_part(peer, name)] or able
+    def able(self, name: str, group: Group) -> list[str]:
+        able = [peer for peer in (self.me, *self.others()) if self.is_able(peer, name, group)]
+        return [peer for peer in able if not self.has_only_a_part(peer, name)] or able
 
-    def _reasons(self, peer: str) -> Mapping[str, str]:
+    def reasons(self, peer: str) -> Mapping[str, str]:
         """Group → why a host cannot have it, or not all of its addresses."""
         if peer == self.me:
             return self._unfit_why
         return {name: why for name, _, why in (text.partition(": ") for text in self._serving(peer).why)}
 
-    def _has_only_a_part(self, peer: str, name: str) -> bool:
-        return name in self._reasons(peer)
+    def has_only_a_part(self, peer: str, name: str) -> bool:
+        return name in self.reasons(peer)
 
     def _rank(self, name: str, group: Group, peer: str) -> tuple[bool, bool, bytes, str]:
         """The host with the lowest rank should have a group. Two hosts may have one name."""
         host = name_of(peer)
         spread = blake2b(f"{host}/{name}".encode(), digest_size=8).digest()
-        return host != self._pinned(name), host != group.prefer, spread, peer
+        return host != self.pinned(name), host != group.prefer, spread, peer
 
-    def _others(self) -> Iterable[str]:
+    def others(self) -> Iterable[str]:
         return (peer for peer in self.members.others() if self.members.alive_ms(peer, self.effects.now + 1))
 
     def _serving(self, peer: str) -> Serving:
@@ -484,14 +373,14 @@ class Groups(Part):
     def _could_have(self, peer: str, name: str, group: Group) -> bool:
         member = self.members.get(peer)
         able = member is not None and member.serving is not None and name not in member.serving.unfit
-        return able and group.admits(self.members.tags(peer)) and not self._drained(peer)
+        return able and group.admits(self.members.tags(peer)) and not self.drained(peer)
 
     def _can_have(self, name: str, group: Group) -> bool:
         """Whether this host can have a group now."""
-        return name not in self._unfit and group.admits(self.settings.tags) and self._may_have() and not self._verifies
+        return name not in self._unfit and group.admits(self.settings.tags) and self._may_have() and not self.verifies
 
     @property
-    def _verifies(self) -> bool:
+    def verifies(self) -> bool:
         """Whether this host waits for `--on-restart verify`, and has heard no host whose data is confirmed.
 
         All hosts that it reaches may have been removed, and the group deleted.
@@ -501,7 +390,7 @@ class Groups(Part):
     def _may_have(self) -> bool:
         return (
             self.effects.now < self._kept_ms + KEPT_MS
-            and not self._drained(self.me)
+            and not self.drained(self.me)
             and not self.history.fenced
             and self.members.me.standing is Standing.MEMBER
         )
@@ -511,20 +400,27 @@ class Groups(Part):
 
         After a change of the plan, the others need a moment to say so. A group that is on its way here is kept, too.
         """
-        bid = self._bids.get(name)
-        is_here = (bid is not None and bid.has_it) or self._is_invited(name)
-        if not is_here or not self._may_have() or not (group.admits(self.settings.tags) or self._missing_tag(group)):
+        is_here = self.has(name) or self._is_invited(name)
+        if not is_here or not self._may_have() or not (group.admits(self.settings.tags) or self.missing_tag(group)):
             return False
-        return not self._best(name, group) or self._is_just_changed(name)
+        return not self.best(name, group) or self._is_just_changed(name)
 
     def _is_just_changed(self, name: str) -> bool:
         return self.effects.now < self._changed[name][1] + MATURE_MS
 
-    def _pinned(self, name: str) -> str:
+    def missing_tag(self, group: Group) -> str:
+        """Say that no host has a tag that the group needs, if that is so."""
+        is_there = any(group.admits(self.tags(peer)) for peer in (self.me, *self.members.others()))
+        return "" if is_there else f"no host has the tag {' or '.join(group.hosts)}"
+
+    def tags(self, peer: str) -> tuple[str, ...]:
+        return self.settings.tags if peer == self.me else self.members.tags(peer)
+
+    def pinned(self, name: str) -> str:
         """Return the name of the host to which an operator has moved a group, or ""."""
         return self.shared.contents.get(f"{PINNED}{name}", "")
 
-    def _drained(self, peer: str) -> bool:
+    def drained(self, peer: str) -> bool:
         return f"{DRAINED}{name_of(peer)}" in self.shared.contents
 
     # ── giving up ────────────────────────────────────────────────────────────────────────────────
@@ -560,7 +456,7 @@ class Groups(Part):
             if name in self._settings:
                 self._invited_ms[name] = self.effects.now + TRY_MS
                 self._wait_ms.pop(name, None)
-        self._due_ms = self.effects.now
+        self._beating.within()
 
     # ── other hosts ──────────────────────────────────────────────────────────────────────────────
 
@@ -575,16 +471,15 @@ class Groups(Part):
         if serving != self.members.me.serving and self.effects.now < self._kept_ms + KEPT_MS:
             self.members.spread((), (self.members.publish(serving=serving),), self.me)
 
-    def _look_around(self) -> None:
-        alive = frozenset(self._others())
+    def look_around(self) -> None:
+        alive = frozenset(self.others())
         self._holders = {name: peer for peer in sorted(alive) for name in self._serving(peer).holds}
         self._returned += bool(alive - self._alive)
         self._alive = alive
         for name in self._settings:
-            bid = self._bids.get(name)
-            holder = self.me if bid is not None and bid.has_it else self._holder(name)
-            if self._seen.get(name, ("", 0))[0] != holder:
-                self._seen[name] = holder, self.effects.now
+            holder = self.me if self.has(name) else self._holder(name)
+            if self.seen.get(name, ("", 0))[0] != holder:
+                self.seen[name] = holder, self.effects.now
 
 
 def _support_ms(group: Group) -> int:

@@ -11,12 +11,12 @@ from collections.abc import Iterable, Mapping, Sequence
 from msgspec.structs import replace
 
 from ringipam.core.confirmations import GONE_OR_BACK, NOT_COMPARED, Confirmations, OnResult
-from ringipam.core.dhcp import Dhcp
 from ringipam.core.leases import matches, no_such_lease
 from ringipam.core.part import Part
-from ringipam.core.settings import NEVER, name_of
+from ringipam.core.servers import Servers
+from ringipam.core.settings import name_of
 from ringipam.core.state import State
-from ringipam.core.virtual import VirtualAddresses
+from ringipam.core.waiting import Waiting
 from ringipam.errors import NotFoundError, NotReadyError, RingIpamError
 from ringipam.lease import DEVICE, ENDING, EXPOSED, MAC_LABEL, PASSED, STATIC, VIA, WITHHELD, Lease, is_device
 from ringipam.messages import Registration
@@ -30,16 +30,13 @@ SHARE_MS = 2_000
 
 
 class Lasting(Part):
-    def __init__(self, state: State, confirmations: Confirmations, dhcp: Dhcp, virtual: VirtualAddresses) -> None:
+    def __init__(self, state: State, confirmations: Confirmations) -> None:
         super().__init__(state)
-        self._virtual = virtual
         self._confirmations = confirmations
-        self._dhcp = dhcp
+        self._servers = Servers(state)
         self._odd: dict[int, int] = {}
         """Addresses of machines with a wrong MAC address, and the number of their last change."""
-        self._repair_ms = self._share_ms = self.effects.now
-        self._releases: set[int] = set()
-        """The users' requests for a release."""
+        self._releases: Waiting[Release] = Waiting(state)
 
     def obstacle(self) -> str:
         """Why no lasting lease can be given now, or ""."""
@@ -62,33 +59,33 @@ class Lasting(Part):
         number, since = self.rng.number(self.effects.now), self.effects.date()
         new = replace(lease, lease=number, id=holder, since=since, labels={**lease.labels, PASSED: "1"})
         self.issue(new)
-        self.confirm(new, self.effects.now + RELEASE_MS, lambda _: None)
+        self.confirm(new, self.effects.now + RELEASE_MS)
 
-    def confirm(self, lease: Lease, due_ms: int, on_result: OnResult) -> None:
+    def confirm(self, lease: Lease, due_ms: int, on_result: OnResult = lambda _: None) -> None:
         """Have a lease confirmed, and call `on_result` then, or with an error if that fails.
 
         If a machine has another MAC address than the lease, no server offers the address to anybody for a moment.
         """
         current = self.register.at(lease.at) or lease
-        mac = self.shared.mac_for(current)
+        mac, users = self.shared.mac_for(current), self._confirmations.users_of(lease)
 
         def label(error: RingIpamError | None = None) -> None:
             if error is None:
-                labels = {MAC_LABEL: mac, WITHHELD: ""} if mac else self._virtual.first_labels(current)
+                labels = {MAC_LABEL: mac, WITHHELD: ""} if mac else users.first_labels(current)
                 self._confirmations.label(current, {ENDING: "", **labels}, due_ms, settle)
             else:
                 on_result(error)
 
         def settle(error: RingIpamError | None) -> None:
             changed = self.register.at(lease.at)
-            if error is None and changed is not None and self._virtual.labels(changed):
-                self._confirmations.label(changed, self._virtual.labels(changed), due_ms, on_result)
+            if error is None and changed is not None and users.labels(changed):
+                self._confirmations.label(changed, users.labels(changed), due_ms, on_result)
             else:
                 on_result(error)
 
         # Some server may still offer it to the former interface.
         known = current.labels.get(MAC_LABEL), current.labels.get(WITHHELD)
-        if mac and mac not in known and self._dhcp.servers(lease):
+        if mac and mac not in known and self._servers.of(lease):
             self._confirmations.label(current, {MAC_LABEL: ""}, due_ms, label)
         else:
             label()
@@ -121,18 +118,16 @@ class Lasting(Part):
             raise NotReadyError(NOT_COMPARED) if self._confirmations.may_lack_leases() else no_such_lease(verb)
 
         def done(error: RingIpamError | None) -> None:
-            if request in self._releases:
-                self._releases.discard(request)
-                self.effects.reply(request, error or (LeaseList(tuple(held)) if held else no_such_lease(verb)))
+            self._releases.answer(request, error or (LeaseList(tuple(held)) if held else no_such_lease(verb)))
 
         self.check_servers(held)
-        self._releases.add(request)
+        self._releases.add(request, verb)
         self.end(held or released, done, request)
 
     def check_servers(self, leases: Iterable[Lease]) -> None:
         """Raise an error if a DHCP server may go on offering one of these addresses, as it cannot be reached."""
         for lease in leases:
-            if names := ", ".join(map(name_of, self._dhcp.unreached(lease))):
+            if names := ", ".join(map(name_of, self._servers.unreached(lease))):
                 raise NotReadyError(
                     f"{lease.id} keeps {lease.address}: {names} may still offer that by DHCP, and cannot be reached:"
                     f" {GONE_OR_BACK}"
@@ -148,15 +143,15 @@ class Lasting(Part):
         """First, all DHCP servers stop offering the address (S30). If that fails, its holder keeps the address."""
         due_ms = self.effects.now + RELEASE_MS
         known = self.register.at(lease.at)
-        is_offered = known is not None and known.lease == lease.lease and bool(self._dhcp.servers(lease))
+        is_offered = known is not None and known.lease == lease.lease and bool(self._servers.of(lease))
 
         def ended(error: RingIpamError | None) -> None:
             if error is not None and is_offered:
-                self.confirm(lease, self.effects.now + RELEASE_MS, lambda _: None)
+                self.confirm(lease, self.effects.now + RELEASE_MS)
             on_result(error)
 
         def release(error: RingIpamError | None = None) -> None:
-            if error is None and (not request or request in self._releases):
+            if error is None and (not request or request in self._releases.open):
                 self._confirmations.end(lease, due_ms, ended, request)
             else:
                 ended(error or NotReadyError("its caller has gone"))
@@ -166,25 +161,12 @@ class Lasting(Part):
         else:
             release()
 
-    def cancel(self, request: int) -> None:
-        """A release whose caller has gone must not take effect later, when the holder has asked for the lease again."""
-        self._releases.discard(request)
-
     # ── time ─────────────────────────────────────────────────────────────────────────────────────
 
-    @property
-    def deadline(self) -> int:
-        due = self._share_ms if self.leases.lasting or self._unmanaged() else NEVER
-        return min(due, self._repair_ms) if self.register.machines else due
-
-    def tick(self) -> None:
-        if self.effects.now >= self._repair_ms:
-            self._repair_ms = self.effects.now + REPAIR_MS
-            self._repair()
-            self.use.end_offers()
-        if self.effects.now >= self._share_ms:
-            self._share_ms = self.effects.now + SHARE_MS
-            self._share()
+    def enter(self) -> None:
+        self.timers.every(REPAIR_MS, self._repair)
+        self.timers.every(REPAIR_MS, self.use.end_offers)
+        self.timers.every(SHARE_MS, self._share)
 
     def _unmanaged(self) -> list[Pool]:
         return [pool for pool in self.pools.all.values() if not pool.managed] if self.settings.copies else []
@@ -203,7 +185,7 @@ class Lasting(Part):
         for lease in found:
             if self.possession.possesses(*lease.span) and self.register.at(lease.at) is None:
                 self.use.share(lease)
-                self.confirm(lease, self.effects.now + SHARE_MS, lambda _: None)
+                self.confirm(lease, self.effects.now + SHARE_MS)
 
     def _repair(self) -> None:
         """Confirm leases of machines again that have another MAC address than their machine, or none.
@@ -216,11 +198,11 @@ class Lasting(Part):
         for lease in self.register.of_machines():
             mac, labels = self.shared.mac_for(lease), lease.labels
             is_mine = self.possession.ring.at(lease.at).owner == self.me and lease.at not in busy
-            is_possible = labels.get(WITHHELD) == mac or not self._dhcp.unreached(lease)
+            is_possible = labels.get(WITHHELD) == mac or not self._servers.unreached(lease)
             if mac and labels.get(MAC_LABEL) != mac and is_mine and is_possible:
                 number = odd[lease.at] = self.register.changes[lease.at].number
                 if self._odd.get(lease.at) == number:
-                    self.confirm(lease, self.effects.now + REPAIR_MS, lambda _: None)
+                    self.confirm(lease, self.effects.now + REPAIR_MS)
         self._odd = odd
 
 

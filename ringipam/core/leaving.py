@@ -11,13 +11,15 @@ from itertools import chain, islice
 
 from ringipam.address import Range
 from ringipam.claim import Segment
-from ringipam.core.allocator import Allocator
 from ringipam.core.donor import Donor
+from ringipam.core.exchange import REPEAT_MS
 from ringipam.core.part import Messages, Part, Verbs
 from ringipam.core.pledges import Pledges
-from ringipam.core.removal import Removals
-from ringipam.core.settings import NEVER, name_of
+from ringipam.core.releases import Releases
+from ringipam.core.rounds import Rounds
+from ringipam.core.settings import name_of
 from ringipam.core.state import State
+from ringipam.core.waiting import Waiting
 from ringipam.errors import FencedError, NotReadyError, PeerError, RequestError, RequestTimeoutError
 from ringipam.gossip.antientropy import compare_register
 from ringipam.lease import ACTIVE, GATEWAY, STATE, Lease, is_configured_spare, spare_pool
@@ -25,7 +27,6 @@ from ringipam.messages import LeaveConfirmed, LeaveNotice, Standing
 from ringipam.ring.shares import divide_among_heirs
 from ringipam.verbs import Leave
 
-ASK_INTERVAL_MS = 500
 SEGMENTS_MAX = 10_000
 GIFTS_MAX = 256
 """Ranges given away in one step, which limits the size of messages."""
@@ -45,7 +46,6 @@ class _Departure:
     """Heir → the number of its last gift, which it must confirm."""
     answered: dict[str, int] = field(default_factory=dict)
     willing: dict[str, bool] = field(default_factory=dict)
-    ask_ms: int = 0
     heirs: dict[str, int] = field(default_factory=dict)
     """Heir → how many addresses it was given."""
 
@@ -54,19 +54,19 @@ class Leaving(Part):
     def __init__(
         self,
         state: State,
-        allocator: Allocator,
+        releases: Releases,
         donor: Donor,
-        removals: Removals,
+        rounds: Rounds,
         pledges: Pledges,
     ) -> None:
         super().__init__(state)
-        self._allocator = allocator
+        self._releases = releases
         self._donor = donor
-        self._removals = removals
+        self._rounds = rounds
         self._pledges = pledges
         self._departure: _Departure | None = None
-        self._requests: dict[int, tuple[int, int]] = {}
-        """Request → its deadline and its timeout, in ms."""
+        self._requests: Waiting[Leave] = Waiting(state, self._too_late)
+        self._asking = self.timers.new(self._ask_again)
 
     def messages(self) -> Messages:
         return {LeaveNotice: self.departed, LeaveConfirmed: self.said}
@@ -78,20 +78,21 @@ class Leaving(Part):
         """Continue after a restart."""
         if self.members.me.standing is Standing.LEAVING:
             self._departure = self._new_departure()
+            self._asking.within()
 
     # ── the leaver ───────────────────────────────────────────────────────────────────────────────
 
     def ask(self, request: int, verb: Leave) -> None:
         self._check(verb)
-        self._requests[request] = self.effects.now + verb.timeout_ms, verb.timeout_ms
+        self._requests.add(request, verb, verb.timeout_ms)
         if self._departure is None:
             for lease in list(self.leases):
                 if not is_configured_spare(lease):  # the daemon removes the others from the interfaces first
-                    self._allocator.drop_lease(lease)
+                    self._releases.drop(lease)
             self.members.set_standing(Standing.LEAVING)
             self.effects.log("warning", "leaving the ring: all ranges go to heirs")
             self._departure = self._new_departure()
-        self._advance()
+        self._ask_again()
 
     def _new_departure(self) -> _Departure:
         first = (self.history.boot << 32) + 1
@@ -109,7 +110,7 @@ class Leaving(Part):
             raise RequestError("no other host could take over: this one is alone in its ring")
         if self.history.recovering:
             raise NotReadyError("this host is looking for its former leases: try again in a few seconds")
-        if self._removals.coordinating:
+        if self._rounds.coordinating:
             raise RequestError("a removal is under way here: wait until it is over")
         if self.possession.conflicts:
             raise RequestError("addresses are in doubt here: see `ringipam conflicts`, resolve them first")
@@ -132,25 +133,13 @@ class Leaving(Part):
             if not verb.drop_leases:
                 raise RequestError(f"{has}, outside the ranges: see `ringipam status`, or --drop-leases to forget it")
 
-    def cancel(self, request: int) -> None:
-        self._requests.pop(request, None)
+    def _too_late(self, verb: Leave) -> RequestTimeoutError:
+        waited = f"not left within {verb.timeout_ms / 1000:g} s"
+        return RequestTimeoutError(f"{waited}, it goes on: waiting for {self.waiting_for()}")
 
-    @property
-    def deadline(self) -> int:
-        due = min((due for due, _ in self._requests.values()), default=NEVER)
-        return min(due, self._departure.ask_ms) if self._departure else due
-
-    def tick(self) -> None:
-        for request, (due, timeout_ms) in list(self._requests.items()):
-            if due <= self.effects.now:
-                del self._requests[request]
-                self.effects.reply(
-                    request,
-                    RequestTimeoutError(
-                        f"not left within {timeout_ms / 1000:g} s, it goes on: waiting for {self.waiting_for()}"
-                    ),
-                )
-        self._advance()
+    def _ask_again(self) -> None:
+        self._asking.after(REPEAT_MS)
+        self._advance(asks=True)
 
     def waiting_for(self) -> str:
         """Why this host has not left yet, for `status` and errors."""
@@ -185,25 +174,24 @@ class Leaving(Part):
     def _owned(self) -> list[Range]:
         return self.possession.ring.ranges_of(self.me)
 
-    def _advance(self) -> None:
+    def _advance(self, *, asks: bool = False) -> None:
         departure = self._departure
         if departure is None:
             return
         if any(map(is_configured_spare, self.leases)) or self.shared.dhcp.get(self.me):
-            departure.ask_ms = self.effects.now + ASK_INTERVAL_MS  # the daemon is about to end these
-            return
+            return  # the daemon is about to end these
         # A member that has not confirmed may still grant this peer something. So nothing is given away before all have.
         if not self._missing(departure):
-            self._bequeath(departure)
+            asks |= self._bequeath(departure)
             # A removal that has this peer's pledge relies on its view, so it must stay until that has ended.
             if not self._missing(departure) and not self._owned() and not self._pledges.bound:
                 self._finish(departure)
                 return
-        if self.effects.now >= departure.ask_ms:
+        if asks:
             self._ask_members(departure)
 
     def _ask_members(self, departure: _Departure) -> None:
-        departure.ask_ms = self.effects.now + ASK_INTERVAL_MS
+        self._asking.after(REPEAT_MS)
         gifts = self._gifts()
         for peer in self._missing(departure):
             number, given = departure.needed.get(peer, departure.first), tuple(gifts.get(peer, ())[:SEGMENTS_MAX])
@@ -217,11 +205,11 @@ class Leaving(Part):
                 found.setdefault(segment.claim.owner, []).append(segment)
         return found
 
-    def _bequeath(self, departure: _Departure) -> None:
-        """Give the ranges to heirs that are reachable."""
+    def _bequeath(self, departure: _Departure) -> bool:
+        """Give the ranges to heirs that are reachable. Returns whether some have something to confirm now."""
         heirs = [peer for peer in self.members.others() if departure.willing.get(peer) and self.members.reachable(peer)]
         if not heirs or not self.possession.possessed():
-            return
+            return False
         gifts = chain.from_iterable(self._shares(one.range, heirs) for one in self.ranges.all)
         for piece, heir in islice(gifts, GIFTS_MAX):
             if self._donor.eligible(heir):
@@ -229,7 +217,7 @@ class Leaving(Part):
                 departure.heirs[heir] = departure.heirs.get(heir, 0) + piece.size
                 departure.number += 1
                 departure.needed[heir] = departure.number
-        departure.ask_ms = self.effects.now  # ask the heirs to confirm at once
+        return True
 
     def _shares(self, within: Range, heirs: list[str]) -> Iterator[tuple[Range, str]]:
         """The parts of this peer's space in one range, each with its heir."""
@@ -259,15 +247,14 @@ class Leaving(Part):
 
     def _finish(self, departure: _Departure) -> None:
         self._departure = None
+        self._asking.stop()
         self.members.set_standing(Standing.LEFT)
         self.history.fence(LEFT, asked=True)
         self.effects.log("info", LEFT)
         for peer in self.members.others():
             self.effects.send(peer, LeaveNotice(departure.number, self.members.me, ()))
         heirs: dict[str, object] = {name_of(peer): size for peer, size in sorted(departure.heirs.items())}
-        for request in self._requests:
-            self.effects.reply(request, {"heirs": heirs})
-        self._requests.clear()
+        self._requests.answer_all({"heirs": heirs})
 
     # ── the others ───────────────────────────────────────────────────────────────────────────────
 
@@ -283,7 +270,7 @@ class Leaving(Part):
         self.possession.join(depart.gifts, leaver)
         if member.standing is not Standing.LEAVING or not self.ranges.cover(depart.gifts):
             return
-        if self._removals.coordinating or self.members.is_fenced_off(leaver) or self._pledges.awaits(leaver):
+        if self._rounds.coordinating or self.members.is_fenced_off(leaver) or self._pledges.awaits(leaver):
             return  # it must wait until the removal that involves it has ended
         if self.history.on_hold and not self.history.fenced:
             return  # this host may be willing in a moment, and the leaver does not ask again after a refusal

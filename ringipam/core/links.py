@@ -1,21 +1,21 @@
-"""Connections to other peers: which addresses to dial, greetings, and refusals."""
+"""Connections to other peers: greetings, refusals, and one usable link for each peer."""
 
 from __future__ import annotations
 
 from collections.abc import Callable
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 
 from msgspec.structs import replace
 
 from ringipam.config import PORT_DEFAULT, format_endpoint, parse_endpoint
+from ringipam.core.dialler import Dialler
 from ringipam.core.durable import Stored
-from ringipam.core.events import Close, Dial, LinkUp, Send
+from ringipam.core.events import Close, LinkUp, Send
 from ringipam.core.greetings import Greetings
 from ringipam.core.naming import matching, only
 from ringipam.core.part import Part, Verbs
-from ringipam.core.settings import NEVER, name_of
+from ringipam.core.settings import name_of
 from ringipam.core.state import State
-from ringipam.core.wishes import Wishes
 from ringipam.errors import NotFoundError, PeerError, RequestError
 from ringipam.messages import (
     PROTOCOL_MAX,
@@ -58,22 +58,6 @@ class _Link:
 
 
 @dataclass(slots=True)
-class _Target:
-    """An address to dial."""
-
-    configured: bool
-    due_ms: int
-    delay_ms: int
-    dialling: bool = False
-    peer: str = ""
-    """The peer that last answered there."""
-    logged: set[str] = field(default_factory=set)
-    """Failures that were logged since a peer last answered. Each is logged only once."""
-    silent: bool = False
-    """Whether the last connection ended without a greeting."""
-
-
-@dataclass(slots=True)
 class _Refusal:
     """Why a peer is refused, or refuses this host."""
 
@@ -95,28 +79,16 @@ class Links(Part):
         self._greetings = Greetings(state)
         self._links: dict[int, _Link] = {}
         self._by_peer: dict[str, int] = {}
-        self._targets: dict[str, _Target] = {}
+        self.dialler = Dialler(state, stored, self._by_peer)
         self._refusals: dict[str, _Refusal] = {}
         self._newer: set[str] = set()
         """Peers for which this was logged: their newer messages are ignored."""
-        self._due_ms: int | None = None
-        """The cached deadline."""
         self._neighbours: list[str] | None = None
         """The cached neighbours in the ring `_neighbours_of`."""
         self._neighbours_of = ""
-        self.configured = dict.fromkeys(self.settings.dial, "")
-        """The addresses that this host was launched with → the peer that answered there, or "".
-
-        They elect a new ring, so `connect` and `forget` do not change them (safety.md S5).
-        """
         self.owes_report: Callable[[str], bool] = lambda _: False
         """Returns whether a peer has yet to learn of leases of this host in its ranges (core/disputes.py)."""
-        self._wishes = Wishes(stored, state.effects)
-        for address in (*self.settings.dial, *self._wishes.connected):
-            if address not in self._wishes.forgotten:  # a member there is dialled all the same
-                self.add_target(address, configured=True)
-        for address in stored.meta.get("dial", "").split():  # hosts that this one knew before a rejoin
-            self.add_target(address, configured=False)
+        self._timer = self.timers.new(self._close_silent)
 
     # ── queries of other parts ───────────────────────────────────────────────────────────────────
 
@@ -163,18 +135,12 @@ class Links(Part):
         return f"over the connection with {entry.peer} at {entry.host}" if entry is not None else "here"
 
     def counts(self) -> dict[str, int]:
-        return {"links": len(self._links), "addresses to dial": len(self._targets)}
+        return {"links": len(self._links), "addresses to dial": len(self.dialler.targets)}
 
-    # ── operators ────────────────────────────────────────────────────────────────────────────────
+    # ── operators ──────────────────────────────────────────────────────────────────────────────────
 
     def verbs(self) -> Verbs:
-        return {Connect: self._connect, Forget: self._forget}
-
-    def _connect(self, request: int, verb: Connect) -> None:
-        self.add_target(verb.address, configured=True)
-        self._wishes.connect(verb.address)
-        self.tick()
-        self.effects.reply(request, None)
+        return {Connect: self.dialler.connect, Forget: self._forget}
 
     def _forget(self, request: int, verb: Forget) -> None:
         """Forget a peer, given by id, unique name, `name.uid-prefix` or address."""
@@ -183,165 +149,34 @@ class Links(Part):
         chosen = only(matching(known, verb.peer) or matching(gone, verb.peer), verb.peer)
         if chosen in gone:
             self.members.hide(chosen)
-        elif not self.forget(chosen or verb.peer):
+        elif not self.dialler.forget(chosen or verb.peer, is_refused=self._refusals.pop(chosen, None) is not None):
             raise NotFoundError(f"no peer and no address {verb.peer} is known")
         self.effects.reply(request, None)
-
-    # ── dialling ─────────────────────────────────────────────────────────────────────────────────
-
-    def add_target(self, address: str, *, configured: bool) -> None:
-        self._changed()
-        target = self._targets.get(address)
-        if target is None:
-            self._targets[address] = _Target(configured, self.effects.now, self.settings.redial_min_ms)
-        elif configured:
-            target.configured = True
-            target.due_ms = self.effects.now
-
-    def forget(self, peer: str) -> bool:
-        """Stop dialling a peer, an address, or all ports of a host. Returns False if it was unknown."""
-        self._changed()
-        at = self._address_of(peer)
-        addresses = [
-            a for a, t in self._targets.items() if peer in (a, t.peer, a.rpartition(":")[0].strip("[]")) or a == at
-        ]
-        for address in addresses:
-            del self._targets[address]
-            self.effects.warnings.pop(f"dial {address}", None)
-        refused = self._refusals.pop(peer, None)
-        if not addresses and peer not in self.members and refused is None:
-            return False
-        self._wishes.forget((peer, *addresses))
-        return True
-
-    def _address_of(self, peer: str) -> str:
-        member = self.members.get(peer)
-        return member.address if member else ""
-
-    def follow(self, member: Member) -> None:
-        """Dial a host without a ring, to which another such host introduced this one."""
-        known = (self.me, *self._by_peer, *self._wishes.forgotten)
-        full = len(self._targets) >= self.settings.links_dialled_max
-        if member.peer not in known and member.address not in self._wishes.forgotten and not full:
-            self.add_target(member.address, configured=False)
-
-    def follow_members(self) -> None:
-        """Dial members without a link, up to `links_dialled_max` targets."""
-        self._changed()
-        full = len(self._targets) >= self.settings.links_dialled_max
-        idle = [a for a, t in self._targets.items() if not t.configured and self._idle(t)]
-        addresses = {self._address_of(peer) for peer in self.members.others()} if idle else ()
-        for address in idle:
-            # Replace targets that do not answer, so that many dead members do not hide a live one.
-            tried = self._targets[address].delay_ms >= self.settings.redial_max_ms
-            if address not in addresses or (full and tried):
-                del self._targets[address]
-                self.effects.warnings.pop(f"dial {address}", None)
-        if len(self._targets) >= self.settings.links_dialled_max:
-            return
-        for peer in self.rng.drawn([peer for peer in self.members.others() if peer not in self._by_peer]):
-            if len(self._targets) >= self.settings.links_dialled_max:
-                return
-            address = self._address_of(peer)
-            unknown = not address or address.startswith(":")
-            if address in self._targets and self._targets[address].peer in self._by_peer:
-                self.members.probe_soon(peer)  # another peer answers at its address: the host has a new identity
-            elif not unknown:
-                self.add_target(address, configured=False)
-
-    @property
-    def deadline(self) -> int:
-        """Cached until a target or a link changes, as it is read after every event."""
-        if self._due_ms is None:
-            times = [target.due_ms for target in self._targets.values() if self._idle(target)]
-            times += [link.greet_by_ms for link in self._links.values() if link.hello is None or link.challenge]
-            self._due_ms = min(times, default=NEVER)
-        return self._due_ms
-
-    def _changed(self) -> None:
-        """Clear the caches after a change of links or targets."""
-        self._due_ms = None
-        self._neighbours = None
-
-    def _idle(self, target: _Target) -> bool:
-        return not target.dialling and target.peer not in self._by_peer
-
-    def tick(self) -> None:
-        if self.deadline > self.effects.now:
-            return
-        self._changed()
-        for address, target in self._targets.items():
-            if self._idle(target) and target.due_ms <= self.effects.now:
-                target.dialling = True
-                self.effects.emit(Dial(address))
-        for number, link in self._links.items():
-            if (link.hello is None or link.challenge) and link.greet_by_ms <= self.effects.now:
-                link.greet_by_ms = self.effects.now + GREETING_TIMEOUT_MS
-                self.effects.emit(
-                    Close(number, "a later start of this peer is linked" if link.challenge else "no greeting")
-                )
-
-    def _back_off(self, target: _Target) -> None:
-        """Dial again after a while, which is longer after each failure, with jitter."""
-        target.dialling = False
-        delay = target.delay_ms
-        target.due_ms = self.effects.now + delay // 2 + self.rng.below(delay // 2 + 1)
-        target.delay_ms = min(self.settings.redial_max_ms, delay * 2)
-
-    def dial_failed(self, address: str, reason: str) -> None:
-        self._changed()
-        target = self._targets.get(address)
-        if target is not None:
-            self._back_off(target)
-            self._warn(address, target, f"cannot reach {address}: {reason}")
-            if target.peer:
-                self.members.probe_soon(target.peer)
-            else:
-                for member in self.members.all():
-                    if member.address == address:
-                        self.members.probe_soon(member.peer)
-
-    def _warn(self, address: str, target: _Target, text: str) -> None:
-        """Show in `status` why `address` does not answer, and log each reason once, unless it was forgotten."""
-        if address in self._wishes.forgotten:
-            return
-        if text in target.logged:
-            self.effects.warnings[f"dial {address}"] = text
-        else:
-            target.logged.add(text)
-            self.effects.warn(f"dial {address}", text)
-
-    def _reached(self, address: str) -> None:
-        target = self._targets.get(address)
-        if target is not None:
-            target.logged.clear()
-            target.silent = False
-        self.effects.warnings.pop(f"dial {address}", None)
 
     # ── links come and go ────────────────────────────────────────────────────────────────────────
 
     def up(self, event: LinkUp) -> None:
-        self._changed()
         self._links[event.link] = _Link(event.dialled, event.host, self.effects.now + GREETING_TIMEOUT_MS)
+        self._timer.within(GREETING_TIMEOUT_MS)
         self._say_hello(event.link)
+
+    def _close_silent(self) -> None:
+        """Close the links that have not greeted in time, or have not answered a challenge."""
+        for number, link in self._links.items():
+            if link.hello is None or link.challenge:
+                if link.greet_by_ms <= self.effects.now:
+                    link.greet_by_ms = self.effects.now + GREETING_TIMEOUT_MS
+                    reason = "a later start of this peer is linked" if link.challenge else "no greeting"
+                    self.effects.emit(Close(number, reason))
+                self._timer.within(link.greet_by_ms - self.effects.now)
 
     def down(self, link: int, reason: str) -> str:
         """A connection has ended. Returns the peer that has no usable link any more, or ""."""
-        self._changed()
+        self._neighbours = None
         gone = self._links.pop(link, None)
         if gone is None:
             return ""
-        target = self._targets.get(gone.dialled)
-        if target is not None:
-            self._back_off(target)
-            if not gone.peer and target.silent:
-                self._warn(
-                    gone.dialled,
-                    target,
-                    f"{gone.dialled} accepts connections, but does not greet ({reason}): do both hosts run with"
-                    " the same credentials?",
-                )
-            target.silent = not gone.peer  # warn the second time only, as a stopping daemon does this once
+        self.dialler.ended(gone.dialled, reason, has_greeted=bool(gone.peer))
         if gone.hello is not None and self._by_peer.get(gone.hello.peer) == link:
             del self._by_peer[gone.hello.peer]
             self.members.probe_soon(gone.hello.peer)
@@ -361,7 +196,7 @@ class Links(Part):
         link = self._by_peer.get(peer)
         if link is not None and self.hello(peer).cluster != self.possession.cluster:
             self._links[link].hello = replace(self.hello(peer), cluster=self.possession.cluster)
-            self._changed()
+            self._neighbours = None
 
     def greet_all(self) -> None:
         """Greet all links again, after this peer's ring or ranges changed."""
@@ -395,7 +230,7 @@ class Links(Part):
 
     def greeted(self, link: int, hello: Hello) -> bool:
         """Accept or refuse a greeting. Returns whether its link is usable now."""
-        self._changed()
+        self._neighbours = None
         entry = self._links.get(link)
         if entry is None:
             return False
@@ -404,11 +239,10 @@ class Links(Part):
         if hello.cluster and not hello.ranges:
             raise PeerError(f"{hello.peer} says that it has a ring, and names no ranges")
         entry.peer = hello.peer
-        target = self._targets.get(entry.dialled)
         if hello.peer == self.me:
             # The list of peers to dial contains this host's own address (weave #1881).
-            self._targets.pop(entry.dialled, None)
-            self.configured.pop(entry.dialled, None)
+            self.dialler.targets.pop(entry.dialled, None)
+            self.dialler.configured.pop(entry.dialled, None)
             if hello.nonce not in ("", self.history.commits.nonce):
                 # An earlier process of this host would have no connection any more, so this one is a copy (S13).
                 self.history.meet_copy(f"the host at {entry.host} has this host's identity")
@@ -423,19 +257,10 @@ class Links(Part):
             refusal = _Refusal(reason, alone, self.effects.now, there and not here, self._greetings.foreign(hello))
             self._refuse(link, hello.peer, refusal)
             return False
-        if target is not None:
-            target.peer = hello.peer
-            target.delay_ms = self.settings.redial_min_ms
-        # Linked peers are not dialled, so the warnings about the peer's other addresses must end here.
-        elsewhere = [address for address, other in self._targets.items() if other.peer == hello.peer]
-        for address in (entry.dialled, self.address_at(link, hello), *elsewhere):
-            self._reached(address)
-            if address in self.configured:
-                self.configured[address] = hello.peer
+        self.dialler.answered(hello.peer, entry.dialled, self.address_at(link, hello))
         entry.hello = hello
         for known in [peer for peer in self._refusals if name_of(peer) == name_of(hello.peer)]:
             del self._refusals[known]  # the host was repaired, and may be a new peer now
-        self._wishes.heard(hello.peer, entry.dialled, self.address_at(link, hello))
         if self.possession.cluster and hello.cluster == self.possession.cluster:
             # The peer may have lost data. It must learn that before it gets any other message (safety.md S12).
             self._send(link, self.recall(hello.peer))
@@ -466,7 +291,9 @@ class Links(Part):
     def other_ring(self) -> list[str] | None:
         """The dialled addresses at which hosts of another ring answered; None if no such host was met."""
         foreign = [peer for peer, refusal in self._refusals.items() if refusal.foreign]
-        return [address for address, target in self._targets.items() if target.peer in foreign] if foreign else None
+        return (
+            [address for address, target in self.dialler.targets.items() if target.peer in foreign] if foreign else None
+        )
 
     def _refuse(self, link: int, peer: str, refusal: _Refusal) -> None:
         reason = refusal.reason
@@ -481,11 +308,8 @@ class Links(Part):
         if entry.hello is not None and self._by_peer.get(peer) == link:
             del self._by_peer[peer]
         entry.hello = None
-        target = self._targets.get(entry.dialled)
-        if target is not None:
-            self._reached(entry.dialled)
-            target.peer = peer
-            target.delay_ms = self.settings.refused_redial_ms
+        self._timer.within()
+        self.dialler.refused(entry.dialled, peer)
         self.effects.emit(Close(link, reason))
 
     def not_understood(self, link: int, kind: int) -> None:
@@ -515,9 +339,7 @@ class Links(Part):
             self.effects.log("error", text, peer, "refused")
             self._refusals[peer] = _Refusal(text, alone=False, seen_ms=self.effects.now)
         self._refusals[peer].seen_ms = self.effects.now
-        target = self._targets.get(entry.dialled)
-        if target is not None:
-            target.delay_ms = self.settings.refused_redial_ms
+        self.dialler.refused(entry.dialled, "")
 
     def _admit(self, link: int, hello: Hello) -> bool:
         """Keep one usable link for each peer. Returns whether it is this one.
@@ -553,6 +375,7 @@ class Links(Part):
         entry = self._links[link]
         entry.challenge = 1 + (self.rng.bits64() >> 2)
         entry.greet_by_ms = self.effects.now + GREETING_TIMEOUT_MS
+        self._timer.within(GREETING_TIMEOUT_MS)
         self._send(link, Ping(entry.challenge))
 
     def reveals_duplicate(self, link: int, body: Body) -> bool:
@@ -567,7 +390,6 @@ class Links(Part):
 
     def _report_duplicate(self, link: int, other: int) -> None:
         """Tell two processes with the same identity of each other."""
-        self._changed()
         entry = self._links[link]
         entry.challenge = 0
         places = [self._links[one].host for one in (link, other)]

@@ -8,10 +8,12 @@ from functools import partial
 
 from sortedcontainers import SortedDict
 
+from ringipam.core.exchange import Exchange, Exchanges
 from ringipam.core.leases import scan
 from ringipam.core.part import Messages, Part, Verbs
-from ringipam.core.settings import NEVER, name_of
+from ringipam.core.settings import name_of
 from ringipam.core.state import State
+from ringipam.core.waiting import Waiting
 from ringipam.lease import EVERY_LEASE, Lease, LeaseFilter, as_claimed
 from ringipam.messages import FindReplicas, LeasePage, LeaseQuery, ReplicaInfo, ReplicaQuery, ReplicasFound
 from ringipam.plan import pool_named
@@ -22,17 +24,13 @@ PAGE = 100
 MEMBER_LEASES_MAX = 1_000_000
 SILENT_MS = 2_000
 """A member that sends nothing for this long is taken for unreachable."""
-REPEAT_MS = 500
-"""After this time without an answer, a page is asked for again."""
 
 
 @dataclass(slots=True, eq=False)
 class Found:
     """Which replicas the reachable members have."""
 
-    due_ms: int
-    done: Callable[[Found], None]
-    waiting: set[str]
+    waiting: list[str]
     """The members that have not answered, including those that cannot be reached."""
     replicas: dict[str, tuple[ReplicaInfo, str]] = field(default_factory=dict)
     """Peer → its newest replica, and the host that has it."""
@@ -40,7 +38,6 @@ class Found:
     """Peer → the members that have a connection with it."""
 
     def add(self, member: str, replicas: Iterable[ReplicaInfo], linked: Iterable[str]) -> None:
-        self.waiting.discard(member)
         for peer in linked:
             self.linked.setdefault(peer, set()).add(member)
         for replica in replicas:
@@ -56,13 +53,8 @@ class _Fetch:
     peer: str
     source: str
     where: LeaseFilter
-    due_ms: int
     done: Callable[[list[Lease] | None], None]
     leases: list[Lease] = field(default_factory=list)
-    reached: str = ""
-    """The last lease that its host has considered."""
-    repeat_ms: int = 0
-    """When to ask again, as a message can be lost with its link."""
 
 
 @dataclass(slots=True)
@@ -76,7 +68,6 @@ class _Listing:
     asked: set[str]
     """Those whose leases are on their way."""
     asked_ms: int
-    due_ms: int
     found: Found | None = None
     missing: list[str] = field(default_factory=list)
     copied: dict[str, ReplicaInfo] = field(default_factory=dict)
@@ -92,18 +83,16 @@ class Listings(Part):
     def __init__(self, state: State) -> None:
         super().__init__(state)
         self._replicas = state.replicas
-        self._listings: dict[int, _Listing] = {}
-        """Request → the listing that will answer it."""
-        self._searches: dict[int, Found] = {}
-        self._fetches: dict[int, _Fetch] = {}
-        self._counter = 0
+        self._listings: Waiting[_Listing] = Waiting(state, self._result)
+        self._searches: Exchanges[ReplicasFound] = Exchanges(state)
+        self._pages: Exchanges[LeasePage] = Exchanges(state)
 
     def messages(self) -> Messages:
         return {
             LeaseQuery: self.asked,
             ReplicaQuery: self.asked_for_replica,
-            LeasePage: self.received,
-            ReplicasFound: self.found,
+            LeasePage: self._pages.answered,
+            ReplicasFound: self._searches.answered,
         }
 
     def verbs(self) -> Verbs:
@@ -127,11 +116,9 @@ class Listings(Part):
             return
         others = self.members.others()
         reachable = [peer for peer in others if self.members.reachable(peer)]
-        now = self.effects.now
-        own_by_number = {lease.lease: lease for lease in own}
-        self._listings[request] = _Listing(
-            verb.id, where, own_by_number, set(others), set(reachable), now, now + verb.timeout_ms
-        )
+        by_number = {lease.lease: lease for lease in own}
+        listing = _Listing(verb.id, where, by_number, set(others), set(reachable), self.effects.now)
+        self._listings.add(request, listing, verb.timeout_ms)
         for peer in reachable:
             self.fetch(peer, peer, partial(self._take, request, peer), where)
         self.find(partial(self._use_replicas, request))
@@ -151,12 +138,9 @@ class Listings(Part):
             where = where._replace(made_by_s=(self.effects.now + self.effects.behind_ms - verb.older_than_ms) // 1000)
         return where
 
-    def cancel(self, request: int) -> None:
-        self._listings.pop(request, None)
-
     def _take(self, request: int, peer: str, leases: list[Lease] | None) -> None:
         """The leases of a member have arrived, or cannot be had from where they were asked for."""
-        listing = self._listings.get(request)
+        listing = self._listings.open.get(request)
         if listing is None:
             return
         listing.asked.discard(peer)
@@ -167,7 +151,7 @@ class Listings(Part):
         self._advance(request, listing)
 
     def _use_replicas(self, request: int, found: Found) -> None:
-        listing = self._listings.get(request)
+        listing = self._listings.open.get(request)
         if listing is not None:
             listing.found = found
             self._advance(request, listing)
@@ -189,13 +173,15 @@ class Listings(Part):
                 else:
                     listing.asked.add(peer)
                     self.fetch(peer, source, partial(self._take, request, peer), listing.where)
-        if not listing.open and self._listings.pop(request, None) is not None:
-            waited_ms = self.effects.now - listing.asked_ms  # the replicas were that much younger
-            copied = tuple(
-                Copied(name_of(peer), (replica.age_ms + waited_ms) // 1000) for peer, replica in listing.copied.items()
-            )
-            leases = tuple(listing.leases.values())
-            self.effects.reply(request, LeaseList(leases, tuple(sorted(listing.missing)), copied))
+        if not listing.open:
+            self._listings.answer(request, self._result(listing))
+
+    def _result(self, listing: _Listing) -> LeaseList:
+        """What has arrived. If the time is over, the connection with some host is slow."""
+        waited_ms = self.effects.now - listing.asked_ms  # the replicas were that much younger
+        copied = (Copied(name_of(peer), (one.age_ms + waited_ms) // 1000) for peer, one in listing.copied.items())
+        missing = sorted([*listing.missing, *map(self.members.title, listing.open)])
+        return LeaseList(tuple(listing.leases.values()), tuple(missing), tuple(copied))
 
     # ── questions of other hosts ─────────────────────────────────────────────────────────────────
 
@@ -219,26 +205,14 @@ class Listings(Part):
         Members in `without` are not asked.
         """
         asked = [peer for peer in self.members.others() if peer not in without] if self.settings.copies else []
-        search = Found(self.effects.now + SILENT_MS, done, set(asked))
-        search.add(self.me, self._replicas.infos(), ())
-        self._counter += 1
-        self._searches[self._counter] = search
-        for peer in filter(self.members.reachable, asked):
-            self.effects.send(peer, FindReplicas(self._counter))
-        self._finish_searches()
+        self._searches.ask(asked, FindReplicas, SILENT_MS, partial(self._found, done))
 
-    def found(self, member: str, message: ReplicasFound) -> None:
-        search = self._searches.get(message.number)
-        if search is None or member not in search.waiting:
-            return
-        search.add(member, message.replicas, message.linked)
-        self._finish_searches()
-
-    def _finish_searches(self) -> None:
-        for number, search in list(self._searches.items()):
-            if search.due_ms <= self.effects.now or not any(map(self.members.reachable, search.waiting)):
-                del self._searches[number]
-                search.done(search)
+    def _found(self, done: Callable[[Found], None], search: Exchange[ReplicasFound]) -> None:
+        found = Found(search.silent)
+        found.add(self.me, self._replicas.infos(), ())
+        for member, answer in search.answers.items():
+            found.add(member, answer.replicas, answer.linked)
+        done(found)
 
     def fetch(
         self,
@@ -248,53 +222,23 @@ class Listings(Part):
         where: LeaseFilter = EVERY_LEASE,
     ) -> None:
         """Fetch the leases of `peer` from `source`, then call `done` with them, or with None if that failed."""
-        self._counter += 1
-        self._fetches[self._counter] = _Fetch(peer, source, where, self.effects.now + SILENT_MS, done)
-        self._ask_for_page(self._counter, "")
+        self._ask_for_page(_Fetch(peer, source, where, done), "")
 
-    def _ask_for_page(self, number: int, after: str) -> None:
-        fetch = self._fetches[number]
-        itself = fetch.peer == fetch.source
-        query = (
-            LeaseQuery(number, after, fetch.where) if itself else ReplicaQuery(number, fetch.peer, after, fetch.where)
-        )
-        fetch.repeat_ms = self.effects.now + REPEAT_MS
-        self.effects.send(fetch.source, query)
+    def _ask_for_page(self, fetch: _Fetch, after: str) -> None:
+        def query(number: int) -> LeaseQuery | ReplicaQuery:
+            if fetch.peer == fetch.source:
+                return LeaseQuery(number, after, fetch.where)
+            return ReplicaQuery(number, fetch.peer, after, fetch.where)
 
-    def received(self, sender: str, page: LeasePage) -> None:
-        fetch = self._fetches.get(page.number)
-        if fetch is None or sender != fetch.source:
+        self._pages.ask([fetch.source], query, SILENT_MS, partial(self._received, fetch, after))
+
+    def _received(self, fetch: _Fetch, after: str, exchange: Exchange[LeasePage]) -> None:
+        page = exchange.answers.get(fetch.source)
+        if page is None or "" < page.reached <= after:  # otherwise, a hostile host could send pages without end
+            fetch.done(None)
             return
-        if (page.leases and page.leases[0].lease <= fetch.reached) or "" < page.reached <= fetch.reached:
-            return  # a copy of an earlier page
         fetch.leases.extend(page.leases)
-        fetch.due_ms, fetch.reached = self.effects.now + SILENT_MS, page.reached
         if page.reached and len(fetch.leases) < MEMBER_LEASES_MAX:
-            self._ask_for_page(page.number, page.reached)
-            return
-        del self._fetches[page.number]
-        fetch.done(fetch.leases)
-
-    # ── time ─────────────────────────────────────────────────────────────────────────────────────
-
-    @property
-    def deadline(self) -> int:
-        if not (self._searches or self._fetches or self._listings):
-            return NEVER
-        waiting = self._searches.values(), self._fetches.values(), self._listings.values()
-        repeated = (fetch.repeat_ms for fetch in self._fetches.values())
-        return min((*(one.due_ms for ones in waiting for one in ones), *repeated))
-
-    def tick(self) -> None:
-        self._finish_searches()
-        for number, fetch in list(self._fetches.items()):
-            if fetch.due_ms <= self.effects.now or not self.members.reachable(fetch.source):
-                del self._fetches[number]
-                fetch.done(None)
-            elif fetch.repeat_ms <= self.effects.now:
-                self._ask_for_page(number, fetch.reached)
-        for request, listing in list(self._listings.items()):
-            if listing.due_ms <= self.effects.now:  # the connection with some host is slow
-                listing.missing += map(self.members.title, listing.open)
-                listing.open.clear()
-                self._advance(request, listing)
+            self._ask_for_page(fetch, page.reached)
+        else:
+            fetch.done(fetch.leases)

@@ -7,21 +7,22 @@ from contextlib import suppress
 
 from ringipam.core.needs import FOUND, HAD, HAD_MS, NEEDS, TALKS, write_needs
 from ringipam.core.part import Part, Verbs
-from ringipam.core.settings import NEVER
 from ringipam.core.state import State
+from ringipam.core.waiting import Waiting
 from ringipam.errors import RequestError
 from ringipam.lease import STATIC, VIA, Lease
 from ringipam.verbs import LookAround
 
 PARK_MS = TELL_MS = 5_000
+CHECK_MS = 1_000
 LASTING_MS = 60_000
 
 
 class Lookout(Part):
     def __init__(self, state: State) -> None:
         super().__init__(state)
-        self._request = 0
-        self._park_ms = NEVER
+        self._parked: Waiting[LookAround] = Waiting(state, self._next)
+        """The request of the daemon, until there is something to search for."""
         self._needs = ""
         """The content of the document that tells what this host needs."""
         self._tell_ms = 0
@@ -50,9 +51,12 @@ class Lookout(Part):
         had = {at: HAD for at in self._had_ms if at not in told and not self._is_ours(at)}
         found = {at: FOUND for at in self._found_ms if at not in needs}
         self._needs = write_needs([*self._parted(needs), *self._parted(had), found])
-        self._request, self._park_ms = request, self.effects.now + (0 if is_first else PARK_MS)
         self.use.look_ahead()
-        self.tick()
+        self._parked.add(request, verb, PARK_MS)
+        self._check(at_once=is_first)
+
+    def start(self) -> None:
+        self.timers.every(CHECK_MS, self._check)
 
     def _note_found(self) -> None:
         """Remember devices that were found. After a restart, that counts until their network can be searched again."""
@@ -104,23 +108,16 @@ class Lookout(Part):
             with suppress(RequestError):  # there are too many names: the others see the address of this host anyway
                 self.shared.change({name: self._needs})
 
-    @property
-    def deadline(self) -> int:
-        return self.effects.now if self._request and self._has_work else self._park_ms
-
-    @property
-    def _has_work(self) -> bool:
-        is_new = self._talked_to != self.strangers.talked_to
-        return is_new or bool(self.strangers.wanted) or self.strangers.named != self.shared.named
-
-    def tick(self) -> None:
+    def _check(self, *, at_once: bool = False) -> None:
         if self.strangers.is_watched:
             self._tell()
-        if not self._request or not (self._has_work or self.effects.now >= self._park_ms):
-            return
-        self.effects.reply(self._request, {"search": self.strangers.next_search(), "named": self.shared.named})
-        self._request, self._park_ms = 0, NEVER
+        self.answer(at_once=at_once)
 
-    def cancel(self, request: int) -> None:
-        if request == self._request:
-            self._request, self._park_ms = 0, NEVER
+    def answer(self, *, at_once: bool = False) -> None:
+        """Answer the daemon if there is work for it."""
+        is_new = self._talked_to != self.strangers.talked_to or self.strangers.named != self.shared.named
+        for request, verb in self._parked.items() if at_once or is_new or self.strangers.wanted else ():
+            self._parked.answer(request, self._next(verb))
+
+    def _next(self, _: LookAround) -> dict[str, object]:
+        return {"search": self.strangers.next_search(), "named": self.shared.named}

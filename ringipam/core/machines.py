@@ -14,8 +14,11 @@ from ringipam.address import address_text
 from ringipam.core.allocator import Allocator
 from ringipam.core.confirmations import OnResult
 from ringipam.core.dhcp import Dhcp
+from ringipam.core.durable import Stored
 from ringipam.core.lasting import Lasting, after_all
 from ringipam.core.part import Part, Verbs
+from ringipam.core.peer import Peer
+from ringipam.core.servers import Servers
 from ringipam.core.settings import name_of
 from ringipam.core.state import State
 from ringipam.errors import InUseError, NotFoundError, NotReadyError, RingIpamError
@@ -31,10 +34,15 @@ CHANGE_MS = 10_000
 """How long DHCP servers may take to learn of another MAC address."""
 
 
+def parts(peer: Peer, stored: Stored) -> list[Part]:
+    dhcp = peer.confirmations.users["machine"] = Dhcp(peer.state)
+    return [dhcp, Machines(peer.state, peer.allocator, peer.lasting)]
+
+
 class Machines(Part):
-    def __init__(self, state: State, allocator: Allocator, lasting: Lasting, dhcp: Dhcp) -> None:
+    def __init__(self, state: State, allocator: Allocator, lasting: Lasting) -> None:
         super().__init__(state)
-        self._dhcp = dhcp
+        self._servers = Servers(state)
         self._allocator = allocator
         self._lasting = lasting
         self._changing: set[str] = set()
@@ -61,7 +69,7 @@ class Machines(Part):
     def _put(self, request: int, verb: PutMachine) -> None:
         """Add a machine, or change the MAC address of its first interface, which keeps its addresses."""
         holder = machine_id(verb.name)
-        self._dhcp.check_mac(holder, verb.mac)
+        self._servers.check_mac(holder, verb.mac)
         if any(lease.id != holder for lease in self.register.of_mac(verb.mac)):
             raise InUseError(f"{verb.mac} is another interface of {verb.name}: release its address first")
         if verb.name in self._changing:
@@ -81,7 +89,7 @@ class Machines(Part):
             if error is not None:
                 self._store(verb.name, former)
                 for lease in leases:
-                    self._lasting.confirm(lease, self.effects.now + CHANGE_MS, lambda _: None)
+                    self._lasting.confirm(lease, self.effects.now + CHANGE_MS)
             self.effects.reply(request, error)
 
         self._changing.add(verb.name)

@@ -7,14 +7,20 @@ from collections.abc import Callable, Iterable, Mapping
 from ringipam.address import Cidr, Range
 from ringipam.codec.limits import STRAYS_MAX
 from ringipam.core.disputes import Disputes
+from ringipam.core.durable import Stored
 from ringipam.core.needs import OWN
 from ringipam.core.part import Part, Verbs
+from ringipam.core.peer import Peer
 from ringipam.core.settings import name_of
 from ringipam.core.state import State
 from ringipam.messages import Member
 from ringipam.ring.intervals import difference, merged, to_ranges
 from ringipam.ring.prefixes import Stretch, fewest_prefixes
 from ringipam.verbs import FindRoutes, FoundRoutes, PrefixOwner
+
+
+def parts(peer: Peer, stored: Stored) -> list[Part]:
+    return [NextHops(peer.state, peer.disputes)]
 
 
 class NextHops(Part):

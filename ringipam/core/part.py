@@ -2,10 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from typing import Any
 
-from ringipam.core.settings import NEVER
 from ringipam.core.state import State
 from ringipam.messages import Body
 from ringipam.verbs import Verb
@@ -27,6 +26,7 @@ class Part:
         self.me = state.me
         self.rng = state.rng
         self.effects = state.effects
+        self.timers = state.timers
         self.history = state.history
         self.members = state.members
         self.shared = state.shared
@@ -49,13 +49,13 @@ class Part:
     def start(self) -> None:
         """Called once, before the first event."""
 
-    def tick(self) -> None:
-        """Called when `deadline` has passed, and sometimes earlier."""
+    def enter(self) -> None:
+        """Called once this host has a ring: after `start`, or when it gets one. Periodic work begins here."""
 
-    @property
-    def deadline(self) -> int:
-        """When this part needs the next `tick`, in ms."""
-        return NEVER
+    def warnings(self) -> Iterable[str]:
+        """What an operator has to look at, for `status`."""
+        return ()
 
-    def cancel(self, request: int) -> None:
-        """The caller of `request` has gone away. It gets no answer, and no lease."""
+    def conflicts(self) -> Iterable[dict[str, object]]:
+        """Addresses that more than one host may use, for `conflicts`."""
+        return ()

@@ -1,6 +1,6 @@
 """Pledges: what a member promises to the coordinator of a round, and how it is released again.
 
-The coordinator's side is in ringipam.core.removal. docs/design.md, "Leaving and removal", describes the protocol, and
+The coordinator's side is in ringipam.core.rounds. docs/design.md, "Leaving and removal", describes the protocol, and
 safety.md its rules (S1 and S8 to S10).
 """
 
@@ -16,7 +16,6 @@ from ringipam.core.durable import Pledge
 from ringipam.core.links import Links
 from ringipam.core.part import Messages, Part
 from ringipam.core.possession import EPOCH_JUMP_MAX, RANGES_PER_MESSAGE_MAX
-from ringipam.core.settings import NEVER
 from ringipam.core.state import State
 from ringipam.errors import PeerError, RequestError
 from ringipam.messages import (
@@ -54,7 +53,6 @@ class Pledges(Part):
     def __init__(self, state: State, links: Links) -> None:
         super().__init__(state)
         self._links = links
-        self._query_ms = 0
         self._queries: dict[str, int] = {}
         """Coordinator → the number of queries that it has not answered."""
 
@@ -241,7 +239,7 @@ class Pledges(Part):
         """Possess again the ranges written by peers that are no longer fenced off."""
         for start, end in list(self.possession.suspended):
             for segment in list(self.possession.ring.segments(start, end)):
-                # Ranges that this peer wrote are withheld until another member has stored them (core/removal.py).
+                # Ranges that this peer wrote are withheld until another member has stored them (core/outcomes.py).
                 if segment.claim.writer != self.me and not self.members.is_fenced_off(segment.claim.writer):
                     self.possession.end_suspension(segment.start, segment.end)
                     self.possession.return_after_rest(segment.start, segment.end)
@@ -265,15 +263,11 @@ class Pledges(Part):
 
     # ── time ─────────────────────────────────────────────────────────────────────────────────────
 
-    @property
-    def deadline(self) -> int:
-        return self._query_ms if self.members.pledges.keys() - {self.me} or self.members.awaited else NEVER
+    def enter(self) -> None:
+        self.timers.every(QUERY_INTERVAL_MS, self._query)
 
-    def tick(self) -> None:
+    def _query(self) -> None:
         """Ask for the outcome of the rounds that this peer is bound to."""
-        if self.effects.now < self._query_ms:
-            return
-        self._query_ms = self.effects.now + QUERY_INTERVAL_MS
         for coordinator, pledge in list(self.members.pledges.items()):
             if coordinator == self.me:
                 continue

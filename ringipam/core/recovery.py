@@ -13,7 +13,7 @@ from ringipam.core.links import Links
 from ringipam.core.listing import Found, Listings
 from ringipam.core.part import Part
 from ringipam.core.rejoin import Rejoins
-from ringipam.core.settings import NEVER, name_of
+from ringipam.core.settings import name_of
 from ringipam.core.state import State
 from ringipam.lease import BLOCK, Lease
 from ringipam.messages import Health, Standing
@@ -29,7 +29,7 @@ class Recovery(Part):
         self._links = links
         self._listings = listings
         self._rejoins = rejoins
-        self._due_ms = self.effects.now
+        self._timer = self.timers.new(self._look, INTERVAL_MS)
         self._hold_until_ms: int | None = None
         self._searching = False
         self._earlier = frozenset({*self.members.others(), self.history.formerly})
@@ -46,18 +46,23 @@ class Recovery(Part):
         if not self.settings.copies:
             self.history.recover(needed=False)
 
-    @property
-    def deadline(self) -> int:
+    def enter(self) -> None:
+        self._timer.within()
+
+    def note_changes(self) -> None:
+        """Begin at once if it has just turned out that the disk is old."""
+        if self.history.lost_data and self._hold_until_ms is None and self._is_needed():
+            self._timer.within()
+
+    def _is_needed(self) -> bool:
         went_back = self.history.lost_data or (self.history.fenced and self.members.me.standing is Standing.REMOVED)
         needed = self.history.recovering or (went_back and self._former_peers(self.members.others()))
-        able = self.settings.copies and self.possession.cluster and not self._searching
-        return self._due_ms if needed and able else NEVER
+        return bool(needed and self.settings.copies and self.possession.cluster and not self._searching)
 
-    def tick(self) -> None:
+    def _look(self) -> None:
         self._report_former_peers()
-        if self.deadline > self.effects.now:
+        if not self._is_needed():
             return
-        self._due_ms = self.effects.now + INTERVAL_MS
         if self._hold_until_ms is None:
             self._hold_until_ms = self.effects.now + HOLD_MS
         if former := self._former_peers(self.members.others()):
@@ -102,7 +107,7 @@ class Recovery(Part):
             elsewhere = replica is not None and (not replica.machine or replica.machine != self.settings.machine)
             if elsewhere or (replica is None and peer != self.me and not found.waiting):
                 self._settled.add(peer)
-                self._due_ms = self.effects.now
+                self._timer.within()
             elif replica is not None:
                 usable.append((replica.age_ms, peer, source))
         # The latest peer had the leases of the earlier ones, too. What these had besides only fills gaps.
@@ -123,7 +128,7 @@ class Recovery(Part):
 
     def _restore(self, peer: str, is_newer: bool, leases: list[Lease] | None) -> None:
         self._searching = False
-        self._due_ms = self.effects.now + (INTERVAL_MS if leases is None else 0)
+        self._timer.after(INTERVAL_MS if leases is None else 0)
         if leases is None:
             return
         restored, lost = self._restorable(peer, leases, replaces=is_newer and bool(self.history.fenced))

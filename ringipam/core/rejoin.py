@@ -10,10 +10,11 @@ from msgspec.structs import replace
 from ringipam.core.durable import BeginAnew, Conflict, PutConflict, PutMeta
 from ringipam.core.election import Election
 from ringipam.core.events import Rebuild
+from ringipam.core.exchange import REPEAT_MS
 from ringipam.core.links import Links
 from ringipam.core.part import Messages, Part, Verbs
-from ringipam.core.settings import NEVER
 from ringipam.core.state import State
+from ringipam.core.waiting import Waiting
 from ringipam.errors import NotReadyError, RequestError
 from ringipam.lease import Lease, machine_of
 from ringipam.messages import DuplicateIdentity, Health, Introduce, Introduced, Member, Standing
@@ -24,7 +25,6 @@ AFTER_REJOIN = "nothing here uses an address that `ringipam list` does not show 
 NO_WITNESS = "no member of the ring can be reached, and one must know the new peer first: try again when one can"
 WITNESS_TIMEOUT_MS = 3_000
 """How long a rejoin waits until a member has stored the new peer."""
-INTRODUCE_INTERVAL_MS = 500
 FIRST_MAC = "first mac"
 """A label of these leases only: the MAC address by which the machine is registered."""
 BROUGHT = "brought"
@@ -44,11 +44,11 @@ class Rejoins(Part):
         state.history.continue_apart = self._continue_apart
         self._links = links
         self._successor = state.history.successor
-        self._rejoins: dict[int, tuple[Rejoin, int]] = {}
-        """Request → its verb and deadline, until a member has stored the new peer."""
+        self._rejoins: Waiting[Rejoin] = Waiting(state, lambda _: NotReadyError(NO_WITNESS))
+        """They wait until a member has stored the new peer."""
         self._restored: tuple[Sequence[Lease], tuple[str, ...], Sequence[Lease]] | None = None
         """The arguments of `restore`, until a member has stored the new peer."""
-        self._introduce_ms = NEVER
+        self._timer = self.timers.new(self._introduce_successor)
 
     def messages(self) -> Messages:
         return {Introduced: self.introduced, DuplicateIdentity: self.duplicated}
@@ -57,19 +57,8 @@ class Rejoins(Part):
         return {Rejoin: self.rejoin}
 
     @property
-    def deadline(self) -> int:
-        return min([self._introduce_ms, *(due for _, due in self._rejoins.values())]) if self._waiting else NEVER
-
-    @property
     def _waiting(self) -> bool:
-        return bool(self._rejoins) or self._restored is not None
-
-    def tick(self) -> None:
-        for request in [request for request, (_, due) in self._rejoins.items() if due <= self.effects.now]:
-            del self._rejoins[request]
-            self.effects.reply(request, NotReadyError(NO_WITNESS))
-        if self._waiting and self.effects.now >= self._introduce_ms:
-            self._introduce_successor()
+        return bool(self._rejoins.open) or self._restored is not None
 
     def duplicated(self, sender: str, rival: DuplicateIdentity) -> None:
         """`sender` has met another process with this peer's identity (safety.md S13)."""
@@ -112,18 +101,19 @@ class Rejoins(Part):
         if refusals and not self.history.fenced:  # it changes to another ring
             self._finish_rejoin(request, verb)
             return
-        self._rejoins[request] = verb, self.effects.now + WITNESS_TIMEOUT_MS
+        self._rejoins.add(request, verb, WITNESS_TIMEOUT_MS)
         self._introduce_successor()
 
     def _introduce_successor(self) -> None:
         """Ask members to store the new peer. This is repeated, as a lost link may be about to return."""
-        self._introduce_ms = self.effects.now + INTRODUCE_INTERVAL_MS
+        if self._waiting:
+            self._timer.after(REPEAT_MS)
         witnesses = self._witnesses()
         if not witnesses:
             return
-        for request, (verb, _) in list(self._rejoins.items()):
+        for request, verb in self._rejoins.items():
             if verb.dry_run:
-                del self._rejoins[request]
+                self._rejoins.cancel(request)
                 self._finish_rejoin(request, verb)
         if self._waiting:
             successor = Member(self._new_peer(), self.members.me.address, 0, Health.ALIVE, ())
@@ -145,16 +135,13 @@ class Rejoins(Part):
 
     def introduced(self, witness: str, introduced: Introduced) -> None:
         """A member has stored the new peer, so the rejoin can continue."""
-        waiting = [(request, verb) for request, (verb, _) in self._rejoins.items() if not verb.dry_run]
+        waiting = [(request, verb) for request, verb in self._rejoins.items() if not verb.dry_run]
         if introduced.peer != self._successor:
             return
         if waiting:
             self._finish_rejoin(*waiting[0])
         elif self._restored is not None:
             self._finish_restoring(*self._restored)
-
-    def cancel(self, request: int) -> None:
-        self._rejoins.pop(request, None)
 
     def _plan(self, verb: Rejoin, successor: str | None) -> dict[str, object]:
         # Without such a neighbour the host changes to another ring, fenced or not.
@@ -186,7 +173,8 @@ class Rejoins(Part):
         if verb.dry_run:
             self.effects.reply(request, self._plan(verb, None))
             return
-        self._rejoins.clear()  # other requests get an error when the peer is rebuilt
+        for waiting, _ in self._rejoins.items():
+            self._rejoins.cancel(waiting)  # other requests get an error when the peer is rebuilt
         plan = self._plan(verb, self._new_peer())
         same_ring, shared = bool(self.history.fenced and self._witnesses()), self._shared_leases()
         if verb.drop_leases:

@@ -1,13 +1,20 @@
-"""Says what a removal would do, and why it needs `--off`. It changes nothing."""
+"""Checks requests for a round, says what a removal would do, and why it needs `--off`. It changes nothing."""
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+
+from ringipam.address import Cidr
+from ringipam.config import RANGES_MAX
 from ringipam.core.listing import Found, Listings
+from ringipam.core.naming import matching, resolved
 from ringipam.core.part import Part
 from ringipam.core.pledges import Pledges
 from ringipam.core.settings import name_of
 from ringipam.core.state import State
-from ringipam.errors import RequestError
+from ringipam.errors import FencedError, NotReadyError, RequestError
+from ringipam.messages import Standing
+from ringipam.verbs import RemovePeers
 
 
 class RemovalPlans(Part):
@@ -15,6 +22,50 @@ class RemovalPlans(Part):
         super().__init__(state)
         self._pledges = pledges
         self._listings = listings
+
+    def clash(self, new: Cidr) -> RequestError | None:
+        """Why a range cannot be added, even if all members agree."""
+        old = self.ranges.clash(new.range)
+        if old == new:
+            # If part of it has no owner, the host that added it was lost before it could announce itself as the owner.
+            complete = self.possession.complete(new)
+            return RequestError(f"{new} is already a range of this cluster") if complete else None
+        if old is not None:
+            return RequestError(f"{new} overlaps {old}, which is already a range of this cluster")
+        for name, pool in self.pools.all.items():
+            if pool.unique_by == "routes" and new.range.intersect(pool.subnet.range):
+                return RequestError(f"{new} overlaps the pool {name}, which is unique by routes")
+        if len(self.ranges.all) >= RANGES_MAX:
+            return RequestError(f"a cluster can have at most {RANGES_MAX} ranges")
+        return None
+
+    def check_ring(self) -> None:
+        if not self.possession.cluster:
+            raise NotReadyError("there is no ring yet: `ringipam prime` forms it")
+
+    def check_able(self, targets: Sequence[str]) -> None:
+        """Raise an error if this host cannot coordinate a round."""
+        if not self.history.hold_passes and (hold := self.history.on_hold_without(targets)):
+            raise FencedError(f"this host cannot change the cluster: {hold}")
+        if self.members.me.standing is not Standing.MEMBER:
+            raise NotReadyError("this host is leaving: run the command on another")
+
+    def resolve(self, verb: RemovePeers) -> tuple[str, ...]:
+        self.check_ring()
+        if not verb.peers:
+            raise RequestError("name at least one host to be removed")
+        found = []
+        for name in verb.peers:
+            if former := matching(self.members.not_upgraded, name):
+                # Before its upgrade, a host could have a peer in each of two rings.
+                found += [peer for peer in self.members.not_upgraded if name_of(peer) == name_of(former[0])]
+                continue
+            peer = resolved(self.members, name)
+            if peer == self.me:
+                raise RequestError(f"{name} is this host itself: `ringipam leave` gives its ranges to the others")
+            found.append(peer)
+        self.check_able(found)
+        return tuple(dict.fromkeys(found))
 
     def answer(self, request: int, targets: tuple[str, ...], *, dry_run: bool) -> None:
         """Answer with the plan for a dry run, or with the error that explains `--off`.

@@ -5,18 +5,23 @@ Changes are sent in batches. After a start or a cut, owner and holder first comp
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from dataclasses import dataclass, field
+from functools import partial
 from hashlib import blake2b
 
 from ringipam.core.durable import PutMeta, Replica, Stored
+from ringipam.core.exchange import Exchange, Exchanges
 from ringipam.core.leases import digest, leases_after, leases_within
 from ringipam.core.links import Links
 from ringipam.core.part import Messages, Part, Verbs
 from ringipam.core.settings import NEVER, name_of
 from ringipam.core.state import State
+from ringipam.core.waiting import Waiting
 from ringipam.errors import PeerError
 from ringipam.messages import (
     Ack,
+    Body,
     CompareReplica,
     CopyLeases,
     DropReplica,
@@ -65,8 +70,8 @@ class _Copy:
     """The last lease of the comparison under way; "" if it includes all further leases."""
     dated: bool = False
     """Whether a message was sent since then that says how current the replica is."""
-    number: int = 0
-    """The number of the last message, if it is not answered yet."""
+    asked: Exchange[ReplicaStored | ReplicaDiffers] | None = None
+    """The last message, if it is not answered yet."""
     due_ms: int = 0
     """When to send again, even if nothing has changed."""
     attempts: int = 0
@@ -85,16 +90,16 @@ class Replication(Part):
         super().__init__(state)
         self._links = links
         self._replicas = state.replicas
-        self._number = self.history.boot << 32
+        self._exchanges: Exchanges[ReplicaStored | ReplicaDiffers] = Exchanges(state, repeats=False)
         self._copies = {peer: _Copy() for peer in stored.meta.get("copied to", "").split()}
         """Every other host that may have a replica of this one's leases."""
         self._holders: list[str] = []
         """Those that are to have one."""
         self._silent_until_ms: dict[str, int] = {}
-        self._check_ms = self.effects.now
-        self._copy_ms = NEVER
+        self._checking = self.timers.new(self._check, CHECK_INTERVAL_MS)
+        self._copying = self.timers.new(self._copy)
         self._lacking_since_ms: int | None = None
-        self._farewell: int | None = None
+        self._farewell: Waiting[Farewell] = Waiting(state)
         """The request of a host that is stopping."""
 
     def messages(self) -> Messages:
@@ -102,39 +107,31 @@ class Replication(Part):
             CopyLeases: self.update,
             CompareReplica: self.compare,
             DropReplica: self.drop,
-            ReplicaStored: self.stored,
-            ReplicaDiffers: self.differs,
+            ReplicaStored: self._exchanges.answered,
+            ReplicaDiffers: self._exchanges.answered,
             FindReplicas: self.find,
         }
 
     def verbs(self) -> Verbs:
         return {Farewell: self._say_farewell}
 
-    def _say_farewell(self, request: int, _: Farewell) -> None:
+    def _say_farewell(self, request: int, verb: Farewell) -> None:
         """Send the latest leases and the position at once, in case the disk is put back while the host is off (S12)."""
         if self.possession.cluster:
-            self._copy_ms = self.effects.now
             for copy in self._copies.values():
                 copy.due_ms = self.effects.now
-            self.tick()
+            self._copy()
             self.members.save_positions()
             for peer in self._links.neighbours():
                 self.effects.send(peer, Ack(0, self.members.position))
-        self._farewell = request
+        self._farewell.add(request, verb)
         self._end_farewell()
 
     def _end_farewell(self) -> None:
         """Let the host stop once its linked holders have all leases. The caller limits the wait."""
-        if self._farewell is None:
-            return
         copies = (self._copies[peer] for peer in self._holders if self._links.link_to(peer) is not None)
-        if self.history.on_hold or not any(copy.number for copy in copies):
-            self.effects.reply(self._farewell, None)
-            self._farewell = None
-
-    def cancel(self, request: int) -> None:
-        if request == self._farewell:
-            self._farewell = None
+        if self.history.on_hold or not any(copy.asked for copy in copies):
+            self._farewell.answer_all(None)
 
     # ── copies of this host's leases ─────────────────────────────────────────────────────────────
 
@@ -147,34 +144,28 @@ class Replication(Part):
         """Leases have changed: copy them soon."""
         if not self._copies:
             self.leases.changed.clear()
-        elif self._copy_ms == NEVER:
-            self._copy_ms = self.effects.now + COPY_INTERVAL_MS
+        elif self._copying.due_ms == NEVER:
+            self._copying.after(COPY_INTERVAL_MS)
 
-    @property
-    def deadline(self) -> int:
-        if not self.possession.cluster or not (self.settings.copies or self._copies or self._replicas.known):
-            return NEVER
-        due = min(self._check_ms, self._copy_ms)
-        if self.history.on_hold:  # `tick` sends nothing
-            return due
-        return min([due, *(self._copies[peer].due_ms for peer in self._holders if self._copies[peer].number)])
+    def enter(self) -> None:
+        if self.settings.copies or self._copies or self._replicas.known:
+            self._checking.within()
 
-    def tick(self) -> None:
-        if self.deadline > self.effects.now:
-            return
-        if self.effects.now >= self._check_ms:
-            self._check_ms = self.effects.now + CHECK_INTERVAL_MS
-            self._delete_departed()
-            self._choose_holders()
-            self._warn_if_lacking()
-        if self.effects.now >= self._copy_ms:
-            self._copy_ms = NEVER
-            for copy in self._copies.values():
-                copy.changed.update(dict.fromkeys(self.leases.changed))
-            self.leases.changed.clear()
-        if not self.history.on_hold:  # its data may be old, and must not replace a newer replica
-            for peer in list(self._holders):
-                self._continue(peer, self._copies[peer])
+    def _check(self) -> None:
+        self._delete_departed()
+        self._choose_holders()
+        self._warn_if_lacking()
+        self._continue_all()
+
+    def _copy(self) -> None:
+        for copy in self._copies.values():
+            copy.changed.update(dict.fromkeys(self.leases.changed))
+        self.leases.changed.clear()
+        self._continue_all()
+
+    def _continue_all(self) -> None:
+        for peer in list(self._holders):
+            self._continue(peer, self._copies[peer])
 
     def _choose_holders(self) -> None:
         """Keep the holders that can be reached, and choose others for the rest by rendezvous hashing.
@@ -189,6 +180,7 @@ class Replication(Part):
         silent = {peer for peer, until_ms in self._silent_until_ms.items() if until_ms > self.effects.now}
         for peer in self._copies:
             if peer in silent or peer not in able:
+                self._exchanges.cancel(self._copies[peer].asked)
                 self._copies[peer] = _Copy()  # compare anew when it is back
         kept = [peer for peer in self._copies if peer in able and peer not in silent]
         kept.sort(key=lambda peer: not self._copies[peer].complete)
@@ -204,9 +196,7 @@ class Replication(Part):
         for peer in [peer for peer in self._copies if self.members.gone(peer)]:
             del self._copies[peer]
         for peer in kept[self.settings.copies :]:
-            self._number += 1
-            self._copies[peer].number = self._number
-            self.effects.send(peer, DropReplica(self._number))
+            self._ask(peer, DropReplica)
         self._save(known)
 
     def _save(self, known: list[str]) -> None:
@@ -218,25 +208,16 @@ class Replication(Part):
 
     def _continue(self, peer: str, copy: _Copy) -> None:
         """Send what a holder lacks. The next message waits until this one is answered."""
-        if copy.number and self.effects.now < copy.due_ms:
+        if self.history.on_hold:  # its data may be old, and must not replace a newer replica
             return
-        if copy.number:
-            copy.changed.update(copy.sent)
-            copy.attempts += 1
-            copy.is_stored = False
-            if copy.attempts >= ATTEMPTS_MAX:
-                self._silent_until_ms[peer] = self.effects.now + SILENT_MS
-                self._check_ms = self.effects.now
-                return
-        if copy.complete and not copy.changed and self.effects.now < copy.due_ms:
+        is_current = copy.complete and not copy.changed and self.effects.now < copy.due_ms
+        if copy.asked or is_current or not self.members.reachable(peer):
             return
-        self._number += 1
-        copy.number, copy.due_ms = self._number, self.effects.now + ANSWER_TIMEOUT_MS
         if not copy.changed and copy.compared is not None:
             spans = self._spans(copy.compared)
             copy.comparing = spans[-1].last
             digests = tuple(digest(leases_within(self.leases.by_number, span)) for span in spans)
-            self.effects.send(peer, CompareReplica(copy.number, spans, digests))
+            self._ask(peer, lambda number: CompareReplica(number, spans, digests))
             return
         copy.sent = dict.fromkeys(list(copy.changed)[:BATCH_MAX])
         for number in copy.sent:
@@ -249,7 +230,13 @@ class Replication(Part):
         ended = tuple(number for number, lease in found.items() if lease is None)
         commit = self.history.commits.number
         current = copy.sent_all = copy.dated and not copy.changed
-        self.effects.send(peer, CopyLeases(copy.number, commit, self.settings.machine, leases, ended, current))
+        self._ask(peer, lambda number: CopyLeases(number, commit, self.settings.machine, leases, ended, current))
+
+    def _ask(self, peer: str, question: Callable[[int], Body]) -> None:
+        copy = self._copies[peer]
+        self._exchanges.cancel(copy.asked)
+        done = partial(self._answered, peer, copy, is_dropped=question is DropReplica)
+        copy.asked = self._exchanges.ask([peer], question, ANSWER_TIMEOUT_MS, done)
 
     def _spans(self, after: str) -> tuple[LeaseSpan, ...]:
         """The next spans to compare. The last one has no limit if it contains the last lease."""
@@ -262,32 +249,37 @@ class Replication(Part):
             after = leases[-1].lease
         return tuple(spans)
 
-    def _answered(self, peer: str, number: int) -> _Copy | None:
-        """The copy for which `peer` has answered the last message."""
-        copy = self._copies.get(peer)
-        if copy is None or not number or copy.number != number:
-            return None
-        self._silent_until_ms.pop(peer, None)
-        copy.number = copy.attempts = 0
-        copy.due_ms = self.effects.now + REFRESH_MS
-        copy.sent = {}
-        return copy
-
-    def stored(self, peer: str, message: ReplicaStored) -> None:
-        copy = self._answered(peer, message.number)
-        if copy is not None and peer in self._holders:
-            copy.is_stored |= copy.sent_all
+    def _answered(
+        self, peer: str, copy: _Copy, exchange: Exchange[ReplicaStored | ReplicaDiffers], *, is_dropped: bool
+    ) -> None:
+        answer, copy.asked = exchange.answers.get(peer), None
+        if answer is None:
+            copy.changed.update(copy.sent)
+            copy.attempts, copy.due_ms, copy.is_stored = copy.attempts + 1, 0, False
+        else:
+            self._silent_until_ms.pop(peer, None)
+            copy.attempts, copy.due_ms, copy.sent = 0, self.effects.now + REFRESH_MS, {}
+        if peer not in self._holders:
+            if answer is not None and is_dropped:
+                known = list(self._copies)
+                self._copies.pop(peer, None)
+                self._save(known)
+        elif copy.attempts >= ATTEMPTS_MAX:
+            self._silent_until_ms[peer] = self.effects.now + SILENT_MS
+            self._checking.within()
+        else:
+            if isinstance(answer, ReplicaDiffers):
+                self._note_differences(copy, answer)
+            elif is_dropped:  # it has become a holder again
+                copy = self._copies[peer] = _Copy()
+            elif answer is not None:
+                copy.is_stored |= copy.sent_all
             self._continue(peer, copy)
             self._end_farewell()
-        elif copy is not None:  # it has dropped the replica
-            known = list(self._copies)
-            del self._copies[peer]
-            self._save(known)
 
-    def differs(self, peer: str, message: ReplicaDiffers) -> None:
+    def _note_differences(self, copy: _Copy, message: ReplicaDiffers) -> None:
         """Note which leases a holder lacks, and which it still has."""
-        copy = self._answered(peer, message.number)
-        if copy is None or peer not in self._holders or copy.compared is None:
+        if copy.compared is None:
             return
         for span, held in zip(message.spans, message.held, strict=True):
             mine = [lease.lease for lease in leases_within(self.leases.by_number, span)]
@@ -295,7 +287,6 @@ class Replication(Part):
             copy.changed.update(dict.fromkeys(sorted(differing)))
         if all(len(held) < HELD_MAX for held in message.held):  # otherwise the holder has more: compare again
             copy.compared = copy.comparing or None
-        self._continue(peer, copy)
 
     def _warn_if_lacking(self) -> None:
         others = sum(self.members.standing(peer) is Standing.MEMBER for peer in self.members.others())
@@ -331,6 +322,7 @@ class Replication(Part):
                 commit, current_ms = message.commit, self.effects.now
             replica = Replica(message.number, commit, message.machine, current_ms)
             self._replicas.update(owner, replica, message.leases, message.ended)
+            self._checking.within(CHECK_INTERVAL_MS)  # with --copies 0, too
         self.effects.send(owner, ReplicaStored(message.number))
 
     def compare(self, owner: str, message: CompareReplica) -> None:
@@ -354,7 +346,7 @@ class Replication(Part):
         for peer in [peer for peer in self._replicas.known if self.members.gone(peer)]:
             self._replicas.drop(peer)
         if self._replicas.delete_dropped():
-            self._check_ms = self.effects.now + 1
+            self._checking.within(1)
 
     def find(self, asker: str, message: FindReplicas) -> None:
         self.effects.send(asker, ReplicasFound(message.number, self._replicas.infos(), tuple(self._links.neighbours())))

@@ -14,7 +14,7 @@ from ringipam.claim import Claim, Segment
 from ringipam.core.disputes import REPEAT_MS, TELL_INTERVAL_MS, Disputes
 from ringipam.core.links import Links
 from ringipam.core.part import Messages, Part, Verbs
-from ringipam.core.settings import NEVER, name_of
+from ringipam.core.settings import name_of
 from ringipam.core.state import State
 from ringipam.errors import FencedError, NotFoundError, NotReadyError, RequestError
 from ringipam.messages import Dispute, Ping, Standing
@@ -51,7 +51,6 @@ class Resolutions(Part):
         self._disputes = disputes
         self._resolved: dict[Range, _Resolution] = {}
         """After a restart, the operator has to say it again."""
-        self._check_ms = NEVER
 
     def messages(self) -> Messages:
         return {Dispute: self._raised, Ping: self._probed}
@@ -83,8 +82,7 @@ class Resolutions(Part):
                 parties = frozenset({conflict.source, *conflict.peers} - {"", self.me})
                 if piece is not None:
                     self._resolved[piece] = _Resolution(self.effects.now, parties)
-            self._check_ms = self.effects.now
-            self.tick()
+            self._check()
         start, end = min(start for start, _ in doubtful), max(end for _, end in doubtful)
         self.effects.log("warning", f"the conflict over {self.ranges.describe(start, end)} was resolved by hand")
         answer: dict[str, object] = {"resolved": [address_text(start), address_text(end - 1)]}
@@ -140,14 +138,10 @@ class Resolutions(Part):
             text = f"{self.ranges.describe(*piece)} stays in doubt, as {name_of(holder)} still uses it"
             self.effects.log("warning", text, holder, "conflict")
 
-    @property
-    def deadline(self) -> int:
-        return self._check_ms if self._resolved else NEVER
+    def enter(self) -> None:
+        self.timers.every(CHECK_MS, self._check)
 
-    def tick(self) -> None:
-        if self.effects.now < self._check_ms:
-            return
-        self._check_ms = self.effects.now + CHECK_MS
+    def _check(self) -> None:
         for piece, one in list(self._resolved.items()):
             if all(self._agrees(peer, one.since_ms) for peer in one.parties):
                 del self._resolved[piece]

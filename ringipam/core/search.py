@@ -8,14 +8,16 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from dataclasses import dataclass, field
+from functools import partial
 from typing import NamedTuple
 
 from msgspec.structs import replace
 
 from ringipam.address import Range
+from ringipam.core.exchange import Exchange, Exchanges
 from ringipam.core.part import Messages, Part
 from ringipam.core.routing import Router
-from ringipam.core.settings import NEVER, name_of
+from ringipam.core.settings import name_of
 from ringipam.core.state import State
 from ringipam.errors import PeerError
 from ringipam.messages import Denial, Denied, Grant, SpaceRequest
@@ -46,17 +48,10 @@ class Waiter:
 
     key: Key
     joined: int
-    """The request counter when it came: only answers to later requests count for it."""
+    """The number of the latest request when it came: only answers to later requests count for it."""
     refused: dict[str, Denied] = field(default_factory=dict)
     found: bool = False
     """An address is free here, but the request still waits for another one."""
-
-
-@dataclass(slots=True)
-class _Asked:
-    donor: str
-    number: int
-    due_ms: int
 
 
 @dataclass(slots=True)
@@ -65,7 +60,7 @@ class _Search:
     want: int
     """How many addresses to ask for."""
     waiters: list[Waiter] = field(default_factory=list)
-    asked: _Asked | None = None
+    asked: Exchange[Grant | Denied] | None = None
     retry_ms: dict[str, int] = field(default_factory=dict)
     """When to ask a donor again that did not answer, or refused for now."""
     prefetch_ms: int = 0
@@ -97,7 +92,8 @@ class Searches(Part):
         self._searches: dict[Key, _Search] = {}
         self.refusals: dict[tuple[str, Range], Denial] = {}
         """Each donor's last refusal, by the range that was prefetched."""
-        self._counter = 0
+        self._exchanges: Exchanges[Grant | Denied] = Exchanges(state, repeats=False)
+        self._timer = self.timers.new(self.advance)
         self._owners: dict[Range, _Owners] = {}
         self._owners_at = -1
         """`ring_changes` when `_owners` was computed."""
@@ -110,7 +106,7 @@ class Searches(Part):
         key = Key(wanted, exact, urgent=True)
         search = self._searches.setdefault(key, _Search(key, want))
         search.want = max(search.want, want)
-        waiter = Waiter(key, self._counter)
+        waiter = Waiter(key, self._exchanges.last)
         search.waiters.append(waiter)
         self._advance(search)
         return waiter
@@ -120,7 +116,7 @@ class Searches(Part):
         search.waiters.remove(waiter)
         search.paused_until_ms = 0
         if not search.waiters:
-            del self._searches[waiter.key]
+            self._exchanges.cancel(self._searches.pop(waiter.key).asked)
 
     def prefetch(self, wanted: Range, want: int) -> None:
         """Ask one donor for space that no user waits for yet, unless a donor has just refused."""
@@ -148,7 +144,7 @@ class Searches(Part):
     def waiting_for(self, waiter: Waiter) -> str:
         """What a request waits for, as `status` shows it."""
         asked = self._searches[waiter.key].asked
-        return "a donor to become reachable" if asked is None else f"an answer of {name_of(asked.donor)}"
+        return "a donor to become reachable" if asked is None else f"an answer of {name_of(asked.silent[0])}"
 
     # ── donors ───────────────────────────────────────────────────────────────────────────────────
 
@@ -217,21 +213,16 @@ class Searches(Part):
             self._ask(search, donor)
 
     def _ask(self, search: _Search, donor: str) -> None:
-        self._counter += 1
-        # The upper half is the number of this start, so that numbers also rise over restarts (S16).
-        number = (self.history.boot << 32) + self._counter
-        timeout_ms = self.settings.donor_ms
-        search.asked = _Asked(donor, number, self.effects.now + timeout_ms)
         (start, end), exact, urgent = search.key
-        known = range_fingerprint(self.possession.ring, search.key.wanted, number)
-        self.effects.send(donor, SpaceRequest(number, start, end, search.want, exact, urgent, timeout_ms, known))
+        timeout_ms = self.settings.donor_ms
+
+        def request(number: int) -> SpaceRequest:
+            known = range_fingerprint(self.possession.ring, search.key.wanted, number)
+            return SpaceRequest(number, start, end, search.want, exact, urgent, timeout_ms, known)
+
+        search.asked = self._exchanges.ask([donor], request, timeout_ms, partial(self._answered, search, donor))
 
     # ── answers ──────────────────────────────────────────────────────────────────────────────────
-
-    def _answered(self, number: int) -> _Search | None:
-        """The search that sent request `number` and waits for its answer."""
-        searches = self._searches.values()
-        return next((one for one in searches if one.asked is not None and one.asked.number == number), None)
 
     def granted(self, donor: str, grant: Grant) -> None:
         self.possession.check_segments(grant.segments)
@@ -239,24 +230,29 @@ class Searches(Part):
             raise PeerError(f"{donor} sent a grant that is not its own to make")
         self.possession.join(grant.segments, donor, grant.rests)
         self.effects.retry_requests = True
-        search = self._answered(grant.number)
-        if search is not None:
-            search.asked = None
-            # Without a pause, hosts whose requests also wait for something else would take the last addresses from
-            # each other as fast as the network allows.
-            search.paused_until_ms = self.effects.now + self.settings.donor_ms // 4
-            self.refusals.clear()
-            if not search.key.urgent:
-                del self._searches[search.key]
+        self._exchanges.answered(donor, grant)
 
     def denied(self, sender: str, denied: Denied) -> None:
         self.possession.check_segments(denied.segments)
         self.possession.join(denied.segments, sender)
         self.effects.retry_requests = True
-        search = self._answered(denied.number)
-        if search is not None and search.asked is not None and search.asked.donor == sender:
-            search.asked = None
-            self._refused(search, sender, denied)
+        self._exchanges.answered(sender, denied)
+
+    def _answered(self, search: _Search, donor: str, exchange: Exchange[Grant | Denied]) -> None:
+        search.asked = None
+        match exchange.answers.get(donor):
+            case None:
+                search.retry_ms[donor] = search.prefetch_ms = self.effects.now + self.settings.donor_ms
+                self._router.unanswered(donor)
+            case Denied() as denied:
+                self._refused(search, donor, denied)
+            case Grant():
+                # Without a pause, hosts whose requests also wait for something else would take the last addresses from
+                # each other as fast as the network allows.
+                search.paused_until_ms = self.effects.now + self.settings.donor_ms // 4
+                self.refusals.clear()
+                if not search.key.urgent:
+                    del self._searches[search.key]
 
     def _refused(self, search: _Search, donor: str, denied: Denied) -> None:
         wanted = search.key.wanted
@@ -270,9 +266,8 @@ class Searches(Part):
         ):
             # The donor owns more than it knows: a grant to it is still on its way.
             denied = replace(denied, reason=Denial.NOT_YET)
-        number = denied.number & 0xFFFFFFFF
         for waiter in search.waiters:
-            if waiter.joined < number:
+            if waiter.joined < denied.number:
                 waiter.refused[donor] = denied
         if denied.reason in TEMPORARY:
             search.retry_ms[donor] = self.effects.now + self.settings.donor_ms // 4
@@ -286,30 +281,13 @@ class Searches(Part):
                     for waiter in search.waiters:
                         waiter.refused.pop(owner, None)
 
-    # ── time ─────────────────────────────────────────────────────────────────────────────────────
-
-    @property
-    def deadline(self) -> int:
-        due = NEVER
-        for search in self._searches.values():
-            if search.asked is not None:
-                due = min(due, search.asked.due_ms)
-            elif search.key.urgent:
-                retries = (search.paused_until_ms, *search.retry_ms.values())
-                due = min([due, *(retry for retry in retries if retry > self.effects.now)])
-            else:
-                due = min(due, search.prefetch_ms)
-        return due
-
-    def tick(self) -> None:
+    def advance(self) -> None:
+        """Ask the next donors. Any step can open one, and so can the end of a pause."""
         for key, search in list(self._searches.items()):
-            asked = search.asked
-            if asked is not None and (asked.due_ms <= self.effects.now or not self.members.reachable(asked.donor)):
-                search.asked = None
-                search.retry_ms[asked.donor] = self.effects.now + self.settings.donor_ms
-                search.prefetch_ms = self.effects.now + self.settings.donor_ms
-                self._router.unanswered(asked.donor)
             if key.urgent:
                 self._advance(search)
+                for until_ms in (search.paused_until_ms, *search.retry_ms.values()) if search.asked is None else ():
+                    if until_ms > self.effects.now:
+                        self._timer.within(until_ms - self.effects.now)
             elif search.asked is None and search.prefetch_ms <= self.effects.now:
                 del self._searches[key]

@@ -7,12 +7,11 @@ document again and so has seen them.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 
 from msgspec.structs import replace
 
 from ringipam.address import Cidr, Range, enclosing
-from ringipam.beats import VOTERS, read_voters
 from ringipam.codec.limits import REPLACED_MAX
 from ringipam.core.durable import PutDocument, Stored
 from ringipam.core.effects import Effects
@@ -49,6 +48,8 @@ class SharedDocuments:
         self._effects = effects
         self.documents: dict[str, tuple[DocumentVersion, ...]] = {}
         """Name → its versions, the one in effect first."""
+        self.checks: dict[str, Callable[[str], object]] = {}
+        """Name → a function that returns something false for a content that no correct peer writes."""
         self.compared = False
         """Whether they were compared with another member's since the start."""
         self.pools = Pools(settings.tags)
@@ -136,7 +137,7 @@ class SharedDocuments:
             "/" in new.name
             and new.number <= COUNTER_MAX
             and (new.name in self.documents or not self._has_too_many(new.name))
-            and (new.name != VOTERS or bool(read_voters(new.content)))
+            and bool(self.checks.get(new.name, repr)(new.content))
         )
 
     def _has_too_many(self, name: str) -> bool:

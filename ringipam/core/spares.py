@@ -2,15 +2,17 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from datetime import UTC, datetime
 
 from msgspec.structs import replace
 
 from ringipam.address import Range, address_text
-from ringipam.core.allocator import Allocator
+from ringipam.core.durable import Stored
 from ringipam.core.events import LeaseEnded
 from ringipam.core.part import Part, Verbs
+from ringipam.core.peer import Peer
+from ringipam.core.releases import Releases
 from ringipam.core.state import State
 from ringipam.errors import NotFoundError, RequestError
 from ringipam.lease import (
@@ -52,12 +54,16 @@ RELEASE_AFTER_S = 600
 """After this time, an unused address of a pool that no longer exists is given up."""
 
 
+def parts(peer: Peer, stored: Stored) -> list[Part]:
+    return [Spares(peer.state, peer.releases)]
+
+
 class Spares(Part):
     """Each spare address or block is a lease of this host, so nobody else frees it. Its state is a label."""
 
-    def __init__(self, state: State, allocator: Allocator) -> None:
+    def __init__(self, state: State, releases: Releases) -> None:
         super().__init__(state)
-        self._allocator = allocator
+        self._releases = releases
         self._ids = {lease.id for lease in self.leases if spare_pool(lease.id)}
         """The holders of spare addresses, and those that the daemon was asked to create."""
         self._former = self.history.former
@@ -78,9 +84,19 @@ class Spares(Part):
             self._ids |= {lease.id for lease in self.leases if spare_pool(lease.id)}
         return [lease for holder in sorted(self._ids) for lease in self.leases.of(holder) if STATE in lease.labels]
 
-    def left_alone(self) -> list[Lease]:
-        """Return the leases of addresses that another host on the network uses."""
-        return [lease for lease in self._all() if lease.labels[STATE] == UNMANAGED]
+    def conflicts(self) -> Iterator[dict[str, object]]:
+        """The addresses that another host on the network uses."""
+        for lease in self._all():
+            if lease.labels[STATE] == UNMANAGED:
+                yield {
+                    "first": address_text(lease.at),
+                    "last": address_text(lease.span.end - 1),
+                    "peers": [],
+                    "leases": [lease.as_json()],
+                    "since": time_text(state_since(lease)),
+                    "advice": f"{lease.labels[FOREIGN]} uses it without a lease, so it is issued to nobody. Exclude it"
+                    f" from the pool, or once it is unused, run `ringipam release {lease.id}` on {lease.host}",
+                }
 
     # ── the daemon ───────────────────────────────────────────────────────────────────────────────
 
@@ -214,7 +230,7 @@ class Spares(Part):
 
     def _release(self, lease: Lease) -> None:
         self._ending.discard(lease.lease)
-        self._allocator.drop_lease(lease)
+        self._releases.drop(lease)
 
     def _record(self, lease: Lease) -> None:
         """Add a line to the history of the address: for how long it was in its state."""

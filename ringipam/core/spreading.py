@@ -77,8 +77,10 @@ class Spreading(Part):
         self._links = links
         self._usage = usage
         self._rumour_ms = 0
-        self._exchange_ms = self.effects.now
-        self._cycle_ms = self.effects.now
+        """When rumours may be offered again."""
+        self._offering = self.timers.new(self._offer)
+        self._probing = self.timers.new(self._probe)
+        self._cycling = self.timers.new(self._cycle, CYCLE_MS)
         self._free_ms = self.effects.now
         self._alone_ms = self.effects.now + ALONE_MS if self.possession.cluster else None
         """When to warn that no other host was reached. None if one was, or if there was no ring at the start."""
@@ -117,44 +119,42 @@ class Spreading(Part):
 
     # ── time ─────────────────────────────────────────────────────────────────────────────────────
 
-    @property
-    def deadline(self) -> int:
-        if not self.possession.cluster:
-            return NEVER
-        due = min(self.members.deadline, self._exchange_ms, self._cycle_ms)
-        return min(due, self._rumour_ms) if self.members.rumours.hot else due
+    def enter(self) -> None:
+        self._probing.within()
+        self._cycling.within()
+        self.timers.every(self.settings.anti_entropy_ms, self._reconcile_with_any)
 
-    def tick(self) -> None:
-        if not self.possession.cluster:
-            return
-        self._probe()
-        if self.effects.now >= self._cycle_ms:
-            self._cycle_ms = self.effects.now + CYCLE_MS
-            self._links.follow_members()
-            self._links.greet_without_ring()
-            self._links.tick()
-            self.members.save_positions()
-            self._publish_usage()
-            if self.history.unconfirmed and not self.history.fenced:
-                self._confirm()
-            if not self.history.fenced:
-                self._ask_silent()
-            self._warn_if_alone()
-            self._forget_namesakes()
-        if self.members.rumours.hot and self.effects.now >= self._rumour_ms:
-            self._rumour_ms = self.effects.now + self.settings.rumour_ms
-            neighbours = self.rng.drawn(self._links.neighbours())
-            for neighbour, offer in self.members.rumours.offers(neighbours, self.effects.now):
-                self.effects.send(neighbour, offer)
-        if self.effects.now >= self._exchange_ms:
-            self._exchange_ms = self.effects.now + self.settings.anti_entropy_ms
-            if linked := self._links.neighbours():
-                self.reconcile(self.rng.pick(linked))
+    def _cycle(self) -> None:
+        self._probing.at(self.members.deadline)
+        self._links.dialler.follow_members()
+        self._links.greet_without_ring()
+        self.members.save_positions()
+        self._publish_usage()
+        if self.history.unconfirmed and not self.history.fenced:
+            self._confirm()
+        if not self.history.fenced:
+            self._ask_silent()
+        self._warn_if_alone()
+        self._forget_namesakes()
+
+    def note_rumours(self) -> None:
+        """There are rumours to spread."""
+        if self._offering.due_ms == NEVER:
+            self._offering.at(max(self._rumour_ms, self.effects.now))
+
+    def _offer(self) -> None:
+        self._rumour_ms = self.effects.now + self.settings.rumour_ms
+        neighbours = self.rng.drawn(self._links.neighbours())
+        for neighbour, offer in self.members.rumours.offers(neighbours, self.effects.now):
+            self.effects.send(neighbour, offer)
+
+    def _reconcile_with_any(self) -> None:
+        if linked := self._links.neighbours():
+            self.reconcile(self.rng.pick(linked))
 
     def _probe(self) -> None:
-        if self.effects.now < self.members.deadline:
-            return
         sends, news = self.members.tick(self.effects.now, self._links.neighbours())
+        self._probing.at(self.members.deadline)
         for peer, body in sends:
             self.effects.send(peer, body)
         if news:
@@ -208,6 +208,7 @@ class Spreading(Part):
             return  # the sender has already tried to reach the peer by relays
         for peer, answer in self.members.received(sender, body):
             self.effects.send(peer, answer)
+        self._probing.at(self.members.deadline)
         if not isinstance(body, PingRequest) and body.position is not None:
             self._compare_position(sender, body.position)
 
@@ -250,7 +251,7 @@ class Spreading(Part):
         if recall.contested or recall.members > len(self.members):
             return
         if self.history.unconfirmed and not self.history.heard:
-            self._cycle_ms = self.effects.now  # others can be reached now: ask them at once
+            self._cycling.within()  # others can be reached now: ask them at once
         self.history.hear(sender, self.members.reachable)
         if self.history.unconfirmed:
             self._confirm()

@@ -5,6 +5,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
+
 from ringipam.core.durable import Stored
 from ringipam.core.effects import Effects
 from ringipam.core.history import History
@@ -18,6 +20,7 @@ from ringipam.core.rng import Rng
 from ringipam.core.settings import Settings
 from ringipam.core.shared import SharedDocuments
 from ringipam.core.strangers import Strangers
+from ringipam.core.timers import Timers
 from ringipam.core.use import Use
 
 
@@ -29,6 +32,9 @@ class State:
         self.me = settings.peer
         self.rng = rng
         self.effects = Effects(now)
+        self.timers = Timers(self.effects)
+        self.cancellers: list[Callable[[int], None]] = []
+        """Each is told of a request whose caller has gone (core/waiting.py)."""
         self.history = History(stored, rng.fork().token(12).lower(), self.effects)
         self.members = Members(settings, stored, self.history, self.effects, rng.fork().shuffled)
         self.shared = SharedDocuments(settings, stored, self.members, self.effects)
@@ -48,16 +54,4 @@ class State:
             self.effects,
         )
         self.strangers = Strangers(settings, self.shared, self.members, self.effects)
-        self.use = Use(
-            settings,
-            stored,
-            self.ranges,
-            self.shared,
-            self.leases,
-            self.register,
-            self.members,
-            self.history,
-            self.possession,
-            self.strangers,
-            self.effects,
-        )
+        self.use = Use(self, stored)

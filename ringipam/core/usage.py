@@ -48,13 +48,12 @@ class Area(NamedTuple):
 class Usage(Part):
     def __init__(self, state: State) -> None:
         super().__init__(state)
-        self._due_ms = self.effects.now
         self._measured_ms = self.effects.now - MEASURE_MS
         self._measured: tuple[AreaUsage, ...] = ()
         self._areas: list[Area] = []
         self._areas_of: tuple[object, object] = ((), {})
         """The ranges and pools for which `_areas` was computed."""
-        self._sample_ms = self.effects.now + SAMPLE_MS
+        self._watching = self.timers.new(self._watch, INTERVAL_MS)
         self._samples: deque[dict[Cidr, int]] = deque(maxlen=SAMPLES)
         """The leased addresses of each area on all hosts, minute by minute."""
         self._almost_full_ms: dict[Cidr, int] = {}
@@ -143,15 +142,19 @@ class Usage(Part):
 
     # ── time ─────────────────────────────────────────────────────────────────────────────────────
 
-    def tick(self) -> None:
-        if not self.possession.cluster or self.effects.now < self._due_ms:
-            return
-        self._due_ms = self.effects.now + (MEASURE_MS if self.pools.all else INTERVAL_MS)
-        samples = self.effects.now >= self._sample_ms
-        by_area = self._by_area() if samples or self.pools.all else {}
-        if samples:
-            self._sample_ms = self.effects.now + SAMPLE_MS
-            self._samples.append({cidr: sum(one.leased for one in hosts.values()) for cidr, hosts in by_area.items()})
+    def enter(self) -> None:
+        self.timers.every(SAMPLE_MS, self._sample).after(SAMPLE_MS)
+        self._watching.within()
+
+    def _sample(self) -> None:
+        by_area = self._by_area()
+        self._samples.append({cidr: sum(one.leased for one in hosts.values()) for cidr, hosts in by_area.items()})
+
+    def _watch(self) -> None:
+        by_area = {}
+        if self.pools.all:
+            by_area = self._by_area()
+            self._watching.at(self._watching.due_ms + MEASURE_MS - INTERVAL_MS)
         for area in self.areas():
             # Without pools, the free space of the member records is more recent.
             free = self._free(area, by_area[area.cidr]) if self.pools.all else self.use.free_of(area.cidr)

@@ -1,7 +1,8 @@
 """Decides for every feature whether somebody may begin to use an address, and whether it may be free again.
 
-Containers, blocks, users, machines, virtual and spare addresses all ask here. On the host that possesses an address
-(core/possession.py), it is in one of these states:
+Containers, blocks, users, machines, virtual and spare addresses all ask here. The questions that change nothing are in
+the base class (core/holders.py). On the host that possesses an address (core/possession.py), it is in one of these
+states:
 
     free ── begin ──▶ held ── end ──▶ resting ── time ──▶ free
 
@@ -19,43 +20,29 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
 from functools import partial
-from itertools import chain
-from typing import NamedTuple
+from typing import TYPE_CHECKING
 
-from sortedcontainers import SortedDict
-
-from ringipam.address import ALL_ADDRESSES, Cidr, Range, address_text, parse_address
+from ringipam.address import Cidr, Range, address_text, parse_address
 from ringipam.core.durable import DropLease, DropMeta, PutLease, PutMeta, Stored
-from ringipam.core.effects import Effects
 from ringipam.core.events import LeaseEnded
-from ringipam.core.history import History
-from ringipam.core.leases import LeaseBook, exclude_each_other
-from ringipam.core.members import Members
+from ringipam.core.holders import Holders
+from ringipam.core.leases import exclude_each_other
 from ringipam.core.needs import OWN
-from ringipam.core.possession import EPOCH_JUMP_MAX, RANGES_PER_MESSAGE_MAX, Possession
-from ringipam.core.ranges import Ranges
-from ringipam.core.register import Register
-from ringipam.core.settings import Settings
-from ringipam.core.shared import SharedDocuments
-from ringipam.core.strangers import Strangers
+from ringipam.core.possession import EPOCH_JUMP_MAX
 from ringipam.errors import PeerError
 from ringipam.lease import (
-    BLOCK,
-    FOREIGN,
-    GATEWAY,
     LASTING,
     NAMED,
     STATIC,
-    VIA,
     Lease,
-    as_claimed,
-    group_id,
-    is_own_gateway,
 )
 from ringipam.messages import COUNTER_MAX, Free, Registration, Rest
-from ringipam.ring.intervals import Intervals, covering_ranges, difference, merged, to_ranges
+from ringipam.ring.intervals import difference, merged
 from ringipam.ring.quarantine import Rows
 from ringipam.ring.space import Space
+
+if TYPE_CHECKING:
+    from ringipam.core.state import State
 
 OFFERED = "offered "
 """A key in `meta` begins with it for each address that a machine may still use, as it got it by DHCP."""
@@ -63,59 +50,21 @@ REGISTER_MAX = 1_000_000
 """Lasting leases, including those that have ended. A hostile member could otherwise invent them without end."""
 
 
-class Holder(NamedTuple):
-    """Who has an address."""
-
-    id: str
-    host: str
-    lease: Lease | None = None
-    """None for a group that is to get the address, and has no lease yet."""
-
-
-class Use:
-    def __init__(
-        self,
-        settings: Settings,
-        stored: Stored,
-        ranges: Ranges,
-        shared: SharedDocuments,
-        leases: LeaseBook,
-        register: Register,
-        members: Members,
-        history: History,
-        possession: Possession,
-        strangers: Strangers,
-        effects: Effects,
-    ) -> None:
-        self._me = settings.peer
-        self._settings = settings
-        self._ranges = ranges
-        self._shared = shared
-        self._leases = leases
-        self._register = register
-        self._members = members
-        self._history = history
-        self._possession = possession
-        self._strangers = strangers
-        self._effects = effects
+class Use(Holders):
+    def __init__(self, state: State, stored: Stored) -> None:
+        super().__init__(state)
         self.space = Space()
         """Only for reading. The free and resting addresses that this peer possesses, apart from those of a fenced host.
         Single addresses of leased blocks are here too."""
-        self.configured: frozenset[int] = frozenset()
-        """The virtual addresses that are configured on this host (core/virtual.py)."""
-        self.contested: frozenset[int] = frozenset()
-        """Those among them that somebody else may have."""
-        self._reserved: SortedDict = SortedDict()
-        """Addresses that this host asks for, with the leases that they are for (core/brought.py)."""
-        until = effects.now + settings.offered_ms  # anew after each start, as the clock may have been wrong
+        until = self._effects.now + self._settings.offered_ms  # anew after each start, as the clock may have been wrong
         offered = (key.removeprefix(OFFERED) for key in stored.meta if key.startswith(OFFERED))
         self._offered = {parse_address(text): until for text in offered}
         """Address that a machine may still use → until when."""
         self._objections: dict[int, int] = {}
         """Address that has a holder → until when another host may say that it has the address, too."""
-        if possession.cluster:
+        if self._possession.cluster:
             self._fill(stored)
-        possession.follower = self
+        self._possession.follower = self
 
     def _fill(self, stored: Stored) -> None:
         ring = self._possession.ring
@@ -132,115 +81,6 @@ class Use:
         for lease in self._register.held_within():
             self.space.remove(lease.at, lease.at + 1)
         self._rest_offered(self._possession.undoubted())
-
-    def _leased(self) -> list[Range]:
-        """The addresses of all leases that lie in the cluster's ranges; of a block only the first."""
-        return list(to_ranges(sorted(address for address in self._leases.addresses() if self._ranges.of(address))))
-
-    # ── who has an address ───────────────────────────────────────────────────────────────────────
-
-    def holder(self, address: int, within: Range | None = None) -> Holder | None:
-        """Return who has an address, so that nobody else may begin to use it; None if nobody is known to.
-
-        `within` is the subnet of a claim. Inside a leased block, it can be claimed for a container of that block.
-        """
-        lease = self._leases.at(address) or self._register.at(address)
-        if lease is None and (within is None or self._leases.in_other_blocks(within)):
-            lease = self._leases.block_over(address)
-        if lease is not None:
-            return Holder(lease.id, lease.host, lease)
-        if (reserved := self._reserved.get(address)) is not None:
-            return Holder(reserved.id, reserved.host)
-        group = self._shared.group_at.get(address)
-        return Holder(group_id(group), "all hosts") if group else None
-
-    def holder_of_gateway(self, address: int, leases: Iterable[Lease]) -> Holder | None:
-        """Return who keeps this host from taking an address as a gateway. `leases` are its leases on all hosts.
-
-        Hosts can share a gateway, and a claim by hand only keeps it from containers. But a host that has not had it yet
-        takes none that another host has chosen for itself, or for which a device answered.
-        """
-        is_mine = self._me in self._strangers.peers_with(address)
-        for lease in leases:
-            is_claim = as_claimed(lease).class_ == STATIC and VIA not in lease.labels
-            if not lease.id.startswith(GATEWAY) and not (is_claim and (is_mine or FOREIGN not in lease.labels)):
-                return Holder(lease.id, lease.host, lease)
-            is_here = lease.host == self._settings.name or lease.lease in self._leases.by_number
-            if is_own_gateway(lease) and not (is_here or is_mine):
-                return Holder(lease.id, lease.host, lease)
-        group = self._shared.group_at.get(address)
-        return Holder(group_id(group), "all hosts") if group else None
-
-    def is_gateway_already(self, address: int, owner: str) -> bool:
-        """Whether a host other than its owner has an address, or had it lately. Then it was not issued since (S37)."""
-        return bool(self._strangers.peers_with(address) - {owner})
-
-    def held(self, start: int, end: int) -> list[Lease]:
-        """All leases that cover an address of `[start, end)`: of this host, or lasting ones."""
-        blocks = (lease for lease in self._leases.blocks_within(start, end) if lease.at < start)
-        return [*blocks, *self._held_at(start, end)]
-
-    def _held_at(self, start: int, end: int) -> list[Lease]:
-        """The leases whose first address lies there. Addresses inside blocks can be leased again."""
-        return [*self.leases_within(start, end), *self._register.held_within(start, end), *self.reserved(start, end)]
-
-    def leases_within(self, start: int, end: int) -> list[Lease]:
-        """The leases of this host whose first address lies there."""
-        if end - start < len(self._leases):
-            found = map(self._leases.at, range(start, end))
-            return [lease for lease in found if lease is not None]
-        return [lease for lease in self._leases if start <= lease.at < end]
-
-    def may_return(self, lease: Lease) -> bool:
-        """Whether this peer may answer a request with a lease that it has already (safety.md S2, S27)."""
-        if self._history.on_hold or self._possession.in_conflict.first(*lease.span) is not None:
-            return False
-        return self._possession.possesses(*lease.span) or self.owned_by_former_peer(lease.at)
-
-    def owned_by_former_peer(self, address: int) -> bool:
-        """Whether a former peer of this host owns the address. Nobody issues it before that peer is removed."""
-        owner = self._possession.ring.at(address).owner
-        return owner in self._history.former and not self._members.reachable(owner)
-
-    def owned_elsewhere(self) -> dict[Range, Lease]:
-        """Leased addresses that this peer does not own, for example after a rejoin."""
-        in_blocks = (piece for one in self._ranges.all for piece in self._leases.in_blocks(*one.range))
-        leased = merged((*self._leased(), *in_blocks))
-        elsewhere = Intervals(difference(leased, self._possession.ring.ranges_of(self._me)))
-        found: dict[Range, Lease] = {}
-        for lease in self._leases if elsewhere else ():
-            # Each owner is asked for its part.
-            owned = self._possession.ring.segments(*lease.span)
-            pieces: Iterable[Range] = [part for start, end, _ in owned for part in elsewhere.within(start, end)]
-            if lease.class_ == BLOCK:  # single leases in it are claimed on their own
-                inside = (Range(*one.span) for one in self.leases_within(*lease.span) if one is not lease)
-                pieces = difference(pieces, inside)
-            found.update((piece, lease) for piece in pieces)
-        return found
-
-    def leased_not_owned(self) -> dict[str, tuple[Range, ...]]:
-        """Addresses that are leased here and owned by others, by owner. The owners are told, and do not issue them.
-
-        If there are too many ranges for a message, nearby ones are merged, and then include the addresses between them.
-        The owner is "" for addresses outside the cluster's ranges.
-        """
-        found: dict[str, list[Range]] = {}
-        for address in self.configured:  # if a range is added there, this host gets the address
-            owner = self._possession.ring.at(address).owner
-            if not owner or address in self.contested:
-                found.setdefault(owner, []).append(Range(address, address + 1))
-        brought = (lease for lease in self._reserved.values() if not self._possession.ring.at(lease.at).owner)
-        for lease in chain(self._leases, self._history.rivals.values(), brought):
-            if lease.class_ == BLOCK:
-                for start, end, claim in self._possession.ring.segments(*lease.span):
-                    found.setdefault(claim.owner, []).append(Range(start, end))
-            else:
-                found.setdefault(self._possession.ring.at(lease.at).owner, []).append(lease.span)
-        found.pop(self._me, None)
-        return {
-            owner: covering_ranges([Range(*one) for one in merged(sorted(spans))], RANGES_PER_MESSAGE_MAX)
-            for owner, spans in found.items()
-        }
 
     # ── what is free ─────────────────────────────────────────────────────────────────────────────
 
@@ -490,10 +330,6 @@ class Use:
         """Give an address to nobody else, if this host gets it."""
         self._reserved[lease.at] = lease
         self._effects.store_rests(self.space.remove(*lease.span))
-
-    def reserved(self, start: int = ALL_ADDRESSES.start, end: int = ALL_ADDRESSES.end) -> list[Lease]:
-        """The leases from another ring whose addresses this host still asks for."""
-        return [self._reserved[at] for at in self._reserved.irange(start, end - 1)] if self._reserved else []
 
     def end_reservation(self, address: int) -> None:
         if self._reserved.pop(address, None) is not None:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from typing import Any
 
 from ringipam.address import ALL_ADDRESSES, Cidr, address_text
@@ -10,10 +10,8 @@ from ringipam.core.allocator import Allocator
 from ringipam.core.disputes import Disputes
 from ringipam.core.durable import Conflict
 from ringipam.core.election import FOUNDED_ALONE, Election
-from ringipam.core.groups import Groups
 from ringipam.core.leaving import Leaving
 from ringipam.core.links import Links
-from ringipam.core.machines import Machines
 from ringipam.core.needs import OWN
 from ringipam.core.obstacles import Obstacles
 from ringipam.core.part import Part, Verbs
@@ -21,10 +19,9 @@ from ringipam.core.planner import Planner
 from ringipam.core.replication import Replication
 from ringipam.core.resolutions import Resolutions
 from ringipam.core.settings import name_of
-from ringipam.core.spares import Spares
 from ringipam.core.state import State
 from ringipam.core.usage import Usage
-from ringipam.lease import BLOCK, FOREIGN, STATIC, Lease, is_device, state_since, time_text
+from ringipam.lease import FOREIGN, STATIC, is_device, time_text
 from ringipam.messages import Health, Member, Standing
 from ringipam.verbs import Show
 
@@ -43,9 +40,7 @@ class Views(Part):
         replication: Replication,
         planner: Planner,
         usage: Usage,
-        groups: Groups,
-        spares: Spares,
-        machines: Machines,
+        features: Sequence[Part],
     ) -> None:
         super().__init__(state)
         self._links = links
@@ -58,9 +53,7 @@ class Views(Part):
         self._replication = replication
         self._planner = planner
         self._usage = usage
-        self._groups = groups
-        self._spares = spares
-        self._machines = machines
+        self._features = features
 
     def verbs(self) -> Verbs:
         return {Show: self._show}
@@ -70,11 +63,11 @@ class Views(Part):
             Show.STATUS: self.status,
             Show.RING: self.ring,
             Show.PEERS: self.peers,
-            Show.CONFLICTS: self.conflicts,
+            Show.CONFLICTS: self.in_doubt,
             Show.PLAN: self._planner.show,
             Show.USAGE: self._usage.show,
-            Show.MACHINES: self._machines.show,
-            Show.GROUPS: self._groups.show,
+            Show.MACHINES: lambda: next(one for one in self._features if type(one).__name__ == "Machines").show(),
+            Show.GROUPS: lambda: next(one for one in self._features if type(one).__name__ == "GroupReports").show(),
         }
         self.effects.reply(request, shown[what]())
 
@@ -101,8 +94,7 @@ class Views(Part):
                 *self._links.refusals(alone=True).values(),
                 *self._doubts(),
                 *self.shared.warnings(),
-                *self._machines.warnings(),
-                *self._groups.warnings(),
+                *(text for part in self._features for text in part.warnings()),
             ],
         }
 
@@ -266,7 +258,7 @@ class Views(Part):
             )
         return {"peers": shown}
 
-    def conflicts(self) -> dict[str, object]:
+    def in_doubt(self) -> dict[str, object]:
         shown: list[dict[str, object]] = [
             {
                 "first": address_text(conflict.start),
@@ -278,7 +270,7 @@ class Views(Part):
             }
             for conflict in sorted((*self.possession.conflicts.values(), *self._disputes.carried()))
         ]
-        shown += [self._with_stranger(lease) for lease in self._spares.left_alone()]
+        shown += [one for part in self._features for one in part.conflicts()]
         shown += self._own_addresses()
         return {"conflicts": shown + [self._stranger(at) for at in self.strangers.taken if self.use.stranger(at)]}
 
@@ -336,17 +328,6 @@ class Views(Part):
             " one of them. Then `ringipam conflicts resolve` it: first with --take on the host whose container keeps"
             " it, then on the others"
         )
-
-    def _with_stranger(self, lease: Lease) -> dict[str, object]:
-        return {
-            "first": address_text(lease.at),
-            "last": address_text(lease.block.range.end - 1 if lease.class_ == BLOCK else lease.at),
-            "peers": [],
-            "leases": [lease.as_json()],
-            "since": time_text(state_since(lease)),
-            "advice": f"{lease.labels[FOREIGN]} uses it without a lease, so it is issued to nobody. Exclude it from the"
-            f" pool, or once it is unused, run `ringipam release {lease.id}` on {lease.host}",
-        }
 
 
 def _state_of(member: Member) -> str:

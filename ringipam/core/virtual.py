@@ -15,16 +15,15 @@ Outside the ranges nobody leases addresses, so only this host's own leases and t
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
+from functools import partial
 
 from ringipam.address import address_text
-from ringipam.core.part import Part
-from ringipam.core.settings import NEVER
 from ringipam.core.state import State
 from ringipam.core.strangers import SEARCHED
+from ringipam.core.users import Users
 from ringipam.lease import ENDING, MODE, PASSED, Lease, group_id
-from ringipam.messages import Registration
 from ringipam.plan import AVAILABLE, MAJORITY, Group
 
 CHANGING = "changing to majority"
@@ -43,10 +42,9 @@ class _Wait:
 
     addresses: frozenset[int]
     on_result: Callable[[str], None]
-    due_ms: int
 
 
-class VirtualAddresses(Part):
+class VirtualAddresses(Users):
     def __init__(self, state: State) -> None:
         super().__init__(state)
         self._known_ms = self.effects.now + UNKNOWN_MS
@@ -120,10 +118,8 @@ class VirtualAddresses(Part):
         leases = filter(None, (self.register.at(address) for address, *_ in group.placed))
         return group.mode != AVAILABLE and any(one.labels.get(MODE) in (AVAILABLE, CHANGING) for one in leases)
 
-    def must_stop(self, change: Registration) -> list[str]:
-        """The members that have to confirm that they use an address only as this change of its lease allows."""
-        labels = change.lease.labels
-        stops = change.lease.class_ == "group" and (ENDING in labels or labels.get(MODE) == CHANGING)
+    def must_stop(self, lease: Lease) -> list[str]:
+        stops = ENDING in lease.labels or lease.labels.get(MODE) == CHANGING
         return [self.me, *self.members.others()] if stops else []
 
     # ── what is configured ───────────────────────────────────────────────────────────────────────
@@ -136,14 +132,19 @@ class VirtualAddresses(Part):
         self._unleased_ms = {at: self._unleased_ms.get(at, now) for at in unleased}
         self.use.contested = frozenset(at for at, since in self._unleased_ms.items() if now >= since + LEASE_MS)
 
-    def when_down(self, leases: Iterable[Lease], on_result: Callable[[str], None]) -> None:
+    def start(self) -> None:
+        self.timers.new(partial(self.answer, frozenset())).at(self._known_ms)
+
+    def when_done(self, leases: Sequence[Lease], on_result: Callable[[str], None]) -> None:
         """Call `on_result` with "" once no group of this host uses these addresses against their leases."""
-        addresses = frozenset(lease.at for lease in leases if lease.class_ == "group")
-        if not addresses:
-            on_result("")
-            return
-        self._waits.append(_Wait(addresses, on_result, self.effects.now + WAIT_MS))
+        self._waits.append(wait := _Wait(frozenset(lease.at for lease in leases), on_result))
+        self.timers.new(partial(self._give_up, wait)).after(WAIT_MS)
         self.answer(frozenset())
+
+    def _give_up(self, wait: _Wait) -> None:
+        if wait in self._waits:
+            self._waits.remove(wait)
+            wait.on_result("still has it up")
 
     def answer(self, up: frozenset[int]) -> None:
         """Answer those who wait for addresses that are down, or are `up` as their leases allow."""
@@ -156,18 +157,3 @@ class VirtualAddresses(Part):
         for wait in [wait for wait in self._waits if wait.addresses.isdisjoint(wrong)]:
             self._waits.remove(wait)
             wait.on_result("")
-
-    # ── time ─────────────────────────────────────────────────────────────────────────────────────
-
-    @property
-    def deadline(self) -> int:
-        if not self._waits:
-            return NEVER
-        known_ms = self._known_ms if self._known_ms > self.effects.now else NEVER
-        return min(known_ms, *(wait.due_ms for wait in self._waits))
-
-    def tick(self) -> None:
-        self.answer(frozenset())
-        for wait in [wait for wait in self._waits if self.effects.now >= wait.due_ms]:
-            self._waits.remove(wait)
-            wait.on_result("still has it up")

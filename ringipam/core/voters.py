@@ -12,8 +12,9 @@ from msgspec import json
 
 from ringipam.beats import SUPPORT_MS, VOTERS, AskVote, Ballot, NewerVoters, Vote, VoterSet, read_voters
 from ringipam.core.durable import PutMeta, Stored
+from ringipam.core.election import Election
 from ringipam.core.part import Messages, Part
-from ringipam.core.settings import NEVER, name_of
+from ringipam.core.settings import name_of
 from ringipam.core.state import State
 from ringipam.messages import COUNTER_MAX, DocumentVersion, Standing
 
@@ -52,6 +53,7 @@ class Voters(Part):
         super().__init__(state)
         self.silent_until_ms = self.effects.now + SUPPORT_MS
         """After a start this voter has forgotten whom it supports, so it answers nothing until that has ended."""
+        self.shared.checks[VOTERS] = read_voters
         self._current = VoterSet(0, ())
         self._learnt_ms = self.effects.now
         """When this peer learned of the current set."""
@@ -59,7 +61,6 @@ class Voters(Part):
         """The set after which it voted, its promise, and its latest vote."""
         self._proposal: _Proposal | None = None
         self._round = 0
-        self._due_ms = self.effects.now
         self._retry_ms = 0
         self._removed_ms: dict[str, int] = {}
         """When this peer learned that a voter has left or was removed."""
@@ -130,15 +131,11 @@ class Voters(Part):
 
     # ── a change ─────────────────────────────────────────────────────────────────────────────────
 
-    @property
-    def deadline(self) -> int:
-        return self._due_ms if self.current.number and self.shared.plan.group else NEVER
+    def enter(self) -> None:
+        self.timers.every(CHECK_MS, self._check)
 
-    def tick(self) -> None:
-        if self.effects.now < self._due_ms or not self.shared.plan.group:
-            return
-        self._due_ms = self.effects.now + CHECK_MS
-        if not self._is_stored(self.current.number):
+    def _check(self) -> None:
+        if not self._is_stored(self.current.number) or not self.shared.plan.group:
             return
         if not self.majority_of(self.current)[0]:
             self._succeed()
@@ -224,3 +221,15 @@ class Voters(Part):
         version = DocumentVersion(VOTERS, before.number + 1, members[0], content, self.shared.seen(VOTERS))
         self.shared.learn([version], self.me)
         self.effects.log("info", f"virtual addresses are decided by {', '.join(map(name_of, members))}")
+
+
+class FirstVoters(Part):
+    """Makes the first set, in the step in which this host forms a ring. All founders make the same."""
+
+    def __init__(self, state: State, election: Election) -> None:
+        super().__init__(state)
+        self._election = election
+
+    def enter(self) -> None:
+        if founders := self._election.founders:
+            self.shared.learn([first_voters(founders)], self.me)

@@ -3,7 +3,7 @@
 from importlib import import_module
 from importlib.util import find_spec
 from types import ModuleType
-from typing import Literal
+from typing import Any, Literal
 
 FEATURES = ("by_routes", "routes", "virtual", "spares", "machines")
 
@@ -12,3 +12,8 @@ def modules(kind: Literal["requests", "messages", "rules", "host", "cli"]) -> li
     """Import the file of this kind from each feature that has one."""
     names = (f"{__name__}.{feature}.{kind}" for feature in FEATURES)
     return [import_module(name) for name in names if find_spec(name)]
+
+
+def rules() -> list[Any]:
+    """What a `Peer` is handed to run all features."""
+    return [module.parts for module in modules("rules")]

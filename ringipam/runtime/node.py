@@ -10,6 +10,7 @@ from typing import TypeVar
 
 import trio
 
+from ringipam import features
 from ringipam.calls import Call
 from ringipam.config import Config, format_endpoint
 from ringipam.core.durable import Stored
@@ -193,7 +194,9 @@ class Node(DualStack):
 
     async def _run_peer(self, stored: Stored, task_status: trio.TaskStatus[None]) -> StoreError | None:
         """Run a peer until a commit fails. Returns the error, or None if this host became a new peer."""
-        peer = Peer(self._settings(stored), stored, Rng(self._environment.random_bits(64)), self._clock.now())
+        peer = Peer(
+            self._settings(stored), stored, Rng(self._environment.random_bits(64)), self._clock.now(), features.rules()
+        )
         self._transport = transport = Transport(self._listeners, lambda: self._credentials.pair, self._limited)
         driver = Driver(peer, self._disk, self._clock, transport, self._numbers, self._past, self._log)
         async with trio.open_nursery() as nursery:

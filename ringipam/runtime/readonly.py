@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import trio
 
+from ringipam import features
 from ringipam.core.durable import Stored
 from ringipam.core.events import Asked, Reply
 from ringipam.core.peer import Peer
@@ -26,7 +27,7 @@ class ReadOnlyView:
         """Create the view. Unless the database is `readable`, `durable` contains only the peer id."""
         self.failure = failure
         """Why the disk cannot be used, as of the last attempt."""
-        self._peer = Peer(settings, durable, Rng(0), now)
+        self._peer = Peer(settings, durable, Rng(0), now, features.rules())
         self._now = now
         self._readable = readable
 

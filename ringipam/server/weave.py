@@ -10,7 +10,7 @@ from typing import Any
 
 from ringipam.address import Cidr, address_text, parse_address, parse_interface, parse_subnet
 from ringipam.config import TIMEOUT_S, TIMEOUT_S_MAX
-from ringipam.core.allocator import ANONYMOUS
+from ringipam.core.finder import ANONYMOUS
 from ringipam.errors import NotFoundError, RequestError, RequestTimeoutError, RingIpamError
 from ringipam.lease import BLOCK, EXPOSED, Lease, check_former_holder, check_id, check_new_holder
 from ringipam.server.http import TEXT, Response

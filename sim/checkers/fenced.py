@@ -47,7 +47,7 @@ class FencedIssuesNothing(Checker):
             case _:
                 pass
         if isinstance(peer, Peer):
-            members = peer._state.members
+            members = peer.state.members
             removed = {target for pledge in members.pledges.values() for target in pledge.targets}
             if heard.union(removed).issuperset(members.others()):  # a removal needs no word from its targets
                 self._held[host.name] = ""

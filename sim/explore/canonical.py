@@ -16,6 +16,8 @@ from typing import Any
 
 from sortedcontainers import SortedList
 
+from ringipam.core.timers import Timers
+
 INSTANTS = range(10**12, 10**13)
 """Integers in this interval are times. Counters, addresses and periods of a small world are smaller; hashes, and the
 deadline that stands for "never", are greater."""
@@ -35,6 +37,9 @@ IRRELEVANT = frozenset(
         "_messages",  # which part handles what
         "_verbs",
         "_parts",
+        "cancellers",
+        "_order",  # of timers
+        "_made",
         "commits",  # the numbers of commits, which differ on every path; disks go back only before the exploration
         "positions",
         "position",
@@ -98,6 +103,8 @@ def _way(kind: type) -> Callable[[_Walk, Any], object]:
     """How values of a type become plain."""
     if issubclass(kind, tuple | list | deque | SortedList):
         return _Walk._sequence
+    if kind is Timers:
+        return lambda walk, value: tuple(walk.plain(due_ms) for due_ms, _ in value.queue)
     if issubclass(kind, dict):
         return _Walk._dict
     if issubclass(kind, set | frozenset):

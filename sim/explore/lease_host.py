@@ -21,6 +21,7 @@ from ringipam.core.part import Part
 from ringipam.core.settings import Settings
 from ringipam.core.state import State
 from ringipam.core.support import Supporter
+from ringipam.core.timers import Timer
 from ringipam.core.virtual import VirtualAddresses
 from ringipam.core.voters import NO_VOTE, Voters
 from ringipam.messages import Body, DocumentVersion, Seen
@@ -139,7 +140,7 @@ class Host:
     def copy(self) -> Host:
         """Return a copy. It shares what no event changes, or what makes no difference here, such as rumours."""
         shared = self.state.shared
-        fixed = (*vars(self.state).values(), shared.plan, self.stored, self.sets)
+        fixed = (*vars(self.state).values(), shared.plan, self.stored, self.sets, self.groups._beating)
         return deepcopy(self, {id(one): one for one in fixed if one is not shared})
 
     def apply(self, event: Callable[..., None], *arguments: object) -> bytes:
@@ -154,7 +155,7 @@ class Host:
             (name, value)
             for part in (self.voters, self.supporter, self.groups)
             for name, value in vars(part).items()
-            if name not in vars(self.state) and not isinstance(value, Part)
+            if name not in vars(self.state) and not isinstance(value, Part | Timer)
         ]
         disk = self.stored.documents.get(VOTERS), self.stored.meta.get("vote")
         return digest((own, disk, self.started_ms, self.until_ms, self.beat, self.release), self.now, SUPPORT_MS)
@@ -209,9 +210,9 @@ class Host:
             groups._answers[address] = {voters: dict(found) for voters, found in kept.items() if found}
         for bid in groups._bids.values():
             bid.refusing.clear()
-        groups._begun_ms = groups._due_ms = groups._kept_ms = groups._why_ms = voters._due_ms = 0
+        groups._begun_ms = groups._kept_ms = groups._why_ms = 0
         supporter._supported = {at: one for at, one in supporter._supported.items() if one.until_ms > now}
-        _ = voters.deadline  # notes when this host has learned of the present set
+        _ = voters.current  # notes when this host has learned of the present set
         if voters.silent_until_ms <= now or not any(self.peer in one.members for one in self.sets):
             voters.silent_until_ms = self.started_ms = 0
         if voters._vote[0] < self.counting:

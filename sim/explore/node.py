@@ -267,7 +267,6 @@ class Hosts:
         return tuple(outcomes)
 
     def _number(self, place: int, node: Node) -> int:
-        _ = node.peer.deadline  # the peer caches this when it is first read, which must not distinguish states
         key = place, digest(node, node.now)
         number = self._numbers.get(key)
         if number is None:
@@ -392,7 +391,7 @@ class _Driver:
         link = node.links.pop(other, None)
         if link is not None:
             self._take(node.peer.step(LinkDown(link, "connection reset"), node.now))
-        members = node.peer._state.members
+        members = node.peer.state.members
         known = members.get(peer)
         if known is not None:
             members.merge(known._replace(health=Health.DEAD), node.now)
@@ -502,9 +501,9 @@ def _facts(node: Node, settings: Settings) -> Facts:
             _leased(node.stored.leases) | _leased(node.lasting),
         ),
         frozenset(node.stored.members),
-        frozenset(member.peer for member in peer._state.members.all() if member.standing.gone),
+        frozenset(member.peer for member in peer.state.members.all() if member.standing.gone),
         tuple(peer.ring.segments()) if peer.ring is not None else (),
-        frozenset(peer._state.members.pledges),
+        frozenset(peer.state.members.pledges),
         bool(node.open),
     )
 

@@ -84,7 +84,7 @@ MUTANTS = (
         "weave #1881",
         "A peer that finds its own address among its listed peers goes on counting it as another host.",
         ("Convergence", "ConvergesInTime", "EveryRequestAnswered"),
-        (Edit(Links.greeted, "self.configured.pop(entry.dialled, None)", "pass"),),
+        (Edit(Links.greeted, "self.dialler.configured.pop(entry.dialled, None)", "pass"),),
         shown=Shown(32, seconds=12, faults=_ELECTIONS),
         standard=False,
     ),

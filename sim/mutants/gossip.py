@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from ringipam.core.dialler import Dialler
 from ringipam.core.donor import Donor
 from ringipam.core.links import Links
 from ringipam.core.members import Members
@@ -117,7 +118,7 @@ MUTANTS = (
         ("NewsTravelsFast", "ConvergesInTime", "Convergence"),
         (
             Edit(
-                Links._back_off,
+                Dialler._back_off,
                 "target.due_ms = self.effects.now + delay // 2 + self.rng.below(delay // 2 + 1)",
                 "target.due_ms = NEVER",
             ),

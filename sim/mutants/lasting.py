@@ -10,7 +10,7 @@ from ringipam.core.leaving import Leaving
 from ringipam.core.pledges import Pledges
 from ringipam.core.possession import Possession
 from ringipam.core.register import Register
-from ringipam.core.removal import Removals
+from ringipam.core.rounds import Rounds
 from sim.mutants.mutant import Edit, caught_by_tests
 
 _mutant = partial(caught_by_tests, "S29")
@@ -64,7 +64,7 @@ MUTANTS = (
     _mutant(
         "outcome-tells-only-what-was-taken",
         "A member does not learn from the outcome of a removal what the target had granted to others.",
-        Edit(Removals._take_over, "whole = scope if current.range is None", "whole = ranges if current.range is None"),
+        Edit(Rounds._take_over, "whole = scope if current.range is None", "whole = ranges if current.range is None"),
     ),
     _mutant(
         "heirs-are-not-told",

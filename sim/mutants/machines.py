@@ -18,7 +18,7 @@ MUTANTS = (
         "S30",
         "another-mac-at-once",
         "An address gets another MAC address while a server may still offer it to the former one.",
-        Edit(Lasting.confirm, "if mac and mac not in known and self._dhcp.servers(lease):", "if False:"),
+        Edit(Lasting.confirm, "if mac and mac not in known and self._servers.of(lease):", "if False:"),
         Edit(Confirmations._objection_to, "if mac and mac != known.lease.labels.get(MAC_LABEL)", "if False"),
     ),
     caught_by_tests(
@@ -32,7 +32,7 @@ MUTANTS = (
         "absent-server-is-ignored",
         "An address is taken from an interface although a server that cannot be reached may still offer it.",
         Edit(Confirmations._collect, "if not task.withdraws:", "if True:"),
-        Edit(Lasting.check_servers, "map(name_of, self._dhcp.unreached(lease))", "()"),
+        Edit(Lasting.check_servers, "map(name_of, self._servers.unreached(lease))", "()"),
     ),
     caught_by_tests(
         "S30",

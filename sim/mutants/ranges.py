@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 from ringipam.core.allocator import Allocator
+from ringipam.core.outcomes import Outcomes
 from ringipam.core.pledges import Pledges
-from ringipam.core.removal import Removals
+from ringipam.core.rounds import Rounds
 from sim.mutants.mutant import Edit, Explored, Mutant, Shown
 
 MUTANTS = (
@@ -15,7 +16,7 @@ MUTANTS = (
         ("TakeoversWerePromised",),
         (
             Edit(
-                Removals._conclude,
+                Rounds._conclude,
                 "missing = [peer for peer in electorate if peer not in current.views]",
                 "missing = [peer for peer in electorate if peer not in current.views"
                 " and (current.targets or self.members.reachable(peer))]",
@@ -40,7 +41,7 @@ MUTANTS = (
         "design, ranges",
         "Who adds a range issues from it before another member has stored that.",
         ("NewRangesAreKnownToTwo",),
-        (Edit(Removals._withhold, "if not self.pledges.electorate(()):", "if True:"),),
+        (Edit(Outcomes.withhold, "if not self.pledges.electorate(()):", "if True:"),),
         shown=Shown(13, seconds=20, hosts=3, faults="range-add"),
         standard=False,
     ),
@@ -49,7 +50,7 @@ MUTANTS = (
         "design, ranges",
         "Who adds a range is told that it was added, though another one was, with which it has addresses in common.",
         ("RangesAreAgreedOn",),
-        (Edit(Removals._satisfy, "is not None and request.added:", "is not None:"),),
+        (Edit(Rounds._satisfy, "is not None and request.added:", "is not None:"),),
         shown=Shown(7, seconds=20, hosts=3, faults="range-add"),
         standard=False,
     ),

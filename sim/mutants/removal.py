@@ -4,9 +4,11 @@ from __future__ import annotations
 
 from ringipam.core.donor import Donor
 from ringipam.core.leaving import Leaving
+from ringipam.core.outcomes import Outcomes
 from ringipam.core.pledges import Pledges
 from ringipam.core.possession import Possession
-from ringipam.core.removal import Removals
+from ringipam.core.rounds import Rounds
+from ringipam.core.scopes import Scopes
 from sim.mutants.mutant import Edit, Explored, Mutant, Shown
 
 _BY = ("explore",)
@@ -35,7 +37,7 @@ MUTANTS = (
         _BY,
         (
             Edit(
-                Removals._begin,
+                Rounds._begin,
                 "self.possession.epoch + 1",
                 "1 + max(claim.epoch for _, claim in self.possession.ring.tokens())",
             ),
@@ -57,7 +59,7 @@ MUTANTS = (
         "design, removal",
         "A coordinator does not wait for the members' answers.",
         _BY,
-        (Edit(Removals._conclude, "if missing:", "if False:"),),
+        (Edit(Rounds._conclude, "if missing:", "if False:"),),
         explored=Explored("late-grant", 10, "both possess"),
     ),
     Mutant(
@@ -65,7 +67,7 @@ MUTANTS = (
         "S8",
         "A takeover covers what the dead own, and not what they wrote and nobody possesses.",
         _BY,
-        (Edit(Removals._to_take, "return difference([whole], kept)", "return []"),),
+        (Edit(Scopes.to_take, "return difference([whole], kept)", "return []"),),
         explored=Explored("late-grant-known", 18, "never possesses it", ends_well=True),
     ),
     Mutant(
@@ -73,7 +75,7 @@ MUTANTS = (
         "S9",
         "A restarted coordinator does not abort what it had not committed.",
         ("NothingStaysSuspended",),
-        (Edit(Removals.start, "if not found.done", "if False"),),
+        (Edit(Outcomes.start, "if not found.done", "if False"),),
         shown=Shown(35, seconds=20, hosts=3, faults="range-add"),
         standard=False,
     ),
@@ -112,7 +114,7 @@ MUTANTS = (
         "S24",
         "A host that is only out of reach is removed, though nobody said that it is off.",
         ("OnlyTheSilentAreRemoved",),
-        (Edit(Removals.remove, "if verb.dry_run or not verb.off:", "if verb.dry_run:"),),
+        (Edit(Rounds.remove, "if verb.dry_run or not verb.off:", "if verb.dry_run:"),),
         shown=Shown(0, faults="careful-removal"),
         standard=False,
     ),
@@ -122,8 +124,8 @@ MUTANTS = (
         "A removal concludes on what members said at its beginning, though one hears the host by now.",
         ("OnlyTheSilentAreRemoved",),
         (
-            Edit(Removals._conclude, "if current.force or", "if True or"),
-            Edit(Removals._conclude, "if alive := self._alive(current):", "if alive := ():"),
+            Edit(Rounds._conclude, "if current.force or", "if True or"),
+            Edit(Rounds._conclude, "if alive := self._alive(current):", "if alive := ():"),
         ),
         shown=Shown(62, hosts=4, faults="switched-on-again"),
         standard=False,

@@ -5,10 +5,10 @@ from __future__ import annotations
 from functools import partial
 
 from ringipam.core.history import History
+from ringipam.core.holders import Holders
 from ringipam.core.recovery import Recovery
-from ringipam.core.removal import Removals
 from ringipam.core.replication import Replication
-from ringipam.core.use import Use
+from ringipam.core.scopes import Scopes
 from sim.mutants.mutant import Edit, caught_by_tests
 
 _mutant = partial(caught_by_tests, "S27")
@@ -33,12 +33,12 @@ MUTANTS = (
     _mutant(
         "old-data-replaces-replicas",
         "A host with an old disk copies its leases over the newer ones.",
-        Edit(Replication.tick, "if not self.history.on_hold:", "if True:"),
+        Edit(Replication._continue, "if self.history.on_hold:", "if False:"),
     ),
     _mutant(
         "confirms-leases-of-a-running-peer",
         "A host confirms restored leases while the peer that owns their addresses is running.",
-        Edit(Use.owned_by_former_peer, " and not self._members.reachable(owner)", ""),
+        Edit(Holders.owned_by_former_peer, " and not self._members.reachable(owner)", ""),
     ),
     _mutant(
         "ended-leases-stay-copied",
@@ -54,6 +54,6 @@ MUTANTS = (
     _mutant(
         "leased-addresses-taken-over",
         "The coordinator of a removal keeps the addresses that the host behind the removed peer still leases.",
-        Edit(Removals._divided, "filter(None, map(piece.intersect, view.leased))", "()"),
+        Edit(Scopes.divided, "filter(None, map(piece.intersect, view.leased))", "()"),
     ),
 )

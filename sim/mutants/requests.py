@@ -4,11 +4,13 @@ from __future__ import annotations
 
 from ringipam.core.allocator import Allocator
 from ringipam.core.donor import Donor
+from ringipam.core.exchange import Exchanges
+from ringipam.core.finder import Finder
 from ringipam.core.history import History
 from ringipam.core.leases import matches
 from ringipam.core.listing import Listings
 from ringipam.core.peer import Peer
-from ringipam.core.reconcile import orphaned
+from ringipam.core.releases import orphaned
 from ringipam.core.routing import Router
 from ringipam.core.search import Searches
 from sim.mutants.mutant import Edit, Mutant, Shown
@@ -29,7 +31,7 @@ MUTANTS = (
         "S7",
         "A claim succeeds whoever owns the address.",
         ("LeasesInsidePossession", "NoAddressLeasedTwice"),
-        (Edit(Allocator._find_possessed, "if self.possession.possesses(*exactly):", "if True:"),),
+        (Edit(Finder._find_possessed, "if self.possession.possesses(*exactly):", "if True:"),),
     ),
     Mutant(
         "claim-of-the-same-id-elsewhere",
@@ -38,10 +40,10 @@ MUTANTS = (
         ("LeasesInsidePossession", "NoAddressLeasedTwice"),
         (
             Edit(
-                Allocator._find_possessed,
+                Finder._find_possessed,
                 "        if denied is not None and denied.reason is Denial.IN_USE:",
                 "        if denied is not None and denied.holder == verb.id:\n"
-                "            return _Found(verb.address, subnet)\n"
+                "            return Vacancy(verb.address, subnet)\n"
                 "        if denied is not None and denied.reason is Denial.IN_USE:",
             ),
         ),
@@ -52,7 +54,7 @@ MUTANTS = (
         "design, idempotence",
         "Who asks again for the same id and subnet gets a second lease.",
         ("OneAllocationEach", "SameAnswerAgain"),
-        (Edit(Allocator._find_address, "if verb.id != ANONYMOUS:", "if False:"),),
+        (Edit(Finder._find_address, "if verb.id != ANONYMOUS:", "if False:"),),
     ),
     Mutant(
         "cancelled-callers-are-served",
@@ -62,7 +64,7 @@ MUTANTS = (
             "NothingGrowsWithoutBound",
             "EveryLeaseWasAskedFor",
         ),
-        (Edit(Allocator.cancel, "self._requests.pop(request, None)", "None"),),
+        (Edit(Peer.step, "cancel(request)", "pass"),),
         shown=Shown(3),
     ),
     Mutant(
@@ -174,7 +176,7 @@ MUTANTS = (
         ("NoSpaceIsTrue",),
         (
             Edit(
-                Allocator._search,
+                Finder._search,
                 "if self._searches.open_donors(item.waiter) or not self._searches.owners(issuable).complete:",
                 "if not self._searches.owners(issuable).complete:",
             ),
@@ -187,12 +189,8 @@ MUTANTS = (
         "A donor that does not answer is waited for without end.",
         ("NoSpaceIsTrue",),
         (
-            Edit(
-                Searches.tick,
-                "(asked.due_ms <= self.effects.now or not self.members.reachable(asked.donor))",
-                "False",
-            ),
-            Edit(Searches.deadline, "due = min(due, search.asked.due_ms)", "pass"),
+            Edit(Searches._ask, "request, timeout_ms, partial", "request, 10**9, partial"),
+            Edit(Exchanges._go_on, "if not missing or", "if (not missing and self._repeats) or"),
         ),
         shown=Shown(67, seconds=60, faults="loss,lose-grants,lose-denials,gone-for-good,crash"),
         standard=False,
@@ -215,10 +213,7 @@ MUTANTS = (
         "design, time-outs",
         "Requests wait beyond their caller's time.",
         ("EveryRequestAnswered",),
-        (
-            Edit(Allocator.tick, "if pending.due_ms <= now:", "if False:"),
-            Edit(Allocator.deadline, "min(due, pending.due_ms, ", "min(due, "),
-        ),
+        (Edit(Allocator.ask, "pending, verb.timeout_ms)", "pending)"),),
         shown=Shown(1),
     ),
     Mutant(
@@ -228,7 +223,7 @@ MUTANTS = (
         ("NoSpaceIsTrue", "EveryRequestAnswered", "NothingGrowsWithoutBound"),
         (
             Edit(Allocator.retry, "self._attempt(request, pending)", "pass"),
-            Edit(Allocator.tick, "self._attempt(request, pending)", "pass"),
+            Edit(Allocator._retry_searches, "self._attempt(request, pending)", "pass"),
         ),
         shown=Shown(2, seconds=30, hosts=2, faults="none"),
         standard=False,
@@ -238,6 +233,6 @@ MUTANTS = (
         "design, bounds",
         "What was answered stays in the list of what waits.",
         ("NothingGrowsWithoutBound", "EveryLeaseWasAskedFor", "exception"),
-        (Edit(Allocator._finish, "self._requests.pop(request)", "self._requests[request]"),),
+        (Edit(Allocator._finish, "self.requests.cancel(request)", "pass"),),
     ),
 )

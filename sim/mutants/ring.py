@@ -111,7 +111,7 @@ MUTANTS = (
         (
             Edit(Ring.merged_tokens, "(segment.claim.owner, segment.claim.epoch)", "segment.claim.epoch"),
             Edit(Ring.merged_tokens, "if len(run) > 1 and run[0].claim.owner == owner", "if len(run) > 1"),
-            Edit(Donor.tick, "self.possession.possessed()", "[self.ranges.all[0].range]"),
+            Edit(Donor._tidy_up, "self.possession.possessed()", "[self.ranges.all[0].range]"),
         ),
     ),
     Mutant(

@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-from ringipam.core.allocator import Allocator
 from ringipam.core.commits import CommitHistory
 from ringipam.core.disputes import Disputes
 from ringipam.core.donor import Donor
 from ringipam.core.election import Election
+from ringipam.core.finder import Finder
 from ringipam.core.history import History
+from ringipam.core.holders import Holders
 from ringipam.core.leases import LeaseBook
 from ringipam.core.leaving import Leaving
 from ringipam.core.links import Links
@@ -15,7 +16,8 @@ from ringipam.core.members import Members
 from ringipam.core.peer import Peer
 from ringipam.core.pledges import Pledges
 from ringipam.core.possession import Possession
-from ringipam.core.removal import Removals
+from ringipam.core.rounds import Rounds
+from ringipam.core.scopes import Scopes
 from ringipam.core.search import Searches
 from ringipam.core.spreading import Spreading
 from ringipam.core.use import Use
@@ -38,13 +40,13 @@ MUTANTS = (
         "W16",
         "claims-inside-blocks",
         "An address inside a block can be claimed without naming the block.",
-        Edit(Use.holder, "if lease is None and", "if False and"),
+        Edit(Holders.holder, "if lease is None and", "if False and"),
     ),
     _mutant(
         "W16",
         "blocks-overlap",
         "A new block may contain an older one.",
-        Edit(Allocator._free_block, "*self.leases.in_blocks(*within.range), ", ""),
+        Edit(Finder._free_block, "*self.leases.in_blocks(*within.range), ", ""),
     ),
     _mutant(
         "W16",
@@ -56,7 +58,7 @@ MUTANTS = (
         "W16",
         "parts-of-blocks-granted-to-claims",
         "A donor grants an address inside a block to a host that claims it.",
-        Edit(Use.held, "[*blocks, *self._held_at(start, end)]", "self._held_at(start, end)"),
+        Edit(Holders.held, "[*blocks, *self._held_at(start, end)]", "self._held_at(start, end)"),
     ),
     # ── removal ──────────────────────────────────────────────────────────────────────────────────
     _mutant(
@@ -69,13 +71,13 @@ MUTANTS = (
         "S4",
         "members-of-members-not-asked",
         "A coordinator does not ask the members that only other members know.",
-        Edit(Removals.promised, "self.members.learn_names(promise.members, member)", "pass"),
+        Edit(Rounds.promised, "self.members.learn_names(promise.members, member)", "pass"),
     ),
     _mutant(
         "S8",
         "possessed-ranges-taken-over",
         "A takeover includes ranges that a member possesses.",
-        Edit(Removals._to_take, "return difference([whole], kept)", "return [whole]"),
+        Edit(Scopes.to_take, "return difference([whole], kept)", "return [whole]"),
     ),
     _mutant(
         "S9",
@@ -87,8 +89,8 @@ MUTANTS = (
         "S9",
         "aborted-rounds-go-on",
         "A coordinator goes on with a round that it has aborted.",
-        Edit(Removals._abort, "current, self._current = self._current, None", "current = self._current"),
-        Edit(Removals._abort, "self._drop(current.epoch)", "self.pledges.end(self.me)"),
+        Edit(Rounds._abort, "current, self._current = self._current, None", "current = self._current"),
+        Edit(Rounds._abort, "self._outcomes.drop(current.epoch)", "self.pledges.end(self.me)"),
     ),
     _mutant(
         "S9",
@@ -122,14 +124,14 @@ MUTANTS = (
         "S10",
         "removals-not-repeated",
         "A second removal of the same host does nothing.",
-        Edit(Removals._satisfy, "not request.needs_round and ", ""),
+        Edit(Rounds._satisfy, "not request.needs_round and ", ""),
     ),
     _mutant(
         "S24",
         "old-answers-count",
         "A coordinator does not ask again when the members' answers are old.",
         Edit(
-            Removals._conclude,
+            Rounds._conclude,
             "if current.force or self.effects.now <= current.valid_from_ms + ANSWER_VALID_MS:",
             "if True:",
         ),
@@ -138,7 +140,7 @@ MUTANTS = (
         "S24",
         "answers-to-former-questions-count",
         "A coordinator that asks again keeps the answers to its former question.",
-        Edit(Removals._conclude, "current.views.clear()", "pass"),
+        Edit(Rounds._conclude, "current.views.clear()", "pass"),
     ),
     _mutant(
         "S24",
@@ -150,13 +152,13 @@ MUTANTS = (
         "S24",
         "coordinator-ignores-its-own-link",
         "A coordinator removes a host that it hears itself.",
-        Edit(Removals._conclude, "if alive := self._alive(current):", "if alive := ():"),
+        Edit(Rounds._conclude, "if alive := self._alive(current):", "if alive := ():"),
     ),
     _mutant(
         "design, removal",
         "bound-to-a-silent-coordinator",
         "Members stay bound to a coordinator that has died, and do not serve the living host it wanted to remove.",
-        Edit(Pledges.tick, " or asked > QUERIES_MAX", ""),
+        Edit(Pledges._query, " or asked > QUERIES_MAX", ""),
     ),
     _mutant(
         "design, removal",
@@ -199,7 +201,7 @@ MUTANTS = (
         "S11",
         "left-during-a-removal",
         "A coordinator lets a member leave whose view its removal counts on.",
-        Edit(Leaving.departed, "self._removals.coordinating or ", ""),
+        Edit(Leaving.departed, "self._rounds.coordinating or ", ""),
     ),
     _mutant(
         "S11",
@@ -340,13 +342,13 @@ MUTANTS = (
         "S23",
         "the-fenced-issue",
         "A fenced member issues addresses.",
-        Edit(Allocator._must_wait, "if self.history.fenced:", "if False:"),
+        Edit(Finder._must_wait, "if self.history.fenced:", "if False:"),
     ),
     _mutant(
         "S23",
         "the-fenced-take-over",
         "A coordinator that is fenced off during a removal takes ranges over.",
-        Edit(Removals._advance, "if self.history.fenced:", "if False:"),
+        Edit(Rounds._advance, "if self.history.fenced:", "if False:"),
     ),
     _mutant(
         "design, disputes",
@@ -365,7 +367,7 @@ MUTANTS = (
         "only-some-leases-told",
         "A removed host tells the new owners of its first 50 leases only.",
         Edit(
-            Use.leased_not_owned,
+            Holders.leased_not_owned,
             "covering_ranges([Range(*one) for one in merged(sorted(spans))], RANGES_PER_MESSAGE_MAX)",
             "tuple(Range(*one) for one in merged(sorted(spans)))[:50]",
         ),
@@ -418,7 +420,7 @@ MUTANTS = (
         "S25",
         "founds-a-ring-too-early",
         "A host without a ring founds one before members of an older ring could reach it.",
-        Edit(Election.tick, "or self._awaits_older_ring()", ""),
+        Edit(Election._advance, "or self._awaits_older_ring()", ""),
     ),
     _mutant(
         "S25",

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from ringipam.core.allocator import Allocator, _same_labels
 from ringipam.core.donor import Donor
 from ringipam.core.effects import Effects
+from ringipam.core.finder import Finder, _same_labels
 from ringipam.core.leases import LeaseBook
 from ringipam.core.possession import Possession
 from ringipam.core.ranges import Ranges
@@ -23,7 +23,7 @@ MUTANTS = (
         ("AnswersFitTheQuestion",),
         (
             Edit(
-                Allocator._find_address,
+                Finder._find_address,
                 "self._available(source, taken)",
                 f"difference([self.ranges.all[0].issuable], {OTHERS})",
             ),
@@ -37,7 +37,7 @@ MUTANTS = (
         ("AnswersFitTheQuestion",),
         (
             Edit(
-                Allocator._find_address,
+                Finder._find_address,
                 "self._available(source, taken)",
                 f"difference([source.subnet.range], {OTHERS})",
             ),
@@ -219,8 +219,8 @@ MUTANTS = (
         "Housekeeping neither returns fragments nor coalesces tokens: the ring grows with all that ever happened.",
         ("RingStaysSmall",),
         (
-            Edit(Donor.tick, "self._return_fragments()", "pass"),
-            Edit(Donor.tick, "if runs:", "if False:"),
+            Edit(Donor._tidy_up, "self._return_fragments()", "pass"),
+            Edit(Donor._tidy_up, "if runs:", "if False:"),
         ),
         shown=Shown(471, seconds=120, hosts=8, faults="none"),
         standard=False,

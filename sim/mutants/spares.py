@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from ringipam.core.allocator import Allocator
+from ringipam.core.releases import Releases
 from ringipam.core.spares import Spares
 from sim.mutants.mutant import Edit, caught_by_tests
 
@@ -23,7 +23,7 @@ MUTANTS = (
         "D6",
         "used-address-is-released",
         "Somebody else can release an address that a service uses.",
-        Edit(Allocator.release, "in (STANDBY, ACTIVE)", "in ()"),
+        Edit(Releases.release, "in (STANDBY, ACTIVE)", "in ()"),
     ),
     caught_by_tests(
         "D6",

@@ -5,6 +5,7 @@ from __future__ import annotations
 from ringipam.core.brought import Brought
 from ringipam.core.confirmations import Confirmations
 from ringipam.core.groups import Groups
+from ringipam.core.holders import Holders
 from ringipam.core.leaving import Leaving
 from ringipam.core.links import Links
 from ringipam.core.members import Members
@@ -40,14 +41,14 @@ MUTANTS = (
         "free-before-it-is-down",
         52,
         "An address that left its group is free although members may still have it up.",
-        Edit(VirtualAddresses.must_stop, "ENDING in labels or", "False and"),
+        Edit(VirtualAddresses.must_stop, "ENDING in lease.labels or", "False and"),
     ),
     _mutant(
         "block-told-by-its-first-address",
         1,
         "The owner of a leased block learns only of its first address.",
         Edit(
-            Use.leased_not_owned,
+            Holders.leased_not_owned,
             "self._possession.ring.segments(*lease.span)",
             "self._possession.ring.segments(lease.at, lease.at + 1)",
         ),
@@ -56,7 +57,7 @@ MUTANTS = (
         "conflict-ends-unheard",
         8_200_006,
         "A conflict ends although the host that reported it was not heard since.",
-        Edit(Resolutions.tick, "if all(self._agrees", "if True or all(self._agrees"),
+        Edit(Resolutions._check, "if all(self._agrees", "if True or all(self._agrees"),
     ),
     _mutant(
         "no-time-to-object",
@@ -88,7 +89,7 @@ MUTANTS = (
         16,
         "Addresses of groups are issued like all others.",
         Edit(Pools.set, "list(to_ranges(sorted(virtual)))", "[]"),
-        Edit(Use._held_at, ", *self._register.held_within(start, end)", ""),
+        Edit(Holders._held_at, ", *self._register.held_within(start, end)", ""),
     ),
 )
 
@@ -151,7 +152,7 @@ TESTED = (
         "S12",
         "groups-ignore-verify",
         "With --on-restart verify, a host brings groups up before anybody has confirmed its data.",
-        Edit(Groups._can_have, " and not self._verifies", ""),
+        Edit(Groups._can_have, " and not self.verifies", ""),
     ),
     caught_by_tests(
         "S12",

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import replace
 
+from ringipam import features
 from ringipam.address import parse_address, parse_cidr
 from ringipam.config import parse_init
 from ringipam.core.durable import Stored
@@ -89,7 +90,7 @@ class Solo:
         """Crash, and start again from the durable state, without links."""
         self._links.clear()
         self._starts += 1
-        self.peer = Peer(self.settings, self.stored, Rng(self._starts), self.now)
+        self.peer = Peer(self.settings, self.stored, Rng(self._starts), self.now, features.rules())
         self._carry_out(self.peer.start(self.now))
 
     def step(self, event: Event) -> list[Effect]:

@@ -81,7 +81,7 @@ def test_who_knows_nothing_of_a_host_does_not_confirm_its_data_while_others_can_
     solo.link(B)
     gossip(solo, entry(HALF, B, B, 2))
     solo.wait(2_000)
-    position = solo.peer._state.members.position
+    position = solo.peer.state.members.position
     assert position is not None
     solo.settings = replace(solo.settings, verify=True)
     solo.restart()
@@ -120,7 +120,7 @@ def test_a_round_ends_without_a_takeover_when_a_member_goes_meanwhile() -> None:
     """The ranges of this member may now belong to a host that answered before it got them."""
     solo, number = coordinator(A, B)
     answered(solo, A)
-    gone = solo.peer._state.members.get(A)
+    gone = solo.peer.state.members.get(A)
     assert gone is not None
 
     solo.receive(B, Members((gone._replace(standing=Standing.LEFT),), ()))

@@ -146,7 +146,7 @@ def test_a_group_that_is_up_where_somebody_else_has_the_address_is_a_conflict() 
     for host in ("h1", "h2", "h5"):
         peer = world.hosts[host].peer
         assert peer is not None
-        peer._state.ranges.may_contain = lambda _: False
+        peer.state.ranges.may_contain = lambda _: False
     apply(world, "h1", web=Group(("10.1.0.5/24",), prefer="h1"))
     world.run_for(15_000)
     assert daemons.up(ip("10.1.0.5")) == ["h1"]

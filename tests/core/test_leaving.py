@@ -407,7 +407,7 @@ def test_whoever_has_left_is_a_member_no_more_and_is_answered_nothing() -> None:
 
     assert not [answer for answer in answers if isinstance(answer, LeaveConfirmed)]
     assert solo.stored.members[B].standing is Standing.LEFT
-    assert B not in solo.peer._state.members.others()
+    assert B not in solo.peer.state.members.others()
 
 
 # ── a crash at any moment ────────────────────────────────────────────────────────────────────────
@@ -415,7 +415,7 @@ def test_whoever_has_left_is_a_member_no_more_and_is_answered_nothing() -> None:
 
 def left(world: World, name: str) -> bool:
     host = world.hosts[name]
-    return host.peer is not None and host.peer._state.members.me.standing is Standing.LEFT
+    return host.peer is not None and host.peer.state.members.me.standing is Standing.LEFT
 
 
 @pytest.mark.slow
@@ -441,7 +441,7 @@ def test_s11_a_leave_that_a_crash_interrupts_anywhere_is_completed(who: str) -> 
         owned = {name: sum(owned.size for owned in peer.possessed()) for name, peer in peers.items()}
         assert sum(owned.values()) == 256, (effects, owned)
         assert owned["h1"] == 0 if left(world, "h1") else crashed and who == "h1"
-        assert not any(peer._state.possession.conflicts for peer in peers.values())
+        assert not any(peer.state.possession.conflicts for peer in peers.values())
         shown = world.ask("h2", Leases("web"))
         world.run_for(100)
         assert shown.answer.leases == (lease.answer.lease,)  # type: ignore[union-attr]

@@ -89,8 +89,8 @@ def told_position(solo: Solo) -> Position:
 
 def commits(solo: Solo, count: int) -> None:
     """Make this number of commits without changing the ring."""
-    before = solo.peer._state.history.commits.number
-    while solo.peer._state.history.commits.number < before + count:
+    before = solo.peer.state.history.commits.number
+    while solo.peer.state.history.commits.number < before + count:
         solo.allocate("c")
         solo.answer(Release("c"))
 
@@ -120,7 +120,7 @@ def test_s12_a_disk_that_went_back_is_noticed_though_its_numbers_have_caught_up(
     solo.stored = old
     solo.restart()
     commits(solo, 20)
-    assert solo.peer._state.history.commits.number > held.number
+    assert solo.peer.state.history.commits.number > held.number
     solo.link(B)
     assert not fenced(solo)
     solo.receive(B, Recall(held))
@@ -150,11 +150,11 @@ def test_s12_a_disk_on_which_only_leases_went_back_is_noticed_and_what_is_held_i
 def test_s12_a_disk_that_went_back_within_one_process_as_virtual_machines_do_is_noticed() -> None:
     solo = owner_of_all()
     commits(solo, 4)
-    saved = deepcopy((solo.stored, solo.peer._state.history.commits, solo.now))
+    saved = deepcopy((solo.stored, solo.peer.state.history.commits, solo.now))
     commits(solo, 6)
     held = told_position(solo)
 
-    solo.stored, solo.peer._state.history.commits, _ = saved
+    solo.stored, solo.peer.state.history.commits, _ = saved
     commits(solo, 20)
     solo.wait(3_000)
     solo.receive(B, Recall(held))
@@ -269,7 +269,7 @@ def test_s13_the_nonce_of_a_process_is_durable_before_anything_is_said() -> None
 
     assert isinstance(solo.effects[0], Persist)
     boots = [change for change in solo.effects[0].changes if isinstance(change, PutBoot)]
-    assert [boot.nonce for boot in boots] == [solo.peer._state.history.commits.nonce]
+    assert [boot.nonce for boot in boots] == [solo.peer.state.history.commits.nonce]
 
 
 def test_s13_every_process_has_a_nonce_of_its_own_and_knows_all_before() -> None:
@@ -314,7 +314,7 @@ def test_s13_ones_own_address_in_the_list_of_peers_is_no_twin() -> None:
     solo = Solo()
     solo.step(LinkUp(7, "me:6783", "192.0.2.7"))
 
-    solo.step(Received(7, greeting(solo, ME, solo.peer._state.history.commits.nonce)))
+    solo.step(Received(7, greeting(solo, ME, solo.peer.state.history.commits.nonce)))
 
     assert not fenced(solo)
 

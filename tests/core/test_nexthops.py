@@ -71,7 +71,7 @@ def test_a_host_says_which_addresses_of_others_its_containers_use() -> None:
     solo.wait(1_000)
 
     assert first.at + 2 == second.at + 1 == third.at
-    assert solo.peer._state.members.me.strays == (Range(first.at, third.at + 1),)
+    assert solo.peer.state.members.me.strays == (Range(first.at, third.at + 1),)
     prefixes = [one.prefix.range for one in found(solo).others]
     assert not any(lease.at in prefix for lease in (first, second, third) for prefix in prefixes), "they are here"
 

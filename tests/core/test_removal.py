@@ -13,7 +13,7 @@ from solo import ME, Solo, granted, ip, request
 from ringipam.address import Range
 from ringipam.claim import Claim, Segment
 from ringipam.core.durable import DropPledge, DropRound, PutRound, PutTokens, Round, Suspensions
-from ringipam.core.events import Effect, Persist, Send
+from ringipam.core.events import Cancelled, Effect, Persist, Send
 from ringipam.errors import FencedError, RequestError, RequestTimeoutError
 from ringipam.messages import (
     AskRemoval,
@@ -54,7 +54,7 @@ def entry(where: Range, owner: str, writer: str, version: int = 1, epoch: int = 
 
 def gossip(solo: Solo, *segments: Segment, by: str = A) -> None:
     """Let `by` send a change of the ring."""
-    solo.receive(by, Rumour(solo.peer._state.rng.bits64(), segments, ()))
+    solo.receive(by, Rumour(solo.peer.state.rng.bits64(), segments, ()))
 
 
 def member(*peers: str, quarantine_ms: int = 30_000) -> Solo:
@@ -636,7 +636,7 @@ def test_s9_an_epoch_that_somebody_has_seen_already_is_tried_no_more() -> None:
 def test_s9_a_coordinator_whose_caller_has_gone_aborts() -> None:
     solo, number = coordinator(B)
 
-    solo.peer._removals.cancel(number)
+    solo.step(Cancelled(number))
     solo.wait(1_000)
 
     assert solo.stored.rounds == {}
@@ -769,7 +769,7 @@ def test_s10_a_round_whose_coordinator_and_targets_have_gone_binds_nobody() -> N
     solo.wait(5_000)
 
     assert solo.stored.pledges == {}
-    assert solo.peer._state.members.is_fenced_off(X)
+    assert solo.peer.state.members.is_fenced_off(X)
 
 
 def test_s10_nothing_is_granted_to_one_that_was_removed() -> None:

@@ -12,7 +12,7 @@ from pathlib import Path
 import trio
 
 from ringipam.address import Cidr, address_text, enclosing, parse_subnet, to_address
-from ringipam.core.reconcile import orphaned
+from ringipam.core.releases import orphaned
 from ringipam.errors import InUseError, NotFoundError, RequestError, RingIpamError
 from ringipam.lease import NO_LABELS, Lease, network
 from ringipam.server.surface import serve_api

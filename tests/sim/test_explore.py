@@ -336,7 +336,7 @@ def everything_is_mine(patch: pytest.MonkeyPatch) -> None:
 
 
 def a_release_frees_whatever_the_id_holds(patch: pytest.MonkeyPatch) -> None:
-    release = allocator.Allocator.release
+    release = allocator.Releases.release
 
     def careless(self: allocator.Allocator, request: int, verb: Release) -> None:
         release(self, request, structs.replace(verb, lease=None))
@@ -349,7 +349,7 @@ def callers_that_left_are_served(patch: pytest.MonkeyPatch) -> None:
 
 
 def asking_again_is_a_new_request(patch: pytest.MonkeyPatch) -> None:
-    find = allocator.Allocator._find_address
+    find = allocator.Finder._find_address
 
     def forgetful(self: allocator.Allocator, *asked: Any) -> object:
         of, self.leases.of = self.leases.of, lambda _: []  # type: ignore[method-assign,assignment]

@@ -13,7 +13,7 @@ import trio
 from msgspec.structs import replace
 
 from ringipam.address import Cidr, address_text, parse_address
-from ringipam.core.allocator import ANONYMOUS
+from ringipam.core.finder import ANONYMOUS
 from ringipam.errors import InUseError, NoSpaceError, RequestError
 from ringipam.integrations.docker.pools import (
     Pool,

@@ -1,0 +1,98 @@
+"""Asks other peers a question, repeats it until each has answered or is gone, and then calls back.
+
+    asked ── an answer ──▶ asked ── nobody who can be reached is missing, or the time is over ──▶ done
+
+Each question has a number, which its answers repeat. Numbers rise, also over restarts, so that no late answer is taken
+for that to a later question (safety.md S16). Only the first answer of a peer that was asked counts.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+from dataclasses import dataclass, field
+from functools import partial
+from typing import Generic, Protocol, TypeVar
+
+from ringipam.core.state import State
+from ringipam.core.timers import Timer
+from ringipam.messages import Body
+
+REPEAT_MS = 500
+"""A message can be lost with its link."""
+
+
+class Numbered(Protocol):
+    @property
+    def number(self) -> int: ...
+
+
+A = TypeVar("A", bound=Numbered)
+
+
+@dataclass(slots=True, eq=False)
+class Exchange(Generic[A]):
+    number: int
+    question: Body
+    silent: list[str]
+    """The peers that have not answered, including those that cannot be reached."""
+    due_ms: int
+    done: Callable[[Exchange[A]], None]
+    timer: Timer
+    answers: dict[str, A] = field(default_factory=dict)
+
+
+class Exchanges(Generic[A]):
+    """The open questions of one kind. `answered` is the handler of their answers."""
+
+    def __init__(self, state: State, *, repeats: bool = True) -> None:
+        self._state = state
+        self._repeats = repeats
+        self._open: dict[int, Exchange[A]] = {}
+        self.last = state.history.boot << 32
+        """The number of the latest question."""
+
+    def ask(
+        self,
+        peers: Iterable[str],
+        question: Callable[[int], Body],
+        timeout_ms: int,
+        done: Callable[[Exchange[A]], None],
+    ) -> Exchange[A]:
+        """Send `question(number)`. If no peer can be reached, `done` is called at once."""
+        self.last = number = self.last + 1
+        timer, due_ms = self._state.timers.new(partial(self._go_on, number)), self._state.effects.now + timeout_ms
+        exchange = self._open[number] = Exchange(number, question(number), list(peers), due_ms, done, timer)
+        self._go_on(number, is_first=True)
+        return exchange
+
+    def answered(self, sender: str, answer: A) -> None:
+        exchange = self._open.get(answer.number)
+        if exchange is not None and sender in exchange.silent:
+            exchange.silent.remove(sender)
+            exchange.answers[sender] = answer
+            if not any(map(self._can_answer, exchange.silent)):
+                self._finish(exchange)
+
+    def cancel(self, exchange: Exchange[A] | None) -> None:
+        """Stop asking, without calling back."""
+        if exchange is not None:
+            self._open.pop(exchange.number, None)
+            exchange.timer.stop()
+
+    def _go_on(self, number: int, *, is_first: bool = False) -> None:
+        exchange, effects = self._open[number], self._state.effects
+        missing = list(filter(self._can_answer, exchange.silent))
+        if not missing or effects.now >= exchange.due_ms:
+            self._finish(exchange)
+            return
+        exchange.timer.at(min(exchange.due_ms, effects.now + REPEAT_MS))
+        for peer in missing if is_first or self._repeats else ():
+            if peer != self._state.me:  # this host answers by itself
+                effects.send(peer, exchange.question)
+
+    def _can_answer(self, peer: str) -> bool:
+        return peer == self._state.me or self._state.members.reachable(peer)
+
+    def _finish(self, exchange: Exchange[A]) -> None:
+        self.cancel(exchange)
+        exchange.done(exchange)

@@ -1,0 +1,43 @@
+"""Knows which DHCP servers may offer an address. Its owner waits for them, even if it has no server itself (S30)."""
+
+from __future__ import annotations
+
+from ringipam.core.part import Part
+from ringipam.errors import InUseError
+from ringipam.lease import MAC, MAC_LABEL, Lease, machine_id, machine_of
+
+
+class Servers(Part):
+    def of(self, lease: Lease) -> list[str]:
+        """The hosts whose DHCP servers may offer an address, whether they can be reached or not."""
+        if lease.class_ != "machine":
+            return []
+        found = (peer for peer, subnets in self.shared.dhcp.items() if any(lease.at in one.range for one in subnets))
+        return [peer for peer in found if peer in self.members and not self.members.gone(peer)]
+
+    def unreached(self, lease: Lease) -> list[str]:
+        """Those that cannot be reached. They learn of a lease later."""
+        return [peer for peer in self.of(lease) if peer != self.me and not self.members.reachable(peer)]
+
+    def is_served(self, lease: Lease) -> bool:
+        """Whether an interface should get the address by DHCP."""
+        pool = self.pools.all.get(self.pools.of(lease.at))
+        return pool is not None and "dhcp" in pool.announce and bool(offered_mac(lease))
+
+    def lacks_server(self, lease: Lease) -> bool:
+        """Whether it should, and no host has a server for that."""
+        return self.is_served(lease) and not self.of(lease)
+
+    def check_mac(self, machine: str, mac: str) -> None:
+        """Raise an error if an interface belongs to another machine."""
+        owners = {machine_of(lease.id) for lease in self.register.of_mac(mac)}
+        if (name := self.shared.machine_of_mac.get(mac)) is not None:
+            owners.add(machine_id(name))
+        if others := owners - {machine}:
+            raise InUseError(f"{mac} belongs to the machine {min(others).partition(':')[2]}")
+
+
+def offered_mac(lease: Lease | None) -> str:
+    """The interface that gets the address of a lease by DHCP, or ""."""
+    mac = lease.labels.get(MAC_LABEL, "") if lease is not None and lease.class_ == "machine" else ""
+    return mac if MAC.fullmatch(mac) else ""

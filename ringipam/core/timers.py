@@ -1,0 +1,75 @@
+"""One queue for all deadlines of a peer. A step pays only for the timers that it sets.
+
+The driver sends `DeadlinePassed` at `Timers.deadline`, or later. Each timer that is due then runs once.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from sortedcontainers import SortedDict
+
+from ringipam.core.effects import Effects
+from ringipam.core.settings import NEVER
+
+
+class Timer:
+    """Calls `action` when it is due. It can be set again at any time; a periodic one sets itself."""
+
+    def __init__(self, timers: Timers, order: int, action: Callable[[], object], interval_ms: int) -> None:
+        self._timers = timers
+        self._order = order
+        self._action = action
+        self._interval_ms = interval_ms
+        self.due_ms = NEVER
+
+    def at(self, due_ms: int) -> Timer:
+        """Run at this time instead. NEVER stops the timer."""
+        if due_ms != self.due_ms:
+            queue = self._timers.queue
+            queue.pop((self.due_ms, self._order), None)
+            self.due_ms = due_ms
+            if due_ms < NEVER:
+                queue[due_ms, self._order] = self
+            self._timers.deadline = queue.peekitem(0)[0][0] if queue else NEVER
+        return self
+
+    def after(self, delay_ms: int) -> Timer:
+        return self.at(self._timers.effects.now + delay_ms)
+
+    def within(self, delay_ms: int = 0) -> None:
+        """Run after this time at the latest."""
+        self.at(min(self.due_ms, self._timers.effects.now + delay_ms))
+
+    def stop(self) -> None:
+        self.at(NEVER)
+
+    def run(self, now: int) -> None:
+        # A periodic timer keeps its phase, so that all that began together wake the host together.
+        self.at(now + self._interval_ms - (now - self.due_ms) % self._interval_ms if self._interval_ms else NEVER)
+        self._action()
+
+
+class Timers:
+    def __init__(self, effects: Effects) -> None:
+        self.effects = effects
+        self.queue: SortedDict = SortedDict()
+        """The timers that are set, by their time and then by their age."""
+        self.deadline = NEVER
+        self._made = 0
+
+    def new(self, action: Callable[[], object], interval_ms: int = 0) -> Timer:
+        """Return a timer that is not set. With an interval, it repeats from its first run until it is stopped."""
+        self._made += 1
+        return Timer(self, self._made, action, interval_ms)
+
+    def every(self, interval_ms: int, action: Callable[[], object]) -> Timer:
+        """Call `action` soon, and then again and again."""
+        return self.new(action, interval_ms).after(0)
+
+    def run(self) -> None:
+        """Run the timers that are due. One that is set meanwhile waits for the next step, so each step ends."""
+        now = self.effects.now
+        for timer in [self.queue[key] for key in self.queue.irange(maximum=(now, NEVER))]:
+            if timer.due_ms <= now:
+                timer.run(now)

@@ -1,0 +1,64 @@
+"""Keeps the requests of users that are answered later. Each gets one answer, in time, unless its caller goes."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from functools import partial
+from typing import Generic, TypeVar
+
+from ringipam.core.state import State
+from ringipam.core.timers import Timer
+from ringipam.verbs import Answer
+
+T = TypeVar("T")
+
+
+class Waiting(Generic[T]):
+    """`too_late` returns the answer to a request whose time is over. `ended` cleans up after any request."""
+
+    def __init__(
+        self,
+        state: State,
+        too_late: Callable[[T], Answer] | None = None,
+        ended: Callable[[T], None] | None = None,
+    ) -> None:
+        self._effects = state.effects
+        self._timers = state.timers
+        self._too_late = too_late
+        self._ended = ended
+        self._due: dict[int, Timer] = {}
+        self.open: dict[int, T] = {}
+        """Only for reading. Request → what its part knows of it."""
+        state.cancellers.append(self.cancel)
+
+    def add(self, request: int, what: T, timeout_ms: int | None = None) -> None:
+        self.open[request] = what
+        if timeout_ms is not None:
+            self._due[request] = self._timers.new(partial(self._expire, request)).after(timeout_ms)
+
+    def items(self) -> list[tuple[int, T]]:
+        """A copy, so that requests can be answered in a loop."""
+        return list(self.open.items())
+
+    def answer(self, request: int, answer: Answer) -> None:
+        """Answer a request, unless it has ended."""
+        if request in self.open:
+            self.cancel(request)
+            self._effects.reply(request, answer)
+
+    def answer_all(self, answer: Answer) -> None:
+        for request in list(self.open):
+            self.answer(request, answer)
+
+    def cancel(self, request: int) -> None:
+        """End a request without an answer. If its caller has gone, it must get no lease (safety.md S18)."""
+        if request in self._due:
+            self._due.pop(request).stop()
+        if request in self.open:
+            what = self.open.pop(request)
+            if self._ended is not None:
+                self._ended(what)
+
+    def _expire(self, request: int) -> None:
+        assert self._too_late is not None
+        self.answer(request, self._too_late(self.open[request]))

@@ -1,0 +1,57 @@
+"""Stores the leases of addresses that are unique by routes. The ring does not decide about them."""
+
+from __future__ import annotations
+
+from msgspec.structs import replace
+
+from ringipam.address import enclosing, to_address
+from ringipam.core.allocator import Allocator
+from ringipam.core.durable import Stored
+from ringipam.core.finder import Vacancy, in_use, is_address
+from ringipam.core.part import Part, Verbs
+from ringipam.core.peer import Peer
+from ringipam.core.state import State
+from ringipam.errors import InUseError, NotFoundError, NotReadyError, OutOfRangeError, RequestError
+from ringipam.lease import lasting_class
+from ringipam.verbs import Allocate, Leased, RecordLease
+
+
+def parts(peer: Peer, stored: Stored) -> list[Part]:
+    return [Records(peer.state, peer.allocator)]
+
+
+class Records(Part):
+    def __init__(self, state: State, allocator: Allocator) -> None:
+        super().__init__(state)
+        self._allocator = allocator
+
+    def verbs(self) -> Verbs:
+        return {RecordLease: self.record}
+
+    def record(self, request: int, verb: RecordLease) -> None:
+        """Store a lease of an address that is unique by routes, or its new labels. The ring need not exist."""
+        if lasting_class(verb.id) or is_address(verb.id):
+            raise RequestError(f"{verb.id} can have no address that is unique by routes: only containers can")
+        if self.ranges.of(verb.address) is not None:
+            raise OutOfRangeError(f"{to_address(verb.address)} lies inside {self.ranges}, where the ring decides")
+        holder = self.use.holder(verb.address)
+        lease = holder.lease if holder is not None else None
+        if holder is None and self.ranges.may_contain(verb.address):
+            raise NotReadyError(f"{to_address(verb.address)} lies in a range that is being added: try again")
+        if verb.lease and (lease is None or lease.lease != verb.lease):
+            raise NotFoundError(f"{to_address(verb.address)} was released meanwhile")
+        if holder is None:
+            is_searching = verb.dry_run and verb.is_new and self.use.must_search(verb.address, verb.address + 1)
+            user = self.use.stranger_against(verb.address, is_named=verb.is_named, is_new=verb.is_new)
+            if user and not is_searching:
+                raise InUseError(f"{to_address(verb.address)} is used by {user}, which has no lease")
+            if verb.dry_run:
+                self.effects.reply(request, {"is_searching": is_searching})
+                return
+            claim = Allocate(verb.id, None, 0, verb.class_, verb.labels)
+            leased = self._allocator.issue(claim, Vacancy(verb.address, enclosing(verb.address, verb.prefix_len)))
+        elif verb.lease and lease is not None:
+            leased = self._allocator.save_labels(Leased(replace(lease, labels=verb.labels), new=False))
+        else:
+            raise in_use(verb.address, holder.id, holder.host)
+        self.effects.reply(request, leased)

@@ -1,0 +1,3 @@
+"""The rules."""
+
+from ringipam.core.machines import parts as parts

@@ -1,0 +1,3 @@
+"""The rules."""
+
+from ringipam.core.nexthops import parts as parts

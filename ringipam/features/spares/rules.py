@@ -1,0 +1,3 @@
+"""The rules."""
+
+from ringipam.core.spares import parts as parts

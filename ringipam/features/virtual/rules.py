@@ -1,0 +1,28 @@
+"""Puts together the parts of the protocol that decide where virtual addresses are up."""
+
+from __future__ import annotations
+
+from ringipam.core.durable import Stored
+from ringipam.core.groupleases import GroupLeases
+from ringipam.core.groupreports import GroupReports
+from ringipam.core.groups import Groups
+from ringipam.core.modes import Modes
+from ringipam.core.neighbours import NeighbourExchange
+from ringipam.core.part import Part
+from ringipam.core.peer import Peer
+from ringipam.core.support import Supporter
+from ringipam.core.virtual import VirtualAddresses
+from ringipam.core.voters import FirstVoters, Voters
+
+
+def parts(peer: Peer, stored: Stored) -> list[Part]:
+    state = peer.state
+    virtual = peer.confirmations.users["group"] = VirtualAddresses(state)
+    voters = Voters(state, stored)
+    supporter = Supporter(state, voters)
+    groups = Groups(state, voters, supporter, virtual)
+    modes = peer.planner.groups = Modes(state, voters)
+    return [
+        *(virtual, FirstVoters(state, peer.election), voters, supporter, groups, modes),
+        *(GroupReports(state, groups, voters, virtual), GroupLeases(state, peer.lasting), NeighbourExchange(state)),
+    ]
