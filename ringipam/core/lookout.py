@@ -52,6 +52,8 @@ class Lookout(Part):
         found = {at: FOUND for at in self._found_ms if at not in needs}
         self._needs = write_needs([*self._parted(needs), *self._parted(had), found])
         self.use.look_ahead()
+        for earlier, _ in self._parked.items():
+            self._parked.cancel(earlier)
         self._parked.add(request, verb, PARK_MS)
         self._check(at_once=is_first)
 

@@ -35,6 +35,8 @@ class TakeoversWerePromised(Checker):
 
     def restarted(self, host: Host) -> None:
         self._open[host.name] = dict.fromkeys(host.disk.durable.rounds)
+        # A commit can be on the disk although the host crashed before it learned that.
+        self._promised |= {(host.settings.peer, to, pledge.epoch) for to, pledge in host.disk.durable.pledges.items()}
 
     def committed(self, host: Host, changes: tuple[Change, ...]) -> None:
         for change in changes:

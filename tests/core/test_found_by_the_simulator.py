@@ -189,11 +189,12 @@ def test_seed_137_a_page_of_leases_that_comes_twice_is_asked_on_from_once() -> N
     lease = solo.allocate("c")
     number = solo.ask(Leases(cluster=True))
     theirs = [replace(lease, lease=f"L{n}", id=f"b{n}", host="b") for n in range(3)]
-    page = LeasePage(1, tuple(theirs[:2]), "L1")
+    page = LeasePage(solo.latest[B, LeaseQuery].number, tuple(theirs[:2]), "L1")
 
-    assert [body for body in solo.receive(B, page) if isinstance(body, LeaseQuery)] == [LeaseQuery(1, "L1")]
+    [query] = [body for body in solo.receive(B, page) if isinstance(body, LeaseQuery)]
+    assert query.after == "L1"
     assert not solo.receive(B, page)
-    solo.receive(B, LeasePage(1, (theirs[2],), ""))
+    solo.receive(B, LeasePage(query.number, (theirs[2],), ""))
 
     assert solo.answers[number] == LeaseList((lease, *theirs))
 

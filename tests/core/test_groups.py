@@ -162,6 +162,7 @@ def test_v4_a_voter_votes_for_the_next_set_only_after_it_has_known_this_one_for_
     solo.receive(B, Members((), (), (voters(3, ME, B, C),)))
     ask = AskVote(Ballot(1, B), 3, (ME, B))
 
+    assert told(solo, B, ask) is None
     solo.wait(SUPPORT_MS - 1)
     assert told(solo, B, ask) is None
     solo.wait(1)

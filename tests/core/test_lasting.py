@@ -90,7 +90,7 @@ def test_the_end_of_a_lease_is_known_everywhere_before_the_answer() -> None:
     released = answer(world, "h2", Release(BOB))
 
     assert released == LeaseList((lease,))
-    known = [host.disk.durable.register[lease.at].held for host in world.hosts.values()]
+    known = [host.peer.register.changes[lease.at].held for host in world.hosts.values()]
     assert known.count(False) >= 3
     assert isinstance(answer(world, "h3", Release(BOB)), NotFoundError)
     assert answer(world, "h1", Leases(BOB)) == LeaseList(())

@@ -940,6 +940,7 @@ def test_a_host_that_begins_anew_keeps_its_addresses_if_its_former_self_is_remov
     world.ask("h3", Rejoin())
     assert world.run_until(lambda: h3.settings.peer != former, 5_000)
     h3.wanted = False  # h3 stays down for the rest of the test
+    world.run_for(10_000)
 
     removal = world.ask("h1", RemovePeers((former,), 30_000, off=True))
     fresh = [world.ask(at, Allocate(f"{at}-{number}", None, 70_000)) for at in ("h1", "h2") for number in range(130)]

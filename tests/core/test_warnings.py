@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from solo import Solo
 
-from ringipam.core.events import DialFailed, LinkDown, LinkUp, Log
+from ringipam.core.events import DeadlinePassed, DialFailed, LinkDown, LinkUp, Log
 from ringipam.messages import Health, Member, Rumour
 from ringipam.verbs import Prime, Show
 
@@ -65,7 +65,8 @@ def test_a_host_that_founds_a_ring_by_itself_says_so_until_another_one_joins() -
     solo.wait(4_999)
     assert "new ring" not in warnings(solo)
 
-    solo.wait(1)
+    solo.now += 1
+    solo.step(DeadlinePassed())
 
     assert any("new ring" in line for line in logged(solo))
     assert "`ringipam connect HOST`" in warnings(solo)
