@@ -72,11 +72,15 @@ class Voters(Part):
 
     @property
     def current(self) -> VoterSet:
+        self._note_stored()
+        return self._current
+
+    def _note_stored(self) -> None:
+        """Note a set that has arrived as a document. The wait before a vote begins then."""
         versions = self.shared.documents.get(VOTERS, ())
         is_newer = bool(versions) and versions[0].number > self._current.number
         if is_newer and (members := read_voters(versions[0].content)):
             self._learn(VoterSet(versions[0].number, members))
-        return self._current
 
     def _learn(self, voters: VoterSet) -> None:
         self._current, self._learnt_ms, self._proposal = voters, self.effects.now, None
@@ -116,6 +120,7 @@ class Voters(Part):
         It must also be on disk. Otherwise a restart would forget it, and this voter would support hosts in an older set
         again, although the next one counts.
         """
+        self._note_stored()
         ready = self.may_answer() and self.effects.now >= self._learnt_ms + SUPPORT_MS
         ready = ready and self._is_stored(message.voters)
         if message.voters != self.current.number or self.me not in self.current.members or not ready:

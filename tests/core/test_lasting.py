@@ -92,6 +92,7 @@ def test_the_end_of_a_lease_is_known_everywhere_before_the_answer() -> None:
     assert released == LeaseList((lease,))
     known = [host.peer.register.changes[lease.at].held for host in world.hosts.values()]
     assert known.count(False) >= 3
+    world.run_for(100)
     assert isinstance(answer(world, "h3", Release(BOB)), NotFoundError)
     assert answer(world, "h1", Leases(BOB)) == LeaseList(())
 
