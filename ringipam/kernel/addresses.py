@@ -9,18 +9,19 @@ import struct
 from collections.abc import Collection, Iterable, Sequence
 from typing import NamedTuple
 
-from ringipam.address import Cidr, enclosing, family_of, parse_interface
+from ringipam.address import Cidr, address_text, enclosing, family_of, parse_interface
 from ringipam.kernel.links import index_of, keep_secondary_addresses
 from ringipam.kernel.netlink import (
     CREATE,
-    EXCLUSIVE,
-    NUMBER,
+    DUMP,
     REPLACE,
     Changes,
     Netlink,
     attribute,
     attributes,
     family_number,
+    ignoring,
+    number_in,
     pack_address,
     read_address,
 )
@@ -35,7 +36,6 @@ SECONDARY = TEMPORARY = 0x01  # for IPv4, and for IPv6
 UNCHECKED, DEPRECATED, TENTATIVE, PERMANENT, ROUTELESS = 0x02, 0x20, 0x40, 0x80, 0x200
 HEAD = struct.Struct("=BBBBI")
 """struct ifaddrmsg: family, prefix length, flags, scope, device."""
-GONE = (errno.EADDRNOTAVAIL, errno.ENODEV, errno.ENXIO)
 
 
 def keeps_tags() -> bool:
@@ -50,6 +50,11 @@ class Interface(NamedTuple):
     address: int
     prefix_len: int
 
+    @property
+    def network(self) -> tuple[Cidr, int]:
+        """Its subnet and device."""
+        return enclosing(self.address, self.prefix_len), self.device
+
 
 class Present(NamedTuple):
     """An address that this host has now."""
@@ -63,14 +68,13 @@ class Present(NamedTuple):
 def present_addresses(netlink: Netlink) -> list[Present]:
     """Return all addresses of this host, also those that are not ready for use."""
     found = []
-    for entry in netlink.entries(GET_ADDRESS, HEAD.pack(0, 0, 0, 0, 0)):
+    for entry in netlink.ask(GET_ADDRESS, bytes(HEAD.size), DUMP):
         _, length, flags, _, device = HEAD.unpack_from(entry)
         told = attributes(entry, HEAD.size)
-        flags = NUMBER.unpack(told[FLAGS])[0] if FLAGS in told else flags
         # IPv6 has no LOCAL. On a point-to-point link with IPv4, ADDRESS is the other end's.
         interface = Interface(device, read_address(told[LOCAL if LOCAL in told else ADDRESS]), length)
-        tag = told.get(TAG, b"\0")[0]
-        found.append(Present(interface, flags, tag if tag in (VIRTUAL, SPARE) else 0))
+        tag = number_in(told, TAG)
+        found.append(Present(interface, number_in(told, FLAGS) or flags, tag if tag in (VIRTUAL, SPARE) else 0))
     return found
 
 
@@ -96,8 +100,7 @@ class AddressTable:
 
 def networks(there: Iterable[Present]) -> list[tuple[Cidr, int]]:
     """Return the networks of this host with their devices, the smallest first. Our own addresses make none."""
-    found = {(enclosing(*one.interface[1:]), one.interface.device) for one in there if not one.tag}
-    return sorted(found, key=lambda network: network[0].size)
+    return sorted({one.interface.network for one in there if not one.tag}, key=lambda network: network[0].size)
 
 
 def preceding(there: Collection[Present]) -> set[Interface]:
@@ -105,13 +108,9 @@ def preceding(there: Collection[Present]) -> set[Interface]:
 
     That is so if its own was removed and set again meanwhile. Ours are then to be set again, too.
     """
-    fours = [
-        (one, (one.interface.device, enclosing(*one.interface[1:])))
-        for one in there
-        if family_of(one.interface.address) == 4
-    ]
-    behind = {network for one, network in fours if not one.tag and one.flags & SECONDARY}
-    return {one.interface for one, network in fours if one.tag and not one.flags & SECONDARY and network in behind}
+    behind = {one.interface.network for one in there if not one.tag and one.flags & SECONDARY}
+    first = (one.interface for one in there if one.tag and not one.flags & SECONDARY)
+    return {one for one in first if family_of(one.address) == 4 and one.network in behind}
 
 
 def add_address(netlink: Netlink, link: str, interface: str) -> None:
@@ -119,8 +118,8 @@ def add_address(netlink: Netlink, link: str, interface: str) -> None:
 
     It can be used at once: IPv6 does not search the network for a duplicate first, as ringipam issues none.
     """
-    body = _body(Interface(index_of(netlink, link), *parse_interface(interface)), UNCHECKED)
-    netlink.ask(NEW_ADDRESS, body, CREATE | EXCLUSIVE)
+    device, (address, length) = index_of(netlink, link), parse_interface(interface)
+    netlink.pyroute2("addr", "add", index=device, address=address_text(address), prefixlen=length, flags=UNCHECKED)
 
 
 def put_address(
@@ -154,21 +153,17 @@ def put_address(
     if is_new and subnet.family == 4:
         keep_secondary_addresses(netlink, device)
     lifetimes = struct.pack("=4I", 0, lifetime_s, 0, 0)  # the first is how long it is preferred as a source
-    body = _body(Interface(device, address, prefix_len), flags)
+    body = _body(device, address, prefix_len, flags)
     netlink.ask(NEW_ADDRESS, body + attribute(LIFETIMES, lifetimes) + attribute(TAG, bytes([tag])), CREATE | REPLACE)
 
 
 def delete_address(netlink: Netlink, device: int, address: int, prefix_len: int) -> None:
     """Delete an address, if it is there."""
-    try:
-        netlink.ask(DELETE_ADDRESS, _body(Interface(device, address, prefix_len)))
-    except OSError as error:
-        if error.errno not in GONE:
-            raise
+    with ignoring(errno.EADDRNOTAVAIL, errno.ENODEV, errno.ENXIO):
+        netlink.ask(DELETE_ADDRESS, _body(device, address, prefix_len))
 
 
-def _body(interface: Interface, flags: int = 0) -> bytes:
-    device, address, prefix_len = interface
+def _body(device: int, address: int, prefix_len: int, flags: int = 0) -> bytes:
     packed = pack_address(address)
     head = HEAD.pack(family_number(address), prefix_len, 0, 0, device)
-    return head + attribute(ADDRESS, packed) + attribute(LOCAL, packed) + attribute(FLAGS, NUMBER.pack(flags))
+    return head + attribute(ADDRESS, packed) + attribute(LOCAL, packed) + attribute(FLAGS, flags)

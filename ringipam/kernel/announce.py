@@ -19,15 +19,16 @@ from typing import NamedTuple
 
 import trio
 
-from ringipam.address import family_of, parse_address
-from ringipam.kernel.netlink import WithSocket, pack_address, read_address
+from ringipam.address import IPV4, family_of, parse_address
+from ringipam.kernel.links import ETHERNET
+from ringipam.kernel.netlink import WithSocket, ignoring, pack_address, read_address
+from ringipam.kernel.pings import with_checksum
 
 EVERYONE = b"\xff" * 6
-ALL_NODES, ALL_NODES_MAC = parse_address("ff02::1"), bytes.fromhex("333300000001")
+ALL_NODES = pack_address(parse_address("ff02::1"))
 
 HARDWARE = struct.Struct("=16xH6s8x")
 """struct ifreq: name, kind, MAC address."""
-ETHERNET = 1
 ETH_P_ARP, ETH_P_IPV6 = 0x0806, 0x86DD
 ARP = struct.Struct("!HHBBH6s4s6s4s")
 """Kinds and lengths of both addresses, operation, sender's MAC and IP, target's MAC and IP."""
@@ -46,19 +47,16 @@ ICMP6_FILTER, SO_ATTACH_FILTER, SIOCGIFHWADDR = 1, 26, 0x8927
 
 def may_announce() -> bool:
     """Return whether this process may open packet sockets."""
-    try:
-        with Announcer():
-            return True
-    except OSError:  # it may not, or the kernel has no packet sockets
-        return False
+    with suppress(OSError), Announcer():  # it may not, or the kernel has no packet sockets
+        return True
+    return False
 
 
 class Announcer(WithSocket):
     """Tells neighbours that an address is on this host. Raises OSError, for example if the device is gone."""
 
     def __init__(self) -> None:
-        self._socket = socket.socket(socket.AF_PACKET, socket.SOCK_DGRAM, 0)  # 0: it receives nothing
-        self._socket.setblocking(False)
+        self._socket = socket.socket(socket.AF_PACKET, socket.SOCK_DGRAM | socket.SOCK_NONBLOCK)  # it receives nothing
 
     def announce(self, device: int, address: int, macs: Iterable[bytes] = (), listed: Iterable[int] = ()) -> None:
         """Tell all neighbours at once, and some also one by one, as a switch can drop packets to everyone.
@@ -66,7 +64,7 @@ class Announcer(WithSocket):
         Those that do not know the address yet ignore it, but not those in `listed`, which are asked for their own.
         """
         name = socket.if_indextoname(device)
-        kind, own = HARDWARE.unpack(fcntl.ioctl(self._socket, SIOCGIFHWADDR, struct.pack("32s", name.encode())))
+        kind, own = self._hardware(name)
         if kind != ETHERNET:
             return  # a tunnel or `lo`, which has no neighbours
         if family_of(address) == 4:
@@ -74,8 +72,7 @@ class Announcer(WithSocket):
             # old.
             protocol, packet, everyone = ETH_P_ARP, _request(own, address, address), EVERYONE
         else:
-            protocol, packet = ETH_P_IPV6, _advertisement(address, own, is_router=_forwards(name))
-            everyone = ALL_NODES_MAC
+            protocol, packet, everyone = ETH_P_IPV6, _advertisement(name, address, own), _mac_of(ALL_NODES)
         for mac in (everyone, *macs):
             self._send(name, protocol, mac, packet)
         for other in listed:
@@ -85,20 +82,24 @@ class Announcer(WithSocket):
         """Ask whether another host has an address, before this one does (RFC 5227, 2.1.1; RFC 4862, 5.4.2)."""
         name, wanted = socket.if_indextoname(device), pack_address(address)
         if family_of(address) == 4:
-            own = HARDWARE.unpack(fcntl.ioctl(self._socket, SIOCGIFHWADDR, struct.pack("32s", name.encode())))[1]
-            packet = ARP.pack(1, 0x0800, 6, 4, REQUEST, own, bytes(4), bytes(6), wanted)
-            self._send(name, ETH_P_ARP, EVERYONE, packet)
+            self._send(name, ETH_P_ARP, EVERYONE, _request(self._hardware(name)[1], IPV4, address))  # from 0.0.0.0
         else:
             group = SOLICITED_NODE + wanted[-3:]
             packet = _icmp(bytes(16), group, bytes([SOLICITATION, *bytes(7)]) + wanted)
-            self._send(name, ETH_P_IPV6, b"\x33\x33" + group[-4:], packet)
+            self._send(name, ETH_P_IPV6, _mac_of(group), packet)
+
+    def _hardware(self, name: str) -> tuple[int, bytes]:
+        """Return the kind and the MAC address of a device."""
+        return HARDWARE.unpack(fcntl.ioctl(self._socket, SIOCGIFHWADDR, struct.pack("32s", name.encode())))
 
     def _send(self, name: str, protocol: int, mac: bytes, packet: bytes) -> None:
-        try:
+        with ignoring(errno.EAGAIN, errno.ENOBUFS):  # the device is too busy: callers repeat it anyway
             self._socket.sendto(packet, (name, protocol, 0, 0, mac))
-        except OSError as error:
-            if error.errno not in (errno.EAGAIN, errno.ENOBUFS):  # the device is too busy: callers repeat it anyway
-                raise
+
+
+def _mac_of(group: bytes) -> bytes:
+    """Return the MAC address of a multicast group of IPv6."""
+    return b"\x33\x33" + group[-4:]
 
 
 def _request(mac: bytes, address: int, wanted: int) -> bytes:
@@ -106,22 +107,17 @@ def _request(mac: bytes, address: int, wanted: int) -> bytes:
     return ARP.pack(1, 0x0800, 6, 4, REQUEST, mac, pack_address(address), bytes(6), pack_address(wanted))
 
 
-def _advertisement(address: int, mac: bytes, *, is_router: bool) -> bytes:
+def _advertisement(name: str, address: int, mac: bytes) -> bytes:
+    is_router = Path(f"/proc/sys/net/ipv6/conf/{name}/forwarding").read_text() != "0\n"
     flags = OVERRIDE | (ROUTER if is_router else 0)
     source, option = pack_address(address), struct.pack("BB6s", 2, 1, mac)  # the MAC address of the target
-    return _icmp(source, pack_address(ALL_NODES), bytes([ADVERTISEMENT, 0, 0, 0, flags, 0, 0, 0]) + source + option)
+    return _icmp(source, ALL_NODES, bytes([ADVERTISEMENT, 0, 0, 0, flags, 0, 0, 0]) + source + option)
 
 
 def _icmp(source: bytes, target: bytes, unchecked: bytes) -> bytes:
     """Return a packet of IPv6 for neighbours only. The checksum in the message is 0 so far."""
-    summed = source + target + struct.pack("!II", len(unchecked), socket.IPPROTO_ICMPV6) + unchecked
-    checksum = ~(sum(struct.unpack(f"!{len(summed) // 2}H", summed)) % 0xFFFF) & 0xFFFF
     head = struct.pack("!IHBB", 6 << 28, len(unchecked), socket.IPPROTO_ICMPV6, 255) + source + target
-    return head + unchecked[:2] + checksum.to_bytes(2) + unchecked[4:]
-
-
-def _forwards(name: str) -> bool:
-    return Path(f"/proc/sys/net/ipv6/conf/{name}/forwarding").read_text() != "0\n"
+    return head + with_checksum(unchecked, source + target + struct.pack("!II", len(unchecked), socket.IPPROTO_ICMPV6))
 
 
 class Claim(NamedTuple):
@@ -140,7 +136,6 @@ class Listener:
 
     def __init__(self, report: Callable[[Claim], object]) -> None:
         self._report = report
-        self._watched: frozenset[tuple[int, int]] = frozenset()
         self._arp = socket.socket(socket.AF_PACKET, socket.SOCK_DGRAM, socket.htons(ETH_P_ARP))
         self._icmp = _open_icmp()
         self.watch(())
@@ -185,24 +180,22 @@ class Listener:
 
 def _open_icmp() -> socket.socket | None:
     """Open a socket that receives neighbour advertisements, if this host has IPv6."""
-    try:
+    with ignoring(errno.EAFNOSUPPORT):
         opened = socket.socket(socket.AF_INET6, socket.SOCK_RAW, socket.IPPROTO_ICMPV6)
-    except OSError as error:
-        if error.errno != errno.EAFNOSUPPORT:
-            raise
-        return None
-    opened.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_RECVPKTINFO, 1)
-    blocked = ((1 << 256) - 1) ^ (1 << ADVERTISEMENT)
-    opened.setsockopt(socket.IPPROTO_ICMPV6, ICMP6_FILTER, blocked.to_bytes(32, "little"))
-    return opened
+        opened.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_RECVPKTINFO, 1)
+        blocked = ((1 << 256) - 1) ^ (1 << ADVERTISEMENT)
+        opened.setsockopt(socket.IPPROTO_ICMPV6, ICMP6_FILTER, blocked.to_bytes(32, "little"))
+        return opened
+    return None
 
 
 def _receive_only(wanted: socket.socket, offset: int, addresses: Collection[int]) -> None:
     """Make the kernel drop packets that do not have the last 32 bits of one of the addresses at `offset`."""
     instruction = partial(struct.pack, "=HBBI")
-    program = instruction(0x20, 0, 0, offset)  # load 32 bits
-    for end in sorted({address & 0xFFFFFFFF for address in addresses}) if len(addresses) <= FILTERED_MAX else ():
-        program += instruction(0x15, 0, 1, end) + instruction(0x06, 0, 0, 0xFFFF)  # if they are equal, accept it all
-    program += instruction(0x06, 0, 0, 0 if len(addresses) <= FILTERED_MAX else 0xFFFF)
+    accept = program = instruction(0x06, 0, 0, 0xFFFF)
+    if len(addresses) <= FILTERED_MAX:
+        load, drop = instruction(0x20, 0, 0, offset), instruction(0x06, 0, 0, 0)
+        tests = (instruction(0x15, 0, 1, address & 0xFFFFFFFF) + accept for address in addresses)  # if they are equal
+        program = load + b"".join(tests) + drop
     code = ctypes.create_string_buffer(program, len(program))
     wanted.setsockopt(socket.SOL_SOCKET, SO_ATTACH_FILTER, struct.pack("HP", len(program) // 8, ctypes.addressof(code)))

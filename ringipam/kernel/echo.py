@@ -5,11 +5,13 @@ from __future__ import annotations
 import errno
 import os
 import socket
+from contextlib import suppress
 
 import trio
 
 from ringipam.address import address_text, family_of
-from ringipam.kernel.pings import ECHO, ECHO_REPLY, icmp_packet
+from ringipam.kernel.netlink import family_number
+from ringipam.kernel.pings import ECHO, ECHO_REPLY, PROTOCOLS, icmp_packet
 
 TOKEN_BYTES = 8
 REPEAT_S = 0.2
@@ -18,17 +20,15 @@ ASK, ANSWER = b"ringipam? ", b"ringipam! "
 
 async def find_problem(source: int, target: int, port: int, timeout_s: float) -> str:
     """Return why `target` does not answer packets from `source`, or "" if it does. Without a port, it is pinged."""
-    is_four = family_of(source) == 4
-    family = socket.AF_INET if is_four else socket.AF_INET6
-    token = os.urandom(TOKEN_BYTES)
+    family, token = family_of(source), os.urandom(TOKEN_BYTES)
     if port:
         kind, protocol, packet, answer = socket.SOCK_DGRAM, 0, ASK + token, ANSWER + token
     else:
-        kind, protocol = socket.SOCK_RAW, socket.IPPROTO_ICMP if is_four else socket.IPPROTO_ICMPV6
-        packet, answer = _echo(ECHO[family_of(source)], token), _echo(ECHO_REPLY[family_of(source)], token)
+        kind, protocol, identifier = socket.SOCK_RAW, PROTOCOLS[family], int.from_bytes(token[:2])
+        packet, answer = (icmp_packet(types[family], identifier, 1, token[2:]) for types in (ECHO, ECHO_REPLY))
     shown = f"{address_text(target)}{f' port {port}' if port else ''}"
     try:
-        with trio.socket.socket(family, kind, protocol) as opened:
+        with trio.socket.socket(family_number(source), kind, protocol) as opened:
             await opened.bind((address_text(source), 0))
             with trio.move_on_after(timeout_s):
                 while True:
@@ -44,14 +44,9 @@ async def find_problem(source: int, target: int, port: int, timeout_s: float) ->
     return f"sent to {shown}, no answer: does the switch filter unknown addresses?"
 
 
-def _echo(kind: int, token: bytes) -> bytes:
-    return icmp_packet(kind, int.from_bytes(token[:2]), 1, token[2:])
-
-
 def _is_answer(packet: bytes, answer: bytes) -> bool:
-    """Compare all but the checksum. IPv4 also gives the header of the packet."""
-    found = packet[-len(answer) :]
-    return found == answer or (not answer.startswith(ANSWER) and (found[:2], found[4:]) == (answer[:2], answer[4:]))
+    """Compare all but the two bytes where a ping has its checksum. IPv4 also gives the header of the packet."""
+    return packet.endswith(answer[4:]) and packet[-len(answer) :].startswith(answer[:2])
 
 
 async def answer_requests(host: str, port: int) -> None:
@@ -62,7 +57,5 @@ async def answer_requests(host: str, port: int) -> None:
         while True:
             packet, sender = await opened.recvfrom(1500)
             if packet.startswith(ASK) and len(packet) == len(ASK) + TOKEN_BYTES:
-                try:
+                with suppress(OSError):  # the sender cannot be reached
                     await opened.sendto(ANSWER + packet[len(ASK) :], sender)
-                except OSError:  # the sender cannot be reached
-                    continue

@@ -10,6 +10,7 @@ import json
 import shutil
 import subprocess
 from collections.abc import Iterable, Sequence
+from contextlib import suppress
 from itertools import takewhile
 
 from ringipam.address import Cidr
@@ -21,8 +22,8 @@ HOOKS = {"filter": "FORWARD", "nat": "POSTROUTING", "raw": "PREROUTING"}
 """Table → the chain from which ours are called. Ours are in `raw` only if others are there, as since Docker 28."""
 ROUTED = "veth"
 """The plugin `ptp` connects containers without a bridge, by interfaces whose names begin like this."""
-LOCKED_S_MAX = 5
-"""How long another program may hold the lock of iptables."""
+WAIT = "--wait=5"
+"""How many seconds another program may hold the lock of iptables."""
 
 
 def admit(port: int, ranges: Sequence[Cidr], hosts: Sequence[Cidr], devices: Sequence[str]) -> None:
@@ -32,9 +33,9 @@ def admit(port: int, ranges: Sequence[Cidr], hosts: Sequence[Cidr], devices: Seq
     """
     chain, targets = f"{PREFIX}{port}", f"{PREFIX}{port}-TO"
     for family, program in PROGRAMS.items():
-        if shutil.which(program) is None or not any(one.family == family for one in ranges):
+        inside, known = ([one for one in ones if one.family == family] for ones in (ranges, [*ranges, *hosts]))
+        if not inside or shutil.which(program) is None:
             continue
-        inside, known = ([str(one) for one in ones if one.family == family] for ones in (ranges, [*ranges, *hosts]))
         names = [json.dumps(device, ensure_ascii=False) for device in devices]  # they may contain quotes
         ways = [f"{way} {name} -s {one}" for name in names for way in ("-i", "-o") for one in known]
         lines = []
@@ -51,15 +52,15 @@ def admit(port: int, ranges: Sequence[Cidr], hosts: Sequence[Cidr], devices: Seq
             jump = f"{HOOKS[table]} -j {chain}"
             lines += [f"-D {jump}" for call in _calls(program, table) if call == jump]
             lines += [f"-I {jump}", "COMMIT"]
-        _run(f"{program}-restore", "--noflush", text="\n".join(lines) + "\n")
+        _restore(program, lines)
 
 
 def are_first(port: int, families: Iterable[int]) -> bool:
     """Return whether our rules still come before all others. Docker puts those of a new network before them."""
     for program in [PROGRAMS[family] for family in families if shutil.which(PROGRAMS[family])]:
-        for table, hook in ((table, HOOKS[table]) for table in _tables(program)):
+        for table in _tables(program):
             ours = takewhile(lambda call: f" -j {PREFIX}" in call, _calls(program, table))
-            if f"{hook} -j {PREFIX}{port}" not in ours:
+            if f"{HOOKS[table]} -j {PREFIX}{port}" not in ours:
                 return False
     return True
 
@@ -68,36 +69,38 @@ def withdraw() -> None:
     """Remove the rules of all daemons. Raises OSError."""
     for program in filter(shutil.which, PROGRAMS.values()):
         for table in _tables(program):
-            rules = _run(program, "-t", table, "-S").splitlines()
-            if chains := [rule[3:] for rule in rules if rule.startswith(f"-N {PREFIX}")]:
+            if chains := _listed(program, table, f"-N {PREFIX}"):
                 calls = [f"-D {call}" for call in _calls(program, table) if f" -j {PREFIX}" in call]
                 removed = [f"{verb} {chain}" for verb in ("-F", "-X") for chain in chains]
-                lines = [f"*{table}", *calls, *removed, "COMMIT"]
-                _run(f"{program}-restore", "--noflush", text="\n".join(lines) + "\n")
+                _restore(program, [f"*{table}", *calls, *removed, "COMMIT"])
 
 
 def _tables(program: str) -> list[str]:
     """Return the tables in which our rules are needed."""
-    try:
-        has_raw = bool(_calls(program, "raw"))
-    except OSError:  # the kernel lacks it
-        has_raw = False
-    return [table for table in HOOKS if table != "raw" or has_raw]
+    with suppress(OSError):  # the kernel lacks `raw`
+        if _calls(program, "raw"):
+            return list(HOOKS)
+    return ["filter", "nat"]
 
 
 def _calls(program: str, table: str) -> list[str]:
     """Return the rules of the chain from which ours are called, each as `CHAIN …`."""
-    hook = HOOKS[table]
-    return [rule[3:] for rule in _run(program, "-t", table, "-S", hook).splitlines() if rule.startswith("-A ")]
+    return _listed(program, table, "-A ", HOOKS[table])
 
 
-def _run(program: str, *arguments: str, text: str = "") -> str:
-    return output_of(program, f"--wait={LOCKED_S_MAX}", *arguments, text=text)
+def _listed(program: str, table: str, start: str, *chain: str) -> list[str]:
+    """Return the lines of a table or chain that begin with `start`, without their verb."""
+    lines = output_of(program, WAIT, "-t", table, "-S", *chain).splitlines()
+    return [line[3:] for line in lines if line.startswith(start)]
+
+
+def _restore(program: str, lines: list[str]) -> None:
+    output_of(f"{program}-restore", WAIT, "--noflush", text="\n".join(lines) + "\n")
 
 
 def output_of(*command: str, text: str = "") -> str:
     """Run a program with this input. Raises OSError if it fails."""
-    done = subprocess.run(command, input=text, capture_output=True, text=True, errors="replace", check=False)
+    done = subprocess.run(command, input=text, capture_output=True, text=True, errors="replace")
     if done.returncode:
         raise OSError(f"{command[0]}: {' '.join(done.stderr.split())}")
     return done.stdout

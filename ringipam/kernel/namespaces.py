@@ -5,20 +5,16 @@ from __future__ import annotations
 import ctypes
 import os
 from collections.abc import Callable, Iterator
-from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from pathlib import Path
-from typing import TypeVar
 
-from ringipam.kernel.netlink import NUMBER, Netlink, attribute, attributes
+from ringipam.kernel.netlink import Netlink, T, in_thread
 
-T = TypeVar("T")
 NAMED = Path("/run/netns")
 """Where `ip netns` keeps namespaces."""
 CLONE_NEWNET = 0x40000000
-MS_BIND = 0x1000
 MNT_DETACH = 0x2
-GET_ID, ID, FILE, NO_ID = 90, 1, 3, 0xFFFFFFFF
+NO_ID = 0xFFFFFFFF
 
 
 def inside(namespace: str | Path, function: Callable[[], T]) -> T:
@@ -26,33 +22,30 @@ def inside(namespace: str | Path, function: Callable[[], T]) -> T:
 
     Sockets that it opens and processes that it starts stay there.
     """
+    from pyroute2 import netns
 
     def call() -> T:
-        file = os.open(NAMED / namespace, os.O_RDONLY | os.O_CLOEXEC)
-        try:
-            _call("setns", file, CLONE_NEWNET)
-        finally:
-            os.close(file)
+        with open(NAMED / namespace, "rb") as file:
+            netns.setns(file)
         return function()
 
-    return _in_thread(call)
+    return in_thread(call)
 
 
 def add_namespace(name: str) -> None:
     """Create a network namespace. Raises OSError, FileExistsError if it is there already."""
+    from pyroute2 import netns
 
-    def call() -> None:
+    def call() -> None:  # `netns.create` forks, which is not safe in a program with threads
         _call("unshare", CLONE_NEWNET)
-        NAMED.mkdir(exist_ok=True)
-        (NAMED / name).touch(exist_ok=False)
-        _call("mount", b"/proc/thread-self/ns/net", os.fsencode(NAMED / name), None, MS_BIND, None)
+        netns.attach(os.fsencode(NAMED / name), "thread-self")
 
-    _in_thread(call)
+    in_thread(call)
 
 
 def remove_namespace(name: str) -> None:
     """Remove the name of a network namespace, which exists until its last process has ended. Raises OSError."""
-    _call("umount2", os.fsencode(NAMED / name), MNT_DETACH)
+    _call("umount2", os.fsencode(NAMED / name), MNT_DETACH)  # `netns.remove` hides why this fails
     (NAMED / name).unlink()
 
 
@@ -76,19 +69,12 @@ def connected_namespaces(netlink: Netlink) -> Iterator[Path]:
             if (inode := os.fstat(file.fileno()).st_ino) not in seen:
                 seen.add(inode)
                 # The kernel numbers a namespace when it first tells of an interface that leads there.
-                (answer,) = netlink.ask(GET_ID, bytes(4) + attribute(FILE, NUMBER.pack(file.fileno())))
-                if NUMBER.unpack(attributes(answer, 4)[ID])[0] != NO_ID:
+                if netlink.pyroute2("get_netnsid", fd=file.fileno())["nsid"] != NO_ID:
                     yield path
 
 
-def _in_thread(function: Callable[[], T]) -> T:
-    """Call `function` in a thread of its own, which ends after it, as it never returns to its first namespace."""
-    with ThreadPoolExecutor(1) as thread:
-        return thread.submit(function).result()
-
-
-def _call(function: str, *arguments: int | bytes | None) -> None:
-    """Call a function of the C library. Python has `os.setns` and `os.unshare` only since 3.12, and no `mount`."""
+def _call(function: str, *arguments: int | bytes) -> None:
+    """Call a function of the C library. Python has `os.unshare` only since 3.12, and no `umount`."""
     if getattr(ctypes.CDLL(None, use_errno=True), function)(*arguments) != 0:
         code = ctypes.get_errno()
         raise OSError(code, f"{function}: {os.strerror(code)}")

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import struct
 
-from ringipam.kernel.netlink import NUMBER, Netlink, attribute, attributes, read_address
+from ringipam.kernel.netlink import DUMP, Netlink, attribute, attributes, read_address
 
 GET_NEIGHBOURS = 30
 DESTINATION, LINK_ADDRESS, DEVICE = 1, 2, 8
@@ -17,8 +17,7 @@ HEAD = struct.Struct("=BxxxiHBB")
 def neighbours(netlink: Netlink, device: int) -> dict[int, bytes]:
     """Return the hosts on the network of a device: IP → MAC address."""
     found = {}
-    wanted = HEAD.pack(0, 0, 0, 0, 0) + attribute(DEVICE, NUMBER.pack(device))
-    for entry in netlink.entries(GET_NEIGHBOURS, wanted):
+    for entry in netlink.ask(GET_NEIGHBOURS, bytes(HEAD.size) + attribute(DEVICE, device), DUMP):
         told = attributes(entry, HEAD.size)
         if HEAD.unpack_from(entry)[2] & KNOWN and len(told.get(LINK_ADDRESS, b"")) == 6:
             found[read_address(told[DESTINATION])] = told[LINK_ADDRESS]

@@ -1,6 +1,13 @@
 """Sends requests to the network of the kernel, and reads its answers: see netlink(7) and rtnetlink(7).
 
-The library pyroute2 does the same, but takes four to forty times as long, and 0.3 s to import.
+Setting up links, namespaces and addresses is left to pyroute2, through `Netlink.pyroute2`. Routes in bulk, and all that
+the daemon does on its event loop, use the messages of this file, so the daemon never imports pyroute2. Medians of
+`python -m benchmarks.netlink` on 2 cores:
+
+                            pyroute2   this file
+    listing 1,000 routes      64 ms      5.9 ms
+    one change                0.52 ms    0.016 ms
+    import                    226 ms     20 ms
 """
 
 from __future__ import annotations
@@ -9,12 +16,15 @@ import errno
 import os
 import socket
 import struct
-from collections.abc import Iterator
-from types import TracebackType
-from typing import Self
+import sys
+from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
+from typing import Any, Self, TypeVar
 
 from ringipam.address import IPV4, family_of
 
+T = TypeVar("T")
 SOL_NETLINK, NETLINK_GET_STRICT_CHK = 270, 12
 ERROR, DONE = 2, 3
 REQUEST, ACK, DUMP = 0x1, 0x4, 0x300
@@ -23,7 +33,6 @@ RECEIVE_BYTES = 1 << 18
 
 HEADER = struct.Struct("=IHHII")
 ATTRIBUTE = struct.Struct("=HH")
-NUMBER = struct.Struct("=I")
 
 
 class WithSocket:
@@ -34,9 +43,7 @@ class WithSocket:
     def __enter__(self) -> Self:
         return self
 
-    def __exit__(
-        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
-    ) -> None:
+    def __exit__(self, *_: object) -> None:
         self._socket.close()
 
 
@@ -44,21 +51,29 @@ class Netlink(WithSocket):
     """A connection to the kernel. It stays in the network namespace in which it was opened."""
 
     def __init__(self, protocol: int = socket.NETLINK_ROUTE) -> None:
-        self._socket = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, protocol)
+        self._socket = socket.socket(socket.AF_NETLINK, socket.SOCK_DGRAM, protocol)  # asyncio refuses SOCK_RAW
         self._socket.setsockopt(SOL_NETLINK, NETLINK_GET_STRICT_CHK, 1)  # makes the kernel filter what it lists
         self._count = 0
 
-    def entries(self, kind: int, body: bytes) -> list[bytes]:
-        """Return all entries that match a request. Raises OSError."""
-        return self._exchange(kind, DUMP, body)
+    def pyroute2(self, method: str, *arguments: object, **options: object) -> Any:
+        """Call a method of pyroute2's `IPRoute` on this connection. Raises OSError if the kernel refuses it."""
+        from pyroute2 import IPRoute, NetlinkError
+
+        def call() -> Any:
+            with IPRoute(fileno=os.dup(self._socket.fileno())) as library:
+                return getattr(library, method)(*arguments, **options)
+
+        try:
+            return in_thread(call)  # it runs a loop of asyncio, and the caller's thread may have one already
+        except NetlinkError as error:
+            raise OSError(error.code, os.strerror(error.code)) from None
+        finally:
+            self._socket.setblocking(True)  # asyncio has changed that for both descriptors
 
     def ask(self, kind: int, body: bytes, flags: int = 0) -> list[bytes]:
-        """Carry out a request, and return its answer, if it has one. Raises OSError if the kernel refuses it."""
-        return self._exchange(kind, flags | ACK, body)
-
-    def _exchange(self, kind: int, flags: int, body: bytes) -> list[bytes]:
+        """Carry out a request, and return its answers: with `DUMP`, all entries that match it. Raises OSError."""
         self._count += 1
-        self._socket.send(HEADER.pack(HEADER.size + len(body), kind, flags | REQUEST, self._count, 0) + body)
+        self._socket.send(HEADER.pack(HEADER.size + len(body), kind, flags | REQUEST | ACK, self._count, 0) + body)
         answers: list[bytes] = []
         while True:
             for answered, number, answer in messages(self._socket.recv(RECEIVE_BYTES)):
@@ -89,16 +104,36 @@ class Changes(WithSocket):
 
     def any(self) -> bool:
         """Return whether something has changed since the last call."""
-        found = False
+        return self._receive() != []
+
+    def _receive(self) -> list[bytes] | None:
+        """Return all that has arrived, or None if the kernel has dropped some of it."""
+        found, has_all = [], True
         while True:
             try:
-                self._socket.recv(RECEIVE_BYTES)
+                found.append(self._socket.recv(RECEIVE_BYTES))
             except BlockingIOError:
-                return found
+                return found if has_all else None
             except OSError as error:
-                if error.errno != errno.ENOBUFS:  # there were too many changes
+                if error.errno != errno.ENOBUFS:
                     raise
-            found = True
+                has_all = False
+
+
+def in_thread(function: Callable[[], T]) -> T:
+    """Call `function` in a thread of its own, which ends after it."""
+    with ThreadPoolExecutor(1) as thread:
+        return thread.submit(function).result()
+
+
+@contextmanager
+def ignoring(*codes: int) -> Iterator[None]:
+    """Leave the block at an OSError with one of these numbers."""
+    try:
+        yield
+    except OSError as error:
+        if error.errno not in codes:
+            raise
 
 
 def messages(data: bytes) -> Iterator[tuple[int, int, bytes]]:
@@ -110,7 +145,10 @@ def messages(data: bytes) -> Iterator[tuple[int, int, bytes]]:
         at += _aligned(length)
 
 
-def attribute(kind: int, value: bytes) -> bytes:
+def attribute(kind: int, value: bytes | int) -> bytes:
+    """Return an attribute. A number takes 32 bits."""
+    if isinstance(value, int):
+        value = value.to_bytes(4, sys.byteorder)
     length = ATTRIBUTE.size + len(value)
     return ATTRIBUTE.pack(length, kind) + value + bytes(_aligned(length) - length)
 
@@ -123,6 +161,11 @@ def attributes(data: bytes, at: int) -> dict[int, bytes]:
         found[kind] = data[at + ATTRIBUTE.size : at + length]
         at += _aligned(length)
     return found
+
+
+def number_in(told: dict[int, bytes], kind: int) -> int:
+    """Return the number in one of these attributes, or 0 if it is missing."""
+    return int.from_bytes(told.get(kind, b""), sys.byteorder)
 
 
 def pack_address(address: int) -> bytes:
@@ -140,4 +183,4 @@ def read_address(packed: bytes) -> int:
 
 
 def _aligned(length: int) -> int:
-    return -(-length // 4) * 4
+    return (length + 3) & ~3

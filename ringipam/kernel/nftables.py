@@ -24,6 +24,7 @@ NETLINK_NETFILTER, RULES = 12, 1 << 6
 """The protocol and the group for `Changes`."""
 MARK = "ringipam-"
 FAMILIES = {"ip": (4,), "ip6": (6,), "inet": (4, 6)}
+PROTOCOLS = {4: "ip", 6: "ip6"}
 OWNED = "another program owns it"
 DOCKER = "docker-bridges"
 POLICIES = ("kube-", "calico", "cilium")
@@ -101,7 +102,7 @@ def advice(table: Table, ranges: Sequence[Cidr]) -> str:
     """Say how an operator opens a table that we cannot change."""
     pairs = [(one, to) for one in ranges for to in ranges if one.family == to.family in FAMILIES[table.family]]
     if table.name != "firewalld":
-        rules = (f"{_protocol(one.family)} saddr {one} {_protocol(to.family)} daddr {to} accept" for one, to in pairs)
+        rules = (f"{PROTOCOLS[one.family]} saddr {one} {PROTOCOLS[to.family]} daddr {to} accept" for one, to in pairs)
         return f"let its forward chain begin with `{'; '.join(rules)}`"
     # A policy lets packets through. The zone `trusted` would also open the host's own ports to all containers.
     rich = (f"rule family=ipv{one.family} source address={one} destination address={to} accept" for one, to in pairs)
@@ -127,8 +128,7 @@ def _tables() -> list[Table]:
     found = []
     for family, name, text in re.findall(r"^table (ip|ip6|inet) (\S+) \{(.*?)^\}", listed, re.MULTILINE | re.DOTALL):
         table = Table(family, name)
-        hooks = {hook for chain, body in CHAIN.findall(text) if (hook := _hook(table, chain, body))}
-        if hooks and not name.startswith(POLICIES):
+        if any(_chains(table, text)) and not name.startswith(POLICIES):
             found.append(table)
     return found
 
@@ -175,7 +175,7 @@ def _rules(
         tests = [_match({"meta": {"key": key}}, names) for key, names in interfaces.items()]
         for field, ones in ("saddr", sources), ("daddr", targets):
             prefixes = [{"prefix": {"addr": address_text(one.start), "len": one.prefix_len}} for one in ones]
-            tests.append(_match({"payload": {"protocol": _protocol(family), "field": field}}, {"set": prefixes}))
+            tests.append(_match({"payload": {"protocol": PROTOCOLS[family], "field": field}}, {"set": prefixes}))
         return [*tests, {"accept": None}]
 
     if hook == "postrouting":
@@ -189,10 +189,6 @@ def _rules(
 
 def _match(left: object, right: object) -> Json:
     return {"match": {"op": "==", "left": left, "right": right}}
-
-
-def _protocol(family: int) -> str:
-    return "ip" if family == 4 else "ip6"
 
 
 def _deletions(chain: _Chain, marked: str) -> list[Json]:

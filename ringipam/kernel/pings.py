@@ -13,11 +13,14 @@ from enum import Enum, auto
 from typing import NamedTuple
 
 from ringipam.address import address_text, family_of, parse_address
+from ringipam.kernel.netlink import family_number
 
 ICMP = struct.Struct("!BBHHH")
 """Type, code, checksum, identifier and number."""
 ECHO, ECHO_REPLY = {4: 8, 6: 128}, {4: 0, 6: 129}
 HEADER_BYTES = {4: 20, 6: 40}
+PROTOCOLS = {4: socket.IPPROTO_ICMP, 6: socket.IPPROTO_ICMPV6}
+HOPS = {4: (socket.IPPROTO_IP, socket.IP_TTL), 6: (socket.IPPROTO_IPV6, socket.IPV6_UNICAST_HOPS)}
 MTU_DISCOVER, PROBE = {4: 10, 6: 23}, 3
 """With this option, packets are never fragmented, whatever the kernel has learned about the path."""
 TRIES, WAIT_S = 3, 0.5
@@ -45,22 +48,22 @@ class Reply(NamedTuple):
 
 def icmp_packet(kind: int, identifier: int, number: int, data: bytes) -> bytes:
     """Return an echo request or reply. The kernel replaces the checksum of IPv6."""
-    unchecked = ICMP.pack(kind, 0, 0, identifier, number) + data + bytes(len(data) % 2)
-    total = sum(struct.unpack(f"!{len(unchecked) // 2}H", unchecked))
-    total = (total & 0xFFFF) + (total >> 16)
-    return ICMP.pack(kind, 0, ~(total + (total >> 16)) & 0xFFFF, identifier, number) + data
+    return with_checksum(ICMP.pack(kind, 0, 0, identifier, number) + data)
+
+
+def with_checksum(message: bytes, header: bytes = b"") -> bytes:
+    """Fill in the checksum of a message of ICMP. With IPv6, it also covers a `header`."""
+    # The sum of all words of 16 bits with its carries (RFC 1071) is the remainder of the whole by 0xFFFF.
+    checksum = -int.from_bytes(header + message + bytes(len(message) % 2)) % 0xFFFF
+    return message[:2] + checksum.to_bytes(2) + message[4:]
 
 
 def ping_all(source: int, pings: Collection[Ping]) -> dict[Ping, Reply]:
     """Return the replies that arrive within 1.5 s. Raises OSError without the right to open raw sockets."""
     family, identifier = family_of(source), int.from_bytes(os.urandom(2))
-    domain, protocol, level, hops = (
-        (socket.AF_INET, socket.IPPROTO_ICMP, socket.IPPROTO_IP, socket.IP_TTL)
-        if family == 4
-        else (socket.AF_INET6, socket.IPPROTO_ICMPV6, socket.IPPROTO_IPV6, socket.IPV6_UNICAST_HOPS)
-    )
+    level, hops = HOPS[family]
     waiting, found = dict(enumerate(pings)), {}
-    with socket.socket(domain, socket.SOCK_RAW | socket.SOCK_NONBLOCK, protocol) as opened:
+    with socket.socket(family_number(source), socket.SOCK_RAW | socket.SOCK_NONBLOCK, PROTOCOLS[family]) as opened:
 
         def receive(wait_s: float) -> None:
             end_s = time.monotonic() + wait_s

@@ -5,16 +5,15 @@ from __future__ import annotations
 import errno
 import socket
 import struct
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from typing import NamedTuple
 
 from ringipam.address import IPV4, Cidr, Range, family_of, parse_cidr
 from ringipam.kernel.netlink import (
     CREATE,
+    DUMP,
     EXCLUSIVE,
-    NUMBER,
-    RECEIVE_BYTES,
     REPLACE,
     ROUTES,
     Changes,
@@ -22,7 +21,9 @@ from ringipam.kernel.netlink import (
     attribute,
     attributes,
     family_number,
+    ignoring,
     messages,
+    number_in,
     pack_address,
     read_address,
 )
@@ -90,11 +91,8 @@ def routes(
     netlink: Netlink, protocol: int = PROTOCOL, families: Iterable[int] = (socket.AF_INET, socket.AF_INET6)
 ) -> list[Route]:
     """Return the routes with this protocol number; 0 stands for all."""
-    found: list[Route] = []
-    for family in families:
-        wanted = HEAD.pack(family, 0, 0, 0, MAIN, protocol, 0, 0, 0)
-        found += map(_read, netlink.entries(GET_ROUTE, wanted))
-    return found
+    requests = (HEAD.pack(family, 0, 0, 0, MAIN, protocol, 0, 0, 0) for family in families)
+    return [_read(entry) for request in requests for entry in netlink.ask(GET_ROUTE, request, DUMP)]
 
 
 class RouteChanges(Changes):
@@ -109,32 +107,22 @@ class RouteChanges(Changes):
 
     def read(self) -> list[tuple[bool, Route]] | None:
         """Return the routes that were added (True) or deleted since the last call, or None if some were missed."""
-        found: list[tuple[bool, Route]] = []
-        has_all = True
-        while True:
-            try:
-                data = self._socket.recv(RECEIVE_BYTES)
-            except BlockingIOError:
-                return found if has_all else None
-            except OSError as error:
-                if error.errno != errno.ENOBUFS:
-                    raise
-                has_all = False
-                continue
-            found += [
-                (kind == NEW_ROUTE, _read(entry))
-                for kind, _, entry in messages(data)
-                if HEAD.unpack_from(entry)[4] == MAIN
-            ]
+        if (received := self._receive()) is None:
+            return None
+        return [
+            (kind == NEW_ROUTE, _read(entry))
+            for data in received
+            for kind, _, entry in messages(data)
+            if HEAD.unpack_from(entry)[4] == MAIN
+        ]
 
 
 def _read(entry: bytes) -> Route:
     family, length, _, _, _, owner, _, kind, _ = HEAD.unpack_from(entry)
     told = attributes(entry, HEAD.size)
     start = read_address(told[DESTINATION]) if DESTINATION in told else IPV4 if family == socket.AF_INET else 0
-    device = 0 if kind == UNREACHABLE else _device(told)
-    metric = NUMBER.unpack(told[PRIORITY])[0] if PRIORITY in told else 0
-    return Route(Cidr(start, length), device, _gateway(told), owner, metric)
+    device = 0 if kind == UNREACHABLE else number_in(told, DEVICE)
+    return Route(Cidr(start, length), device, _gateway(told), owner, number_in(told, PRIORITY))
 
 
 def put_route(netlink: Netlink, route: Route) -> None:
@@ -144,7 +132,7 @@ def put_route(netlink: Netlink, route: Route) -> None:
     scope = LINK if route.device and route.gateway is None else 0
     body = _body(route, scope, kind)
     if route.device:
-        body += attribute(DEVICE, NUMBER.pack(route.device))
+        body += attribute(DEVICE, route.device)
     if route.gateway is not None:
         gateway = pack_address(route.gateway)
         if family_of(route.gateway) == route.destination.family:
@@ -162,17 +150,12 @@ def add_route(netlink: Netlink, route: Route) -> None:
 def leads_elsewhere(netlink: Netlink, address: int, within: Cidr | None = None) -> bool | None:
     """Return whether a route that is not ours leads to exactly this address, or to a part of `within` that contains it.
     None if a route refuses packets to it, which can be ours."""
-    try:
-        entry = _find(netlink, address, MATCHING)
-    except OSError as error:
-        if error.errno in REFUSED:
-            return None
-        raise
-    if entry is None:
-        return False
-    _, length, _, _, _, owner, *_ = HEAD.unpack_from(entry)
-    is_specific = length == 8 * len(pack_address(address)) or (within is not None and length > within.prefix_len)
-    return bool(is_specific and owner != PROTOCOL)
+    with ignoring(*REFUSED):
+        length_min = 8 * len(pack_address(address))
+        if within is not None:
+            length_min = min(length_min, within.prefix_len + 1)
+        return any(length >= length_min for length, _ in _foreign(netlink, address))
+    return None
 
 
 def parts_elsewhere(netlink: Netlink, within: Cidr) -> list[Range]:
@@ -184,73 +167,56 @@ def parts_elsewhere(netlink: Netlink, within: Cidr) -> list[Range]:
 
 def reaches_elsewhere(netlink: Netlink, address: int, within: Cidr) -> bool:
     """Return whether packets to an address of `within` take a larger route that is not ours."""
-    try:
-        entry = _find(netlink, address, MATCHING)
-    except OSError as error:
-        if error.errno in REFUSED:
-            return False
-        raise
-    if entry is None:
-        return False
-    _, length, _, _, _, owner, _, kind, _ = HEAD.unpack_from(entry)
-    return bool(length < within.prefix_len and owner != PROTOCOL and kind == UNICAST)
+    with ignoring(*REFUSED):
+        return any(length < within.prefix_len and kind == UNICAST for length, kind in _foreign(netlink, address))
+    return False
+
+
+def _foreign(netlink: Netlink, address: int) -> Iterator[tuple[int, int]]:
+    """Yield the prefix length and the type of the route to an address, if there is one and it is not ours."""
+    for entry in _find(netlink, address, MATCHING):
+        _, length, _, _, _, owner, _, kind, _ = HEAD.unpack_from(entry)
+        if owner != PROTOCOL:
+            yield length, kind
 
 
 def delete_route(netlink: Netlink, route: Route) -> None:
     """Delete the route with this destination, protocol and metric, if it is there."""
-    try:
+    with ignoring(errno.ESRCH):
         netlink.ask(DELETE_ROUTE, _body(route, NOWHERE, 0))
-    except OSError as error:
-        if error.errno != errno.ESRCH:
-            raise
 
 
 def may_change_routes() -> bool:
     """Return whether this process has the right to change routes."""
-    try:
-        with Netlink() as netlink:
-            delete_route(netlink, Route(UNUSED))
-    except OSError:
-        return False
-    return True
+    with suppress(OSError), Netlink() as netlink:
+        delete_route(netlink, Route(UNUSED))
+        return True
+    return False
 
 
 def way_to(netlink: Netlink, address: int) -> Way | None:
     """Return how the kernel reaches an address, or None if it does not."""
-    try:
-        entry = _find(netlink, address)
-    except OSError as error:
-        if error.errno not in REFUSED:
-            raise
-        entry = None
-    if entry is None:
-        return None
-    told = attributes(entry, HEAD.size)
-    source = read_address(told[SOURCE]) if SOURCE in told else None
-    return Way(_device(told), _gateway(told), source, HEAD.unpack_from(entry)[7] == LOCAL)
+    with ignoring(*REFUSED):
+        for entry in _find(netlink, address):
+            told = attributes(entry, HEAD.size)
+            source = read_address(told[SOURCE]) if SOURCE in told else None
+            return Way(number_in(told, DEVICE), _gateway(told), source, HEAD.unpack_from(entry)[7] == LOCAL)
+    return None
 
 
-def _find(netlink: Netlink, address: int, flags: int = 0) -> bytes | None:
-    """Return what the kernel finds for an address, or None if there is no route. Raises OSError if a route refuses."""
+def _find(netlink: Netlink, address: int, flags: int = 0) -> list[bytes]:
+    """Return the entry that the kernel finds for an address, if there is a route. Raises OSError if that refuses."""
     packed = pack_address(address)
     head = HEAD.pack(family_number(address), 8 * len(packed), 0, 0, 0, 0, 0, 0, flags)
-    try:
-        (entry,) = netlink.ask(GET_ROUTE, head + attribute(DESTINATION, packed))
-    except OSError as error:
-        if error.errno == errno.ENETUNREACH:
-            return None
-        raise
-    return entry
+    with ignoring(errno.ENETUNREACH):
+        return netlink.ask(GET_ROUTE, head + attribute(DESTINATION, packed))
+    return []
 
 
 def _body(route: Route, scope: int, kind: int) -> bytes:
     start, length = route.destination.start, route.destination.prefix_len
     head = HEAD.pack(family_number(start), length, 0, 0, MAIN, route.protocol, scope, kind, 0)
-    return head + attribute(DESTINATION, pack_address(start)) + attribute(PRIORITY, NUMBER.pack(route.metric))
-
-
-def _device(told: dict[int, bytes]) -> int:
-    return int(NUMBER.unpack(told[DEVICE])[0]) if DEVICE in told else 0
+    return head + attribute(DESTINATION, pack_address(start)) + attribute(PRIORITY, route.metric)
 
 
 def _gateway(told: dict[int, bytes]) -> int | None:

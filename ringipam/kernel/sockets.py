@@ -10,7 +10,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
 
-from ringipam.kernel.netlink import Netlink, read_address
+from ringipam.kernel.netlink import DUMP, Netlink, read_address
 
 NETLINK_SOCK_DIAG, SOCK_DIAG_BY_FAMILY = 4, 20
 REQUEST = struct.Struct("=BBBxI48x")
@@ -22,7 +22,6 @@ LISTEN = 1 << 10
 STATES = 0xFFFFFFFF & ~(1 << SYN_RECEIVED | 1 << TIME_WAIT | 1 << NEW_SYN_RECEIVED)
 """Without connections that are over, or that a flood could begin."""
 OPEN = 1 << 1
-FAMILIES = {socket.AF_INET: 4, socket.AF_INET6: 16}
 
 
 class Used(NamedTuple):
@@ -35,13 +34,10 @@ def used_addresses(netlink: Netlink, *, connections: bool = True) -> Iterator[Us
 
     `netlink` is a connection with `NETLINK_SOCK_DIAG`. Without connections of TCP, it takes a tenth of the time.
     """
-    wanted = {socket.IPPROTO_TCP: STATES if connections else LISTEN, socket.IPPROTO_UDP: STATES}
-    for family, size in FAMILIES.items():
-        for protocol, states in wanted.items():
-            for entry in netlink.entries(SOCK_DIAG_BY_FAMILY, REQUEST.pack(family, protocol, 0, states)):
-                local, _, inode = ANSWER.unpack_from(entry)
-                if any(local[:size]):
-                    yield Used(read_address(local[:size]), inode)
+    for protocol, states in (socket.IPPROTO_TCP, STATES if connections else LISTEN), (socket.IPPROTO_UDP, STATES):
+        for local, _, inode in _sockets(netlink, protocol, states):
+            if any(local):
+                yield Used(read_address(local), inode)
 
 
 def connected_addresses(netlink: Netlink) -> set[int]:
@@ -49,12 +45,15 @@ def connected_addresses(netlink: Netlink) -> set[int]:
 
     `netlink` is a connection with `NETLINK_SOCK_DIAG`.
     """
-    found = set()
-    for family, size in FAMILIES.items():
-        for entry in netlink.entries(SOCK_DIAG_BY_FAMILY, REQUEST.pack(family, socket.IPPROTO_TCP, 0, OPEN)):
-            _, remote, _ = ANSWER.unpack_from(entry)
-            found.add(read_address(remote[:size]))
-    return found
+    return {read_address(remote) for _, remote, _ in _sockets(netlink, socket.IPPROTO_TCP, OPEN)}
+
+
+def _sockets(netlink: Netlink, protocol: int, states: int) -> Iterator[tuple[bytes, bytes, int]]:
+    """Yield the local address, the remote one and the inode of each socket."""
+    for family, size in (socket.AF_INET, 4), (socket.AF_INET6, 16):
+        for entry in netlink.ask(SOCK_DIAG_BY_FAMILY, REQUEST.pack(family, protocol, 0, states), DUMP):
+            local, remote, inode = ANSWER.unpack_from(entry)
+            yield local[:size], remote[:size], inode
 
 
 def processes_of(inodes: Collection[int]) -> dict[int, str]:

@@ -29,3 +29,10 @@ def test_what_needs_no_runtime_does_not_import_it(statement: str) -> None:
     found = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=True)
 
     assert found.stdout.strip() == ""
+
+
+def test_the_daemon_does_not_import_pyroute2() -> None:
+    """It takes a noticeable part of a start, and of the daemon's memory."""
+    program = "import ringipam.daemon, ringipam.kernel.links, sys; sys.exit('pyroute2' in sys.modules)"
+
+    subprocess.run([sys.executable, "-c", program], check=True)
