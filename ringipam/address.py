@@ -114,8 +114,7 @@ def address_text(address: int) -> str:
 
 def number_of(address: Address) -> int:
     """Return the integer for an object of the standard library."""
-    number = int(address)
-    return number + IPV4 if address.version == 4 else number
+    return int(address) + (IPV4 if address.version == 4 else 0)
 
 
 def parse_address(text: str) -> int:
@@ -132,10 +131,9 @@ def parse_address(text: str) -> int:
 def parse_cidr(text: str) -> Cidr:
     """Parse `ADDRESS/LEN`, in which all bits after the prefix must be zero; raises RequestError."""
     address, prefix_len = parse_interface(text)
-    cidr = Cidr(address, prefix_len)
-    if address % cidr.size:
-        meant = Cidr(address - address % cidr.size, prefix_len)
-        raise RequestError(f"bits after the network prefix are not all zero: {text!r} (did you mean {meant}?)")
+    cidr = enclosing(address, prefix_len)
+    if cidr.start != address:
+        raise RequestError(f"bits after the network prefix are not all zero: {text!r} (did you mean {cidr}?)")
     return cidr
 
 

@@ -7,6 +7,7 @@ import re
 import shlex
 import socket
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field
 from enum import Enum
 from grp import getgrnam
@@ -18,8 +19,7 @@ from msgspec import ValidationError, convert
 
 from ringipam.address import Cidr, Range, family_of, parse_address, parse_range, parse_span, parse_subnet, to_address
 from ringipam.errors import RequestError
-from ringipam.names import check_name as check_name_of
-from ringipam.names import check_tags
+from ringipam.names import check_name, check_tags
 
 PORT_DEFAULT = 6783
 PORT_MAX = 65535
@@ -74,14 +74,14 @@ class Init:
 def parse_init(text: str | None, peers: Sequence[str]) -> Init:
     """Parse the value of --init, or choose the default for None; raises RequestError."""
     if text is None:
-        return Init(Mode.LISTED) if peers else Init(Mode.ALONE)
+        return Init(Mode.LISTED if peers else Mode.ALONE)
     word, _, value = text.partition("=")
     if word == "consensus" and re.fullmatch(r"[0-9]{1,4}", value) and 1 <= int(value) <= 1000:
         return Init(Mode.CONSENSUS, electors=int(value))
     if word == "seed" and value:
         names = value.split(",")
         for name in names:
-            check_name(name)
+            check_name("a host's name", name)
         if len(set(names)) != len(names):
             raise RequestError(f"--init {text} contains a name twice")
         return Init(Mode.SEED, seeds=tuple(sorted(names)))
@@ -90,16 +90,15 @@ def parse_init(text: str | None, peers: Sequence[str]) -> Init:
     raise RequestError(f"--init takes consensus=N (1 to 1000), seed=NAME,NAME,…, observer or alone, not {text!r}")
 
 
-def check_name(name: str) -> str:
-    """Return a valid host name, or raise RequestError."""
-    return check_name_of("a host's name", name)
-
-
 def check_age(seconds: float) -> float:
     """Return a valid minimum age for `reconcile`, or raise RequestError."""
-    if not 0 <= seconds <= OLDER_THAN_S_MAX:
-        raise RequestError(f"an age is 0 to {OLDER_THAN_S_MAX:.0f} seconds, not {seconds}")
-    return seconds
+    return _check_up_to("an age", seconds, OLDER_THAN_S_MAX)
+
+
+def _check_up_to(what: str, value: float, most: float = 86_400, unit: str = " seconds") -> float:
+    if not 0 <= value <= most:
+        raise RequestError(f"{what} is 0 to {most:.0f}{unit}, not {value}")
+    return value
 
 
 def check_timeout(seconds: float) -> float:
@@ -220,14 +219,14 @@ class Config:
 
     def __post_init__(self) -> None:
         for name in PATHS:
-            if getattr(self, name) is not None:
-                object.__setattr__(self, name, _path(name, getattr(self, name)))
+            if (value := getattr(self, name)) is not None:
+                object.__setattr__(self, name, _path(name, value))
         for name in ("iprange", "exclude", "tags", "peers", "watch"):
             value = getattr(self, name)
             object.__setattr__(self, name, (value,) if isinstance(value, str) else tuple(value))
         if re.match(r"https?:/", str(self.socket)):
             raise RequestError(f"the daemon's own --socket is a path, not {self.socket}")
-        check_name_of("a host's name (--name)", self.name)
+        check_name("a host's name (--name)", self.name)
         check_tags(self.tags)
         self._check_ranges()
         self._check_credentials()
@@ -235,26 +234,23 @@ class Config:
             peer_endpoint(peer)
         _check_commands(self.commands)
         self._check_endpoints()
-        _ = self.socket_permissions
-        _ = self.watched
+        _ = self.socket_permissions, self.watched
         parse_init(self.init, self.peers)
         if self.on_restart not in ("trust", "verify"):
             raise RequestError(f"--on-restart takes trust or verify, not {self.on_restart!r}")
-        if not 0 <= self.copies <= COPIES_MAX:
-            raise RequestError(f"--copies is 0 to {COPIES_MAX}, not {self.copies}")
+        _check_up_to("--copies", self.copies, COPIES_MAX, "")
         if self.log_format not in LOG_FORMATS:
             raise RequestError(f"--log-format is {' or '.join(LOG_FORMATS)}, not {self.log_format!r}")
-        _check_dhcp(self.dhcp)
+        if self.dhcp is not None and self.dhcp != DHCP_OWN and not _path("dhcp", self.dhcp).is_absolute():
+            raise RequestError(f"--dhcp is {DHCP_OWN}, or the absolute path of a directory, not {self.dhcp!r}")
         if self.routes not in (None, *ROUTES):
             raise RequestError(f"--routes is {', '.join(ROUTES[:-1])} or {ROUTES[-1]}, not {self.routes!r}")
-        if not 0 <= self.quarantine_s <= 86_400:
-            raise RequestError(f"quarantine_s is 0 to 86400 seconds, not {self.quarantine_s}")
-        if not 0 <= self.reap_after_s <= 86_400:
-            raise RequestError(f"--reap-after is 0 to 86400 seconds, not {self.reap_after_s}")
+        _check_up_to("quarantine_s", self.quarantine_s)
+        _check_up_to("--reap-after", self.reap_after_s)
 
     def _check_ranges(self) -> None:
-        subnet, exclude = self.default_subnet, self.excluded
-        if not self.ranges:
+        subnet, exclude, ranges = self.default_subnet, self.excluded, self.ranges
+        if not ranges:
             has_ring = os.path.exists(self.data_dir / DATABASE)  # the database may contain the ranges
             if not has_ring and self.init != "observer" and (self.init is not None or not self.peers):
                 raise RequestError(
@@ -262,25 +258,18 @@ class Config:
                     " A host that joins one needs the address of a PEER instead"
                 )
             return
-        if len(self.ranges) > RANGES_MAX:
-            raise RequestError(f"{len(self.ranges)} ranges were given with --iprange, at most {RANGES_MAX} are allowed")
-        for one, other in pairwise(self.ranges):
+        if len(ranges) > RANGES_MAX:
+            raise RequestError(f"{len(ranges)} ranges were given with --iprange, at most {RANGES_MAX} are allowed")
+        for one, other in pairwise(ranges):
             if one.range.end > other.start:
                 raise RequestError(f"--iprange {other} lies inside --iprange {one}")
+        outside = f"is outside --iprange {' or '.join(map(str, ranges))}: add its range with another --iprange"
         # The subnet may be larger than the range. Addresses outside the range can then be set by hand.
-        if subnet is not None and not any(subnet.range.intersect(one.range) for one in self.ranges):
-            raise RequestError(
-                f"--subnet {subnet} is outside --iprange {self._ranges_text}: add its range with another --iprange"
-            )
+        if subnet is not None and not any(subnet.range.intersect(one.range) for one in ranges):
+            raise RequestError(f"--subnet {subnet} {outside}")
         for text, excluded in zip(self.exclude, exclude, strict=True):
-            if not any(one.range.covers(excluded) for one in self.ranges):
-                raise RequestError(
-                    f"--exclude {text} is outside --iprange {self._ranges_text}: add its range with another --iprange"
-                )
-
-    @property
-    def _ranges_text(self) -> str:
-        return " or ".join(map(str, self.ranges))
+            if not any(one.range.covers(excluded) for one in ranges):
+                raise RequestError(f"--exclude {text} {outside}")
 
     def _check_endpoints(self) -> None:
         host, _ = parse_endpoint(self.listen_on)
@@ -289,29 +278,26 @@ class Config:
                 f"--listen {self.listen_on} is open to the network: give --password-file, or --ca, --cert and --key,"
                 " or --insecure if you mean it"
             )
-        self._check_http()
-        if self.advertise is not None and not parse_endpoint(self.advertise)[0]:
-            raise RequestError(f"--advertise needs a host: {self.advertise!r}")
-
-    def _check_http(self) -> None:
-        if (self.http_cert is None) != (self.http_key is None):
+        if bool(self.http_cert) != bool(self.http_key):
             raise RequestError("--http-cert and --http-key go together")
-        if self.http_ca is not None and self.http_cert is None:
+        if self.http_ca and not self.http_cert:
             raise RequestError("--http-ca needs --http-cert and --http-key")
         if self.http is None:
-            if self.http_token_file is not None or self.http_cert is not None:
+            if self.http_token_file or self.http_cert:
                 raise RequestError("--http-token-file, --http-cert, --http-key and --http-ca need --http")
         elif not is_loopback(parse_endpoint(self.http, None)[0]) and not (self.http_token_file or self.http_ca):
             raise RequestError(
                 f"--http {self.http} is open to the network: give --http-token-file, or --http-ca with --http-cert"
                 " and --http-key"
             )
+        if self.advertise is not None and not parse_endpoint(self.advertise)[0]:
+            raise RequestError(f"--advertise needs a host: {self.advertise!r}")
 
     def _check_credentials(self) -> None:
         certificates = [self.ca, self.cert, self.key]
         if any(certificates) and not all(certificates):
             raise RequestError("--ca, --cert and --key go together")
-        if sum((self.password_file is not None, self.ca is not None, self.insecure)) > 1:
+        if sum(map(bool, (self.password_file, self.ca, self.insecure))) > 1:
             raise RequestError("give one of --password-file, --ca with --cert and --key, or --insecure")
 
     @property
@@ -357,11 +343,11 @@ class Config:
         options. So a daemon on that socket looks there, even if its own data is elsewhere.
         """
         data_dir = SYSTEM_DATA if self.socket == SYSTEM_SOCKET else self.data_dir
-        return self.cni_dir if self.cni_dir is not None else data_dir / "cni"
+        return self.cni_dir or data_dir / "cni"
 
     @property
     def has_credentials(self) -> bool:
-        return self.password_file is not None or self.ca is not None
+        return bool(self.password_file or self.ca)
 
     @property
     def listen_on(self) -> str:
@@ -371,20 +357,13 @@ class Config:
         return f"{host}:{PORT_DEFAULT}"
 
 
-def _check_dhcp(server: str | None) -> None:
-    if server not in (None, DHCP_OWN) and not _path("dhcp", server or "").is_absolute():
-        raise RequestError(f"--dhcp is {DHCP_OWN}, or the absolute path of a directory, not {server!r}")
-
-
 def _check_commands(commands: Mapping[str, str]) -> None:
     for name, line in commands.items():
-        check_name_of("the name of a command", name)
-        try:
-            is_usable = bool(shlex.split(line)) and "\0" not in line
-        except ValueError:  # an open quotation
-            is_usable = False
-        if not is_usable:
-            raise RequestError(f"commands: {name} is not a command with arguments: {line!r}")
+        check_name("the name of a command", name)
+        with suppress(ValueError):  # an open quotation
+            if shlex.split(line) and "\0" not in line:
+                continue
+        raise RequestError(f"commands: {name} is not a command with arguments: {line!r}")
 
 
 def _path(name: str, value: str | Path) -> Path:
@@ -394,27 +373,23 @@ def _path(name: str, value: str | Path) -> Path:
 
 
 def _group_number(group: str) -> int:
-    try:
+    with suppress(KeyError, ValueError):
         number = int(group) if re.fullmatch(r"[0-9]{1,10}", group) else getgrnam(group).gr_gid
-    except (KeyError, ValueError):
-        number = GROUP_NUMBER_MAX + 1
-    if number > GROUP_NUMBER_MAX:
-        raise RequestError(f"--socket-group: there is no group {group!r} on this host")
-    return number
+        if number <= GROUP_NUMBER_MAX:
+            return number
+    raise RequestError(f"--socket-group: there is no group {group!r} on this host")
 
 
 def is_loopback(host: str) -> bool:
-    if host == "localhost":
-        return True
     try:
-        return to_address(parse_address(host)).is_loopback
+        return host == "localhost" or to_address(parse_address(host)).is_loopback
     except RequestError:
         return False
 
 
 def load_config(path: Path | None, options: Mapping[str, object], kind: type[Config] = Config) -> Config:
     """Load the configuration from a TOML file and the command line, which takes precedence; raises RequestError."""
-    settings = {**(_read_file(path, kind) if path is not None else {}), **options}
+    settings = {**_read_file(path, kind), **options} if path else options
     return kind(**settings)  # type: ignore[arg-type]  # the parser or msgspec has checked the types
 
 

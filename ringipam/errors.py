@@ -88,10 +88,8 @@ class DaemonUnreachableError(RingIpamError):
 
 def error_from_code(code: str, message: str, details: Mapping[str, object] | None = None) -> RingIpamError:
     """Return the error for a daemon's JSON error. For an unknown code it is a RingIpamError."""
-    for kind in _kinds(RingIpamError):
-        if kind.code == code:
-            return kind(message, **(details or {}))
-    return RingIpamError(message, **(details or {}))
+    kind = next((kind for kind in _kinds(RingIpamError) if kind.code == code), RingIpamError)
+    return kind(message, **(details or {}))
 
 
 def _kinds(root: type[RingIpamError]) -> list[type[RingIpamError]]:

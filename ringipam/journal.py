@@ -7,6 +7,7 @@ import logging
 import os
 import sys
 from collections.abc import Callable
+from contextlib import suppress
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from time import monotonic
@@ -63,13 +64,10 @@ class Limit(logging.Filter):
             if all_of_them or self._now_s() >= window.ends_s:
                 del self._windows[kind]
                 if window.left_out:
-                    told.append(_summary(window.last, window.left_out))
+                    last = window.last
+                    text = f"{window.left_out} similar lines were left out, the last one was: {last.getMessage()}"
+                    told.append(logging.LogRecord(last.name, last.levelno, "", 0, text, None, None))
         return told
-
-
-def _summary(last: logging.LogRecord, left_out: int) -> logging.LogRecord:
-    text = f"{left_out} similar lines were left out, the last one was: {last.getMessage()}"
-    return logging.LogRecord(last.name, last.levelno, last.pathname, last.lineno, text, None, None)
 
 
 class Journal(logging.Handler):
@@ -78,23 +76,32 @@ class Journal(logging.Handler):
     def __init__(self, stream: TextIO, format_: str, *, prefixed: bool = False) -> None:
         super().__init__()
         self._stream = stream
-        self._render = _as_json if format_ == "json" else _as_journal_text if prefixed else _as_text
+        self._is_json = format_ == "json"
         self._prefixed = prefixed
+        self.for_machines = prefixed or self._is_json
+        """Whether the reader is a program that expects only log lines."""
         self._limit = Limit()
         self.addFilter(self._limit)
 
-    @property
-    def for_machines(self) -> bool:
-        """Whether the reader is a program that expects only log lines."""
-        return self._prefixed or self._render is _as_json
-
     def emit(self, record: logging.LogRecord) -> None:
-        try:
+        with suppress(OSError, ValueError):  # nobody reads the log any more, and the daemon must continue
             prefix = f"<{PRIORITIES.get(record.levelno, 6)}>" if self._prefixed else ""
-            self._stream.write("".join(f"{prefix}{line}\n" for line in self._render(record)))
+            self._stream.write("".join(f"{prefix}{line}\n" for line in self._lines(record)))
             self._stream.flush()
-        except (OSError, ValueError):  # ValueError: the stream is closed
-            pass  # nobody reads the log any more, and the daemon must continue
+
+    def _lines(self, record: logging.LogRecord) -> list[str]:
+        time = datetime.fromtimestamp(record.created, UTC).isoformat(timespec="milliseconds").replace("+00:00", "Z")
+        text = _printable(record.getMessage())
+        traceback = logging.Formatter().formatException(record.exc_info).splitlines() if record.exc_info else []
+        if not self._is_json:
+            # systemd's journal adds the time, and takes the level from the prefix.
+            return [text if self._prefixed else f"{time} {record.levelname} {text}", *traceback]
+        line: dict[str, object] = {"time": time, "level": record.levelname.lower(), "event": text}
+        if peer := getattr(record, "peer", ""):
+            line["peer"] = peer
+        if traceback:
+            line["traceback"] = traceback
+        return [json.dumps(line, ensure_ascii=False)]
 
     def write_summaries(self, *, all_of_them: bool = False) -> None:
         """Write how many lines were left out in windows that are over, or in all windows."""
@@ -118,33 +125,6 @@ def is_systemd_journal(stream: TextIO) -> bool:
     return os.environ.get("JOURNAL_STREAM") == f"{status.st_dev}:{status.st_ino}"
 
 
-def _as_text(record: logging.LogRecord) -> list[str]:
-    return [f"{_time(record)} {record.levelname} {_text(record)}", *_traceback(record)]
-
-
-def _as_journal_text(record: logging.LogRecord) -> list[str]:
-    """Omit the time, which the journal adds, and the level, which it takes from the prefix."""
-    return [_text(record), *_traceback(record)]
-
-
-def _as_json(record: logging.LogRecord) -> list[str]:
-    line: dict[str, object] = {"time": _time(record), "level": record.levelname.lower(), "event": _text(record)}
-    if peer := getattr(record, "peer", ""):
-        line["peer"] = peer
-    if traceback := _traceback(record):
-        line["traceback"] = traceback
-    return [json.dumps(line, ensure_ascii=False)]
-
-
-def _time(record: logging.LogRecord) -> str:
-    return datetime.fromtimestamp(record.created, UTC).isoformat(timespec="milliseconds").replace("+00:00", "Z")
-
-
-def _text(record: logging.LogRecord) -> str:
-    """Return the message as one line without control characters, which could affect a terminal."""
-    text = record.getMessage()
+def _printable(text: str) -> str:
+    """Return a message as one line without control characters, which could affect a terminal."""
     return text if text.isprintable() else "".join(c if c.isprintable() else ascii(c)[1:-1] for c in text)
-
-
-def _traceback(record: logging.LogRecord) -> list[str]:
-    return logging.Formatter().formatException(record.exc_info).splitlines() if record.exc_info else []

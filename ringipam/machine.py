@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from msgspec import DecodeError, Struct, ValidationError, json
+from msgspec import DecodeError, Struct, json
 
 from ringipam.address import ALL_ADDRESSES, Cidr, parse_cidr
 from ringipam.errors import RequestError
@@ -23,17 +23,16 @@ class Machine(Struct, frozen=True, omit_defaults=True):
 def read_subnets(content: str) -> tuple[Cidr, ...]:
     """Return the subnets that a host serves, from its document."""
     try:
-        return tuple(map(parse_cidr, json.decode(content, type=tuple[str, ...]))) if content else ()
-    except (DecodeError, ValidationError, RequestError):
+        return tuple(map(parse_cidr, json.decode(content, type=tuple[str, ...])))
+    except (DecodeError, RequestError):
         return ()
 
 
 def read_machine(content: str) -> Machine | None:
     """Return a machine from its document, or None if it was removed or no correct member has written that."""
     try:
-        machine = json.decode(content, type=Machine) if content else None
-    except (DecodeError, ValidationError):
+        machine = json.decode(content, type=Machine)
+    except DecodeError:
         return None
-    if machine is None or len(machine.mac) != MAC_LENGTH:
-        return None
-    return machine if all(address in ALL_ADDRESSES for address in machine.floating) else None
+    is_valid = len(machine.mac) == MAC_LENGTH and all(address in ALL_ADDRESSES for address in machine.floating)
+    return machine if is_valid else None

@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import suppress
 from functools import cached_property
-from typing import Literal
+from typing import Literal, TypeVar
 
 from msgspec import DecodeError, Struct, ValidationError, convert, json
 
@@ -91,10 +91,10 @@ class Pool(ForHosts, frozen=True, forbid_unknown_fields=True, omit_defaults=True
 
     @cached_property
     def excluded(self) -> tuple[Range, ...]:
-        gateway = [parse_address(self.gateway)] if self.gateway else []
         (start, end), count = self.subnet.range, self.exclude_ends
         ends = (Range(start, start + count), Range(end - count, end)) if count else ()
-        return (*(parse_span(text, None) for text in self.exclude), *(Range(one, one + 1) for one in gateway), *ends)
+        gateway = [parse_span(self.gateway, self.gateway)] if self.gateway else []
+        return (*(parse_span(text, None) for text in self.exclude), *gateway, *ends)
 
     @cached_property
     def tested(self) -> tuple[int, int]:
@@ -138,11 +138,8 @@ class Group(ForHosts, frozen=True, forbid_unknown_fields=True, omit_defaults=Tru
     @cached_property
     def placed(self) -> tuple[tuple[int, int, str], ...]:
         """Address, prefix length and device ("" for the usual one) of each address."""
-        found = []
-        for text in self.addresses:
-            interface, _, device = text.partition("@")
-            found.append((*parse_interface(interface), device))
-        return tuple(found)
+        parts = (text.partition("@") for text in self.addresses)
+        return tuple((*parse_interface(interface), device) for interface, _, device in parts)
 
     @cached_property
     def listed(self) -> tuple[range, ...]:
@@ -163,97 +160,89 @@ class Plan(Struct, frozen=True, forbid_unknown_fields=True, omit_defaults=True):
         return {name: json.encode(content).decode() for name, content in sorted(named.items())}
 
 
+Entry = TypeVar("Entry", Pool, Group)
+
+
 def read_plan(data: object) -> Plan:
     """Return the plan of an operator, or raise RequestError if anything in it is wrong."""
     try:
         plan = convert(data, Plan)
     except ValidationError as error:
         raise RequestError(f"the address plan: {error}") from None
-    if len(plan.pool) > POOLS_MAX:
-        raise RequestError(f"the address plan has {len(plan.pool)} pools, at most {POOLS_MAX} are allowed")
-    for name, pool in plan.pool.items():
-        check_name("the name of a pool", name)
-        try:
-            _check_pool(pool)
-            _check_gateway(pool)
-        except RequestError as error:
-            raise RequestError(f"pool {name}: {error.message}") from None
+    _check_each("pool", plan.pool, POOLS_MAX, _check_new_pool)
     if sum("dhcp" in pool.announce for pool in plan.pool.values()) > DHCP_POOLS_MAX:
         raise RequestError(f"the address plan has more than {DHCP_POOLS_MAX} pools for DHCP")
     for one, other in overlaps(plan.pool):
         raise RequestError(f"the pools {one} and {other} overlap")
-    _check_groups(plan.group)
-    return plan
-
-
-def _check_groups(groups: Mapping[str, Group]) -> None:
-    if len(groups) > GROUPS_MAX:
-        raise RequestError(f"the address plan has {len(groups)} groups, at most {GROUPS_MAX} are allowed")
+    _check_each("group", plan.group, GROUPS_MAX, _check_group)
     owners: dict[int, str] = {}
-    for name, group in groups.items():
-        check_name("the name of a group", name)
-        try:
-            _check_group(group)
-        except RequestError as error:
-            raise RequestError(f"group {name}: {error.message}") from None
+    for name, group in plan.group.items():
         for address, _, _ in group.placed:
             if owners.setdefault(address, name) != name:
                 raise RequestError(f"{address_text(address)} is in the groups {owners[address]} and {name}")
+    return plan
+
+
+def _check_each(kind: str, named: Mapping[str, Entry], most: int, check: Callable[[Entry], None]) -> None:
+    if len(named) > most:
+        raise RequestError(f"the address plan has {len(named)} {kind}s, at most {most} are allowed")
+    for name, entry in named.items():
+        check_name(f"the name of a {kind}", name)
+        try:
+            check(entry)
+        except RequestError as error:
+            raise RequestError(f"{kind} {name}: {error.message}") from None
 
 
 def _check_group(group: Group) -> None:
     if not group.addresses:
         raise RequestError("it has no addresses")
-    for tag in group.hosts:
-        check_name("a tag in hosts", tag)
     if group.prefer:
         check_name("the preferred host", group.prefer)
     for text, (address, _, device) in zip(group.addresses, group.placed, strict=True):
         if device and not re.fullmatch(r"[^\s/@:]{1,15}", device):
             raise RequestError(f"not the name of a network interface: {text!r}")
-        if to_address(address).is_loopback or to_address(address).is_multicast or to_address(address).is_unspecified:
+        ip = to_address(address)
+        if ip.is_loopback or ip.is_multicast or ip.is_unspecified:
             raise RequestError(f"no host can have {text}")
     if not TAKEOVER_S_MIN <= group.takeover_s <= TAKEOVER_S:
         raise RequestError(f"takeover_s is {TAKEOVER_S_MIN:g} to {TAKEOVER_S:g}")
     if any(family_of(one.start) == 6 for one in group.listed) or sum(map(len, group.listed)) > NOTIFIED_MAX:
         raise RequestError(f"notify can have up to {NOTIFIED_MAX} addresses, and only of IPv4")
-    _check_length(group)
+    _check_entry(group)
 
 
-def _check_length(content: Pool | Group) -> None:
-    if (length := len(json.encode(content))) > DOCUMENT_LENGTH_MAX:
+def _check_entry(entry: Pool | Group) -> None:
+    for tag in entry.hosts:
+        check_name("a tag in hosts", tag)
+    if (length := len(json.encode(entry))) > DOCUMENT_LENGTH_MAX:
         raise RequestError(f"it takes {length} characters, at most {DOCUMENT_LENGTH_MAX} are allowed: split it")
 
 
 def _check_pool(pool: Pool) -> None:
-    _check_unique_by(pool)
-    whole = pool.subnet.range
-    for tag in pool.hosts:
-        check_name("a tag in hosts", tag)
-    for text, excluded in zip((*pool.exclude, pool.gateway), pool.excluded, strict=False):
-        if not whole.covers(excluded):
-            raise RequestError(f"{text} does not lie inside {pool.cidr}")
-    _check_spares(pool)
-    if "dhcp" in pool.announce and not (pool.managed and pool.subnet.family == 4):
-        raise RequestError('announce = ["dhcp"] needs a managed pool with IPv4')
-    if len(pool.dns) > DNS_MAX or any(family_of(parse_address(one)) != 4 for one in pool.dns):
-        raise RequestError(f"dns has up to {DNS_MAX} IPv4 addresses")
-    _check_length(pool)
-
-
-def _check_gateway(pool: Pool) -> None:
-    """Refuse gateways that no host can have. Earlier releases accepted them, so they may be in plans that exist."""
-    ends = {pool.subnet.range.start, pool.subnet.range.end - 1}
-    if pool.gateway and pool.subnet.family == 4 and pool.subnet.size > 2 and parse_address(pool.gateway) in ends:
-        raise RequestError(f"the gateway {pool.gateway} is the first or last address of {pool.cidr}, which no host has")
-
-
-def _check_unique_by(pool: Pool) -> None:
     if not 0 <= 2 * pool.exclude_ends < pool.subnet.size:
         raise RequestError(f"exclude_ends leaves no address of {pool.cidr}")
     if pool.unique_by == "routes" and (pool.announce or pool.standby or pool.hosts or not pool.managed):
         raise RequestError('unique_by = "routes" cannot be combined with announce, standby, hosts or managed = false')
     check_settle(pool.settle)
+    for text, excluded in zip((*pool.exclude, pool.gateway), pool.excluded, strict=False):
+        if not pool.subnet.range.covers(excluded):
+            raise RequestError(f"{text} does not lie inside {pool.cidr}")
+    if pool.standby:
+        _check_spares(pool)
+    if "dhcp" in pool.announce and not (pool.managed and pool.subnet.family == 4):
+        raise RequestError('announce = ["dhcp"] needs a managed pool with IPv4')
+    if len(pool.dns) > DNS_MAX or any(family_of(parse_address(one)) != 4 for one in pool.dns):
+        raise RequestError(f"dns has up to {DNS_MAX} IPv4 addresses")
+    _check_entry(pool)
+
+
+def _check_new_pool(pool: Pool) -> None:
+    """Also refuse gateways that no host can have. Earlier releases accepted them, so they may be in existing plans."""
+    _check_pool(pool)
+    subnet = pool.subnet
+    if pool.gateway and subnet.family == 4 and parse_address(pool.gateway) not in subnet.issuable:
+        raise RequestError(f"the gateway {pool.gateway} is the first or last address of {pool.cidr}, which no host has")
 
 
 def check_settle(settle_s: float) -> None:
@@ -263,8 +252,6 @@ def check_settle(settle_s: float) -> None:
 
 
 def _check_spares(pool: Pool) -> None:
-    if not pool.standby:
-        return
     if "arp" not in pool.announce or not pool.managed:
         raise RequestError('standby needs announce = ["arp"], and a managed pool')
     if pool.block and not pool.subnet.prefix_len <= pool.block <= pool.subnet.bits:
@@ -318,14 +305,14 @@ def without_contested(plan: Plan) -> tuple[dict[str, Group], dict[str, str]]:
     contested: dict[str, str] = {}
     pools = [(f"the pool {name}", pool.subnet.range) for name, pool in plan.pool.items() if pool.unique_by == "routes"]
     for name, group in sorted(plan.group.items()):
-        taken = [owners[at] for at, _, _ in group.placed if at in owners]
-        taken += [pool for pool, whole in pools if any(at in whole for at, _, _ in group.placed)]
-        other = next(iter(taken), None)
-        if other is not None:
-            contested[name] = other
+        addresses = [at for at, _, _ in group.placed]
+        taken = [owners[at] for at in addresses if at in owners]
+        taken += [pool for pool, whole in pools if any(at in whole for at in addresses)]
+        if taken:
+            contested[name] = taken[0]
         else:
             found[name] = group
-            owners.update((at, name) for at, _, _ in group.placed)
+            owners |= dict.fromkeys(addresses, name)
     return found, contested
 
 

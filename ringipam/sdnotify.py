@@ -15,9 +15,8 @@ def notify(*assignments: str) -> None:
     if not path:
         return
     address = "\0" + path[1:] if path.startswith("@") else path
-    try:
-        with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM | socket.SOCK_CLOEXEC) as manager:
-            manager.setblocking(False)  # a manager that does not read must not block the event loop
+    try:  # a manager that does not read must not block the event loop
+        with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM | socket.SOCK_NONBLOCK) as manager:
             manager.sendto("\n".join(assignments).encode(), address)
     except OSError as error:
         logger.warning("cannot notify the service manager at %s: %s", path, error.strerror)
