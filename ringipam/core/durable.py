@@ -6,7 +6,7 @@
 from __future__ import annotations
 
 from dataclasses import dataclass, field, fields
-from typing import NamedTuple, assert_never
+from typing import NamedTuple, assert_never, dataclass_transform
 
 from msgspec import Struct
 
@@ -29,7 +29,12 @@ class Conflict(NamedTuple):
     """The peer whose message revealed it."""
 
 
-class PutMeta(Struct, frozen=True, gc=False):
+@dataclass_transform(frozen_default=True)  # mypy does not know that subclasses inherit the options
+class _Change(Struct, frozen=True, gc=False):
+    """The options of all changes."""
+
+
+class PutMeta(_Change):
     """A single value: `peer`, `cluster`, `boots`, `commit`, `epoch`, `fenced`, `lost`, `successor`, `former`,
     `continues`, `recovering`, `given up`, `returns to`, `dial`, `brought`, `taken`, `issued after`, `promised range`,
     `copied to`, `connected`, `forgotten`, or one for each of many things, such as `rival ADDRESS`."""
@@ -38,28 +43,28 @@ class PutMeta(Struct, frozen=True, gc=False):
     value: str
 
 
-class DropMeta(Struct, frozen=True, gc=False):
+class DropMeta(_Change):
     key: str
 
 
-class PutRange(Struct, frozen=True, gc=False):
+class PutRange(_Change):
     """An address range of the cluster. Ranges are never removed."""
 
     range: Cidr
 
 
-class PutTokens(Struct, frozen=True, gc=False):
+class PutTokens(_Change):
     """All changes of the ring by one join (safety.md S19)."""
 
     removed: tuple[int, ...]
     put: tuple[tuple[int, Claim], ...]
 
 
-class PutLease(Struct, frozen=True, gc=False):
+class PutLease(_Change):
     lease: Lease
 
 
-class DropLease(Struct, frozen=True, gc=False):
+class DropLease(_Change):
     lease: str
 
 
@@ -70,7 +75,7 @@ class Membered(NamedTuple):
     standing: Standing
 
 
-class PutMember(Struct, frozen=True, gc=False):
+class PutMember(_Change):
     """Members are never deleted, and their standing only moves forward (safety.md S4, S10)."""
 
     peer: str
@@ -78,7 +83,7 @@ class PutMember(Struct, frozen=True, gc=False):
     standing: Standing = Standing.MEMBER
 
 
-class PutAcceptor(Struct, frozen=True, gc=False):
+class PutAcceptor(_Change):
     """The state of the Paxos acceptor, stored before it answers (safety.md S5)."""
 
     promised: Ballot
@@ -86,30 +91,30 @@ class PutAcceptor(Struct, frozen=True, gc=False):
     accepted: FirstRing | None
 
 
-class PutAnswered(Struct, frozen=True, gc=False):
+class PutAnswered(_Change):
     """The last request for space of `asker` that was granted (safety.md S16)."""
 
     asker: str
     number: int
 
 
-class PutConflict(Struct, frozen=True, gc=False):
+class PutConflict(_Change):
     conflict: Conflict
 
 
-class DropConflict(Struct, frozen=True, gc=False):
+class DropConflict(_Change):
     start: int
     end: int
 
 
-class PutBoot(Struct, frozen=True, gc=False):
+class PutBoot(_Change):
     """A process of this peer, and the number of its first commit (safety.md S13)."""
 
     nonce: str
     first: int
 
 
-class PutPublished(Struct, frozen=True, gc=False):
+class PutPublished(_Change):
     """A commit of this peer that others will hear of. The `dropped` older ones are no longer needed."""
 
     number: int
@@ -117,7 +122,7 @@ class PutPublished(Struct, frozen=True, gc=False):
     dropped: tuple[int, ...] = ()
 
 
-class PutPosition(Struct, frozen=True, gc=False):
+class PutPosition(_Change):
     """The furthest known position of another peer's history (safety.md S12)."""
 
     peer: str
@@ -131,16 +136,16 @@ class Pledge(NamedTuple):
     targets: tuple[str, ...]
 
 
-class PutPledge(Struct, frozen=True, gc=False):
+class PutPledge(_Change):
     coordinator: str
     pledge: Pledge
 
 
-class DropPledge(Struct, frozen=True, gc=False):
+class DropPledge(_Change):
     coordinator: str
 
 
-class PutAwaited(Struct, frozen=True, gc=False):
+class PutAwaited(_Change):
     """A round whose outcome this peer does not know, although it released the targets; None once it does (S29)."""
 
     coordinator: str
@@ -155,16 +160,16 @@ class Round(NamedTuple):
     taken: tuple[Range, ...]
 
 
-class PutRound(Struct, frozen=True, gc=False):
+class PutRound(_Change):
     epoch: int
     round: Round
 
 
-class DropRound(Struct, frozen=True, gc=False):
+class DropRound(_Change):
     epoch: int
 
 
-class Suspensions(Struct, frozen=True, gc=False):
+class Suspensions(_Change):
     """Changes of the suspended ranges, which this peer owns and must not issue (safety.md S1)."""
 
     dropped: tuple[int, ...]
@@ -183,7 +188,7 @@ class Replica(NamedTuple):
     """When that was, by this host's clock."""
 
 
-class PutReplica(Struct, frozen=True, gc=False):
+class PutReplica(_Change):
     """Update the replica of a peer's leases. `replica` is None once it is no longer needed."""
 
     peer: str
@@ -192,13 +197,13 @@ class PutReplica(Struct, frozen=True, gc=False):
     ended: tuple[str, ...] = ()
 
 
-class PutRegistration(Struct, frozen=True, gc=False):
+class PutRegistration(_Change):
     """The latest change of a lasting lease. It stays when the address was released."""
 
     registration: Registration
 
 
-class PutDocument(Struct, frozen=True, gc=False):
+class PutDocument(_Change):
     """All versions of a document that hosts share, the one in effect first."""
 
     name: str
@@ -217,11 +222,11 @@ class Recorded(NamedTuple):
     """The peer that sent the change, or this peer."""
 
 
-class Record(Struct, frozen=True, gc=False):
+class Record(_Change):
     lines: tuple[Recorded, ...]
 
 
-class BeginAnew(Struct, frozen=True, gc=False):
+class BeginAnew(_Change):
     """Become another peer: delete everything except the leases, the addresses of other hosts and the audit log."""
 
     peer: str
@@ -287,6 +292,11 @@ class Stored:
     register: dict[int, Registration] = field(default_factory=dict)
     awaited: dict[str, Pledge] = field(default_factory=dict)
     documents: dict[str, tuple[DocumentVersion, ...]] = field(default_factory=dict)
+
+    @property
+    def cidrs(self) -> list[Cidr]:
+        """The `ranges`, in order."""
+        return [Cidr(*one) for one in sorted(self.ranges.items())]
 
     def apply(self, change: Change) -> None:  # noqa: C901  # a line or two for each kind of change
         match change:
