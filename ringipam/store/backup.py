@@ -6,16 +6,16 @@ import os
 import shutil
 import sqlite3
 import tempfile
-from contextlib import closing, suppress
+from contextlib import suppress
 from glob import iglob
 from pathlib import Path
 
 from ringipam.config import DATABASE
 from ringipam.errors import StoreError
 from ringipam.store import schema
+from ringipam.store.connection import opened, pragma
 from ringipam.store.directory import LOG
-from ringipam.store.files import sync_directory
-from ringipam.store.store import connect
+from ringipam.store.files import reporting, sync_directory
 
 
 def back_up(directory: Path, file: Path) -> None:
@@ -33,21 +33,19 @@ def back_up(directory: Path, file: Path) -> None:
         raise StoreError(f"a daemon still uses a deleted {database}: move the new file away, then run this again")
     if not deleted and not database.exists():
         raise StoreError(f"there is no database {database}: name its directory with --data-dir")
-    try:
+    with reporting(f"cannot write {file}"):
         with tempfile.TemporaryDirectory(dir=file.absolute().parent, prefix=f".{file.name}.") as name:
-            for opened, path in deleted.items():
+            for source, path in deleted.items():
                 database = Path(name) / "deleted" / DATABASE
                 database.parent.mkdir(exist_ok=True)
-                shutil.copyfile(opened, database.with_name(path))
+                shutil.copyfile(source, database.with_name(path))
             copy = Path(name) / file.name
-            os.close(os.open(copy, os.O_CREAT | os.O_EXCL | os.O_RDWR | os.O_CLOEXEC, 0o600))
             _copy(database, copy)
-            os.link(copy, file)  # unlike `rename`, `link` never replaces a file
+            try:
+                os.link(copy, file)  # unlike `rename`, `link` never replaces a file
+            except FileExistsError:
+                raise taken from None
         sync_directory(file.absolute().parent)
-    except FileExistsError:
-        raise taken from None
-    except OSError as error:
-        raise StoreError(f"cannot write {file}: {(error.strerror or str(error)).lower()}") from None
 
 
 def _deleted_in_use(directory: Path) -> dict[str, str]:
@@ -55,9 +53,9 @@ def _deleted_in_use(directory: Path) -> dict[str, str]:
     database, log = (str(directory.resolve() / name) for name in (DATABASE, LOG))
     names = {f"{database} (deleted)": DATABASE, f"{log} (deleted)": LOG, log: LOG}
     for process in iglob("/proc/[0-9]*"):
-        opened = {file: names.get(_target(file)) for file in iglob(f"{process}/fd/*")}
-        if DATABASE in opened.values():
-            return {file: name for file, name in opened.items() if name}
+        files = {file: names.get(_target(file)) for file in iglob(f"{process}/fd/*")}
+        if DATABASE in files.values():
+            return {file: name for file, name in files.items() if name}
     return {}
 
 
@@ -68,13 +66,14 @@ def _target(link: str) -> str:
 
 
 def _copy(database: Path, copy: Path) -> None:
+    copy.touch(0o600, exist_ok=False)
     try:
-        with closing(connect(database, "ro")) as source, closing(connect(copy, "rw")) as target:
+        with opened(database) as source, opened(copy, "rw") as target:
             if not schema.is_ours(source):
                 raise StoreError(f"{database} is not a ringipam database")
             source.backup(target)
-            target.execute("PRAGMA journal_mode = DELETE")  # so that the copy is a single file
-            if (verdict := target.execute("PRAGMA quick_check(1)").fetchone()[0]) != "ok":
+            pragma(target, "journal_mode = DELETE")  # so that the copy is a single file
+            if (verdict := pragma(target, "quick_check(1)")) != "ok":
                 raise StoreError(f"{database} is damaged ({verdict}): see `ringipam check`")
     except sqlite3.Error as error:
         raise StoreError(f"cannot copy {database}: {error}") from None

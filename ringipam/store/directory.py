@@ -8,7 +8,7 @@ from pathlib import Path
 
 from ringipam.config import DATABASE
 from ringipam.errors import StoreError
-from ringipam.store.files import replace_file, sync_directory
+from ringipam.store.files import replace_file, reporting, sync_directory
 
 LOG = f"{DATABASE}-wal"
 LOCK = "lock"
@@ -29,7 +29,7 @@ def new_peer_advice(directory: Path) -> str:
 
 
 class Directory:
-    """A data directory, locked until `release` or until the process ends."""
+    """A data directory, locked until `close` or until the process ends."""
 
     def __init__(self, path: Path, lock: int) -> None:
         self.path = path
@@ -39,7 +39,7 @@ class Directory:
         self.initialised = self._marker.exists()
         """Whether a peer was ever created in this directory."""
         self._lock = lock
-        self._in_use: dict[Path, tuple[int, int]] = {}
+        self._in_use: dict[Path, os.stat_result] = {}
 
     @classmethod
     def acquire(cls, path: Path, *, existing: bool = False) -> Directory:
@@ -47,22 +47,17 @@ class Directory:
 
         Raises StoreError if it cannot be used, or if another process has locked it.
         """
-        try:
-            if existing and not path.is_dir():
-                raise StoreError(f"there is no data directory {path}: name it with --data-dir")
-            if existing:
-                there = (path / LOCK).exists()
-                return cls(path, _locked(path, os.O_RDONLY) if there else os.open(path, os.O_RDONLY | os.O_CLOEXEC))
+        with reporting(f"cannot use the data directory {path}"):
             if not path.is_dir():
+                if existing:
+                    raise StoreError(f"there is no data directory {path}: name it with --data-dir")
                 path.mkdir(mode=0o700, parents=True)
                 sync_directory(path.parent)
-            return cls(path, _locked(path))
-        except OSError as error:
-            raise StoreError(
-                f"cannot use the data directory {path}: {(error.strerror or str(error)).lower()}"
-            ) from None
+            if not existing:
+                return cls(path, _locked(path, os.O_CREAT | os.O_RDWR))
+            return cls(path, _locked(path, os.O_RDONLY) if (path / LOCK).exists() else os.open(path, os.O_RDONLY))
 
-    def release(self) -> None:
+    def close(self) -> None:
         os.close(self._lock)
 
     def prepare(self) -> None:
@@ -78,16 +73,16 @@ class Directory:
             what = "is missing" if size is None else "is empty"
             raise StoreError(f"{self.database} {what}, but was in use before: {new_peer_advice(self.path)}")
         if size is None:
-            os.close(os.open(self.database, os.O_CREAT | os.O_EXCL | os.O_RDWR | os.O_CLOEXEC, 0o600))
+            self.database.touch(0o600, exist_ok=False)
 
     def remember_files(self) -> None:
         """Remember the identity of the open files, for `displaced`."""
-        self._in_use = {file: _identity(file) for file in (self.database, self.log)}
+        self._in_use = {file: file.stat() for file in (self.database, self.log)}
 
     def displaced(self, file: Path) -> bool:
         """Return whether an open file is no longer at its path: deleted, moved, replaced, or hidden by a mount."""
         try:
-            return _identity(file) != self._in_use[file]
+            return not os.path.samestat(file.stat(), self._in_use[file])
         except OSError:
             return True
 
@@ -98,17 +93,12 @@ class Directory:
         self.initialised = True
 
 
-def _identity(file: Path) -> tuple[int, int]:
-    status = file.stat()
-    return status.st_dev, status.st_ino
-
-
-def _locked(path: Path, mode: int = os.O_CREAT | os.O_RDWR) -> int:
+def _locked(path: Path, mode: int) -> int:
     """Lock the directory and return the file descriptor that holds the lock.
 
     The lock file is never removed, as that would race with the next process.
     """
-    lock = os.open(path / LOCK, mode | os.O_CLOEXEC, 0o600)
+    lock = os.open(path / LOCK, mode, 0o600)
     try:
         fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
     except BlockingIOError:

@@ -13,15 +13,15 @@ The change is one transaction. The earlier databases are kept as `before-upgrade
 from __future__ import annotations
 
 import os
-import sqlite3
-from collections.abc import Iterable
-from contextlib import closing
+from contextlib import closing, nullcontext
+from dataclasses import replace
 from pathlib import Path
 
 from ringipam.address import ALL_ADDRESSES, Cidr, parse_subnet
+from ringipam.beats import Ballot
 from ringipam.claim import Claim, Segment
 from ringipam.config import DATABASE
-from ringipam.core.durable import Membered, Recorded, Stored
+from ringipam.core.durable import Membered, PutAcceptor, Recorded, Stored
 from ringipam.core.members import NOT_UPGRADED
 from ringipam.core.ranges import NOT_ADDED
 from ringipam.errors import StoreError
@@ -29,14 +29,24 @@ from ringipam.messages import Standing
 from ringipam.ring.intervals import difference
 from ringipam.ring.ring import Ring
 from ringipam.store import schema
+from ringipam.store.connection import opened, pragma
 from ringipam.store.directory import Directory, new_peer_advice
 from ringipam.store.files import sync_directory
-from ringipam.store.tables import read_earlier
+from ringipam.store.tables import TABLES, Reader
 from ringipam.store.transaction import write_all
 
 SCHEMA = 2
 SECOND = "ipv6"
 KEPT = "before-upgrade.db"
+
+EARLIER = {
+    **{name: TABLES[name] for name in ("meta", "tokens", "leases", "peers", "answered", "conflicts", "boots")},
+    **{name: TABLES[name] for name in ("published", "pledges", "rounds", "suspended")},
+    "points": TABLES["positions"],
+    "quarantine": TABLES["quarantine"],
+    "paxos": TABLES["paxos"]._replace(read=lambda key, *row: (key, PutAcceptor(Ballot(*row[:2]), None, None))),
+}
+"""The tables of release a8de303. Of the election, only the promise is read."""
 
 
 def migrate(directory: Directory) -> None:
@@ -46,41 +56,33 @@ def migrate(directory: Directory) -> None:
     """
     first, second = directory.database, directory.path / SECOND / DATABASE
     if _is_earlier(first):
-        lock = Directory.acquire(second.parent, existing=True) if second.exists() else None
-        try:
-            histories = [_read(path, directory) for path in (first, second) if path.exists()]
-            stored = _merged([found for found, _ in histories])
-            lines = sorted((line for _, found in histories for line in found), key=lambda line: line.at_ms)
+        with closing(Directory.acquire(second.parent, existing=True)) if second.exists() else nullcontext():
+            history: list[Recorded] = []
+            stored = _merged([_read(path, directory, history) for path in (first, second) if path.exists()])
             _keep_copy(first)
-            _replace(first, stored, lines)
-        finally:
-            if lock is not None:
-                lock.release()
+            _replace(first, stored, sorted(history, key=lambda line: line.at_ms))
     if second.exists() and _is_earlier(second):
         _retire(second)
 
 
 def _is_earlier(path: Path) -> bool:
-    with closing(_connect(path, "ro")) as db:
+    with opened(path) as db:
         return schema.is_earlier(db)
 
 
-def _connect(path: Path, mode: str) -> sqlite3.Connection:
-    return sqlite3.connect(f"{path.absolute().as_uri()}?mode={mode}", uri=True, isolation_level=None)
-
-
-def _read(path: Path, directory: Directory) -> tuple[Stored, list[Recorded]]:
-    """Return the state and the audit log. Raises StoreError if the database is damaged."""
-    with closing(_connect(path, "ro")) as db:
-        verdict = db.execute("PRAGMA quick_check(1)").fetchone()[0]
+def _read(path: Path, directory: Directory, history: list[Recorded]) -> Stored:
+    """Return the state, and add the audit log to `history`. Raises StoreError if the database is damaged."""
+    with opened(path) as db:
+        verdict = pragma(db, "quick_check(1)")
         if not schema.is_earlier(db) or schema.version(db) != SCHEMA:
             raise StoreError(f"cannot use {path}: it is not a database of the release that wrote {directory.database}")
-        stored, history, faults = read_earlier(lambda table: db.execute(f"SELECT * FROM {table}"))
-        if verdict != "ok" or faults:
-            raise StoreError(
-                f"{path} is damaged ({faults[0] if faults else verdict}): {new_peer_advice(directory.path)}"
-            )
-    return stored, history
+        reader = Reader(db)
+        stored = reader.tables(EARLIER)
+        history += reader.history()
+    if verdict != "ok" or reader.faults:
+        what = reader.faults[0] if reader.faults else verdict
+        raise StoreError(f"{path} is damaged ({what}): {new_peer_advice(directory.path)}")
+    return stored
 
 
 # ── one state of two ──────────────────────────────────────────────────────────────────────────────
@@ -91,33 +93,19 @@ def _merged(rings: list[Stored]) -> Stored:
     first, *others = sorted(rings, key=lambda ring: "cluster" not in ring.meta)  # a ring that was formed comes first
     me = first.meta["peer"]
     ring = Ring(ALL_ADDRESSES)
-    merged = Stored(
-        {key: value for key, value in first.meta.items() if key != "universe"},
-        leases=dict(first.leases),
-        quarantine=dict(first.quarantine),
-        members=dict(first.members),
-        acceptor=first.acceptor,
-        answered=first.answered,
-        conflicts=dict(first.conflicts),
-        boots=first.boots,
-        published=first.published,
-        positions=first.positions,
-        pledges=first.pledges,
-        rounds=first.rounds,
-        suspended=first.suspended,
-    )
+    merged = replace(first, meta={key: value for key, value in first.meta.items() if key != "universe"}, tokens={})
     if "cluster" not in first.meta:
         return merged
-    _add_range(merged, _range_of(first))
+    _add_range(merged, first)
     ring.join(_segments(first))
     for other in others:
         if "cluster" in other.meta:
-            _add_range(merged, _range_of(other))
+            _add_range(merged, other)
             ring.join(_segments(other))
             ring.join(_inherited(other, me))
             _merge(merged, other)
-        elif not first.members:  # this host is alone, so nobody else can have formed that ring
-            _add_range(merged, _range_of(other))
+        elif not merged.members:  # this host is alone, so nobody else can have formed that ring
+            _add_range(merged, other)
             ring.join([Segment(*_range_of(other).range, Claim(0, 1, me, me))])
         else:
             merged.meta[NOT_ADDED] = other.meta["universe"]
@@ -132,15 +120,15 @@ def _range_of(ring: Stored) -> Cidr:
     return parse_subnet(ring.meta["universe"])
 
 
-def _add_range(merged: Stored, one: Cidr) -> None:
+def _add_range(merged: Stored, ring: Stored) -> None:
+    one = _range_of(ring)
     merged.ranges[one.start] = one.prefix_len
 
 
 def _segments(ring: Stored) -> list[Segment]:
     """The ranges that somebody owns, with their claims."""
-    tokens = sorted(ring.tokens.items())
-    ends = [start for start, _ in tokens[1:]] + [_range_of(ring).range.end]
-    return [Segment(start, end, claim) for (start, claim), end in zip(tokens, ends, strict=True) if claim.owner]
+    segments = Ring.from_tokens(_range_of(ring).range, sorted(ring.tokens.items())).segments()
+    return [segment for segment in segments if segment.claim.owner]
 
 
 def _inherited(ring: Stored, heir: str) -> list[Segment]:
@@ -152,12 +140,11 @@ def _inherited(ring: Stored, heir: str) -> list[Segment]:
     peer = ring.meta["peer"]
     if ring.meta.get("fenced") or _standing(ring, peer) is not Standing.MEMBER:
         return []
-    suspended = sorted(ring.suspended.items())
     return [
         Segment(start, end, Claim(claim.epoch, claim.version + 1, heir, heir))
         for first, last, claim in _segments(ring)
         if claim.owner == peer
-        for start, end in difference([(first, last)], suspended)
+        for start, end in difference([(first, last)], ring.suspended.items())
     ]
 
 
@@ -184,42 +171,32 @@ def _merge(merged: Stored, other: Stored) -> None:
 # ── files ─────────────────────────────────────────────────────────────────────────────────────────
 
 
-def _replace(path: Path, stored: Stored, history: Iterable[Recorded]) -> None:
+def _replace(path: Path, stored: Stored, history: list[Recorded]) -> None:
     """Replace the content of a database by `stored`, in one transaction."""
-    with closing(_connect(path, "rw")) as db:
-        db.execute("PRAGMA synchronous = FULL")
+    with opened(path, "rw") as db:
         db.execute("BEGIN IMMEDIATE")
         for (table,) in db.execute("SELECT name FROM sqlite_schema WHERE type = 'table'").fetchall():
             db.execute(f"DROP TABLE {table}")
-        schema.upgrade(db, 0)
+        schema.upgrade(db, 0, schema.VERSION)
         write_all(db, stored, history)
         db.execute("COMMIT")
 
 
 def _keep_copy(path: Path) -> None:
-    copy = path.with_name(KEPT)
-    unfinished = path.with_name(f".{KEPT}")
-    unfinished.unlink(missing_ok=True)
-    os.close(os.open(unfinished, os.O_CREAT | os.O_EXCL | os.O_RDWR | os.O_CLOEXEC, 0o600))
-    with closing(_connect(path, "ro")) as source, closing(_connect(unfinished, "rw")) as target:
+    copy = path.with_name(f".{KEPT}")
+    copy.unlink(missing_ok=True)
+    copy.touch(0o600, exist_ok=False)
+    with opened(path) as source, opened(copy, "rw") as target:
         source.backup(target)
-    _mark(unfinished)
-    os.replace(unfinished, copy)
-    sync_directory(path.parent)
+    _retire(copy)
 
 
 def _retire(path: Path) -> None:
-    """Keep the database of the second ring as a copy, after its content has been migrated."""
-    _mark(path)
-    os.replace(path, path.with_name(KEPT))
-    sync_directory(path.parent)
-
-
-def _mark(path: Path) -> None:
-    """Make a database one file that no release opens."""
-    with closing(_connect(path, "rw")) as db:
-        db.execute("PRAGMA synchronous = FULL")
-        db.execute(f"PRAGMA application_id = {schema.KEPT_ID}")
-        db.execute("PRAGMA journal_mode = DELETE")
+    """Make a database one file that no release opens, and rename it to `KEPT`."""
+    with opened(path, "rw") as db:
+        pragma(db, f"application_id = {schema.KEPT_ID}")
+        pragma(db, "journal_mode = DELETE")
     with path.open("rb") as file:
         os.fsync(file.fileno())
+    path.replace(path.with_name(KEPT))
+    sync_directory(path.parent)

@@ -1,4 +1,4 @@
-"""Reads and writes small files as a whole."""
+"""Reads and writes small files as a whole, and reports why a file cannot be used."""
 
 from __future__ import annotations
 
@@ -6,13 +6,25 @@ import errno
 import os
 import stat
 import tempfile
-from contextlib import suppress
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
 from pathlib import Path
+
+from ringipam.errors import StoreError
+
+
+@contextmanager
+def reporting(what: str) -> Iterator[None]:
+    """Turn an OSError into a StoreError that begins with `what`."""
+    try:
+        yield
+    except OSError as error:
+        raise StoreError(f"{what}: {(error.strerror or str(error)).lower()}") from None
 
 
 def sync_directory(path: Path) -> None:
     """Sync a directory, so that files created or renamed in it survive a power failure."""
-    descriptor = os.open(path, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
+    descriptor = os.open(path, os.O_RDONLY | os.O_DIRECTORY)
     try:
         os.fsync(descriptor)
     finally:
@@ -41,7 +53,7 @@ def read_file(path: str | Path, size_max: int, flags: int = 0) -> bytes:
 
     Raises OSError, with EINVAL if `path` is not a regular file of at most `size_max` bytes.
     """
-    descriptor = os.open(path, os.O_RDONLY | os.O_NONBLOCK | os.O_CLOEXEC | flags)  # opening a pipe must not block
+    descriptor = os.open(path, os.O_RDONLY | os.O_NONBLOCK | flags)  # opening a pipe must not block
     try:
         status = os.fstat(descriptor)
         if not stat.S_ISREG(status.st_mode) or status.st_size > size_max:

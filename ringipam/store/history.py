@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import sqlite3
-from contextlib import closing
+from collections.abc import Iterator
 from pathlib import Path
 from socket import AF_INET6, inet_pton
 
@@ -12,7 +12,7 @@ from ringipam.config import DATABASE
 from ringipam.core.durable import Recorded
 from ringipam.errors import StoreError
 from ringipam.store import schema
-from ringipam.store.store import connect
+from ringipam.store.connection import opened
 from ringipam.store.tables import read_recorded, row_sum
 
 
@@ -24,15 +24,13 @@ def history(directory: Path, address: int) -> dict[str, object]:
     database = directory / DATABASE
     if not database.exists():
         raise StoreError(f"there is no database {database}: name its directory with --data-dir")
-    text = address_text(address)
     try:
-        with closing(connect(database, "ro")) as db:
+        with opened(database) as db:
             if not schema.is_ours(db) or schema.version(db) != schema.VERSION:
                 raise StoreError(f"{database} is not a database of this version of ringipam")
-            lines = _lines(db, address)
+            return {"address": address_text(address), "history": [_as_json(line) for line in _lines(db, address)]}
     except (sqlite3.Error, ValueError, TypeError, OSError) as error:
         raise StoreError(f"cannot read the audit log in {database}: {error}") from None
-    return {"address": text, "history": [_as_json(line) for line in lines]}
 
 
 def _as_json(line: Recorded) -> dict[str, object]:
@@ -49,19 +47,17 @@ def _as_json(line: Recorded) -> dict[str, object]:
     }
 
 
-def _lines(db: sqlite3.Connection, address: int) -> list[Recorded]:
-    """Return the log entries for ranges that contain `address`.
+def _lines(db: sqlite3.Connection, address: int) -> Iterator[Recorded]:
+    """Yield the log entries for ranges that contain `address`.
 
     Addresses are compared in packed form, as parsing every entry in full would take ten times as long.
     """
     wanted = address.to_bytes(16, "big")
-    found: list[Recorded] = []
     for row in db.execute("SELECT * FROM history ORDER BY number"):
         if _packed(row[2]) <= wanted <= _packed(row[3]):
             if row_sum("history", row[:-1]) != row[-1]:
                 raise ValueError(f"line {row[0]} is damaged; see `ringipam check`")
-            found.append(read_recorded(*row[:-1])[1])
-    return found
+            yield read_recorded(*row[:-1])[1]
 
 
 def _packed(text: str) -> bytes:

@@ -7,35 +7,36 @@ import sqlite3
 import tempfile
 from collections.abc import Iterator
 from contextlib import closing
-from dataclasses import dataclass, field
 from pathlib import Path
+
+from msgspec import Struct, field
 
 from ringipam.config import DATABASE
 from ringipam.core.durable import Recorded, Stored
 from ringipam.errors import StoreError
 from ringipam.store import schema
+from ringipam.store.connection import opened, pragma
 from ringipam.store.directory import LOG, Directory
+from ringipam.store.files import reporting
 from ringipam.store.invariants import Breach, breaches, notes
-from ringipam.store.store import connect
-from ringipam.store.tables import Fault, Row, read_all, read_history
+from ringipam.store.tables import Fault, Reader, Row
 
 COMPLAINTS_MAX = 20
 
 
-@dataclass(slots=True)
-class Inspection:
+class Inspection(Struct):
     """The result of a check, with all data that could be read."""
 
     stored: Stored = field(default_factory=Stored)
-    history: list[Recorded] = field(default_factory=list)
+    history: list[Recorded] = []
     """The audit log."""
     unusable: str = ""
     """Why nothing can be read; "" if the database is readable."""
-    pages: list[str] = field(default_factory=list)
+    pages: list[str] = []
     """Damage to the file, as reported by SQLite."""
-    rows: list[Fault] = field(default_factory=list)
-    breaches: list[Breach] = field(default_factory=list)
-    notes: list[str] = field(default_factory=list)
+    rows: list[Fault] = []
+    breaches: list[Breach] = []
+    notes: list[str] = []
     """Findings that an operator should know and that are not faults."""
 
     @property
@@ -58,11 +59,8 @@ def inspect(path: Path) -> Inspection:
     Raises StoreError if the directory does not exist, if a daemon is using it, or if another version of ringipam wrote
     it.
     """
-    directory = Directory.acquire(path, existing=True)
-    try:
+    with closing(Directory.acquire(path, existing=True)):
         return inspect_locked(path)
-    finally:
-        directory.release()
 
 
 def inspect_locked(path: Path) -> Inspection:
@@ -71,23 +69,18 @@ def inspect_locked(path: Path) -> Inspection:
     This works on a temporary copy, because SQLite creates files next to a database even to read it, and damaged data
     must be left unchanged.
     """
-    try:
-        with tempfile.TemporaryDirectory(prefix="ringipam-") as name:
-            for file in (DATABASE, LOG):
-                if (path / file).exists():
-                    shutil.copyfile(path / file, Path(name) / file)
-            return _inspected(Path(name) / DATABASE)
-    except OSError as error:
-        raise StoreError(f"cannot read {path / DATABASE}: {(error.strerror or str(error)).lower()}") from None
+    with reporting(f"cannot read {path / DATABASE}"), tempfile.TemporaryDirectory(prefix="ringipam-") as name:
+        for file in (DATABASE, LOG):
+            if (path / file).exists():
+                shutil.copyfile(path / file, Path(name, file))
+        return _inspected(Path(name, DATABASE))
 
 
 def _inspected(database: Path) -> Inspection:
     if not database.exists() or not database.stat().st_size:
         return Inspection(unusable=f"the database {'is empty' if database.exists() else 'is missing'}")
-    with closing(connect(database, "ro")) as db:
-        db.text_factory = lambda raw: raw.decode(
-            "utf-8", "replace"
-        )  # damaged text is still read, and its checksum reveals it
+    with opened(database) as db:
+        db.text_factory = lambda raw: raw.decode(errors="replace")  # damaged text is read, and its checksum reveals it
         try:
             schema.refuse_kept(db)
             if schema.is_earlier(db):
@@ -105,40 +98,35 @@ def _inspected(database: Path) -> Inspection:
 
 
 def _read(db: sqlite3.Connection) -> Inspection:
-    found = Inspection()
     try:
-        db.execute("PRAGMA cell_size_check = ON")
-        verdicts = [
-            schema.changed_definitions(db),
-            *(row[0] for row in db.execute(f"PRAGMA integrity_check({COMPLAINTS_MAX})")),
-        ]
+        pragma(db, "cell_size_check = ON")
+        verdicts = [schema.changed_definitions(db)]
+        verdicts += (row[0] for row in db.execute(f"PRAGMA integrity_check({COMPLAINTS_MAX})"))
     except sqlite3.Error as error:
         verdicts = [str(error)]
-    found.pages = [line for verdict in verdicts for line in verdict.splitlines() if line != "ok"]
-
-    def rows_of(table: str) -> Iterator[Row]:
-        return readable(db, table, found.rows)
-
-    found.stored, faults = read_all(rows_of)
-    found.history, more = read_history(rows_of)
-    found.rows += [*faults, *more]
-    if not found.rows:
-        found.breaches = breaches(found.stored)
-    found.notes = notes(found.stored)
-    return found
+    reader = _Salvager(db)
+    stored = reader.state()
+    return Inspection(
+        stored,
+        reader.history(),
+        pages=[line for verdict in verdicts for line in verdict.splitlines() if line != "ok"],
+        rows=reader.faults,
+        breaches=[] if reader.faults else breaches(stored),
+        notes=notes(stored),
+    )
 
 
-def readable(db: sqlite3.Connection, table: str, faults: list[Fault]) -> Iterator[Row]:
-    """Yield all rows of `table` that can be read. After a damaged page, the remaining rows are read from the end."""
-    seen: set[Row] = set()
-    for order in ("ASC", "DESC"):
-        try:
-            for row in db.execute(f"SELECT * FROM {table} ORDER BY 1 {order}"):
-                if row not in seen:
-                    seen.add(row)
-                    yield row
-            if order == "ASC":
+class _Salvager(Reader):
+    def rows(self, table: str) -> Iterator[Row]:
+        """Yield all rows that can be read. After a damaged page, the remaining rows are read from the end."""
+        seen: set[Row] = set()
+        for order in ("ASC", "DESC"):
+            try:
+                for row in self.db.execute(f"SELECT * FROM {table} ORDER BY 1 {order}"):
+                    if row not in seen:
+                        seen.add(row)
+                        yield row
                 return
-        except sqlite3.Error as error:
-            if order == "ASC":
-                faults.append(Fault(table, None, f"only a part of it can be read: {error}"))
+            except sqlite3.Error as error:
+                if order == "ASC":
+                    self.faults.append(Fault(table, None, f"only a part of it can be read: {error}"))

@@ -6,9 +6,8 @@ from collections.abc import Iterable, Iterator
 from itertools import pairwise
 from typing import NamedTuple
 
-from ringipam.address import ALL_ADDRESSES, Cidr, address_text
+from ringipam.address import ALL_ADDRESSES, address_text
 from ringipam.core.durable import Change, PutMember, PutTokens, Stored
-from ringipam.lease import Lease
 from ringipam.ring.intervals import Intervals
 from ringipam.ring.quarantine import Quarantine, Rows
 
@@ -29,27 +28,17 @@ def breaches(stored: Stored) -> list[Breach]:
     found = list(_facts(stored))
     if found or not stored.meta:
         return found
-    return [
-        *_ranges(stored),
-        *_ring(stored),
-        *_leases(stored),
-        *_rests(stored),
-        *_suspended(stored, _owned(stored)),
-        *_members(stored),
-        *_rounds(stored),
-        *_numbers(stored),
-    ]
+    checks = (_ranges, _ring, _leases, _rests, _suspended, _members, _rounds, _numbers)
+    return [breach for check in checks for breach in check(stored)]
 
 
 def notes(stored: Stored) -> list[str]:
     """Return findings that are not damage: leases of addresses that other peers own."""
     if "peer" not in stored.meta:
         return []
-    owned, ranges = _owned(stored), Intervals(Cidr(*one).range for one in sorted(stored.ranges.items()))
+    owned, ranges = _owned(stored), Intervals(one.range for one in stored.cidrs)
     orphans = [
-        lease
-        for lease in stored.leases.values()
-        if (not stored.ranges or ranges.count(lease.at, lease.at + 1)) and not owned.count(lease.at, lease.at + 1)
+        lease for lease in stored.leases.values() if (not ranges or lease.at in ranges) and lease.at not in owned
     ]
     shown = _several(f"{lease.id} {lease.address}" for lease in sorted(orphans, key=lambda lease: lease.at))
     return [f"leases of addresses that other peers own: {shown}"] if orphans else []
@@ -70,10 +59,9 @@ def _facts(stored: Stored) -> Iterator[Breach]:
 
 def _ranges(stored: Stored) -> Iterator[Breach]:
     """Check that the ranges of the ring do not overlap."""
-    found = [Cidr(*one) for one in sorted(stored.ranges.items())]
-    if "cluster" in stored.meta and not found:
+    if "cluster" in stored.meta and not stored.ranges:
         yield Breach("the ranges of the ring are missing")
-    for one, other in pairwise(found):
+    for one, other in pairwise(stored.cidrs):
         if other.start < one.range.end:
             yield Breach(f"the ranges {one} and {other} overlap")
 
@@ -90,20 +78,20 @@ def _ring(stored: Stored) -> Iterator[Breach]:
 
 
 def _leases(stored: Stored) -> Iterator[Breach]:
-    holders: dict[object, list[Lease]] = {}
+    holders: dict[object, list[str]] = {}
     for lease in stored.leases.values():
-        holders.setdefault(lease.address, []).append(lease)
-    for address, leases in holders.items():
-        if len(leases) > 1:
-            yield Breach(f"{address} is leased {len(leases)} times: {_several(lease.id for lease in leases)}")
+        holders.setdefault(lease.address, []).append(lease.id)
+    for address, ids in holders.items():
+        if len(ids) > 1:
+            yield Breach(f"{address} is leased {len(ids)} times: {_several(ids)}")
 
 
 def _rests(stored: Stored) -> Iterator[Breach]:
     """Check that rest periods do not overlap, and that no leased address is resting."""
     rests = sorted(stored.quarantine.values())
     overlapping = [later.start for rest, later in pairwise(rests) if later.start < rest.end]
-    resting = Intervals((start, end) for start, end, *_ in rests)
-    leased = sorted(lease.at for lease in stored.leases.values() if resting.count(lease.at, lease.at + 1))
+    resting = Intervals(rest[:2] for rest in rests)
+    leased = sorted(lease.at for lease in stored.leases.values() if lease.at in resting)
     if overlapping or leased:
         kept = Quarantine()
         for rest in sorted(rests, key=lambda rest: rest.until):  # the longer rest wins
@@ -122,9 +110,9 @@ def _instead(stored: Stored, kept: Quarantine) -> Rows:
     return Rows(dropped, tuple(rest for start, rest in wanted.items() if stored.quarantine.get(start) != rest))
 
 
-def _suspended(stored: Stored, owned: Intervals) -> Iterator[Breach]:
+def _suspended(stored: Stored) -> Iterator[Breach]:
     """Check that only addresses owned by this peer are suspended (safety.md S1)."""
-    reached = 0
+    owned, reached = _owned(stored), 0
     for start, end in sorted(stored.suspended.items()):
         if start < reached:
             yield Breach(f"suspended ranges overlap at {address_text(start)}")
@@ -164,10 +152,8 @@ def _numbers(stored: Stored) -> Iterator[Breach]:
 
 
 def _owned(stored: Stored) -> Intervals:
-    tokens = sorted(stored.tokens.items())
-    ends = [start for start, _ in tokens[1:]] + [ALL_ADDRESSES.end]
-    pieces = zip(tokens, ends, strict=False)
-    return Intervals((start, end) for (start, claim), end in pieces if claim.owner == stored.meta.get("peer"))
+    pieces = pairwise([*sorted(stored.tokens), ALL_ADDRESSES.end])
+    return Intervals((start, end) for start, end in pieces if stored.tokens[start].owner == stored.meta["peer"])
 
 
 def _several(names: Iterable[str]) -> str:

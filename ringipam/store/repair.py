@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import json
 import sqlite3
-import tempfile
 from collections.abc import Callable, Iterator
 from contextlib import closing
 from datetime import datetime
@@ -16,15 +15,13 @@ from functools import partial
 from pathlib import Path
 from typing import NamedTuple
 
-from ringipam.address import Cidr
 from ringipam.config import DATABASE
 from ringipam.core.durable import Change
-from ringipam.errors import StoreError
 from ringipam.store import schema
+from ringipam.store.connection import opened, pragma
 from ringipam.store.directory import LOG, MARKER, Directory
-from ringipam.store.files import replace_file, sync_directory
+from ringipam.store.files import replace_file, reporting, sync_directory
 from ringipam.store.inspection import Inspection, inspect_locked
-from ringipam.store.store import connect
 from ringipam.store.tables import TABLES
 from ringipam.store.transaction import write
 
@@ -47,8 +44,7 @@ def repair(path: Path, now: datetime, ask: Ask, say: Say) -> bool:
 
     Raises StoreError if a daemon is using the directory, or if it cannot be read, copied or written.
     """
-    directory = Directory.acquire(path, existing=True)
-    try:
+    with closing(Directory.acquire(path, existing=True)), reporting(f"cannot repair {path}"):
         found = inspect_locked(path)
         if found.sound:
             say("sound: there is nothing to repair")
@@ -56,12 +52,12 @@ def repair(path: Path, now: datetime, ask: Ask, say: Say) -> bool:
         for fault in found.faults:
             say(fault)
         stamp = f"{now:%Y%m%dT%H%M%SZ}"
-        say(f"a copy of the unrepaired data is in {_keep(path, stamp)}")
+        say(f"a copy of the unrepaired data is in {_keep(path.absolute(), stamp)}")
         found = _mend(path, found, ask, say)
         if found.sound:
             say("sound: the daemon can be started")
             return True
-        saved = _salvage(path, found, stamp)
+        saved = _salvage(path.absolute(), found, stamp)
         say(f"{len(found.faults)} faults remain, which cannot be repaired without guessing")
         say(f"all readable data, with {len(found.stored.leases)} leases, was saved to {saved}")
         say(
@@ -69,15 +65,11 @@ def repair(path: Path, now: datetime, ask: Ask, say: Say) -> bool:
             f" `ringipam status` says about {found.stored.meta.get('peer', 'the old one')}"
         )
         return False
-    except OSError as error:
-        raise StoreError(f"cannot repair {path}: {(error.strerror or str(error)).lower()}") from None
-    finally:
-        directory.release()
 
 
 def _keep(path: Path, stamp: str) -> Path:
     """Copy the data as it was found. The copy is on disk when this returns."""
-    kept = path.absolute().with_name(f"{path.absolute().name}.before-repair-{stamp}")
+    kept = path.with_name(f"{path.name}.before-repair-{stamp}")
     kept.mkdir(mode=0o700)  # fails if it exists
     for name in (DATABASE, LOG, MARKER):
         if (path / name).exists():
@@ -88,11 +80,11 @@ def _keep(path: Path, stamp: str) -> Path:
 
 def _salvage(path: Path, found: Inspection, stamp: str) -> Path:
     """Save all readable leases as JSON, next to the data directory."""
-    saved = path.absolute().with_name(f"{path.absolute().name}.salvaged-{stamp}.json")
+    saved = path.with_name(f"{path.name}.salvaged-{stamp}.json")
     stored = found.stored
     data = {
         "peer": stored.meta.get("peer"),
-        "ranges": [str(Cidr(*found)) for found in sorted(stored.ranges.items())],
+        "ranges": list(map(str, stored.cidrs)),
         "faults": found.faults,
         "leases": [lease.as_json() for _, lease in sorted(stored.leases.items())],
     }
@@ -113,11 +105,9 @@ def _mend(path: Path, found: Inspection, ask: Ask, say: Say) -> Inspection:
         if not ask(mend.what):
             continue
         try:
-            with closing(connect(path / DATABASE, "rw")) as db:
-                db.execute("PRAGMA synchronous = FULL")
-                schema.enable_triggers(db)
+            with opened(path / DATABASE, "rw") as db:
                 mend.carry_out(db)
-                db.execute("PRAGMA wal_checkpoint(TRUNCATE)")
+                pragma(db, "wal_checkpoint(TRUNCATE)")
         except sqlite3.Error as error:
             say(f"the repair failed: {error}")
         found = inspect_locked(path)
@@ -158,14 +148,9 @@ def _commit(changes: tuple[Change, ...], db: sqlite3.Connection) -> None:
 
 def _write_anew(db: sqlite3.Connection) -> None:
     """Replace the database by a new one with the same rows, in one transaction."""
-    with (
-        tempfile.TemporaryDirectory(prefix="ringipam-") as name,
-        closing(sqlite3.connect(Path(name) / DATABASE, isolation_level=None)) as new,
-    ):
-        schema.enable_triggers(new)
+    with closing(sqlite3.connect(":memory:", isolation_level=None)) as new:
         schema.migrate(new)
         for table in (*TABLES, "history"):
-            rows = db.execute(f"SELECT * FROM {table}").fetchall()
-            if rows:
-                new.executemany(f"INSERT INTO {table} VALUES ({', '.join('?' * len(rows[0]))})", rows)
+            for row in db.execute(f"SELECT * FROM {table}"):
+                new.execute(f"INSERT INTO {table} VALUES ({', '.join('?' * len(row))})", row)
         new.backup(db)

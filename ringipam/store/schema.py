@@ -13,9 +13,11 @@ from __future__ import annotations
 import sqlite3
 from contextlib import closing
 from functools import cache, reduce
+from itertools import chain
 from operator import xor
 
 from ringipam.errors import StoreError
+from ringipam.store.connection import pragma
 
 SQLITE_MIN = (3, 37, 0)
 """The first version with STRICT tables."""
@@ -137,11 +139,11 @@ VERSION = len(MIGRATIONS)
 
 def check(db: sqlite3.Connection, *, new: bool) -> None:
     """Raise StoreError if `migrate` cannot use this database. With `new`, it may be empty. Changes nothing."""
-    application, found = _header(db, "application_id"), version(db)
-    if new and not application and not found and not db.execute("SELECT count(*) FROM sqlite_schema").fetchone()[0]:
+    found = version(db)
+    if new and not (found or _application(db) or db.execute("SELECT 1 FROM sqlite_schema").fetchone()):
         return
     refuse_kept(db)
-    if application != APPLICATION_ID or found < 1:
+    if not is_ours(db) or found < 1:
         raise StoreError("it is not a ringipam database")
     if found > VERSION:
         raise StoreError(
@@ -151,51 +153,45 @@ def check(db: sqlite3.Connection, *, new: bool) -> None:
 
 def refuse_kept(db: sqlite3.Connection) -> None:
     """Raise StoreError if the database is the copy that a migration left behind."""
-    if _header(db, "application_id") == KEPT_ID:
+    if _application(db) == KEPT_ID:
         raise StoreError("it is a copy from before an upgrade, and its addresses may belong to other hosts now")
 
 
 def is_earlier(db: sqlite3.Connection) -> bool:
     """Whether release a8de303 wrote the database."""
-    return _header(db, "application_id") in EARLIER_IDS
+    return _application(db) in EARLIER_IDS
 
 
 def changed_definitions(db: sqlite3.Connection) -> str:
     """Return which table definitions differ from those that `migrate` creates; "" if none does."""
-    found = dict(db.execute("SELECT name, sql FROM sqlite_schema WHERE sql IS NOT NULL"))
-    wrong = [name for name, sql in _definitions(version(db)) if found.get(name) != sql]
+    found = _definitions(db)
+    wrong = [name for name, sql in _expected(version(db)).items() if found.get(name) != sql]
     return f"the definition of {', '.join(wrong)} has changed" if wrong else ""
 
 
 def version(db: sqlite3.Connection) -> int:
     """Return the schema version; 0 if there are no tables."""
-    return _header(db, "user_version")
+    return int(pragma(db, "user_version"))
 
 
 def is_ours(db: sqlite3.Connection) -> bool:
-    return _header(db, "application_id") == APPLICATION_ID
+    return _application(db) == APPLICATION_ID
 
 
 def migrate(db: sqlite3.Connection) -> None:
     """Upgrade a checked or empty database to `VERSION`, in one transaction."""
-    found = version(db)
-    if found == VERSION:
-        return
-    db.execute("BEGIN IMMEDIATE")
-    upgrade(db, found)
-    db.execute("COMMIT")
+    if version(db) != VERSION:
+        db.execute("BEGIN IMMEDIATE")
+        upgrade(db, version(db), VERSION)
+        db.execute("COMMIT")
 
 
-def upgrade(db: sqlite3.Connection, found: int) -> None:
+def upgrade(db: sqlite3.Connection, found: int, wanted: int) -> None:
     """Upgrade tables of version `found`, or create them if that is 0, within the open transaction."""
-    _carry_out(db, MIGRATIONS[found:])
-    db.execute(f"PRAGMA application_id = {APPLICATION_ID}")
-    db.execute(f"PRAGMA user_version = {VERSION}")
-
-
-def enable_triggers(db: sqlite3.Connection) -> None:
-    """Prepare a connection for writing. Without this setting, `INSERT OR REPLACE` would not run the delete triggers."""
-    db.execute("PRAGMA recursive_triggers = ON")
+    for statement in chain(*MIGRATIONS[found:wanted]):
+        db.execute(statement)
+    pragma(db, f"application_id = {APPLICATION_ID}")
+    pragma(db, f"user_version = {wanted}")
 
 
 def recompute_sum(db: sqlite3.Connection, table: str) -> None:
@@ -204,20 +200,18 @@ def recompute_sum(db: sqlite3.Connection, table: str) -> None:
     db.execute("INSERT OR REPLACE INTO sums VALUES (?, ?, ?)", (table, len(found), reduce(xor, found, 0)))
 
 
-def _carry_out(db: sqlite3.Connection, migrations: tuple[tuple[str, ...], ...]) -> None:
-    for statements in migrations:
-        for statement in statements:
-            db.execute(statement)
-
-
 @cache
-def _definitions(version: int) -> list[tuple[str, str]]:
-    """Return the name and SQL of everything in a database of this version."""
+def _expected(version: int) -> dict[str, str]:
+    """Return the definitions in a database of this version."""
     with closing(sqlite3.connect(":memory:")) as db:
-        enable_triggers(db)
-        _carry_out(db, MIGRATIONS[:version])
-        return db.execute("SELECT name, sql FROM sqlite_schema WHERE sql IS NOT NULL").fetchall()
+        upgrade(db, 0, version)
+        return _definitions(db)
 
 
-def _header(db: sqlite3.Connection, name: str) -> int:
-    return int(db.execute(f"PRAGMA {name}").fetchone()[0])
+def _definitions(db: sqlite3.Connection) -> dict[str, str]:
+    """Return the SQL of all tables and triggers, by name."""
+    return dict(db.execute("SELECT name, sql FROM sqlite_schema WHERE sql IS NOT NULL"))
+
+
+def _application(db: sqlite3.Connection) -> object:
+    return pragma(db, "application_id")

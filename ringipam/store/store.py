@@ -8,20 +8,18 @@ from __future__ import annotations
 
 import sqlite3
 from collections.abc import Sequence
-from contextlib import closing
 from pathlib import Path
 
-from ringipam.core.durable import Change, PutMeta, Stored
+from ringipam.core.durable import Change, Stored
 from ringipam.errors import StoreError
 from ringipam.store import earlier, schema
+from ringipam.store.connection import connect, opened, pragma, prepare_to_write
 from ringipam.store.directory import Directory, new_peer_advice
-from ringipam.store.tables import read_all
+from ringipam.store.tables import Reader
 from ringipam.store.transaction import write
 
 PEER = "peer"
 """The key of the peer id in `meta`. The first commit to a new directory writes it."""
-BUSY_S = 2.0
-"""How long to wait while another program is writing to the database."""
 CHECKPOINT_PAGES = 1_000
 """The log is merged into the database when it reaches this many pages of 4 KiB (benchmarks/commit.py)."""
 
@@ -61,12 +59,11 @@ class Store:
         if sqlite3.sqlite_version_info < schema.SQLITE_MIN:
             needed = ".".join(map(str, schema.SQLITE_MIN))
             raise StoreError(f"SQLite {needed} or newer is needed, this Python has {sqlite3.sqlite_version}")
-        held = Directory.acquire(directory)
-        store = cls(held)
+        store = cls(Directory.acquire(directory))
         try:
             store._open()
         except BaseException:
-            held.release()
+            store.close()
             raise
         return store
 
@@ -98,10 +95,7 @@ class Store:
             write(db, changes)
             self.verify_files()
             db.execute("COMMIT")
-            if not self._directory.initialised and any(
-                isinstance(change, PutMeta) and change.key == PEER for change in changes
-            ):
-                self._directory.mark()
+            self._mark_if_used(db)
         except BaseException as error:
             self._roll_back()
             if isinstance(error, (sqlite3.Error, OSError, ValueError, OverflowError)):
@@ -132,7 +126,7 @@ class Store:
     def close(self) -> None:
         """Merge the log into the database and unlock the directory."""
         self._disconnect()
-        self._directory.release()
+        self._directory.close()
 
     # ── opening ──────────────────────────────────────────────────────────────────────────────────
 
@@ -143,26 +137,25 @@ class Store:
             self._examine()
             self._db = connect(self._directory.database, "rw")
             self._make_ready(self._db)
-            if (
-                not self._directory.initialised
-                and self._db.execute("SELECT 1 FROM meta WHERE key = ?", (PEER,)).fetchone()
-            ):
-                self._directory.mark()  # the process ended right after its first commit
+            self._mark_if_used(self._db)  # the process may have ended right after its first commit
             self._directory.remember_files()
             self._failed = False
         except (StoreError, sqlite3.Error, OSError, UnicodeDecodeError) as error:
             self._disconnect()
             raise self._as_store_error(error) from None
 
+    def _mark_if_used(self, db: sqlite3.Connection) -> None:
+        if not self._directory.initialised and db.execute("SELECT 1 FROM meta WHERE key = ?", (PEER,)).fetchall():
+            self._directory.mark()
+
     def _examine(self) -> None:
         """Check the database over a read-only connection.
 
         A writable connection would merge the log into a damaged database when it is closed.
         """
-        with closing(connect(self._directory.database, "ro")) as db:
-            db.execute("PRAGMA cell_size_check = ON")
-            verdict = db.execute("PRAGMA quick_check(1)").fetchone()[0]
-            if verdict != "ok":
+        with opened(self._directory.database) as db:
+            pragma(db, "cell_size_check = ON")
+            if (verdict := pragma(db, "quick_check(1)")) != "ok":
                 raise self._damaged(verdict)
             try:
                 schema.check(db, new=not self._directory.initialised)
@@ -172,25 +165,24 @@ class Store:
                 raise self._damaged(what)
             if schema.version(db) == schema.VERSION:
                 self._examined = self._read(db)
-                if (
-                    self._directory.initialised and PEER not in self._examined.meta
-                ):  # a copy of a database in use, without its log
+                # It may be a copy of a database in use, without its log.
+                if self._directory.initialised and PEER not in self._examined.meta:
                     raise self._damaged("it is empty, but was in use before")
 
     def _read(self, db: sqlite3.Connection) -> Stored:
-        stored, faults = read_all(lambda table: db.execute(f"SELECT * FROM {table}"))
-        if faults:
+        reader = Reader(db)
+        stored = reader.state()
+        if faults := reader.faults:
             more = f", and {len(faults) - 1} more" if faults[1:] else ""
             raise self._damaged(f"{faults[0]}{more}; `ringipam check` lists all")
         return stored
 
     def _make_ready(self, db: sqlite3.Connection) -> None:
         """Create or migrate the tables, and make sure that everything that can be read is on disk."""
-        if db.execute("PRAGMA journal_mode = WAL").fetchone()[0] != "wal":
+        if pragma(db, "journal_mode = WAL") != "wal":
             raise StoreError(f"cannot use {self._directory.database}: its file system has no support for SQLite's WAL")
-        db.execute("PRAGMA synchronous = FULL")  # every commit is synced before it returns
-        db.execute(f"PRAGMA wal_autocheckpoint = {CHECKPOINT_PAGES}")
-        schema.enable_triggers(db)
+        prepare_to_write(db)
+        pragma(db, f"wal_autocheckpoint = {CHECKPOINT_PAGES}")
         schema.migrate(db)
         self._checkpoint(db)
 
@@ -199,7 +191,7 @@ class Store:
 
         After a crash or a failed sync, the log may be readable without being on disk. Only data on disk may be loaded.
         """
-        if db.execute("PRAGMA wal_checkpoint(TRUNCATE)").fetchone()[0]:
+        if pragma(db, "wal_checkpoint(TRUNCATE)"):
             raise StoreError(f"cannot use {self._directory.database}: another program is reading it: stop that first")
 
     def _roll_back(self) -> None:
@@ -246,9 +238,3 @@ class Store:
     def _damaged(self, what: str) -> StoreError:
         shown = f"{' '.join(what.split()):.300}"  # SQLite quotes unreadable data, on several lines
         return StoreError(f"{self._directory.database} is damaged ({shown}): {new_peer_advice(self._directory.path)}")
-
-
-def connect(path: Path, mode: str) -> sqlite3.Connection:
-    """Connect to an existing database. `mode` is `ro` or `rw`."""
-    uri = f"{path.absolute().as_uri()}?mode={mode}"
-    return sqlite3.connect(uri, uri=True, timeout=BUSY_S, isolation_level=None, check_same_thread=False)

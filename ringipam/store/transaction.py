@@ -7,14 +7,13 @@ statements would therefore take many times as long as SQLite needs for it.
 from __future__ import annotations
 
 import sqlite3
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable
 from functools import cache
-from typing import Any, TypeVar
+from itertools import chain
+from typing import Any
 
 from ringipam.core.durable import BeginAnew, Change, PutAcceptor, Record, Recorded, Stored
 from ringipam.store.tables import TABLES, Row, recorded_row, row_sum
-
-T = TypeVar("T")
 
 HISTORY_ROWS_MAX = 100_000
 """The size of the audit log. Older entries are deleted."""
@@ -54,37 +53,39 @@ def write(db: sqlite3.Connection, changes: Iterable[Change]) -> None:
         elif isinstance(change, PutAcceptor):
             changed.touched["acceptor"] = {1: change}
         elif isinstance(change, BeginAnew):
-            _write_entries(db, changed)
+            _write_entries(db, changed.touched)
             _begin_anew(db, change)
             changed = _Changed()
         else:
             changed.apply(change)
-    _write_entries(db, changed)
+    _write_entries(db, changed.touched)
 
 
 def write_all(db: sqlite3.Connection, stored: Stored, history: Iterable[Recorded]) -> None:
     """Fill empty tables with a whole state and its audit log, within the open transaction."""
-    for field, (name, table) in BY_FIELD.items():
-        entries = getattr(stored, field)
-        if name == "paxos":
-            entries = {} if entries is None else {1: entries}
-        _insert(db, name, [table.row(key, value) for key, value in entries.items()])
+    tables = {field: getattr(stored, field) for field in BY_FIELD}
+    _write_entries(db, tables | {"acceptor": {1: stored.acceptor or DROPPED}})
     _record(db, history)
 
 
-def _write_entries(db: sqlite3.Connection, changed: _Changed) -> None:
-    for field, entries in changed.touched.items():
+def _write_entries(db: sqlite3.Connection, tables: dict[str, dict[Any, Any]]) -> None:
+    for field, entries in tables.items():
         name, table = BY_FIELD[field]
-        dropped = [table.key_values(key) for key, value in entries.items() if value is DROPPED]
-        for keys in _batches(dropped):
-            db.execute(_deletion(name, len(keys)), [value for key in keys for value in key])
+        _execute(db, _deletion, name, [table.key_values(key) for key, value in entries.items() if value is DROPPED])
         _insert(db, name, [table.row(key, value) for key, value in entries.items() if value is not DROPPED])
 
 
-def _insert(db: sqlite3.Connection, table: str, rows: Sequence[Row]) -> None:
-    for some in _batches(rows):
-        values = [value for row in some for value in (*row, row_sum(table, row))]
-        db.execute(_insertion(table, len(some), len(values) // len(some)), values)
+def _insert(db: sqlite3.Connection, table: str, rows: Iterable[Row]) -> None:
+    _execute(db, _insertion, table, [(*row, row_sum(table, row)) for row in rows])
+
+
+def _execute(db: sqlite3.Connection, statement: Callable[[str, int, int], str], table: str, rows: list[Row]) -> None:
+    """Execute `statement(table, rows, columns)` with all `rows`, as many at a time as possible."""
+    start = 0
+    for size in ROWS_PER_STATEMENT if rows else ():
+        while len(rows) - start >= size:
+            db.execute(statement(table, size, len(rows[0])), [*chain(*rows[start : start + size])])
+            start += size
 
 
 def _record(db: sqlite3.Connection, lines: Iterable[Recorded]) -> None:
@@ -100,23 +101,15 @@ def _begin_anew(db: sqlite3.Connection, change: BeginAnew) -> None:
     for name in TABLES:
         if name != "leases":
             db.execute(f"DELETE FROM {name}")
-    _insert(db, "meta", list(stored.meta.items()))
+    _insert(db, "meta", stored.meta.items())
 
 
 def _read(db: sqlite3.Connection, name: str) -> dict[Any, Any]:
     return dict(TABLES[name].read(*row[:-1]) for row in db.execute(f"SELECT * FROM {name}"))
 
 
-def _batches(items: Sequence[T]) -> Iterator[Sequence[T]]:
-    start = 0
-    for size in ROWS_PER_STATEMENT if items else ():
-        while len(items) - start >= size:
-            yield items[start : start + size]
-            start += size
-
-
 @cache
-def _deletion(table: str, count: int) -> str:
+def _deletion(table: str, count: int, _columns: int) -> str:
     one = " AND ".join(f"{column} = ?" for column in TABLES[table].key.split(", "))
     return f"DELETE FROM {table} WHERE {' OR '.join([f'({one})'] * count)}"
 

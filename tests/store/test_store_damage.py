@@ -48,6 +48,7 @@ from ringipam.lease import Lease
 from ringipam.messages import DocumentVersion, FirstRing, Position, Registration
 from ringipam.ring.space import Resting, Rows
 from ringipam.store import schema
+from ringipam.store.connection import prepare_to_write
 from ringipam.store.store import Store
 from ringipam.store.tables import TABLES, row_sum
 
@@ -136,7 +137,7 @@ def spoil(directory: Path, statement: str, *values: object) -> None:
 def forge(directory: Path, table: str, statement: str) -> None:
     """Change rows like `spoil`, but also update their checksums and sums."""
     db = sqlite3.connect(directory / "ringipam.db", isolation_level=None)
-    schema.enable_triggers(db)
+    prepare_to_write(db)
     db.create_function("row_sum", -1, lambda name, *values: row_sum(name, values))
     db.execute(statement)
     columns = ", ".join(row[1] for row in db.execute(f"PRAGMA table_info({table})") if row[1] != "sum")

@@ -270,7 +270,7 @@ def test_after_a_failure_no_other_database_is_used_in_the_place_of_the_one_that_
 def test_a_shell_that_writes_for_long_fails_the_commit_rather_than_holding_it_up(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("ringipam.store.store.BUSY_S", 0.05)
+    monkeypatch.setattr("ringipam.store.connection.BUSY_S", 0.05)
     with opened(tmp_path) as store:
         shell = sqlite3.connect(tmp_path / "ringipam.db", isolation_level=None)
         shell.execute("BEGIN IMMEDIATE")
@@ -296,7 +296,7 @@ def test_a_shell_may_read_while_the_node_runs(tmp_path: Path) -> None:
 def test_a_shell_that_keeps_the_log_from_being_folded_is_complained_of(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("ringipam.store.store.BUSY_S", 0.05)
+    monkeypatch.setattr("ringipam.store.connection.BUSY_S", 0.05)
     with opened(tmp_path) as store:
         shell = sqlite3.connect(tmp_path / "ringipam.db", isolation_level=None)
         shell.execute("BEGIN")
