@@ -34,7 +34,6 @@ class Credentials:
         self._doubt: str | None = None
         self._validities: list[tls.Validity] = []
         self._rotated = ReloadedFiles("the credentials", tls.files(config), self._read)
-        self._logged: list[str] = []
 
     @property
     def pair(self) -> tls.Contexts | None:
@@ -56,12 +55,13 @@ class Credentials:
 
     async def watch(self, in_thread: InThread) -> None:
         """Reload changed files and log new warnings, until cancelled."""
+        logged: list[str] = []
         while self.pair is not None:
             warnings = self.warnings()
             for text in warnings:
-                if text not in self._logged and text != self._rotated.problem:
+                if text not in logged and text != self._rotated.problem:
                     logger.warning("%s", text)
-            self._logged = warnings
+            logged = warnings
             await trio.sleep(CHECK_INTERVAL_S)
             await self._rotated.look(in_thread)
 
@@ -70,7 +70,7 @@ class Credentials:
         doubt = tls.refusal_reason(pair) if pair is not None else None
         if replacing and doubt:
             raise RequestError(f"no peer would accept this node's certificate: {doubt}")
-        self._validities = tls.validities(self._config)
+        self._validities = list(tls.validities(self._config))
         self._doubt = doubt
         return pair
 

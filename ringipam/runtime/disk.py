@@ -41,6 +41,8 @@ class Disk:
         self._store = store
         self._writer = writer
         self._token = trio.lowlevel.current_trio_token()
+        self.commit_here = writer.commit_here
+        """Commits in trio's thread if the disk is fast. Returns whether it did. Raises StoreError."""
 
     def submit(self, changes: tuple[Change, ...], done: Callable[[StoreError | None], None]) -> None:
         """Start a commit. When it has ended, `done` is called in trio's thread, with None or with the error."""
@@ -50,10 +52,6 @@ class Disk:
                 self._token.run_sync_soon(done, error)
 
         self._writer.submit(changes, finished)
-
-    def commit_here(self, changes: tuple[Change, ...]) -> bool:
-        """Commit in trio's thread if the disk is fast. Returns whether it did. Raises StoreError."""
-        return self._writer.commit_here(changes)
 
     async def commit(self, changes: tuple[Change, ...]) -> None:
         """Commit, and return when the changes are durable. Raises StoreError."""

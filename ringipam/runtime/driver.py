@@ -5,10 +5,10 @@ from __future__ import annotations
 import logging
 import math
 from collections.abc import Iterator
-from dataclasses import dataclass
 from typing import assert_never
 
 import trio
+from msgspec import Struct
 
 from ringipam.core.events import (
     Asked,
@@ -25,7 +25,7 @@ from ringipam.core.events import (
     Reply,
     Send,
 )
-from ringipam.core.outbox import Outbox, Visible
+from ringipam.core.outbox import Outbox
 from ringipam.core.peer import Peer
 from ringipam.errors import NotReadyError, PeerError, RingIpamError, StoreError
 from ringipam.runtime.clock import Clock
@@ -42,10 +42,7 @@ logger = logging.getLogger("ringipam")
 LEVELS = logging.getLevelNamesMapping()
 
 
-@dataclass(slots=True, eq=False)
-class _PendingRequest:
-    """A pending request."""
-
+class _PendingRequest(Struct):
     task: trio.lowlevel.Task | None = None
     decided: bool = False
     """Whether the core has answered. The answer may still be waiting for the disk."""
@@ -225,37 +222,32 @@ class Driver:
 
     def _show(self) -> None:
         for effect in self._outbox.visible():
-            self._carry_out(effect)
-
-    def _carry_out(self, effect: Visible) -> None:
-        match effect:
-            case Send(link, message):
-                self._carrier.send(link, message)
-            case Reply(request, answer):
-                self._answer(request, answer)
-            case Dial(address):
-                self._carrier.dial(address)
-            case Close(link, reason):
-                self._carrier.close(link, reason)
-            case Log(level, text, peer, kind):
-                self._log.log(LEVELS[level.upper()], "%s", text, extra={"peer": peer, "kind": kind})
-            case LeaseEnded(lease, until_ms):
-                self._past.add(lease, until_ms)
-            case FindPastLeases():
-                self._lookups.send_nowait(effect)
-            case Rebuild():
-                self.restarts = True
-                self.fail(StoreError("this host is becoming a new peer: try again"))
-            case _:
-                assert_never(effect)
+            match effect:
+                case Send(link, message):
+                    self._carrier.send(link, message)
+                case Reply(request, answer):
+                    self._answer(request, answer)
+                case Dial(address):
+                    self._carrier.dial(address)
+                case Close(link, reason):
+                    self._carrier.close(link, reason)
+                case Log(level, text, peer, kind):
+                    self._log.log(LEVELS[level.upper()], "%s", text, extra={"peer": peer, "kind": kind})
+                case LeaseEnded(lease, until_ms):
+                    self._past.add(lease, until_ms)
+                case FindPastLeases():
+                    self._lookups.send_nowait(effect)
+                case Rebuild():
+                    self.restarts = True
+                    self.fail(StoreError("this host is becoming a new peer: try again"))
+                case _:
+                    assert_never(effect)
 
     def _answer(self, request: int, answer: Answer) -> None:
-        question = self._questions.pop(request, None)
-        if question is None:  # the request was withdrawn
-            return
-        question.answer = answer
-        question.answered = True
-        question.wake()
+        if question := self._questions.pop(request, None):  # otherwise the request was withdrawn
+            question.answer = answer
+            question.answered = True
+            question.wake()
 
     def _withdraw(self, request: int) -> trio.lowlevel.Abort:
         if self._questions[request].decided:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from ringipam.address import Cidr
 from ringipam.config import Config, format_endpoint, is_loopback, parse_endpoint, parse_init, peer_endpoint
 from ringipam.core.durable import Change, PutMeta, Stored
 from ringipam.core.ranges import NOT_ADDED
@@ -25,17 +24,15 @@ def initial_changes(config: Config, stored: Stored, random_bits: Callable[[int],
     """
     peer = stored.meta.get("peer")
     if peer is None:
-        uid = f"{random_bits(UID_BITS):0{UID_BITS // 4}x}"
-        return (PutMeta("peer", f"{config.name}.{uid}"),)
+        return (PutMeta("peer", f"{config.name}.{random_bits(UID_BITS):0{UID_BITS // 4}x}"),)
     if (owner := name_of(peer)) != config.name:
         raise StoreError(
             f"the data in {config.data_dir} belongs to {owner}, not to {config.name}: if it is a copy of {owner}'s,"
             f" move it away and start again; if this host was called {owner} before, start with --name {owner}"
         )
-    known = [Cidr(*found) for found in sorted(stored.ranges.items())]
-    wanted = [str(one) for one in config.ranges if one not in known and str(one) != stored.meta.get(NOT_ADDED)]
-    unknown = wanted if "cluster" in stored.meta else []
-    if unknown:
+    known = stored.cidrs
+    unknown = [str(one) for one in config.ranges if one not in known and str(one) != stored.meta.get(NOT_ADDED)]
+    if unknown and "cluster" in stored.meta:
         raise StoreError(
             f"the ring of this host manages {', '.join(map(str, known))}, not {', '.join(unknown)}: start"
             " without that --iprange. `ringipam range add` gives it to all hosts, if it is no mistake. Only if nothing"
@@ -46,6 +43,7 @@ def initial_changes(config: Config, stored: Stored, random_bits: Callable[[int],
 
 def settings(config: Config, stored: Stored, bound_to: tuple[str, int], machine: str = "") -> Settings:
     """Return the settings of the peer. `bound_to` is the address at which it listens."""
+    quarantine_ms = round(config.quarantine_s * 1000)
     return Settings(
         peer=stored.meta["peer"],
         ranges=config.ranges,
@@ -55,8 +53,8 @@ def settings(config: Config, stored: Stored, bound_to: tuple[str, int], machine:
         dial=tuple(peer_endpoint(peer) for peer in config.peers),
         excluded=config.excluded,
         tags=config.tags,
-        quarantine_ms=round(config.quarantine_s * 1000),
-        strict_rest_ms=max(STRICT_REST_MS, round(config.quarantine_s * 1000)),
+        quarantine_ms=quarantine_ms,
+        strict_rest_ms=max(STRICT_REST_MS, quarantine_ms),
         older_ring_ms=0 if is_loopback(parse_endpoint(config.listen_on)[0]) else OLDER_RING_MS,
         verify=config.on_restart == "verify",
         copies=config.copies,

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import math
 import ssl
-from collections import deque
 from collections.abc import Callable
 
 import trio
@@ -45,7 +44,7 @@ class Link:
         self._host = host
         self._dialled = dialled
         self._deliver = deliver
-        self._queue: deque[bytes] = deque()
+        self._queue: list[bytes] = []
         self._queue_bytes = 0  # includes data that is being sent
         self._wake = trio.Event()
         self._reason: str | None = None  # why the link ends, once it is ending
@@ -130,7 +129,7 @@ class Link:
         while (size := _frame_size(buffer)) is not None and self._reason is None:
             payload = bytes(buffer[HEADER_BYTES:size])
             del buffer[:size]
-            self._received(self._event(payload))
+            self._received(payload)
             # The pause for one frame is too short for the sender's kernel to time out.
             pause_s = max(self._frames.spend(1), self._bytes.spend(size))
             if pause_s:
@@ -138,23 +137,21 @@ class Link:
             elif len(buffer) >= HEADER_BYTES:
                 await trio.lowlevel.checkpoint()
 
-    def _event(self, payload: bytes) -> Received | NotUnderstood:
-        """Decode a frame. Raises PeerError.
+    def _received(self, payload: bytes) -> None:
+        """Decode and deliver a frame. Raises PeerError.
 
         Only the first frame must be of a known kind. The core decides about unknown kinds in later frames.
         """
         try:
-            return Received(self.number, decode(payload))
+            event: LinkEvent = Received(self.number, decode(payload))
         except UnknownKindError as error:
             if self._first_frame is not None:
                 raise
-            return NotUnderstood(self.number, error.kind)
-
-    def _received(self, event: Received | NotUnderstood) -> None:
+            event = NotUnderstood(self.number, error.kind)
         if self._first_frame is not None:
             self._scope.deadline = math.inf
-            first_frame, self._first_frame = self._first_frame, None
-            first_frame()
+            self._first_frame()
+            self._first_frame = None
             if not self._dialled:
                 self._deliver(LinkUp(self.number, "", self._host))
         self._deliver(event)
@@ -187,7 +184,7 @@ def _frame_size(buffer: bytearray) -> int | None:
     """Return the size of the first frame with its header, or None if it is incomplete. Raises PeerError."""
     if len(buffer) < HEADER_BYTES:
         return None
-    if bytes(buffer[:2]) in TLS_RECORDS:
+    if buffer.startswith(TLS_RECORDS):
         raise PeerError("it uses TLS, but this node has no credentials")
     size = HEADER_BYTES + frame_length(bytes(buffer[:HEADER_BYTES]))
     return size if len(buffer) >= size else None

@@ -5,8 +5,10 @@ The files are not part of the database, so that a release does not wait for them
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from contextlib import suppress
 from datetime import UTC, datetime, timedelta
+from itertools import islice
 from mmap import ACCESS_READ, mmap
 from pathlib import Path
 from typing import BinaryIO
@@ -54,7 +56,7 @@ class PastLeases:
 
     def _delete_old(self, oldest: str) -> None:
         size = FILE_SIZE_MAX  # of the next file
-        for path in sorted(self._directory.glob("*.tsv"), reverse=True):
+        for path in self._newest_first():
             size += path.stat().st_size
             if path.stem < oldest or size > SIZE_MAX:
                 path.unlink()
@@ -78,27 +80,24 @@ class PastLeases:
     async def find(self, address: int) -> tuple[PastLease, ...]:
         """Return who had an address, newest first. That takes up to 0.1 s, so it uses a thread."""
         self._flush()
-        return await trio.to_thread.run_sync(self._find, address, abandon_on_cancel=True)
+        newest = islice(self._find(f"{address_text(address)}\t".encode()), FOUND_MAX)
+        return await trio.to_thread.run_sync(lambda: tuple(newest), abandon_on_cancel=True)
 
-    def _find(self, address: int) -> tuple[PastLease, ...]:
-        found: list[PastLease] = []
-        for path in sorted(self._directory.glob("*.tsv"), reverse=True):
-            with suppress(OSError, ValueError):  # deleted meanwhile, or empty
-                found += _search(path, f"{address_text(address)}\t".encode())
-            if len(found) >= FOUND_MAX:
-                break
-        return tuple(found[:FOUND_MAX])
+    def _find(self, start: bytes) -> Iterator[PastLease]:
+        """Yield the lines that begin with `start`, the last one first."""
+        for path in self._newest_first():
+            # The file may be deleted meanwhile, or empty.
+            with (
+                suppress(OSError, ValueError),
+                path.open("rb") as file,
+                mmap(file.fileno(), 0, access=ACCESS_READ) as data,
+            ):
+                at = len(data)
+                while (at := data.rfind(start, 0, at)) >= 0:
+                    if at == 0 or data[at - 1] == ord("\n"):
+                        fields = data[at : data.find(b"\n", at)].decode(errors="replace").split("\t")
+                        if len(fields) == FIELDS:  # otherwise a crash or a full disk cut it off
+                            yield PastLease(*fields[1:])
 
-
-def _search(path: Path, start: bytes) -> list[PastLease]:
-    """Return the lines that begin with `start`, the last one first."""
-    found: list[PastLease] = []
-    with path.open("rb") as file, mmap(file.fileno(), 0, access=ACCESS_READ) as data:
-        at = data.rfind(start)
-        while at >= 0 and len(found) < FOUND_MAX:
-            if at == 0 or data[at - 1] == ord("\n"):
-                fields = data[at : data.find(b"\n", at)].decode(errors="replace").split("\t")
-                if len(fields) == FIELDS:  # otherwise a crash or a full disk cut it off
-                    found.append(PastLease(*fields[1:]))
-            at = data.rfind(start, 0, at)
-    return found
+    def _newest_first(self) -> list[Path]:
+        return sorted(self._directory.glob("*.tsv"), reverse=True)

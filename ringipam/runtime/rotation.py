@@ -17,8 +17,6 @@ CHECK_INTERVAL_S = 2.0
 
 logger = logging.getLogger("ringipam")
 
-Stamp = tuple[tuple[int, int, int] | None, ...]
-
 
 class ReloadedFiles(Generic[T]):
     """A value made from files, and made again when they change. If that fails, the previous value stays in use."""
@@ -28,14 +26,14 @@ class ReloadedFiles(Generic[T]):
         self._what = what
         self._files = files
         self._make = make
-        self._taken = self._seen = self._stamp()  # before the files are read, so that no change is missed
+        self._taken = self._seen = list(map(_stamp, files))  # before they are read, so that no change is missed
         self.current = make(False)
         self.problem = ""
         """Why the present files are not in use; "" if they are."""
 
     async def look(self, in_thread: InThread) -> None:
         """Check the files, and load a change once it is complete, as writing several files takes a moment."""
-        before, self._seen = self._seen, self._stamp()
+        before, self._seen = self._seen, list(map(_stamp, self._files))
         if self._taken == self._seen or before != self._seen:
             return
         self._taken = self._seen
@@ -47,9 +45,6 @@ class ReloadedFiles(Generic[T]):
         else:
             self.problem = ""
             logger.info("%s changed and are in use for new connections", self._what)
-
-    def _stamp(self) -> Stamp:
-        return tuple(_stamp(file) for file in self._files)
 
 
 def _stamp(file: Path) -> tuple[int, int, int] | None:

@@ -14,6 +14,8 @@ from __future__ import annotations
 
 import hashlib
 import ssl
+from collections.abc import Iterator
+from contextlib import suppress
 from datetime import UTC, datetime
 from pathlib import Path
 
@@ -58,26 +60,22 @@ def contexts(config: Config) -> Contexts | None:
         return _from_passwords(_passwords(config.password_file), config.name, config.data_dir / "tls")
     if config.ca is not None and config.cert is not None and config.key is not None:
         ca = read_text(config.ca, "--ca")
-        for path, option in ((config.cert, "--cert"), (config.key, "--key")):
-            read_text(path, option)
+        read_text(config.cert, "--cert")
+        read_text(config.key, "--key")
         return _contexts(ca, f"--ca {config.ca}", config.cert, config.key)
     return None
 
 
-def validities(config: Config) -> list[Validity]:
-    """Return the validity of the operator's own certificates. Derived ones do not expire.
+def validities(config: Config) -> Iterator[Validity]:
+    """Yield the validity of the operator's own certificates. Derived ones do not expire.
 
     Raises RequestError if a file cannot be read.
     """
-    found: list[Validity] = []
     for path, option in ((config.ca, "--ca"), (config.cert, "--cert")):
         if path is not None:
-            found += [
-                (f"the certificate {certificate.subject.rfc4514_string()} in {option} {path}", begin, end)
-                for certificate in _certificates(read_text(path, option))
-                for begin, end in [(certificate.not_valid_before_utc, certificate.not_valid_after_utc)]
-            ]
-    return found
+            for one in _certificates(read_text(path, option)):
+                what = f"the certificate {one.subject.rfc4514_string()} in {option} {path}"
+                yield what, one.not_valid_before_utc, one.not_valid_after_utc
 
 
 def _certificates(pem: str) -> list[x509.Certificate]:
@@ -94,10 +92,8 @@ def refusal_reason(pair: Contexts) -> str | None:
     client = pair[1].wrap_bio(outgoing, incoming)
     try:
         for side in (client, server, client, server):
-            try:
+            with suppress(ssl.SSLWantReadError):
                 side.do_handshake()
-            except ssl.SSLWantReadError:
-                continue
     except ssl.SSLError as error:
         return explain(error)
     return None
@@ -181,7 +177,10 @@ def _from_passwords(passwords: list[bytes], name: str, directory: Path) -> Conte
     path = directory / "node.pem"
     if not (path.exists() and _is_valid(cas[0], path)):
         try:
-            _keep(path, _issue(name, keys[0]))
+            directory.mkdir(mode=0o700, parents=True, exist_ok=True)
+            directory.chmod(0o700)
+            # Certificate and key are one file, so that a crash cannot leave a pair that does not match.
+            replace_file(path, _issue(name, keys[0]))
         except OSError as error:
             raise StoreError(f"cannot keep a certificate in {directory}: {error.strerror}") from None
     return _contexts("".join(cas), "the password", path, path)
@@ -257,10 +256,3 @@ def _key_usage(*, signs_certificates: bool) -> x509.KeyUsage:
         encipher_only=False,
         decipher_only=False,
     )
-
-
-def _keep(path: Path, pem: bytes) -> None:
-    """Save the certificate and its key in one file, so that a crash cannot leave a pair that does not match."""
-    path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
-    path.parent.chmod(0o700)
-    replace_file(path, pem)

@@ -36,8 +36,7 @@ async def open_listeners(endpoint: str) -> list[trio.SocketListener]:
     try:
         listeners = await trio.open_tcp_listeners(port, host=host or None)
     except (OSError, ValueError) as error:  # ValueError: an invalid host name
-        why = _first_error_text(error)
-        raise RequestError(f"cannot listen on {endpoint}: {why}") from None
+        raise RequestError(f"cannot listen on {endpoint}: {_first_error_text(error)}") from None
     for listener in listeners:
         # This counts for both directions of each accepted connection.
         listener.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_MAXSEG, SEGMENT_MAX)
@@ -103,10 +102,10 @@ class Transport:
 
     async def flush(self, reason: str) -> None:
         """Close all links like `close`, and wait until they have ended."""
-        links = list(self._links.values())
-        for link in links:
+        closed = set(self._links)
+        for link in self._links.values():
             link.close(reason)
-        while any(self._links.get(link.number) is link for link in links):
+        while not closed.isdisjoint(self._links):
             await trio.sleep(FLUSH_LOOK_S)
 
     # ── accepting ────────────────────────────────────────────────────────────────────────────────
@@ -149,12 +148,10 @@ class Transport:
     async def _secure(self, stream: trio.SocketStream, *, server: bool) -> trio.abc.Stream:
         """Start TLS on `stream` if there are credentials. Raises PeerError."""
         _enable_keepalive(stream.socket)
-        contexts = self._credentials()
-        if contexts is None:
+        if (contexts := self._credentials()) is None:
             return stream
-        context = contexts[0 if server else 1]
         # Frames have a length, so TLS does not need to mark the end of the connection.
-        secured = trio.SSLStream(stream, context, server_side=server, https_compatible=True)
+        secured = trio.SSLStream(stream, contexts[0 if server else 1], server_side=server, https_compatible=True)
         try:
             with trio.fail_after(HANDSHAKE_S):
                 await secured.do_handshake()
