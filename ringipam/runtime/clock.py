@@ -9,7 +9,7 @@ import trio
 
 
 def suspended_s() -> float:
-    """Return for how long the machine was suspended since its boot.
+    """Return for how long the host was suspended since its boot.
 
     If the process is interrupted between the two readings, the result is too small, never too large.
     """
@@ -20,7 +20,7 @@ class Clock:
     """A clock that never goes back while the process runs, even if the host's clock is set back.
 
     It starts from the wall clock because rest periods outlive a restart. The clocks of two hosts are never compared. It
-    follows trio's clock, so it must be created inside `trio.run`, but also counts the time in which the machine was
+    follows trio's clock, so it must be created inside `trio.run`, but also counts the time in which the host was
     suspended: other hosts have counted it, too (safety.md V2).
     """
 

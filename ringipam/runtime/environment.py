@@ -1,4 +1,4 @@
-"""The parts of the process and the machine that a node uses, so that tests can replace them."""
+"""The parts of the process and the host that a node uses, so that tests can replace them."""
 
 from __future__ import annotations
 
@@ -10,8 +10,8 @@ from typing import Protocol, TypeVar, TypeVarTuple
 
 import trio
 
+from ringipam.runtime.boot_id import boot_id
 from ringipam.runtime.clock import suspended_s
-from ringipam.runtime.machine import boot_id
 from ringipam.store.store import Store
 from ringipam.store.writer import Writer
 
@@ -36,7 +36,6 @@ class Environment:
     suspended_s: Callable[[], float] = suspended_s
     random_bits: Callable[[int], int] = secrets.randbits
     in_thread: InThread = trio.to_thread.run_sync
-    machine: Callable[[], str] = boot_id
-    """Identifies this machine since its last boot."""
+    boot_id: Callable[[], str] = boot_id
     store_type: type[Store] = Store
     writer_type: Callable[[Store], Writer] = Writer

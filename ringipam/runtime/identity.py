@@ -41,7 +41,7 @@ def initial_changes(config: Config, stored: Stored, random_bits: Callable[[int],
     return ()
 
 
-def settings(config: Config, stored: Stored, bound_to: tuple[str, int], machine: str = "") -> Settings:
+def settings(config: Config, stored: Stored, bound_to: tuple[str, int], boot_id: str = "") -> Settings:
     """Return the settings of the peer. `bound_to` is the address at which it listens."""
     quarantine_ms = round(config.quarantine_s * 1000)
     return Settings(
@@ -59,7 +59,7 @@ def settings(config: Config, stored: Stored, bound_to: tuple[str, int], machine:
         verify=config.on_restart == "verify",
         copies=config.copies,
         routes=config.routes or "off",
-        machine=machine,
+        machine=boot_id,
     )
 
 

@@ -230,7 +230,7 @@ class Node(DualStack):
         self._log.error("refusing requests until the disk works again: %s", failure.message)
 
     def _settings(self, stored: Stored) -> Settings:
-        return settings(self.config, stored, bound_to(self._listeners[0]), self._environment.machine())
+        return settings(self.config, stored, bound_to(self._listeners[0]), self._environment.boot_id())
 
     async def _read_only(self, stored: Stored, failure: StoreError) -> ReadOnlyView:
         """Return the view to show until the disk works again.

@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from ipaddress import IPv6Address
 from pathlib import Path
 
-from ringipam.runtime.machine import BOOT_ID, boot_id
+from ringipam.runtime.boot_id import BOOT_ID, boot_id
 
 PROC = Path("/proc")
 QUICK = ("/proc/", "/run/", "/var/run/")

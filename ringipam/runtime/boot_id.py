@@ -1,4 +1,4 @@
-"""Identifies the machine since its last boot. Containers that were started before that are gone."""
+"""Reads the boot id, which changes at each boot of the host. Containers of an earlier boot are gone."""
 
 from __future__ import annotations
 
