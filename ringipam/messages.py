@@ -404,7 +404,7 @@ class CopyLeases(Struct, frozen=True, gc=False):
     commit: int
     """The number of the sender's last commit, which shows which of two replicas is newer."""
     machine: str
-    """The sender's machine since its last boot (`Settings.machine`)."""
+    """The sender's boot id (`Settings.boot_id`)."""
     leases: tuple[Lease, ...]
     """New and changed leases."""
     ended: tuple[str, ...]

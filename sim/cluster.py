@@ -215,7 +215,7 @@ class World:
             original.settings,
             address=f"{name}:6783",
             dial=(*original.settings.dial, original.settings.address),
-            machine=name,
+            boot_id=name,
         )
         host = self.hosts[name] = Host(self, settings, self.stream(name), name)
         host.disk.durable = original.disk.read()
@@ -268,7 +268,7 @@ class World:
             housekeeping_ms=self.housekeeping_ms,
             older_ring_ms=self._older_ring_ms,
             copies=self.copies,
-            machine=name,
+            boot_id=name,
         )
 
     @staticmethod

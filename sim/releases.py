@@ -41,6 +41,9 @@ upgraded. A simulated disk always holds today's `Stored`, in which new tables ar
 migration also changes stored data, `upgrade` in sim/faults/processes.py must change the disk in the same way.
 """
 
+FORMER_NAMES = {"boot_id": "machine"}
+"""What fields were called in a release."""
+
 IMPORT = re.compile(rb"^(\s*(?:from|import) )ringipam\b", re.MULTILINE)
 
 
@@ -205,13 +208,14 @@ class _Translator:
             return lambda value: target[value.name]
         if issubclass(kind, Exception):
             return lambda error: target(error.message, **self(dict(error.details)))
-        known = [name for name in _names(kind) if name in _names(target)]
+        theirs = _names(target)
+        known = {name: to for name in _names(kind) for to in (FORMER_NAMES.get(name, name), name) if to in theirs}
         whole = len(known) == len(_names(kind))
 
         def translate(value: Any) -> Any:
             if not whole and kind(**{name: getattr(value, name) for name in known}) != value:
                 raise NotKnownError(f"{self._package} does not know all of this: {value}")
-            return target(**{name: self(getattr(value, name)) for name in known})
+            return target(**{to: self(getattr(value, name)) for name, to in known.items()})
 
         return translate
 

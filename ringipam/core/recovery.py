@@ -104,7 +104,7 @@ class Recovery(Part):
                 if self.effects.now < (self._hold_until_ms or 0):
                     return  # the links of its former process may be about to end
                 continue
-            elsewhere = replica is not None and (not replica.machine or replica.machine != self.settings.machine)
+            elsewhere = replica is not None and (not replica.machine or replica.machine != self.settings.boot_id)
             if elsewhere or (replica is None and peer != self.me and not found.waiting):
                 self._settled.add(peer)
                 self._timer.within()

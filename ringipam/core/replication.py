@@ -230,7 +230,7 @@ class Replication(Part):
         ended = tuple(number for number, lease in found.items() if lease is None)
         commit = self.history.commits.number
         current = copy.sent_all = copy.dated and not copy.changed
-        self._ask(peer, lambda number: CopyLeases(number, commit, self.settings.machine, leases, ended, current))
+        self._ask(peer, lambda number: CopyLeases(number, commit, self.settings.boot_id, leases, ended, current))
 
     def _ask(self, peer: str, question: Callable[[int], Body]) -> None:
         copy = self._copies[peer]

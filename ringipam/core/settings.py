@@ -51,8 +51,8 @@ class Settings:
     """How many other hosts have a replica of this host's leases."""
     routes: str = "off"
     """For `status`: `direct` or `export` if this host keeps routes."""
-    machine: str = ""
-    """Identifies this machine since its last boot. Containers that were started since then may still be running."""
+    boot_id: str = ""
+    """Identifies the last boot of this host. Containers that were started since then may still be running."""
 
     probe_ms: int = 1_000
     """The protocol period of SWIM, in which one member is probed."""

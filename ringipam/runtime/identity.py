@@ -59,7 +59,7 @@ def settings(config: Config, stored: Stored, bound_to: tuple[str, int], boot_id:
         verify=config.on_restart == "verify",
         copies=config.copies,
         routes=config.routes or "off",
-        machine=boot_id,
+        boot_id=boot_id,
     )
 
 

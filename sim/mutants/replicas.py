@@ -23,7 +23,7 @@ MUTANTS = (
     _mutant(
         "restores-from-anywhere",
         "A host takes over the leases of a host with its name on another machine.",
-        Edit(Recovery._found, " or replica.machine != self.settings.machine", ""),
+        Edit(Recovery._found, " or replica.machine != self.settings.boot_id", ""),
     ),
     _mutant(
         "restores-what-others-own",

@@ -78,7 +78,7 @@ def test_a_clone_that_is_running_is_not_taken_for_a_former_self() -> None:
     [lease] = allocate(world, "h2", ["on-both"])
     world.run_for(SOON_MS)
     clone = world.copy_host(world.hosts["h2"], "clone")
-    clone.settings = replace(clone.settings, machine="h2")  # it is the same boot
+    clone.settings = replace(clone.settings, boot_id="h2")  # it is the same boot
     for one, other in (("h2", "clone"), ("h2", "h3"), ("h2", "h4"), ("clone", "h1"), ("clone", "h4")):
         world.cut(one, other)
     clone.start()
@@ -236,7 +236,7 @@ def test_after_a_lost_disk_and_a_reboot_addresses_can_be_claimed_again_once_the_
     assert isinstance(block, Leased)
     world.crash("h2")
     world.lose_disk(host, parse_init("observer", ("h1:6783",)))
-    host.settings = replace(host.settings, machine="another boot")
+    host.settings = replace(host.settings, boot_id="another boot")
     world.restart("h2")
     world.run_for(30_000)
 

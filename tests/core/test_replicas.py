@@ -413,7 +413,7 @@ def test_a_host_with_an_old_disk_does_not_change_the_copies_of_its_newer_leases(
 
     world.crash("h2")
     world.went_back(host, earlier, "its disk was put back")
-    host.settings = replace(host.settings, machine="the next boot")  # so it stays fenced
+    host.settings = replace(host.settings, boot_id="the next boot")  # so it stays fenced
     world.restart("h2")
     world.run_for(10_000)
 
@@ -480,7 +480,7 @@ def test_leases_of_another_machine_or_an_earlier_boot_are_not_restored() -> None
 
     world.crash("h2")
     world.lose_disk(host, parse_init("observer", host.settings.dial))
-    host.settings = replace(host.settings, machine="the next boot")
+    host.settings = replace(host.settings, boot_id="the next boot")
     world.restart("h2")
     [other] = allocate(world, "h2", ["a"])
 
