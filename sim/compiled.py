@@ -13,12 +13,12 @@ from pathlib import Path
 from ringipam.errors import RequestError
 
 ROOT = Path(__file__).parents[1]
-SINGLE = ("ringipam/claim.py", "ringipam/address.py", "ringipam/messages.py", "ringipam/lease.py")
+SINGLE = ("ringipam/address.py", "ringipam/lease.py", "ringipam/core/wire/kinds.py")
+"""Modules with messages are left out: their encoding follows from annotations, which mypyc erases."""
 PACKAGES = (
     "ringipam/ring",
     "ringipam/gossip",
     "ringipam/core",
-    "ringipam/codec",
     "sim/checkers",
     "sim/faults",
 )

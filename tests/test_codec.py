@@ -3,52 +3,116 @@
 from __future__ import annotations
 
 import ipaddress
+import subprocess
+import sys
 import tracemalloc
 from collections.abc import Callable, Sequence
 from datetime import UTC, datetime, timedelta
-from typing import Any, get_args
+from typing import Annotated, Any, get_args
 
 import msgpack
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
+from msgspec import Struct
 
-from ringipam import beats, codec, messages
 from ringipam.address import IPV4, IPV4_END, Cidr, Range, enclosing, parse_address
-from ringipam.beats import Ballot
-from ringipam.claim import NOBODY, Claim, Segment
-from ringipam.codec import FRAME_BYTES_MAX, decode, encode, frame, frame_length
-from ringipam.errors import PeerError
-from ringipam.lease import Lease
-from ringipam.messages import (
-    Denial,
-    Envelope,
+from ringipam.core.wire import fields, limits
+from ringipam.core.wire.claims import NOBODY, Claim, Segment
+from ringipam.core.wire.codec import decode, encode, frame, frame_length
+from ringipam.core.wire.election import (
+    Accept,
+    Accepted,
+    Ballot,
     FirstRing,
-    Health,
-    Hello,
-    LeasePage,
-    Member,
-    Message,
-    Ping,
-    Position,
+    Prepare,
     Promise,
-    RangeFingerprint,
-    Ranges,
-    Refused,
-    Registration,
-    Rest,
-    Rumour,
-    Standing,
+    Rejected,
     StartElection,
     Terms,
 )
+from ringipam.core.wire.fields import NUMBERS, Body, Count, kind_of
+from ringipam.core.wire.gossip import (
+    Compare,
+    CompareMembers,
+    CompareRegister,
+    Digest,
+    DocumentVersion,
+    Members,
+    Offer,
+    RangeFingerprint,
+    Ranges,
+    Rumour,
+    Seen,
+    Want,
+)
+from ringipam.core.wire.leases import (
+    AddressFound,
+    AddressQuery,
+    ChangeLasting,
+    CompareReplica,
+    CopyLeases,
+    DropReplica,
+    FindReplicas,
+    LastingAnswer,
+    LeasePage,
+    LeaseQuery,
+    LeaseSpan,
+    PastLease,
+    Registration,
+    ReplicaDiffers,
+    ReplicaInfo,
+    ReplicaQuery,
+    ReplicasFound,
+    ReplicaStored,
+    StoreLasting,
+)
+from ringipam.core.wire.limits import FRAME_BYTES_MAX
+from ringipam.core.wire.links import DuplicateIdentity, Envelope, Hello, Message, Position, Recall, RecallQuery, Refused
+from ringipam.core.wire.members import (
+    Ack,
+    AreaUsage,
+    Health,
+    Introduce,
+    Introduced,
+    Member,
+    Ping,
+    PingRequest,
+    Serving,
+    Standing,
+)
+from ringipam.core.wire.rounds import (
+    AskRemoval,
+    DenyRemoval,
+    LeaveConfirmed,
+    LeaveNotice,
+    PromiseRemoval,
+    QueryRound,
+    RangeStored,
+    RoundOver,
+)
+from ringipam.core.wire.space import Denial, Denied, Dispute, Disputed, Grant, Rest, SpaceRequest
+from ringipam.errors import PeerError
+from ringipam.features.virtual.messages import (
+    SUPPORT_MS,
+    AskVote,
+    Beat,
+    GiveUp,
+    HandOver,
+    Neighbours,
+    NewerVoters,
+    Support,
+    Vote,
+    VoterSet,
+)
+from ringipam.lease import Lease
 from ringipam.verbs import Neighbour
 
 # ── messages of correct peers ─────────────────────────────────────────────────────────────────────
 
-counts = st.integers(0, codec.COUNT_MAX)
-numbers = st.integers(0, codec.RANDOM_MAX)
-widths = st.one_of(st.integers(0, 1 << 33), st.integers(0, codec.ADDRESS_MAX))
+counts = st.integers(0, limits.COUNT_MAX)
+numbers = st.integers(0, limits.RANDOM_MAX)
+widths = st.one_of(st.integers(0, 1 << 33), st.integers(0, limits.ADDRESS_MAX))
 names = st.from_regex(
     r"[A-Za-z0-9_]([A-Za-z0-9_.-]{0,61}[A-Za-z0-9_])?", fullmatch=True, alphabet=st.characters(codec="ascii")
 )
@@ -58,7 +122,7 @@ printable = st.characters(exclude_categories=["C", "Z"])
 printable_ascii = st.characters(min_codepoint=33, max_codepoint=126)
 ids = st.text(printable, min_size=1, max_size=256)
 words = st.text(printable, min_size=1, max_size=64)
-prose = st.text(printable | st.just(" "), max_size=codec.REASON_LENGTH_MAX)
+prose = st.text(printable | st.just(" "), max_size=limits.REASON_LENGTH_MAX)
 short_prose = st.text(printable | st.just(" "), max_size=300)
 endpoints = st.text(printable, max_size=300)
 digests = st.binary(max_size=32)
@@ -112,22 +176,22 @@ members = st.builds(
     st.sampled_from(Standing),
     positions,
     some(words),
-    some(st.builds(messages.AreaUsage, st.builds(Cidr, widths, st.integers(0, 128)), widths, widths, widths)),
+    some(st.builds(AreaUsage, st.builds(Cidr, widths, st.integers(0, 128)), widths, widths, widths)),
     some(widths),
     spans,
-    st.none() | st.builds(messages.Serving, some(words), some(words), some(short_prose)),
+    st.none() | st.builds(Serving, some(words), some(words), some(short_prose)),
 )
 documents = some(
     st.builds(
-        messages.DocumentVersion,
+        DocumentVersion,
         st.text(printable, max_size=80),
         counts,
         peer_ids,
         st.text(printable_ascii, max_size=100),
-        some(st.builds(messages.Seen, peer_ids, counts)),
+        some(st.builds(Seen, peer_ids, counts)),
     )
 )
-ballots = st.one_of(st.just(Ballot(0, "")), st.builds(Ballot, st.integers(1, codec.COUNT_MAX), peer_ids))
+ballots = st.one_of(st.just(Ballot(0, "")), st.builds(Ballot, st.integers(1, limits.COUNT_MAX), peer_ids))
 terms = st.builds(Terms, words, st.integers(0, 1000), some(peer_ids), ranges())
 foundings = st.builds(FirstRing, words, st.lists(peer_ids, min_size=1, max_size=4).map(tuple), ranges(1))
 labels = st.dictionaries(st.text(printable, max_size=8), st.text(printable, max_size=8), max_size=4)
@@ -157,7 +221,7 @@ changes = some(
         st.booleans(),
     )
 )
-lease_spans = st.builds(messages.LeaseSpan, lease_ids, lease_ids)
+lease_spans = st.builds(LeaseSpan, lease_ids, lease_ids)
 
 
 def _unzipped(pairs: tuple[tuple[Any, Any], ...]) -> tuple[tuple[Any, ...], tuple[Any, ...]]:
@@ -166,14 +230,14 @@ def _unzipped(pairs: tuple[tuple[Any, Any], ...]) -> tuple[tuple[Any, ...], tupl
 
 in_order = st.lists(widths, max_size=4).map(sorted).map(tuple)
 BODIES: dict[type, st.SearchStrategy[Any]] = {
-    messages.Prepare: st.builds(messages.Prepare, ballots, terms),
-    messages.Promise: st.builds(lambda ballot, pair: Promise(ballot, *pair), ballots, accepted),
-    messages.Accept: st.builds(messages.Accept, ballots, terms, foundings),
-    messages.Accepted: st.builds(messages.Accepted, ballots),
-    messages.Rejected: st.builds(messages.Rejected, ballots, st.none() | ballots, prose),
-    messages.StartElection: st.builds(messages.StartElection),
-    messages.SpaceRequest: extents(
-        lambda start, end, number, *rest: messages.SpaceRequest(number, start, end, *rest),
+    Prepare: st.builds(Prepare, ballots, terms),
+    Promise: st.builds(lambda ballot, pair: Promise(ballot, *pair), ballots, accepted),
+    Accept: st.builds(Accept, ballots, terms, foundings),
+    Accepted: st.builds(Accepted, ballots),
+    Rejected: st.builds(Rejected, ballots, st.none() | ballots, prose),
+    StartElection: st.builds(StartElection),
+    SpaceRequest: extents(
+        lambda start, end, number, *rest: SpaceRequest(number, start, end, *rest),
         counts,
         widths,
         st.booleans(),
@@ -181,88 +245,80 @@ BODIES: dict[type, st.SearchStrategy[Any]] = {
         counts,
         digests,
     ),
-    messages.Grant: st.builds(messages.Grant, counts, segments, some(extents(Rest, counts))),
-    messages.Denied: st.builds(messages.Denied, counts, st.sampled_from(Denial), st.just("") | ids, segments, widths),
-    messages.Introduce: st.builds(messages.Introduce, members),
-    messages.Introduced: st.builds(messages.Introduced, peer_ids),
-    messages.Ping: st.builds(messages.Ping, counts, positions),
-    messages.Ack: st.builds(messages.Ack, counts, positions),
-    messages.PingRequest: st.builds(messages.PingRequest, counts, peer_ids),
-    messages.Offer: st.builds(messages.Offer, some(numbers)),
-    messages.Want: st.builds(messages.Want, some(numbers)),
-    messages.Rumour: st.builds(messages.Rumour, numbers, segments, some(members), documents),
-    messages.Digest: st.builds(messages.Digest, digests, digests, digests, st.integers(0, 64), digests),
-    messages.Compare: st.builds(messages.Compare, digests, prints),
-    messages.Ranges: st.builds(messages.Ranges, segments, st.booleans()),
-    messages.Members: st.builds(messages.Members, some(members), spans, documents),
-    messages.CompareMembers: st.builds(messages.CompareMembers, digests, prints),
-    messages.LeaseQuery: st.builds(messages.LeaseQuery, counts, lease_ids),
-    messages.CopyLeases: st.builds(
-        messages.CopyLeases, counts, counts, words, some(leases()), some(lease_ids), st.booleans()
-    ),
-    messages.ReplicaStored: st.builds(messages.ReplicaStored, counts),
-    messages.CompareReplica: st.builds(
-        lambda number, pairs: messages.CompareReplica(number, *_unzipped(pairs)),
+    Grant: st.builds(Grant, counts, segments, some(extents(Rest, counts))),
+    Denied: st.builds(Denied, counts, st.sampled_from(Denial), st.just("") | ids, segments, widths),
+    Introduce: st.builds(Introduce, members),
+    Introduced: st.builds(Introduced, peer_ids),
+    Ping: st.builds(Ping, counts, positions),
+    Ack: st.builds(Ack, counts, positions),
+    PingRequest: st.builds(PingRequest, counts, peer_ids),
+    Offer: st.builds(Offer, some(numbers)),
+    Want: st.builds(Want, some(numbers)),
+    Rumour: st.builds(Rumour, numbers, segments, some(members), documents),
+    Digest: st.builds(Digest, digests, digests, digests, st.integers(0, 64), digests),
+    Compare: st.builds(Compare, digests, prints),
+    Ranges: st.builds(Ranges, segments, st.booleans()),
+    Members: st.builds(Members, some(members), spans, documents),
+    CompareMembers: st.builds(CompareMembers, digests, prints),
+    LeaseQuery: st.builds(LeaseQuery, counts, lease_ids),
+    CopyLeases: st.builds(CopyLeases, counts, counts, words, some(leases()), some(lease_ids), st.booleans()),
+    ReplicaStored: st.builds(ReplicaStored, counts),
+    CompareReplica: st.builds(
+        lambda number, pairs: CompareReplica(number, *_unzipped(pairs)),
         counts,
         some(st.tuples(lease_spans, digests)),
     ),
-    messages.ReplicaDiffers: st.builds(
-        lambda number, pairs: messages.ReplicaDiffers(number, *_unzipped(pairs)),
+    ReplicaDiffers: st.builds(
+        lambda number, pairs: ReplicaDiffers(number, *_unzipped(pairs)),
         counts,
         some(st.tuples(lease_spans, some(lease_ids))),
     ),
-    messages.DropReplica: st.builds(messages.DropReplica, counts),
-    messages.FindReplicas: st.builds(messages.FindReplicas, counts),
-    messages.ReplicasFound: st.builds(
-        messages.ReplicasFound,
+    DropReplica: st.builds(DropReplica, counts),
+    FindReplicas: st.builds(FindReplicas, counts),
+    ReplicasFound: st.builds(
+        ReplicasFound,
         counts,
-        some(st.builds(messages.ReplicaInfo, peer_ids, words, counts, counts, counts)),
+        some(st.builds(ReplicaInfo, peer_ids, words, counts, counts, counts)),
         some(peer_ids),
     ),
-    messages.StoreLasting: st.builds(messages.StoreLasting, counts, segments, changes),
-    messages.ChangeLasting: st.builds(messages.ChangeLasting, counts, widths, lease_ids, counts, st.booleans()),
-    messages.LastingAnswer: st.builds(messages.LastingAnswer, counts, st.booleans(), changes, prose),
-    messages.CompareRegister: st.builds(messages.CompareRegister, digests, prints),
-    messages.ReplicaQuery: st.builds(messages.ReplicaQuery, counts, peer_ids, lease_ids),
-    messages.AddressQuery: st.builds(messages.AddressQuery, counts, widths),
-    messages.AddressFound: st.builds(
-        messages.AddressFound,
+    StoreLasting: st.builds(StoreLasting, counts, segments, changes),
+    ChangeLasting: st.builds(ChangeLasting, counts, widths, lease_ids, counts, st.booleans()),
+    LastingAnswer: st.builds(LastingAnswer, counts, st.booleans(), changes, prose),
+    CompareRegister: st.builds(CompareRegister, digests, prints),
+    ReplicaQuery: st.builds(ReplicaQuery, counts, peer_ids, lease_ids),
+    AddressQuery: st.builds(AddressQuery, counts, widths),
+    AddressFound: st.builds(
+        AddressFound,
         counts,
         some(leases()),
-        some(st.builds(messages.PastLease, lease_ids, ids, words, words, words)),
+        some(st.builds(PastLease, lease_ids, ids, words, words, words)),
     ),
-    messages.LeasePage: st.builds(messages.LeasePage, counts, some(leases()), lease_ids),
-    messages.RecallQuery: st.builds(messages.RecallQuery),
-    messages.Recall: st.builds(messages.Recall, positions, st.booleans(), st.integers(0, 20_000)),
-    messages.DuplicateIdentity: st.builds(messages.DuplicateIdentity, words),
-    messages.AskRemoval: st.builds(
-        messages.AskRemoval, counts, some(peer_ids), st.booleans(), widths, widths, spans, digests, counts, digests
+    LeasePage: st.builds(LeasePage, counts, some(leases()), lease_ids),
+    RecallQuery: st.builds(RecallQuery),
+    Recall: st.builds(Recall, positions, st.booleans(), st.integers(0, 20_000)),
+    DuplicateIdentity: st.builds(DuplicateIdentity, words),
+    AskRemoval: st.builds(
+        AskRemoval, counts, some(peer_ids), st.booleans(), widths, widths, spans, digests, counts, digests
     ),
-    messages.PromiseRemoval: st.builds(
-        messages.PromiseRemoval, counts, widths, spans, segments, spans, some(peer_ids), spans, counts, changes
+    PromiseRemoval: st.builds(
+        PromiseRemoval, counts, widths, spans, segments, spans, some(peer_ids), spans, counts, changes
     ),
-    messages.DenyRemoval: st.builds(
-        messages.DenyRemoval, counts, counts, st.just("") | peer_ids, prose, some(peer_ids)
-    ),
-    messages.QueryRound: st.builds(messages.QueryRound, counts),
-    messages.RoundOver: st.builds(messages.RoundOver, counts, st.booleans(), some(peer_ids), ranges(), segments),
-    messages.RangeStored: st.builds(messages.RangeStored, counts),
-    messages.LeaveNotice: st.builds(messages.LeaveNotice, counts, members, segments),
-    messages.LeaveConfirmed: st.builds(
-        messages.LeaveConfirmed, counts, segments, st.booleans(), some(peer_ids), digests
-    ),
-    messages.Dispute: st.builds(messages.Dispute, counts, spans, st.just("") | peer_ids),
-    messages.Disputed: st.builds(messages.Disputed, counts),
-    beats.Beat: st.builds(beats.Beat, counts, counts, in_order, st.integers(0, beats.SUPPORT_MS)),
-    beats.Support: st.builds(beats.Support, counts, counts, in_order, counts),
-    beats.NewerVoters: st.builds(beats.NewerVoters, st.builds(beats.VoterSet, counts, some(peer_ids))),
-    beats.GiveUp: st.builds(beats.GiveUp, counts, in_order),
-    beats.Neighbours: st.builds(
-        beats.Neighbours, some(st.builds(Neighbour, widths, st.binary(min_size=6, max_size=6)))
-    ),
-    beats.HandOver: st.builds(beats.HandOver, some(words)),
-    beats.AskVote: st.builds(beats.AskVote, ballots, counts, some(peer_ids)),
-    beats.Vote: st.builds(beats.Vote, ballots, counts, ballots, ballots, some(peer_ids)),
+    DenyRemoval: st.builds(DenyRemoval, counts, counts, st.just("") | peer_ids, prose, some(peer_ids)),
+    QueryRound: st.builds(QueryRound, counts),
+    RoundOver: st.builds(RoundOver, counts, st.booleans(), some(peer_ids), ranges(), segments),
+    RangeStored: st.builds(RangeStored, counts),
+    LeaveNotice: st.builds(LeaveNotice, counts, members, segments),
+    LeaveConfirmed: st.builds(LeaveConfirmed, counts, segments, st.booleans(), some(peer_ids), digests),
+    Dispute: st.builds(Dispute, counts, spans, st.just("") | peer_ids),
+    Disputed: st.builds(Disputed, counts),
+    Beat: st.builds(Beat, counts, counts, in_order, st.integers(0, SUPPORT_MS)),
+    Support: st.builds(Support, counts, counts, in_order, counts),
+    NewerVoters: st.builds(NewerVoters, st.builds(VoterSet, counts, some(peer_ids))),
+    GiveUp: st.builds(GiveUp, counts, in_order),
+    Neighbours: st.builds(Neighbours, some(st.builds(Neighbour, widths, st.binary(min_size=6, max_size=6)))),
+    HandOver: st.builds(HandOver, some(words)),
+    AskVote: st.builds(AskVote, ballots, counts, some(peer_ids)),
+    Vote: st.builds(Vote, ballots, counts, ballots, ballots, some(peer_ids)),
 }
 
 
@@ -301,7 +357,7 @@ def packed(message: Message) -> Any:
 # ── round trips ───────────────────────────────────────────────────────────────────────────────────
 
 
-@pytest.mark.parametrize("kind", get_args(messages.Body), ids=lambda kind: kind.__name__)
+@pytest.mark.parametrize("kind", Body.__subclasses__(), ids=lambda kind: kind.__name__)
 @given(data=st.data())
 def test_every_kind_of_body_comes_back_equal(kind: type, data: st.DataObject) -> None:
     sent = data.draw(envelopes(BODIES[kind]))
@@ -309,7 +365,7 @@ def test_every_kind_of_body_comes_back_equal(kind: type, data: st.DataObject) ->
     assert decode(encode(sent)) == sent
 
 
-@pytest.mark.parametrize("kind", get_args(messages.Message), ids=lambda kind: kind.__name__)
+@pytest.mark.parametrize("kind", get_args(Message), ids=lambda kind: kind.__name__)
 @given(data=st.data())
 def test_every_kind_of_message_comes_back_equal(kind: type, data: st.DataObject) -> None:
     sent = data.draw(MESSAGES[kind])
@@ -328,9 +384,40 @@ def test_ranges_of_both_families_travel_to_their_very_end(start: int, end: int) 
 
 
 def test_numbers_of_kinds_are_never_reused() -> None:
-    numbers = [*codec.GREETINGS, *codec.BODIES]
+    numbers = sorted(NUMBERS.values())
 
     assert numbers == list(range(1, len(numbers) + 1))
+
+
+def test_a_second_message_with_one_number_fails() -> None:
+    class Second(Struct):
+        number: Count
+
+    with pytest.raises(TypeError, match="Second cannot be message 14: that is Ping"):
+        fields.message(14)(Second)
+
+
+@pytest.mark.parametrize("hint", [int, str, bytes, tuple[Count, ...], Annotated[tuple[int, ...], 8], int | None])
+def test_a_field_without_a_limit_fails(hint: object) -> None:
+    with pytest.raises(TypeError, match="needs a limit"):
+        kind_of(hint)
+
+
+def test_a_host_without_features_knows_all_other_messages_and_none_of_theirs() -> None:
+    program = """
+from ringipam.core.wire.codec import UnknownKindError, decode
+from ringipam.errors import PeerError
+for number in range(1, 128):
+    try:
+        decode(bytes([0x91, number]))
+    except UnknownKindError:
+        pass
+    except PeerError:
+        print(number)
+"""
+    known = subprocess.run([sys.executable, "-c", program], capture_output=True, check=True).stdout.split()
+
+    assert {*map(int, known)} == {number for kind, number in NUMBERS.items() if ".features." not in kind.__module__}
 
 
 def test_a_peer_id_stands_once_in_a_message_however_often_it_is_meant() -> None:
@@ -343,7 +430,7 @@ def test_a_peer_id_stands_once_in_a_message_however_often_it_is_meant() -> None:
 
 
 def test_a_reason_too_long_is_cut_rather_than_refused() -> None:
-    assert decode(encode(Refused("x" * 9_999))) == Refused("x" * codec.REASON_LENGTH_MAX)
+    assert decode(encode(Refused("x" * 9_999))) == Refused("x" * limits.REASON_LENGTH_MAX)
 
 
 def test_a_reason_that_quotes_control_characters_arrives() -> None:
@@ -443,33 +530,32 @@ def test_a_message_that_was_cut_is_refused(message: Message, data: st.DataObject
         decode(payload + b"\x00")
 
 
-NUMBERS = {kind.type: number for number, kind in (codec.GREETINGS | codec.BODIES).items()}
 PEERS = ["a.1", "b.2"]
 
 
 def with_body(
     kind: type | int,
-    *fields: object,
+    *values: object,
     peers: Sequence[str] = PEERS,
     ring_id: object = RING_ID,
     route: Sequence[object] = (),
 ) -> bytes:
     number = kind if isinstance(kind, int) else NUMBERS[kind]
-    return msgpack.packb([number, peers, ring_id, route, *fields])  # type: ignore[no-any-return]
+    return msgpack.packb([number, peers, ring_id, route, *values])  # type: ignore[no-any-return]
 
 
 def founded(members: list[int], ranges: list[list[int]]) -> bytes:
     """An `Accept` message with the first state of a ring."""
-    return with_body(messages.Accept, [3, 0], ["listed", 1, [0], [TEN]], ["c", members, ranges])
+    return with_body(Accept, [3, 0], ["listed", 1, [0], [TEN]], ["c", members, ranges])
 
 
 def compared(*prints: object) -> bytes:
-    return with_body(messages.Compare, b"", list(prints))
+    return with_body(Compare, b"", list(prints))
 
 
 def greeting(ranges: object, cluster: str = "c") -> bytes:
-    fields = [2, 2, 0, ranges, cluster, "h:1", 1, False, 1, "n"]
-    return msgpack.packb([NUMBERS[Hello], ["a.1"], *fields])  # type: ignore[no-any-return]
+    values = [2, 2, 0, ranges, cluster, "h:1", 1, False, 1, "n"]
+    return msgpack.packb([NUMBERS[Hello], ["a.1"], *values])  # type: ignore[no-any-return]
 
 
 def refusal(reason: object) -> bytes:
@@ -489,9 +575,9 @@ REFUSED = {
     "a number that is a float": with_body(Ping, 1.0, []),
     "a negative number": with_body(Ping, -1, []),
     "a number too large": with_body(Ping, (1 << 62) + 1, []),
-    "a missing element": with_body(messages.PingRequest, 1),
-    "a peer that is not in the table": with_body(messages.PingRequest, 1, 2),
-    "a peer before the table": with_body(messages.PingRequest, 1, -1),
+    "a missing element": with_body(PingRequest, 1),
+    "a peer that is not in the table": with_body(PingRequest, 1, 2),
+    "a peer before the table": with_body(PingRequest, 1, -1),
     "an empty range": with_body(Ranges, [[5, 0, *CLAIM]], True),
     "a range past the end of the address space": with_body(Ranges, [[(1 << 128).to_bytes(17, "big"), 1, *CLAIM]], True),
     "an address of too many bytes": with_body(Ranges, [[b"\x00" * 17 + b"\x05", 1, *CLAIM]], True),
@@ -500,10 +586,10 @@ REFUSED = {
     "an owner without a writer": with_body(Ranges, [[5, 1, 0, 1, 0, None]], True),
     "a claim with a stamp but without an owner": with_body(Ranges, [[5, 1, 0, 1, None, None]], True),
     "too many segments": with_body(Ranges, [[5, 1, *CLAIM]] * 20_001, True),
-    "too many members": with_body(messages.Members, [[0, "h:1", 1, 0, [], 0, [], [], []]] * 2_001, [], []),
-    "too many spans": with_body(messages.Members, [], [[0, 1]] * 1_001, []),
-    "an empty span": with_body(messages.Members, [], [[0, 0]], []),
-    "too many rumours": with_body(messages.Offer, [1] * 10_001),
+    "too many members": with_body(Members, [[0, "h:1", 1, 0, [], 0, [], [], []]] * 2_001, [], []),
+    "too many spans": with_body(Members, [], [[0, 1]] * 1_001, []),
+    "an empty span": with_body(Members, [], [[0, 0]], []),
+    "too many rumours": with_body(Offer, [1] * 10_001),
     "too many fingerprints": compared(bytes(4_004), *[0, 1] * 1_001),
     "fingerprints of no ranges": compared(bytes(8), 0, 1),
     "ranges without fingerprints": compared(bytes(4), 0, 1, 0, 1),
@@ -512,22 +598,20 @@ REFUSED = {
     "a fingerprint of an empty range": compared(bytes(8), 5, 1, 0, 0),
     "a fingerprint past the end of the address space": compared(bytes(4), (1 << 128).to_bytes(17, "big"), 1),
     "fingerprints that are a number": compared(4, 0, 1),
-    "nothing where fingerprints are": with_body(messages.Compare, b"", []),
-    "too many acceptors": with_body(messages.Prepare, [1, 0], ["listed", 1, [0] * 1_001, []]),
-    "a health nobody knows": with_body(messages.Members, [[0, "h:1", 1, 3, [], 0, [], [], [], [], [], []]], [], []),
-    "an endpoint too long": with_body(messages.Members, [[0, "h" * 301, 1, 0, [], 0, []]], [], []),
+    "nothing where fingerprints are": with_body(Compare, b"", []),
+    "too many acceptors": with_body(Prepare, [1, 0], ["listed", 1, [0] * 1_001, []]),
+    "a health nobody knows": with_body(Members, [[0, "h:1", 1, 3, [], 0, [], [], [], [], [], []]], [], []),
+    "an endpoint too long": with_body(Members, [[0, "h" * 301, 1, 0, [], 0, []]], [], []),
     "free addresses of too many ranges": with_body(
-        messages.Members, [[0, "h:1", 1, 0, [[i, 1] for i in range(65)], 0, [], [], [], [], [], []]], [], []
+        Members, [[0, "h:1", 1, 0, [[i, 1] for i in range(65)], 0, [], [], [], [], [], []]], [], []
     ),
     "free addresses of one range twice": with_body(
-        messages.Members, [[0, "h:1", 1, 0, [[5, 1], [5, 1]], 0, [], [], [], [], [], []]], [], []
+        Members, [[0, "h:1", 1, 0, [[5, 1], [5, 1]], 0, [], [], [], [], [], []]], [], []
     ),
-    "free addresses as one number": with_body(
-        messages.Members, [[0, "h:1", 1, 0, 9, 0, [], [], [], [], [], []]], [], []
-    ),
-    "a digest too long": with_body(messages.Digest, b"", b"x" * 33, b"", 1, b""),
-    "a digest that is text": with_body(messages.Digest, "", b"", b"", 1, b""),
-    "a ballot of nobody": with_body(messages.Accepted, [3, None]),
+    "free addresses as one number": with_body(Members, [[0, "h:1", 1, 0, 9, 0, [], [], [], [], [], []]], [], []),
+    "a digest too long": with_body(Digest, b"", b"x" * 33, b"", 1, b""),
+    "a digest that is text": with_body(Digest, "", b"", b"", 1, b""),
+    "a ballot of nobody": with_body(Accepted, [3, None]),
     "half a promise": with_body(Promise, [3, 0], [2, 0], []),
     "half a ballot": with_body(Promise, [3, 0], [2], ["c", [0], [TEN]]),
     "a ring of no members": founded([], [TEN]),
@@ -539,7 +623,7 @@ REFUSED = {
     "a range of an impossible prefix": founded([0], [[IPV4, 33]]),
     "a range too small for an address": founded([0], [[IPV4, 31]]),
     "an IPv6 range with all of IPv4 in it": founded([0], [[0, 64]]),
-    "an id with a space": with_body(messages.Denied, 1, 1, "a b", [], 0),
+    "an id with a space": with_body(Denied, 1, 1, "a b", [], 0),
     "a peer id without a uid": with_body(StartElection, peers=["a", "b.2"]),
     "a peer id with a uid in capitals": with_body(StartElection, peers=["a.1F", "b.2"]),
     "a peer id too long": with_body(StartElection, peers=["a." + "1" * 127, "b.2"]),
@@ -574,8 +658,8 @@ def test_it_refuses(payload: bytes) -> None:
 def test_what_the_refused_ones_are_made_from_is_understood() -> None:
     decode(founded([0], [TEN, [IPV4 + (11 << 24), 8]]))
     decode(greeting([TEN, [(0xFD00 << 112).to_bytes(16, "big"), 64]]))
-    decode(with_body(messages.Members, [[0, "h:1", 1, 0, [[5, 1], [6, 1]], 0, [], [], [], [], [], []]], [], []))
-    decode(with_body(messages.Digest, b"", b"", b"", 1, b""))
+    decode(with_body(Members, [[0, "h:1", 1, 0, [[5, 1], [6, 1]], 0, [], [], [], [], [], []]], [], []))
+    decode(with_body(Digest, b"", b"", b"", 1, b""))
 
 
 AT, BEGIN = parse_address("10.32.0.1"), parse_address("10.32.0.0")
@@ -598,7 +682,7 @@ LEASE = ["L1", "c1", AT, 12, [BEGIN, 12], "container", "host1", 1_700_000_000, {
         (4, [BEGIN, 33]),
         (5, "x" * 65),
         (7, -1),
-        (7, codec.SECONDS_MAX + 1),
+        (7, limits.SECONDS_MAX + 1),
         (8, {"a": 1}),
         (8, {1: "a"}),
         (8, {"a": "\n"}),

@@ -686,7 +686,7 @@ def test_s22_a_late_retry_of_a_release_does_not_free_the_next_holders_address() 
 
 
 def test_every_kind_of_message_has_a_handler() -> None:
-    kinds = set(Body.__args__)  # type: ignore[attr-defined]
+    kinds = set(Body.__subclasses__())
 
     assert set(Solo().peer._messages) == kinds
     assert kinds >= BEFORE_THE_RING

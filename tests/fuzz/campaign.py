@@ -26,7 +26,7 @@ HANG_S = 20
 MEMORY_MB_MAX = 2_048
 
 COVERED = {
-    "codec": ("ringipam/codec/*", "ringipam/messages.py"),
+    "codec": ("ringipam/core/wire/*", "ringipam/features/*/messages.py"),
     "peer": ("ringipam/core/*", "ringipam/gossip/*", "ringipam/ring/*"),
     "http": ("ringipam/server/*",),
     "cni": ("ringipam/integrations/cni/*",),

@@ -13,20 +13,20 @@ from random import Random
 from types import NoneType, UnionType
 from typing import Any, Union, get_args, get_origin, get_type_hints
 
-from ringipam import codec, messages
+from ringipam import features
 from ringipam.address import ALL_ADDRESSES, Cidr, Range, enclosing, family_of
 from ringipam.claim import NOBODY, Claim
 from ringipam.codec import decode, encode
+from ringipam.core.wire.fields import MESSAGES, Body
+from ringipam.core.wire.limits import ADDRESS_MAX, COUNT_MAX, COUNTER_MAX
 from ringipam.errors import PeerError
 from ringipam.messages import Envelope, Message
 
 TRIES = 400
 PEER_FIELDS = frozenset(("peer", "owner", "writer", "proposer", "origin", "target", "members", "acceptors"))
 """Text fields that contain a peer id. In other text fields, any text is tried."""
-KINDS: tuple[type, ...] = (
-    *(kind for kind in get_args(messages.Message) if kind is not Envelope),
-    *get_args(messages.Body),
-)
+features.modules("messages")
+KINDS = tuple(kind for _, kind in sorted(MESSAGES.items()))
 
 
 class MessageGenerator:
@@ -69,7 +69,7 @@ class MessageGenerator:
         return self._value(kind, "")
 
     def _wrap(self, made: Any) -> Message:
-        if not isinstance(made, get_args(messages.Body)):
+        if not isinstance(made, Body):
             return made  # type: ignore[no-any-return]
         ring_id = self._ring_id if self._rng.random() < 0.95 else self._bytes()
         if self._rng.random() < 0.8:
@@ -121,13 +121,13 @@ class MessageGenerator:
         first, last = self._within
         if self._rng.random() < 0.9:
             return self._rng.choice((first, last, self._rng.randint(first, last), self._rng.randint(first, last)))
-        return self._rng.choice((0, 1 << 32, 1 << 63, codec.ADDRESS_MAX, self._rng.getrandbits(128)))
+        return self._rng.choice((0, 1 << 32, 1 << 63, ADDRESS_MAX, self._rng.getrandbits(128)))
 
     def _int(self, name: str) -> int:
         if name == "prefix_len":
             return self._rng.randrange(33)
         small = self._rng.choice((0, 1, 2, 3, 7, self._rng.randrange(1000), 1 << 20))
-        return self._rng.choice((small, small, small, messages.COUNTER_MAX, codec.COUNT_MAX, self._address()))
+        return self._rng.choice((small, small, small, COUNTER_MAX, COUNT_MAX, self._address()))
 
     def _cidr(self, name: str) -> Cidr:
         """Return a CIDR, mostly at the start of the range `within`."""

@@ -17,13 +17,12 @@ import http_target
 import peer_target
 import pytest
 
-from ringipam import codec
 from ringipam.address import ALL_ADDRESSES
 from ringipam.cli import launch
-from ringipam.codec.wire import Kind
 from ringipam.core.donor import Donor
 from ringipam.core.durable import PutMeta
 from ringipam.core.spreading import Spreading
+from ringipam.core.wire import codec
 from ringipam.errors import PeerError, RequestError
 from ringipam.integrations.cni import plugin, requested, results
 from ringipam.messages import Offer
@@ -54,7 +53,7 @@ def noticed(target: Any, inputs: Sequence[bytes]) -> BaseException:
 
 def test_an_error_that_is_not_a_peer_error(monkeypatch: Patch) -> None:
     inputs = inputs_of(codec_target)
-    monkeypatch.setattr(codec, "digest", Kind(lambda reader: {bytes: b""}[type(reader.next())]))
+    monkeypatch.setattr(codec, "_read_ring_id", lambda reader: {bytes: b""}[type(reader.next())])
 
     assert isinstance(noticed(codec_target, inputs), KeyError)
 
@@ -62,7 +61,7 @@ def test_an_error_that_is_not_a_peer_error(monkeypatch: Patch) -> None:
 def test_a_message_that_does_not_come_back_equal(monkeypatch: Patch) -> None:
     inputs = inputs_of(codec_target)
     numbers = count()
-    monkeypatch.setattr(codec, "digest", Kind(lambda reader: bytes([next(numbers) % 256, len(reader.next())])))
+    monkeypatch.setattr(codec, "_read_ring_id", lambda reader: bytes([next(numbers) % 256, len(reader.next())]))
 
     assert isinstance(noticed(codec_target, inputs), AssertionError)
 

@@ -13,14 +13,7 @@ from typing import Any, NamedTuple
 
 import msgpack
 
-from ringipam.codec.limits import (
-    ADDRESS_MAX,
-    EXTRAS_MAX,
-    FRAME_BYTES_MAX,
-    PRINT_BYTES,
-    PRINTS_MAX,
-    REASON_LENGTH_MAX,
-)
+from ringipam.core.wire import limits
 from ringipam.errors import PeerError
 
 
@@ -32,10 +25,10 @@ class Reader:
     def __init__(self, payload: bytes) -> None:
         # Arrays are read element by element. The unpacker itself may only return empty ones.
         unpacker = msgpack.Unpacker(
-            max_buffer_size=FRAME_BYTES_MAX,
+            max_buffer_size=limits.FRAME_BYTES_MAX,
             read_size=max(1, len(payload)),
-            max_str_len=4 * REASON_LENGTH_MAX,
-            max_bin_len=PRINT_BYTES * PRINTS_MAX,
+            max_str_len=4 * limits.REASON_LENGTH_MAX,
+            max_bin_len=limits.PRINT_BYTES * limits.PRINTS_MAX,
             max_array_len=0,
             max_map_len=0,
             max_ext_len=0,
@@ -77,8 +70,6 @@ class Kind(NamedTuple):
     """Takes the reader. For a record it also takes the length of its array, if that was read already."""
     put: Callable[[PeerTable, Any], Any] = unchanged
     """Returns a value that msgpack can encode."""
-    type: type | None = None
-    """The class of a record."""
 
 
 def unexpected(value: object, wanted: str) -> PeerError:
@@ -151,7 +142,7 @@ def _read_wide(reader: Reader) -> int:
     value = reader.next()
     if type(value) is bytes and len(value) <= 17:
         value = int.from_bytes(value, "big")
-    if type(value) is int and 0 <= value <= ADDRESS_MAX:
+    if type(value) is int and 0 <= value <= limits.ADDRESS_MAX:
         return value
     raise unexpected(value, "an address")
 
@@ -203,7 +194,7 @@ def array(*kinds: Kind, added: int = 0) -> Callable[..., list[Any]]:
     def read(reader: Reader, length: int | None = None) -> list[Any]:
         if length is None:
             length = reader.array()
-        if not known - added <= length <= known + EXTRAS_MAX:
+        if not known - added <= length <= known + limits.EXTRAS_MAX:
             raise PeerError(f"malformed message: an array of {length} elements, expected {known}")
         found = [read(reader) for read in (reads if length >= known else reads[:length])]
         while length > known:
@@ -215,7 +206,7 @@ def array(*kinds: Kind, added: int = 0) -> Callable[..., list[Any]]:
 
 
 def record(make: type, *kinds: Kind, added: int = 0) -> Kind:
-    """A dataclass or a named tuple, as the array of its fields. The last `added` fields have defaults for messages of
+    """A struct or a named tuple, as the array of its fields. The last `added` fields have defaults for messages of
     older releases."""
     names: tuple[str, ...] = make.__match_args__  # type: ignore[attr-defined]
     assert len(names) == len(kinds), make
@@ -230,7 +221,7 @@ def record(make: type, *kinds: Kind, added: int = 0) -> Kind:
             found[index] = put(peers, found[index])
         return found
 
-    return Kind(lambda reader, length=None: make(*read(reader, length)), put, make)
+    return Kind(lambda reader, length=None: make(*read(reader, length)), put)
 
 
 def optional(kind: Kind) -> Kind:

@@ -1,0 +1,151 @@
+"""The messages that spread changes: rumours and anti-entropy (docs/design.md, "Gossip")."""
+
+from typing import Annotated, NamedTuple, Self
+
+from ringipam.core.wire import limits
+from ringipam.core.wire.claims import Segments, bounds_after
+from ringipam.core.wire.fields import Body, Check, Count, Hash, PeerId, Random, Span, message
+from ringipam.core.wire.kinds import Kind, PeerTable, Reader, unexpected, wide
+from ringipam.core.wire.members import Member
+from ringipam.plan import DOCUMENT_LENGTH_MAX
+
+
+class Seen(NamedTuple):
+    """All versions of a document that `writer` made, up to this number."""
+
+    writer: PeerId
+    number: Count
+
+
+class DocumentVersion(NamedTuple):
+    """A version of a document that all hosts share. The greatest one is in effect (core/shared.py)."""
+
+    name: Annotated[str, limits.DOCUMENT_NAME_LENGTH_MAX]
+    number: Count
+    """One more than the greatest that the writer knew."""
+    writer: PeerId
+    content: Annotated[str, DOCUMENT_LENGTH_MAX, Check("ASCII", str.isascii)]
+    """JSON, or "" if the document was deleted."""
+    seen: Annotated[tuple[Seen, ...], limits.REPLACED_MAX] = ()
+    """The versions that it replaces."""
+
+    def replaces(self, other: Self) -> bool:
+        return any(seen.writer == other.writer and seen.number >= other.number for seen in self.seen)
+
+
+Documents = Annotated[tuple[DocumentVersion, ...], limits.MEMBERS_MAX]
+MemberList = Annotated[tuple[Member, ...], limits.MEMBERS_MAX]
+RumourNumbers = Annotated[tuple[Random, ...], limits.RUMOURS_MAX]
+
+
+@message(17)
+class Offer(Body):
+    """Offers rumours by their numbers."""
+
+    rumours: RumourNumbers
+
+
+@message(18)
+class Want(Body):
+    """Asks for some of the offered rumours."""
+
+    rumours: RumourNumbers
+
+
+@message(19)
+class Rumour(Body):
+    """Changes of the ring, of members or of shared documents."""
+
+    rumour: Random
+    segments: Segments
+    members: MemberList
+    documents: Documents = ()
+
+
+class RangeFingerprint(NamedTuple):
+    """The fingerprint of `[start, end)` in a ring or a member list."""
+
+    start: int
+    end: int
+    digest: bytes
+
+
+def _put_prints(_: PeerTable, prints: tuple[RangeFingerprint, ...]) -> list[object]:
+    """Put all digests into one value, followed by the gap before each range and its size."""
+    bounds: list[int] = []
+    reached = 0
+    for start, end, _digest in prints:
+        bounds += start - reached, end - start
+        reached = end
+    return [b"".join([digest for *_, digest in prints]), *bounds]
+
+
+def _read_prints(reader: Reader) -> tuple[RangeFingerprint, ...]:
+    length = reader.length(1 + 2 * limits.PRINTS_MAX)
+    digests = reader.next()
+    if type(digests) is not bytes or 2 * len(digests) != (length - 1) * limits.PRINT_BYTES:
+        raise unexpected(digests, f"{length // 2} fingerprints of {limits.PRINT_BYTES} bytes")
+    found = []
+    end = 0
+    for at in range(0, len(digests), limits.PRINT_BYTES):
+        start, end = bounds_after(end, wide.read(reader), wide.read(reader))
+        found.append(RangeFingerprint(start, end, digests[at : at + limits.PRINT_BYTES]))
+    return tuple(found)
+
+
+Prints = Annotated[tuple[RangeFingerprint, ...], Kind(_read_prints, _put_prints)]
+
+
+@message(20)
+class Digest(Body):
+    """Starts anti-entropy with fingerprints of the whole ring and member list, under a new salt (safety.md S21)."""
+
+    salt: Hash
+    ring: Hash
+    members: Hash
+    ranges: Annotated[int, limits.RANGES_MAX]
+    """How many ranges the sender knows. A receiver that knows more greets it again."""
+    register: Hash
+    """The fingerprint of its register of lasting leases."""
+
+
+@message(21)
+class Compare(Body):
+    """Continues anti-entropy with fingerprints of parts of the sender's ring."""
+
+    salt: Hash
+    prints: Prints
+
+
+@message(22)
+class CompareMembers(Body):
+    """The same for parts of the member list, which are ranges of positions (gossip/roster.py)."""
+
+    salt: Hash
+    prints: Prints
+
+
+@message(51)
+class CompareRegister(Body):
+    """Continues anti-entropy with fingerprints of parts of the sender's register of lasting leases."""
+
+    salt: Hash
+    prints: Prints
+
+
+@message(23)
+class Ranges(Body):
+    """Ends anti-entropy with the sender's segments where the rings differ. `answer` asks for newer ones in return."""
+
+    segments: Segments
+    answer: bool
+
+
+@message(24)
+class Members(Body):
+    """Ends anti-entropy with a part of the sender's member list and of the shared documents."""
+
+    members: MemberList
+    spans: Annotated[tuple[Span, ...], limits.PRINTS_MAX]
+    """The ranges of positions for which this message is complete. The receiver returns newer records there."""
+    documents: Documents = ()

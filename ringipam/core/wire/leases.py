@@ -1,0 +1,287 @@
+"""The messages about leases: lists, replicas and lasting leases."""
+
+from collections.abc import Mapping
+from datetime import UTC, datetime, timedelta
+from typing import Annotated, NamedTuple
+
+from ringipam.address import number_of, to_address
+from ringipam.core.wire import limits
+from ringipam.core.wire.claims import Claim, Segments
+from ringipam.core.wire.fields import (
+    Added,
+    Block,
+    Body,
+    Check,
+    Count,
+    Hash,
+    PeerId,
+    PeerIds,
+    Reason,
+    Wide,
+    Word,
+    kind_of,
+    message,
+    record_of,
+)
+from ringipam.core.wire.kinds import Kind, Reader, converted, text, wide
+from ringipam.errors import PeerError
+from ringipam.lease import (
+    EVERY_LEASE,
+    ID_LENGTH_MAX,
+    LABEL_LENGTH_MAX,
+    LABELS_MAX,
+    NO_LABELS,
+    Lease,
+    LeaseFilter,
+    check_id,
+    check_labels,
+    network,
+)
+
+_EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
+_SECOND = timedelta(seconds=1)
+
+_read_label = text(LABEL_LENGTH_MAX).read
+
+
+def _read_labels(reader: Reader) -> dict[str, str]:
+    length = reader.map()
+    if length > LABELS_MAX:
+        raise PeerError(f"malformed message: {length} labels; {LABELS_MAX} are allowed")
+    return check_labels({_read_label(reader): _read_label(reader) for _ in range(length)})
+
+
+def _is_possible(lease: Lease) -> bool:
+    same_family = lease.subnet.version == lease.address.version
+    return bool(lease.lease and lease.id and same_family and lease.prefix_len <= lease.address.max_prefixlen)
+
+
+LeaseId = Annotated[str, limits.LEASE_LENGTH_MAX]
+LeaseIds = Annotated[tuple[LeaseId, ...], limits.LEASES_MAX]
+Holder = Annotated[str, converted(text(ID_LENGTH_MAX), lambda found: found and check_id(found), str)]
+Labels = Annotated[Mapping[str, str], Kind(_read_labels, lambda _, found: dict(found))]
+Seconds = Annotated[int, limits.SECONDS_MAX]
+
+_address = converted(wide, to_address, number_of)
+_subnet = converted(kind_of(Block), network, lambda found: (number_of(found.network_address), found.prefixlen))
+_time = converted(kind_of(Seconds), lambda found: _EPOCH + found * _SECOND, lambda at: (at - _EPOCH) // _SECOND)
+PossibleLease = Annotated[
+    Lease,
+    record_of(Lease, LeaseId, Holder, _address, Annotated[int, 128], _subnet, Word, Word, _time, Labels),
+    Check("a possible lease", _is_possible),
+]
+Leases = Annotated[tuple[PossibleLease, ...], limits.LEASES_MAX]
+Where = Annotated[
+    LeaseFilter, record_of(LeaseFilter, Annotated[str, ID_LENGTH_MAX], Word, Word, Labels, Wide, Wide, Seconds)
+]
+
+# ── lists ────────────────────────────────────────────────────────────────────────────────────────
+
+
+@message(25)
+class LeaseQuery(Body):
+    """Asks for the receiver's leases that come after lease `after`; "" asks for the first ones."""
+
+    number: Count
+    after: LeaseId
+    where: Where = EVERY_LEASE
+
+
+@message(26)
+class LeasePage(Body):
+    number: Count
+    leases: Leases
+    reached: LeaseId
+    """The last lease that was considered; "" if there are no more."""
+
+
+class PastLease(NamedTuple):
+    """A lease that has ended."""
+
+    lease: LeaseId
+    id: Holder
+    host: Word
+    since: Word
+    until: Word
+
+    def as_json(self) -> dict[str, object]:
+        return self._asdict()
+
+
+@message(52)
+class AddressQuery(Body):
+    """Asks who has an address according to the receiver, and who had it there."""
+
+    number: Count
+    address: Wide
+
+
+@message(53)
+class AddressFound(Body):
+    number: Count
+    leases: Leases
+    """Of the sender, and of hosts that cannot be reached."""
+    past: Annotated[tuple[PastLease, ...], limits.LEASES_MAX]
+
+
+# ── replicas ─────────────────────────────────────────────────────────────────────────────────────
+
+
+@message(40)
+class CopyLeases(Body):
+    """Updates the receiver's replica of the sender's leases."""
+
+    number: Count
+    """Increases with each message about the replica, also over restarts."""
+    commit: Count
+    """The number of the sender's last commit, which shows which of two replicas is newer."""
+    machine: Word
+    """The sender's machine since its last boot (`Settings.machine`)."""
+    leases: Leases
+    """New and changed leases."""
+    ended: LeaseIds
+    """The numbers of leases that have ended."""
+    current: bool
+    """Whether the replica has all of the sender's leases then, except for changes of the last second."""
+
+
+@message(41)
+class ReplicaStored(Body):
+    """Confirms that the sender has stored `CopyLeases` or carried out `DropReplica` with this number."""
+
+    number: Count
+
+
+class LeaseSpan(NamedTuple):
+    """The leases with numbers above `after`, up to `last`; "" is no limit."""
+
+    after: LeaseId
+    last: LeaseId
+
+
+LeaseSpans = Annotated[tuple[LeaseSpan, ...], limits.PRINTS_MAX]
+
+
+@Check("a digest for each span", lambda compare: len(compare.spans) == len(compare.digests))
+@message(42)
+class CompareReplica(Body):
+    """Compares the receiver's replica with the sender's leases, in consecutive spans."""
+
+    number: Count
+    spans: LeaseSpans
+    digests: Annotated[tuple[Hash, ...], limits.PRINTS_MAX]
+    """The digest of each span."""
+
+
+@Check("the leases of each span", lambda differs: len(differs.spans) == len(differs.held))
+@message(43)
+class ReplicaDiffers(Body):
+    """Answers `CompareReplica` with the spans that differ."""
+
+    number: Count
+    spans: LeaseSpans
+    held: Annotated[tuple[LeaseIds, ...], limits.PRINTS_MAX]
+    """The numbers of the leases that the replica has in each of these spans."""
+
+
+@message(44)
+class DropReplica(Body):
+    """Asks the receiver to delete its replica of the sender's leases, as enough others have one."""
+
+    number: Count
+
+
+@message(45)
+class FindReplicas(Body):
+    """Asks which replicas the receiver has, and which peers it is linked with."""
+
+    number: Count
+
+
+class ReplicaInfo(NamedTuple):
+    peer: PeerId
+    """The host whose leases they are."""
+    machine: Word
+    commit: Count
+    leases: Count
+    age_ms: Count
+    """How long ago the replica was known to be current."""
+
+
+@message(46)
+class ReplicasFound(Body):
+    number: Count
+    replicas: Annotated[tuple[ReplicaInfo, ...], limits.PEERS_MAX]
+    linked: PeerIds
+
+
+@message(47)
+class ReplicaQuery(Body):
+    """Asks for the leases in the receiver's replica of `peer` that come after lease `after`, as a `LeasePage`."""
+
+    number: Count
+    peer: PeerId
+    after: LeaseId
+    where: Where = EVERY_LEASE
+
+
+# ── lasting leases ───────────────────────────────────────────────────────────────────────────────
+
+
+@Check("a lease of that address", lambda change: change.lease.at == change.address)
+class Registration(NamedTuple):
+    """The last change of a lasting lease. Every host has the latest one for each address (core/register.py)."""
+
+    address: Wide
+    claim: Claim
+    """The claim of the host that decided it, which owned the address."""
+    number: Count
+    """Increases with each change."""
+    lease: PossibleLease
+    held: bool
+    """False once the address was released."""
+
+    @property
+    def stamp(self) -> tuple[Claim, int, str, bool]:
+        """The greater one is newer."""
+        return self.claim, self.number, self.lease.lease, self.held
+
+
+Registrations = Annotated[tuple[Registration, ...], limits.LEASES_MAX]
+
+
+@message(48)
+class StoreLasting(Body):
+    """Sends changes of lasting leases. With a `number`, asks the receiver to confirm that it has stored them."""
+
+    number: Count
+    segments: Segments
+    """The ring at these addresses, which the receiver stores too."""
+    changes: Registrations
+
+
+@message(49)
+class ChangeLasting(Body):
+    """Asks the owner of an address to confirm a lasting lease, or to release it."""
+
+    number: Count
+    address: Wide
+    lease: LeaseId
+    """The number of the lease, as the address may have a new holder (safety.md S22)."""
+    known: Count
+    """The number of the latest change that the sender knows. With a newer one, a release comes too late: the holder has
+    asked for the address again since."""
+    release: bool
+    labels: Added[Labels] = NO_LABELS
+    """Labels that the lease gets. An empty value deletes one."""
+
+
+@message(50)
+class LastingAnswer(Body):
+    """Answers the question with this number: `StoreLasting` or `ChangeLasting`."""
+
+    number: Count
+    done: bool
+    changes: Registrations
+    """Newer changes that the receiver lacks."""
+    reason: Reason

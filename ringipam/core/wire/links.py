@@ -1,0 +1,92 @@
+"""The messages of a link: the greeting, the envelope of all others, and what a peer is told about its own history."""
+
+from typing import Annotated, NamedTuple
+
+from msgspec import Struct
+
+from ringipam.core.wire import limits
+from ringipam.core.wire.fields import Added, Body, Cidrs, Count, PeerId, Random, Reason, Word, message
+
+Cluster = Annotated[str, limits.CLUSTER_LENGTH_MAX]
+Endpoint = Annotated[str, limits.ENDPOINT_LENGTH_MAX]
+ProtocolNumber = Annotated[int, limits.PROTOCOL_NUMBER_MAX]
+
+
+@message(1)
+class Hello(Struct, frozen=True, gc=False):
+    """The greeting: the first message on a link. It is repeated when the sender's ring or ranges change."""
+
+    protocol_min: ProtocolNumber
+    protocol_max: ProtocolNumber
+    peer: PeerId
+    ranges: Cidrs
+    """The ranges of the sender's ring, or those it was launched with if it has none. Members learn new ones here."""
+    cluster: Cluster
+    """The cluster id. It is "" until the sender has stored that it belongs to a ring."""
+    address: Endpoint
+    """Where the sender listens. If the host is missing, it is the source address of the connection."""
+    incarnation: Count
+    observer: bool
+    boot: Count
+    """The number of the sender's start. Links of an earlier start are dead."""
+    nonce: Word = ""
+    """Identifies the sender's process. Two nonces for one peer id reveal a copy of a host (safety.md S13)."""
+
+
+@message(2)
+class Refused(Struct, frozen=True, gc=False):
+    """Tells the receiver why the sender refuses it and closes the link, so that both sides can show the reason."""
+
+    reason: Reason
+
+
+class Envelope(Struct, frozen=True, gc=False):
+    """Carries every message except `Hello` and `Refused`, over one link or through relays."""
+
+    ring_id: bytes
+    """A hash of the sender's cluster id, or of "" without a ring. The final receiver checks it (safety.md S6)."""
+    body: Body
+    origin: str = ""
+    """The peer that sent a relayed message. On a direct one, this and the following fields are unset."""
+    target: str = ""
+    serial: int = 0
+    """With `origin`, identifies copies of a relayed message."""
+    hops: int = 0
+    """How many more relays may pass it on."""
+
+
+Message = Hello | Refused | Envelope
+
+
+class Position(NamedTuple):
+    """A position in the history of a peer's commits (safety.md S12)."""
+
+    nonce: Word
+    """The nonce of the process that made the commit (S13)."""
+    number: Count
+    """The number of the commit, counted over all processes of the peer."""
+    head: Random
+    """A 63-bit hash of all commits so far."""
+
+
+@message(27)
+class RecallQuery(Body):
+    """Asks what the receiver remembers of the sender's history. The answer is a `Recall`."""
+
+
+@message(28)
+class Recall(Body):
+    """The last position of the receiver's history that the sender remembers, if any (safety.md S12)."""
+
+    position: Position | None
+    contested: Added[bool] = False
+    """This confirms nothing yet: the sender has links with two processes of the receiver, or leases to report."""
+    members: Added[Count] = 0
+    """How many members the sender knows. A receiver that knows fewer has yet to learn whom else it must hear."""
+
+
+@message(29)
+class DuplicateIdentity(Body):
+    """Warns the receiver that another process runs under its peer id, with this nonce (safety.md S13)."""
+
+    nonce: Word

@@ -1,0 +1,138 @@
+"""The record of a member, and the messages that introduce and probe members."""
+
+from enum import Enum
+from itertools import pairwise
+from typing import Annotated, NamedTuple
+
+from ringipam.address import Cidr
+from ringipam.core.wire import limits
+from ringipam.core.wire.fields import Added, Block, Body, Check, Count, PeerId, Span, Wide, Word, message
+from ringipam.core.wire.kinds import Kind, array, prose, wide
+from ringipam.core.wire.links import Endpoint, Position
+from ringipam.names import TAGS_MAX
+from ringipam.plan import POOLS_MAX
+
+
+class Health(Enum):
+    """The believed health of a member (SWIM, Das et al. 2002). For equal incarnations, the later state wins."""
+
+    ALIVE = 0
+    SUSPECT = 1
+    DEAD = 2
+
+
+class Standing(Enum):
+    """Whether a member is leaving or gone. A standing only moves forward (docs/design.md, "Leaving and removal")."""
+
+    MEMBER = 0
+    LEAVING = 1
+    """The member is granted nothing more (safety.md S11)."""
+    LEFT = 2
+    REMOVED = 3
+
+    @property
+    def gone(self) -> bool:
+        return self is Standing.LEFT or self is Standing.REMOVED
+
+
+Groups = Annotated[tuple[Word, ...], limits.GROUPS_MAX]
+Whys = Annotated[tuple[Annotated[str, prose(limits.WHY_LENGTH_MAX)], ...], limits.GROUPS_MAX]
+
+
+class Serving(NamedTuple):
+    """Which groups of virtual addresses a member has, and which it cannot take now."""
+
+    holds: Groups = ()
+    unfit: Groups = ()
+    why: Added[Whys] = ()
+    """`GROUP: REASON` for these, and for groups of which it can have only a part."""
+
+
+_read_pair = array(wide, wide)
+Free = Annotated[
+    tuple[Annotated[tuple[int, int], Kind(lambda reader: tuple(_read_pair(reader)))], ...],
+    limits.RANGES_MAX,
+    Check(
+        "free addresses of ranges in order", lambda free: all(one < other for (one, _), (other, _) in pairwise(free))
+    ),
+]
+"""The start of each range and how many of its addresses are free, in order."""
+
+
+class AreaUsage(NamedTuple):
+    """How a member uses the addresses of a range or pool that it owns."""
+
+    cidr: Block
+    leased: Wide
+    resting: Wide
+    free: Wide
+
+
+class Member(NamedTuple):
+    """What is known of a member. The record with the greater (standing, incarnation, health) is newer."""
+
+    peer: PeerId
+    """`name.uid`."""
+    address: Endpoint
+    """Where it listens, as `HOST:PORT`, or "" if that is unknown."""
+    incarnation: Count
+    """Raised by the member itself, to refute a suspicion or to publish new values."""
+    health: Health
+    free: Free
+    """The free addresses that it last reported. They are used to choose donors and to inform operators."""
+    standing: Standing = Standing.MEMBER
+    position: Position | None = None
+    """The latest history position that it published. If the peer returns with less, its disk has lost data."""
+    tags: Annotated[tuple[Word, ...], TAGS_MAX] = ()
+    """Pools can be for hosts with certain tags only."""
+    usage: Annotated[tuple[AreaUsage, ...], limits.RANGES_MAX + POOLS_MAX] = ()
+    """What it last reported for each range and pool in which it owns addresses."""
+    next_hops: Added[Annotated[tuple[Wide, ...], limits.NEXT_HOPS_MAX]] = ()
+    """Its addresses on its networks, where it takes packets for its containers. Empty if it forwards none."""
+    strays: Added[Annotated[tuple[Span, ...], limits.STRAYS_MAX]] = ()
+    """Addresses of others that its containers still use, for example after a rejoin."""
+    serving: Added[Serving | None] = None
+    """None if it takes no virtual addresses."""
+
+    @property
+    def stamp(self) -> tuple[int, int, int]:
+        return self.standing.value, self.incarnation, self.health.value
+
+    def free_in(self, range_: Cidr | None) -> int:
+        """Return how many free addresses it reported for a range. It may not know a new one yet."""
+        return next((free for start, free in self.free if range_ is not None and start == range_.start), 0)
+
+
+@message(12)
+class Introduce(Body):
+    """Asks the receiver to store a new member (safety.md S4). A receiver without a ring dials it instead."""
+
+    member: Member
+
+
+@message(13)
+class Introduced(Body):
+    """Confirms that the sender has stored the new member."""
+
+    peer: PeerId
+
+
+@message(14)
+class Ping(Body):
+    sequence: Count
+    position: Position | None = None
+    """The sender's position in its own history, which the receiver stores (safety.md S12)."""
+
+
+@message(15)
+class Ack(Body):
+    sequence: Count
+    position: Position | None = None
+
+
+@message(16)
+class PingRequest(Body):
+    """Asks the receiver to ping `peer`, and to answer with an `Ack` of this sequence (SWIM, 3.1)."""
+
+    sequence: Count
+    peer: PeerId
