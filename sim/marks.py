@@ -306,7 +306,7 @@ class Marks(Checker):
             self._mark(SENT[kind])
         if message.origin not in ("", host.settings.peer):
             self._mark("a message was relayed for others")
-        elif kind is SpaceRequest and not body.urgent:  # type: ignore[union-attr]
+        elif kind is SpaceRequest and not body.urgent:  # type: ignore[attr-defined]
             self._mark("asked for space ahead of need")
         elif kind is Grant:
             self._grants(host, body)  # type: ignore[arg-type]
