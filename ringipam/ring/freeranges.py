@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator
 
 from sortedcontainers import SortedList
 
@@ -22,18 +22,14 @@ class FreeRanges(Intervals):
 
     __slots__ = ("_listed",)
 
-    def __init__(self, ranges: Iterable[tuple[int, int]] = ()) -> None:
-        self._listed: dict[int, SortedList] = {}
-        """Order → the ends of its ranges. Their starts change more often, as the lowest addresses are issued first."""
-        super().__init__(ranges)
-
-    def discard_all(self, holes: Iterable[tuple[int, int]]) -> None:
-        super().discard_all(holes)
-        ends: dict[int, list[int]] = {}
-        for start, end in self:
+    def _fill(self, ends: dict[int, int]) -> None:
+        super()._fill(ends)
+        by_order: dict[int, list[int]] = {}
+        for start, end in ends.items():
             if order := _order(start, end):
-                ends.setdefault(order, []).append(end)
-        self._listed = {order: SortedList(those) for order, those in ends.items()}
+                by_order.setdefault(order, []).append(end)
+        self._listed = {order: SortedList(those) for order, those in by_order.items()}
+        """Order → the ends of its ranges. Their starts change more often, as the lowest addresses are issued first."""
 
     def first_block(self, lo: int, hi: int, size: int) -> int | None:
         """Return the start of the lowest block of `size` in `[lo, hi)`, or None."""

@@ -23,10 +23,13 @@ class Intervals:
     __slots__ = ("_ends", "size")
 
     def __init__(self, ranges: Iterable[tuple[int, int]] = ()) -> None:
-        found = dict(merged(ranges))
-        self._ends = SortedDict(found)
+        self._fill(dict(merged(ranges)))
+
+    def _fill(self, ends: dict[int, int]) -> None:
+        """Replace all ranges."""
+        self._ends = SortedDict(ends)
         """The start of each range → its end."""
-        self.size = sum(found.values()) - sum(found)
+        self.size = sum(ends.values()) - sum(ends)
         """The number of addresses."""
 
     def __len__(self) -> int:
@@ -66,9 +69,7 @@ class Intervals:
 
     def discard_all(self, holes: Iterable[tuple[int, int]]) -> None:
         """Remove many ranges, sorted and without overlaps. O(all ranges), instead of O(log n) for each."""
-        left = dict(_without(self._ends.items(), holes))
-        self._ends = SortedDict(left)
-        self.size = sum(end - start for start, end in left.items())
+        self._fill(dict(_without(self._ends.items(), holes)))
 
     def within(self, lo: int, hi: int) -> Iterator[Range]:
         """Yield the ranges in `[lo, hi)`, in order and clipped to it. Do not change the set meanwhile."""
@@ -87,14 +88,7 @@ class Intervals:
 
     def count(self, lo: int, hi: int, at_most: int | None = None) -> int:
         """Count the addresses in `[lo, hi)`, up to `at_most`."""
-        if not self._ends:
-            return 0
-        found = 0
-        for start, end in self.within(lo, hi):
-            found += end - start
-            if at_most is not None and found >= at_most:
-                return at_most
-        return found
+        return total_size(self.within(lo, hi), at_most) if self._ends else 0
 
     def first(self, lo: int, hi: int) -> int | None:
         """Return the lowest address in `[lo, hi)`, or None. O(log n)."""
@@ -150,6 +144,16 @@ class Intervals:
         if start < end:
             self._ends[start] = end
             self.size += end - start
+
+
+def total_size(ranges: Iterable[tuple[int, ...]], at_most: int | None) -> int:
+    """Count the addresses of ranges or rests, up to `at_most`. The ranges after that are not read."""
+    found = 0
+    for one in ranges:
+        found += one[1] - one[0]
+        if at_most is not None and found >= at_most:
+            return at_most
+    return found
 
 
 def to_ranges(addresses: Iterable[int]) -> Iterator[Range]:

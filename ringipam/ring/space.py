@@ -7,7 +7,7 @@ from itertools import chain, islice
 
 from ringipam.address import Range
 from ringipam.ring.freeranges import FreeRanges
-from ringipam.ring.intervals import difference
+from ringipam.ring.intervals import difference, total_size
 from ringipam.ring.quarantine import Quarantine, Resting, Rows
 
 __all__ = ["Resting", "Rows", "Space"]
@@ -129,12 +129,7 @@ class Space:
 
     def count(self, lo: int, hi: int, at_most: int | None = None) -> int:
         """Count the free and the resting addresses in `[lo, hi)`, up to `at_most`."""
-        found = self.free.count(lo, hi, at_most)
-        for start, end, *_ in self._quarantine.within(lo, hi):
-            if at_most is not None and found >= at_most:
-                return at_most
-            found += end - start
-        return found if at_most is None else min(found, at_most)
+        return total_size(chain(self.free.within(lo, hi), self._quarantine.within(lo, hi)), at_most)
 
     def block_to_grant(self, lo: int, hi: int, want: int, urgent: bool) -> Range | None:
         """Return the block in `[lo, hi)` to grant to a peer that wants `want` addresses, or None.
@@ -172,13 +167,8 @@ class Space:
         With `resting`, addresses in a rest that is not strict count too. Only the highest `FRAGMENTS_MAX` fragments are
         counted. The lowest addresses are issued first, so the highest free ranges are the least fragmented.
         """
-        found = 0
         rests = (rest for rest in self._quarantine.within(lo, hi) if resting and not rest.strict)
-        for start, end, *_ in islice(chain(self.free.within_reversed(lo, hi), rests), FRAGMENTS_MAX):
-            found += end - start
-            if found >= at_most:
-                return at_most
-        return found
+        return total_size(islice(chain(self.free.within_reversed(lo, hi), rests), FRAGMENTS_MAX), at_most)
 
 
 def _round_down_to_power_of_two(number: int) -> int:
