@@ -12,6 +12,7 @@ from typing import Protocol
 
 from ringipam.address import ALL_ADDRESSES, Range
 from ringipam.claim import Segment
+from ringipam.core.wire.limits import PRINT_BYTES
 from ringipam.gossip.ringparts import RingParts
 from ringipam.gossip.roster import POSITIONS, Roster
 from ringipam.messages import CompareRegister, Digest, RangeFingerprint, Ranges
@@ -19,8 +20,6 @@ from ringipam.ring.ring import Ring
 
 PARTS = 8
 """A range that differs is split into this many parts."""
-PRINT_SIZE = 4
-"""Bytes of a part's fingerprint. One difference in 2**32 is missed, until the next exchange has a new salt (S21)."""
 SEGMENTS_MAX = 2_000
 """Segments in one message."""
 
@@ -55,7 +54,7 @@ def part_fingerprints(mine: Comparable, lo: int, hi: int, salt: bytes) -> list[R
 
 
 def short_fingerprint(mine: Comparable, piece: Range, salt: bytes) -> RangeFingerprint:
-    return RangeFingerprint(*piece, mine.fingerprint(*piece, salt)[:PRINT_SIZE])
+    return RangeFingerprint(*piece, mine.fingerprint(*piece, salt)[:PRINT_BYTES])
 
 
 def compare_register(register: Comparable, salt: bytes) -> CompareRegister:
@@ -74,7 +73,7 @@ def find_differences(
     finer: list[RangeFingerprint] = []
     differing: list[Range] = []
     for start, end, digest in theirs:
-        if mine.fingerprint(start, end, salt)[:PRINT_SIZE] == digest:
+        if mine.fingerprint(start, end, salt)[:PRINT_BYTES] == digest:
             continue
         if mine.few(start, end):
             differing.append(Range(start, end))

@@ -26,6 +26,9 @@ from ringipam.messages import (
     Standing,
 )
 
+Sends = list[tuple[str, Body]]
+"""Messages, each with its receiver."""
+
 HELPERS = 3
 """How many other peers are asked to ping a member that did not answer (k in SWIM)."""
 LOCAL_HEALTH_MAX = 8
@@ -34,13 +37,6 @@ LOCAL_HEALTH_MAX = 8
 def suspicion_ms(members: int, probe_ms: int) -> int:
     """Return how long a suspect has to refute before it is declared dead. Grows with log(members) (SWIM, 4.2)."""
     return max(3, members.bit_length()) * probe_ms
-
-
-@dataclass(slots=True)
-class _Known:
-    member: Member
-    since_ms: int
-    """When it last changed from alive to not alive, or back."""
 
 
 @dataclass(slots=True)
@@ -57,7 +53,9 @@ class Membership:
 
     def __init__(self, me: Member, probe_ms: int, timeout_ms: int, shuffle: Callable[[list[str]], list[str]]) -> None:
         self._me = me.peer
-        self._known: dict[str, _Known] = {}
+        self._known: dict[str, Member] = {}
+        self.since_ms: dict[str, int] = {}
+        """When each member last changed from alive to not alive, or back."""
         self.roster = Roster()
         self.departures = 0
         """How many members have left or were removed. Caches that depend on them compare this number."""
@@ -86,26 +84,23 @@ class Membership:
 
     @property
     def me(self) -> Member:
-        return self._known[self._me].member
+        return self._known[self._me]
 
     def get(self, peer: str) -> Member | None:
-        known = self._known.get(peer)
-        return known.member if known else None
+        return self._known.get(peer)
 
     def all(self) -> list[Member]:
-        return [known.member for known in self._known.values()]
+        return list(self._known.values())
 
     def within(self, spans: Iterable[Range]) -> list[Member]:
         """Return the members in these ranges of positions, in order."""
         found = (key for span in spans for key in self.roster.within(*span))
-        return [self._known[key].member for key in found if key in self._known]
+        return [self._known[key] for key in found if key in self._known]
 
     def others(self) -> list[str]:
         """Return all other members that have neither left nor been removed."""
         if self._others is None:
-            self._others = [
-                peer for peer, known in self._known.items() if peer != self._me and not known.member.standing.gone
-            ]
+            self._others = [peer for peer, known in self._known.items() if peer != self._me and not known.standing.gone]
         return list(self._others)
 
     def gone(self, peer: str) -> bool:
@@ -114,26 +109,25 @@ class Membership:
 
     def standing(self, peer: str) -> Standing:
         known = self._known.get(peer)
-        return known.member.standing if known else Standing.MEMBER
+        return known.standing if known else Standing.MEMBER
 
     def tags(self, peer: str) -> tuple[str, ...]:
         known = self._known.get(peer)
-        return known.member.tags if known else ()
+        return known.tags if known else ()
 
     def reachable(self, peer: str) -> bool:
         known = self._known.get(peer)
-        return known is not None and known.member.health is not Health.DEAD and not known.member.standing.gone
+        return known is not None and known.health is not Health.DEAD and not known.standing.gone
 
     def alive_ms(self, peer: str, now: int) -> int:
         """Return for how long a peer has been alive, or 0 if it is not."""
         known = self._known.get(peer)
-        alive = known is not None and known.member.health is Health.ALIVE and not known.member.standing.gone
-        return now - known.since_ms if known is not None and alive else 0
+        is_alive = known is not None and known.health is Health.ALIVE and not known.standing.gone
+        return now - self.since_ms[peer] if is_alive else 0
 
     def unreachable_s(self, peer: str, now: int) -> int:
         """Return for how many seconds a peer has been suspected or dead. It must not be alive."""
-        known = self._known.get(peer)
-        return max(0, now - (known.since_ms if known else 0)) // 1000
+        return max(0, now - self.since_ms.get(peer, 0)) // 1000
 
     def publish(
         self,
@@ -164,16 +158,13 @@ class Membership:
     def _store(self, member: Member, now: int) -> None:
         """Store a record. All changes of members go through here."""
         known = self._known.get(member.peer)
-        departs = member.standing.gone and not (known and known.member.standing.gone)
+        departs = member.standing.gone and not (known and known.standing.gone)
         self.departures += departs
         if known is None or departs:
             self._others = None
-        if known is None:
-            self._known[member.peer] = _Known(member, now)
-        else:
-            if departs or (member.health is Health.ALIVE) is not (known.member.health is Health.ALIVE):
-                known.since_ms = now
-            known.member = member
+        if known is None or departs or (member.health is Health.ALIVE) is not (known.health is Health.ALIVE):
+            self.since_ms[member.peer] = now
+        self._known[member.peer] = member
         self.roster.put(member)
 
     def merge(self, member: Member, now: int) -> Member | None:
@@ -201,7 +192,7 @@ class Membership:
 
     def set_address(self, peer: str, address: str) -> bool:
         """Note the address of a peer. Returns whether it is a new one."""
-        member = self._known[peer].member
+        member = self._known[peer]
         if member.address == address:
             return False
         self._store(member._replace(address=address), 0)
@@ -229,10 +220,12 @@ class Membership:
         if peer in self._known:
             self._doubted[peer] = None
 
-    def tick(self, now: int, linked: list[str]) -> tuple[list[tuple[str, Body]], list[Member]]:
+    def tick(self, now: int, linked: list[str]) -> tuple[Sends, list[Member]]:
         """Return the messages to send, and the changed members to spread."""
-        sends: list[tuple[str, Body]] = []
-        news = self._declare_dead(now)
+        sends: Sends = []
+        news: list[Member] = []
+        for peer in [peer for peer, due in self._suspected.items() if due <= now]:
+            news += self._declare(peer, Health.DEAD, now)
         probe = self._probe
         if probe is not None and not probe.asked_others and now >= probe.ask_others_ms:
             probe.asked_others = True
@@ -241,27 +234,18 @@ class Membership:
         if probe is not None and now >= probe.give_up_ms:
             self._probe = None
             self._local_health = min(LOCAL_HEALTH_MAX, self._local_health + 1)
-            suspect = self._suspect(probe.peer, now)
-            news += [suspect] if suspect else []
+            if self._known[probe.peer].health is Health.ALIVE:
+                news += self._declare(probe.peer, Health.SUSPECT, now)
         if self._probe is None and now >= self._next_probe_ms:
             sends += self._begin_probe(now, linked)
         return sends, news
 
-    def _declare_dead(self, now: int) -> list[Member]:
-        news = []
-        for peer in [peer for peer, due in self._suspected.items() if due <= now]:
-            dead = self._known[peer].member._replace(health=Health.DEAD)
-            if self.merge(dead, now):
-                news.append(dead)
-        return news
+    def _declare(self, peer: str, health: Health, now: int) -> list[Member]:
+        """Change the health of another member. Returns its record, if that is news."""
+        news = self.merge(self._known[peer]._replace(health=health), now)
+        return [news] if news else []
 
-    def _suspect(self, peer: str, now: int) -> Member | None:
-        member = self._known[peer].member
-        if member.health is not Health.ALIVE:
-            return None
-        return self.merge(member._replace(health=Health.SUSPECT), now)
-
-    def _begin_probe(self, now: int, linked: list[str]) -> list[tuple[str, Body]]:
+    def _begin_probe(self, now: int, linked: list[str]) -> Sends:
         """Probe the next member. Dead members are not probed. They refute that once there is a link to them again."""
         self._next_probe_ms = now + self._probe_ms
         peer = self._next_to_probe(linked)
@@ -283,16 +267,16 @@ class Membership:
             if self.reachable(peer) and peer != self._me:
                 return peer
         if not self._round:
-            unmet = [peer for peer in self.others() if not self._known[peer].member.address]
+            unmet = [peer for peer in self.others() if not self._known[peer].address]
             self._round = self._shuffle([*linked, *unmet])
         here = set(linked)
         while self._round:
             peer = self._round.pop()
-            if self.reachable(peer) and (peer in here or not self._known[peer].member.address):
+            if self.reachable(peer) and (peer in here or not self._known[peer].address):
                 return peer
         return None
 
-    def received(self, sender: str, message: Ping | Ack | PingRequest) -> list[tuple[str, Body]]:
+    def received(self, sender: str, message: Ping | Ack | PingRequest) -> Sends:
         """Return the answers to a message."""
         match message:
             case Ping(sequence):

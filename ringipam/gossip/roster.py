@@ -12,9 +12,9 @@ from itertools import pairwise
 
 from ringipam.address import Range
 from ringipam.messages import Member
+from ringipam.ring.fingerprint import FINGERPRINT_SIZE
 
 POSITIONS = Range(0, 1 << 32)
-FINGERPRINT_SIZE = 8
 HASH_SIZE = 32
 MEMBERS_SENT_MAX = 8
 """At most this many members are sent as they are, instead of comparing smaller parts."""

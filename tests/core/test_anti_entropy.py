@@ -10,9 +10,7 @@ from hypothesis import strategies as st
 
 from ringipam.address import Range
 from ringipam.claim import Claim, Segment
-from ringipam.codec.limits import PRINT_BYTES
 from ringipam.gossip.antientropy import (
-    PRINT_SIZE,
     Comparable,
     find_differences,
     newer_segments,
@@ -133,10 +131,6 @@ def test_two_rings_are_equal_after_one_exchange(
         turn = 1 - turn
 
     assert rings[0] == rings[1]
-
-
-def test_the_codec_knows_how_long_a_fingerprint_of_a_part_is() -> None:
-    assert PRINT_SIZE == PRINT_BYTES
 
 
 spans = st.tuples(st.integers(0, 4095), st.integers(1, 4096)).filter(lambda span: span[0] < span[1])
