@@ -136,7 +136,7 @@ class CopyLeases(Body):
     commit: Count
     """The number of the sender's last commit, which shows which of two replicas is newer."""
     machine: Word
-    """The sender's machine since its last boot (`Settings.machine`)."""
+    """The sender's boot id (`Settings.boot_id`)."""
     leases: Leases
     """New and changed leases."""
     ended: LeaseIds
