@@ -15,14 +15,14 @@ from ringipam.calls import Routes, SpareAddresses
 from ringipam.config import Config
 from ringipam.core.durable import Stored
 from ringipam.errors import RequestError, RingIpamError
-from ringipam.integrations.addresses import open_addresses
+from ringipam.features.by_routes.holdings import EdgeAsker, open_edge
+from ringipam.features.machines.host import open_dhcp
+from ringipam.features.routes.host import RouteKeeper, open_routes
+from ringipam.features.spares.host import SpareKeeper
+from ringipam.features.virtual.host import GroupKeeper
+from ringipam.host.addresses import open_addresses
 from ringipam.integrations.cni.service import open_cni
-from ringipam.integrations.dhcp.keeper import open_dhcp
 from ringipam.integrations.docker.service import open_docker
-from ringipam.integrations.edge import EdgeAsker, open_edge
-from ringipam.integrations.groups.keeper import GroupKeeper
-from ringipam.integrations.routes import RouteKeeper, open_routes
-from ringipam.integrations.spares import SpareKeeper
 from ringipam.integrations.watch.watcher import open_watcher
 from ringipam.journal import WINDOW_S, Journal, open_journal
 from ringipam.kernel.routes import may_change_routes

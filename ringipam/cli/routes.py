@@ -13,7 +13,7 @@ from ringipam.errors import DaemonUnreachableError, RequestError
 
 if TYPE_CHECKING:
     from ringipam import Client
-    from ringipam.integrations.reach import Tested
+    from ringipam.features.routes.reach import Tested
 
 
 def add_commands(commands: Commands[argparse.ArgumentParser]) -> None:
@@ -48,7 +48,7 @@ def _routes(options: argparse.Namespace) -> None:
 
 
 def _tests(daemon: Client) -> list[Tested]:
-    from ringipam.integrations.reach import check_hosts
+    from ringipam.features.routes.reach import check_hosts
 
     here = daemon.status()["peer"]["name"]
     others = {peer["name"] for peer in daemon.peers()["peers"] if peer["state"] not in ("left", "removed")} - {here}

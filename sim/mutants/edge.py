@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from ringipam.tickets import may_keep
+from ringipam.features.by_routes.tickets import may_keep
 from sim.mutants.mutant import Edit, caught_by_tests
 
 MUTANTS = (

@@ -20,14 +20,14 @@ from ringipam.config import parse_init
 from ringipam.core.durable import PutDocument
 from ringipam.core.needs import OWN
 from ringipam.errors import InUseError, NoSpaceError, RequestError, RingIpamError, StoreError
-from ringipam.integrations.edge import EdgeAsker
+from ringipam.features.by_routes.holdings import EdgeAsker
+from ringipam.features.by_routes.tickets import Ticket, new_ticket, read_record, read_ticket
 from ringipam.kernel.netlink import Netlink
 from ringipam.kernel.routes import PROTOCOL, Route, put_route, routes
 from ringipam.lease import TICKET, Lease
 from ringipam.messages import DocumentVersion
 from ringipam.plan import Group, Plan, Pool
 from ringipam.server.questions import leases_of
-from ringipam.tickets import Ticket, new_ticket, read_record, read_ticket
 from ringipam.verbs import Allocate, Answer, Apply, ClaimAddress, Leased, LookAround, Question, Release, Verb
 from sim.cluster import World
 

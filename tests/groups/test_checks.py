@@ -15,8 +15,8 @@ from msgspec import ValidationError, convert
 
 from ringipam.config import load_config
 from ringipam.errors import RequestError
+from ringipam.features.virtual.checks import Commands, Health, HookRunner, ask
 from ringipam.health import Check, Event, Hooks
-from ringipam.integrations.groups.checks import Commands, Health, HookRunner, ask
 
 LONG_S = 20.0
 

@@ -16,8 +16,8 @@ import pytest
 import trio
 
 from ringipam.address import parse_address, parse_cidr
-from ringipam.integrations.announcements import open_announcements
-from ringipam.integrations.routes import next_hop, own_next_hops
+from ringipam.features.routes.host import next_hop, own_next_hops
+from ringipam.host.announcements import open_announcements
 from ringipam.kernel import firewall, nftables
 from ringipam.kernel.addresses import VIRTUAL, AddressTable, Interface, Present, add_address, addresses, preceding
 from ringipam.kernel.links import add_bridge, add_veth, index_of, set_up

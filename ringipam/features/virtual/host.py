@@ -17,9 +17,9 @@ from msgspec import convert
 
 from ringipam.address import address_text
 from ringipam.errors import RingIpamError
+from ringipam.features.virtual.checks import Commands, Health, HookRunner
 from ringipam.health import Event
-from ringipam.integrations.announcements import Announcements, going_on, now_s
-from ringipam.integrations.groups.checks import Commands, Health, HookRunner
+from ringipam.host.announcements import Announcements, going_on, now_s
 from ringipam.kernel.addresses import (
     VIRTUAL,
     AddressTable,

@@ -10,11 +10,11 @@ from typing import NamedTuple
 import trio
 
 from ringipam.config import Config
-from ringipam.integrations.announcements import open_announcements
-from ringipam.integrations.groups.keeper import GroupKeeper
-from ringipam.integrations.sightings import watch_use
-from ringipam.integrations.spares import SpareKeeper
-from ringipam.integrations.strangers import Surroundings
+from ringipam.features.machines.sightings import watch_use
+from ringipam.features.spares.host import SpareKeeper
+from ringipam.features.virtual.host import GroupKeeper
+from ringipam.host.announcements import open_announcements
+from ringipam.host.strangers import Surroundings
 from ringipam.kernel.addresses import AddressTable, keeps_tags
 from ringipam.kernel.announce import may_announce
 from ringipam.kernel.netlink import INTERFACES, Changes, Netlink

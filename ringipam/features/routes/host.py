@@ -18,8 +18,8 @@ from ringipam.address import Cidr, address_text, enclosing, family_of, parse_add
 from ringipam.codec.limits import NEXT_HOPS_MAX
 from ringipam.config import Config, parse_endpoint
 from ringipam.errors import RequestError, RingIpamError
-from ringipam.integrations.firewalls import Firewalls, Opening
-from ringipam.integrations.strangers import name_servers
+from ringipam.features.routes.firewalls import Firewalls, Opening
+from ringipam.host.strangers import name_servers
 from ringipam.kernel.addresses import Interface, addresses
 from ringipam.kernel.netlink import INTERFACES, ROUTES, Changes, Netlink
 from ringipam.kernel.routes import PROTOCOL, Route, Way, delete_route, put_route, reaches_elsewhere, routes, way_to

@@ -15,7 +15,7 @@ import trio
 from ringipam.address import Cidr, parse_address, to_address
 from ringipam.core.needs import OWN
 from ringipam.errors import RequestError
-from ringipam.integrations.announcements import Announcements, going_on
+from ringipam.host.announcements import Announcements, going_on
 from ringipam.kernel.addresses import AddressTable, Present, networks
 from ringipam.kernel.links import Link, links
 from ringipam.kernel.neighbours import neighbours

@@ -19,7 +19,7 @@ import trio
 
 from ringipam.address import address_text, parse_address
 from ringipam.errors import RequestError
-from ringipam.integrations.dhcp.relay import Relay
+from ringipam.features.machines.relay import Relay
 from ringipam.lease import check_mac
 from ringipam.plan import DHCP_LEASE_S
 

@@ -10,7 +10,7 @@ import trio
 
 from ringipam.address import Cidr, address_text
 from ringipam.errors import RingIpamError
-from ringipam.integrations.announcements import Announcements, going_on
+from ringipam.host.announcements import Announcements, going_on
 from ringipam.kernel import addresses as kernel
 from ringipam.kernel.addresses import AddressTable, Interface, Present, delete_address, networks, put_address
 from ringipam.kernel.echo import find_problem

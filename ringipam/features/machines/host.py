@@ -18,8 +18,8 @@ import trio
 from ringipam.address import Cidr, address_text, enclosing, parse_address, to_address
 from ringipam.config import DHCP_OWN, Config
 from ringipam.errors import RequestError, RingIpamError
-from ringipam.integrations.dhcp.dnsmasq import ANSWER_S, READ_S, Hosts, find_readers
-from ringipam.integrations.dhcp.relay import Relay
+from ringipam.features.machines.dnsmasq import ANSWER_S, READ_S, Hosts, find_readers
+from ringipam.features.machines.relay import Relay
 from ringipam.kernel.addresses import present_addresses
 from ringipam.kernel.netlink import Netlink
 from ringipam.lease import network as network_of

@@ -6,7 +6,7 @@ from typing import Any
 
 import trio
 
-from ringipam.integrations.announcements import Announcements, going_on
+from ringipam.host.announcements import Announcements, going_on
 from ringipam.kernel.addresses import AddressTable, networks
 from ringipam.server.routes import Asker
 from ringipam.verbs import NoteUse

@@ -39,7 +39,17 @@ from ringipam.errors import (
     RequestTimeoutError,
     RingIpamError,
 )
-from ringipam.integrations.announcements import going_on
+from ringipam.features.by_routes.tickets import (
+    TICKETS,
+    Record,
+    Ticket,
+    encoded,
+    may_keep,
+    new_ticket,
+    read_record,
+    read_ticket,
+)
+from ringipam.host.announcements import going_on
 from ringipam.integrations.cni.keyedlock import KeyedLock
 from ringipam.kernel.netlink import Netlink
 from ringipam.kernel.routes import (
@@ -59,7 +69,6 @@ from ringipam.plan import Plan, Pool
 from ringipam.ring.intervals import difference
 from ringipam.server.questions import leases_of, ranges
 from ringipam.server.routes import Asker
-from ringipam.tickets import TICKETS, Record, Ticket, encoded, may_keep, new_ticket, read_record, read_ticket
 from ringipam.verbs import (
     AllLeased,
     Allocate,

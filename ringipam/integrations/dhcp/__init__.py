@@ -1,1 +1,0 @@
-"""Machines get their addresses from a DHCP server on this host (docs/machines.md)."""

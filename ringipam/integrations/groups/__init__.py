@@ -1,1 +1,0 @@
-"""Addresses that move between hosts."""
