@@ -40,6 +40,8 @@ PARTS = {
     "ringipam/server/": "server: HTTP, JSON",
     "json/": "server: HTTP, JSON",
     "ringipam/integrations/": "integrations",
+    "ringipam/features/": "features",
+    "ringipam/host/": "features",
     "trio/": "trio",
     "outcome/": "trio",
 }

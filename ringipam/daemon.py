@@ -1,26 +1,23 @@
-"""The daemon that `ringipam launch` runs: a node, its API and the integrations."""
+"""The daemon that `ringipam launch` runs: a node, its features, its API and the runtimes."""
 
 from __future__ import annotations
 
 import gc
-import logging
 import signal
 from collections.abc import AsyncIterator, Callable
-from contextlib import asynccontextmanager, suppress
+from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from dataclasses import fields, replace
+from functools import partial
+from itertools import starmap
 
 import trio
 
-from ringipam.calls import Routes, SpareAddresses
+from ringipam import features
 from ringipam.config import Config
 from ringipam.core.durable import Stored
 from ringipam.errors import RequestError, RingIpamError
-from ringipam.features.by_routes.holdings import EdgeAsker, open_edge
-from ringipam.features.machines.host import open_dhcp
-from ringipam.features.routes.host import RouteKeeper, open_routes
-from ringipam.features.spares.host import SpareKeeper
-from ringipam.features.virtual.host import GroupKeeper
-from ringipam.host.addresses import open_addresses
+from ringipam.host import Host, open_network
+from ringipam.host.upkeep import logger, running
 from ringipam.integrations.cni.service import open_cni
 from ringipam.integrations.docker.service import open_docker
 from ringipam.integrations.watch.watcher import open_watcher
@@ -31,7 +28,6 @@ from ringipam.runtime.node import Node, open_node
 from ringipam.runtime.rotation import CHECK_INTERVAL_S, ReloadedFiles
 from ringipam.sdnotify import is_wanted, notify, watchdog_s
 from ringipam.server import access
-from ringipam.server.routes import Asker
 from ringipam.server.surface import serve_api
 from ringipam.server.v1 import daemon_view
 from ringipam.store.store import Store
@@ -41,8 +37,6 @@ CHANGEABLE = ("subnet", "advertise", "exclude", "tags", "peers", "on_restart", "
 """The settings that SIGHUP changes."""
 STATUS_S = 10.0
 """How often the state is reported to the service manager, unless its watchdog expects it more often."""
-
-logger = logging.getLogger("ringipam")
 
 
 class UnfreezingStore(Store):
@@ -63,7 +57,7 @@ def run(config: Config, reload: Callable[[], Config]) -> int:
     reason.
     """
     journal = open_journal(config.log_format)
-    config = replace(config, routes=_routes(config))
+    config = _for_this_host(config)
     failure: RingIpamError | None = None
     try:
         trio.run(_serve, config, reload, journal)
@@ -78,57 +72,62 @@ def run(config: Config, reload: Callable[[], Config]) -> int:
     return 1
 
 
-def _routes(config: Config) -> str:
-    """Return how this host keeps routes. Raises RequestError if it may not change them."""
-    if config.routes == "off" or may_change_routes():
-        return config.routes or "direct"
-    if config.routes is not None:
+def _for_this_host(config: Config) -> Config:
+    """Return the configuration with `routes` decided. Raises RequestError if this daemon cannot follow it."""
+    asks_for_routes = config.routes not in (None, "off")
+    for option, is_set, feature in ("--dhcp", config.dhcp, "machines"), ("--routes", asks_for_routes, "routes"):
+        if is_set and feature not in features.FEATURES:
+            raise RequestError(f"{option} needs the feature {feature}, which this build of ringipam does not have")
+    if config.routes != "off" and "routes" in features.FEATURES and may_change_routes():
+        return replace(config, routes=config.routes or "direct")
+    if asks_for_routes:
         raise RequestError(
             f"--routes {config.routes} needs the right to change routes: start the daemon as root, or with the"
             " capability CAP_NET_ADMIN, or use --routes off"
         )
-    return "off"
+    return replace(config, routes="off")
 
 
 async def _serve(config: Config, reload: Callable[[], Config], journal: Journal) -> None:
     with trio.open_signal_receiver(signal.SIGTERM, signal.SIGINT, signal.SIGHUP) as signals:
         async with (
             open_node(config, ENVIRONMENT) as node,
-            open_edge(node) as edge,
-            open_watcher(edge, config.watched, config.data_dir) as watcher,
-            open_routes(config, node) as keeper,
-            open_addresses(config, node) as (groups, spares, surroundings),
-            open_dhcp(config, node) as dhcp,
-            _open_api(config, node, edge, watcher, keeper, spares),
-            open_docker(edge, config) as docker_notices,
-            trio.open_nursery() as nursery,
+            open_network(node) as host,
+            _open_features(host),
+            open_watcher(host.asker, config.watched, config.data_dir) as watcher,
+            _open_api(config, host),
+            open_docker(host.asker, config) as docker_notices,
         ):
             gc.freeze()  # otherwise a collection over 100,000 leases would block all requests for 60 ms
             gc.enable()
             node.warning_sources += [watcher.notices, docker_notices]
-            node.warning_sources += [one.warnings for one in (keeper, groups, spares, surroundings, dhcp, edge)]
             await _announce_node(config, node, journal)
             notify("READY=1", await _state(node))
-            nursery.start_soon(_tell_left_out, journal)
-            if is_wanted():
-                nursery.start_soon(_report, node)
-            async for number in signals:
-                if number == signal.SIGHUP:
-                    await _reconfigure(node, groups, reload)
-                    continue
+            async with running(partial(_tell_left_out, journal)) as nursery:
+                if is_wanted():
+                    nursery.start_soon(_report, node)
+                while (number := await anext(signals)) == signal.SIGHUP:
+                    await _reconfigure(host, reload)
                 logger.info("stopping: %s", signal.Signals(number).name)
-                break
-            notify("STOPPING=1", "STATUS=answering waiting requests")
-            nursery.cancel_scope.cancel()
-            await edge.close()
+                notify("STOPPING=1", "STATUS=answering waiting requests")
+            for step in host.before_stop:
+                await step()
             await node.close()  # while the API is open, so that waiting requests are answered
 
 
-async def _reconfigure(node: Node, groups: GroupKeeper, reload: Callable[[], Config]) -> None:
+@asynccontextmanager
+async def _open_features(host: Host) -> AsyncIterator[None]:
+    async with AsyncExitStack() as stack:
+        for module in features.modules("host"):
+            await stack.enter_async_context(module.open_host(host))
+        yield
+
+
+async def _reconfigure(host: Host, reload: Callable[[], Config]) -> None:
     """Read the configuration again. What cannot change while the daemon runs waits for its next start."""
+    node = host.node
     try:
-        new = await trio.to_thread.run_sync(reload)
-        new = replace(new, routes=_routes(new))
+        new = _for_this_host(await trio.to_thread.run_sync(reload))
         changed = [one.name for one in fields(Config) if getattr(new, one.name) != getattr(node.config, one.name)]
         live = {name: getattr(new, name) for name in changed if name in CHANGEABLE}
         config = replace(node.config, **live)
@@ -137,7 +136,8 @@ async def _reconfigure(node: Node, groups: GroupKeeper, reload: Callable[[], Con
         return
     if later := ", ".join(name for name in changed if name not in CHANGEABLE):
         logger.warning("restart the daemon to apply the new values of: %s", later)
-    groups.commands.lines = config.commands
+    for step in host.on_reload:
+        step(config)
     if live.keys() <= {"commands"}:
         node.config = config
     else:
@@ -146,34 +146,26 @@ async def _reconfigure(node: Node, groups: GroupKeeper, reload: Callable[[], Con
 
 
 @asynccontextmanager
-async def _open_api(
-    config: Config, node: Node, edge: EdgeAsker, asker: Asker, keeper: RouteKeeper, spares: SpareKeeper
-) -> AsyncIterator[None]:
-    """Serve the node's API through `asker`. Credentials are read again when their files change."""
-
-    async def show_routes() -> dict[str, object]:
-        found = await keeper.show()
-        return {**found, "routes": [*found["routes"], *edge.shown()]}
-
+async def _open_api(config: Config, host: Host) -> AsyncIterator[None]:
+    """Serve the API. Credentials are read again when their files change."""
     rotated = ReloadedFiles("the credentials of --http", access.files(config), lambda _: access.read_access(config))
-    node.warning_sources.append(lambda: [*access.notice(config), *filter(None, [rotated.problem])])
+    host.warn_by(lambda: [*access.notice(config), *filter(None, [rotated.problem])])
     async with (
-        trio.open_nursery() as nursery,
-        open_cni(config, edge) as cni,
+        open_cni(config, host.asker) as cni,
         serve_api(
-            asker,
+            host.asker,
             config.socket,
             config.http,
             release(),
             permissions=config.socket_permissions,
             access=lambda: rotated.current,
-            more=(*cni, daemon_view(Routes, show_routes), daemon_view(SpareAddresses, spares.show)),
+            more=(*cni, *starmap(daemon_view, host.views.items())),
         ),
+        running() as nursery,
     ):
         if access.files(config):
             nursery.start_soon(_reload_credentials, rotated)
         yield
-        nursery.cancel_scope.cancel()
 
 
 async def _reload_credentials(rotated: ReloadedFiles[access.Access]) -> None:
@@ -210,23 +202,21 @@ async def _tell_left_out(journal: Journal) -> None:
 
 
 async def _announce_node(config: Config, node: Node, journal: Journal) -> None:
-    """Announce the node: to people on standard output, to programs in the log."""
-    for line in await _greeting(config, node):
-        if journal.for_machines:
-            logger.info("%s", line)
-        else:
-            print(line, flush=True)
+    """Announce the node's name and addresses: to people on standard output, to programs in the log.
 
-
-async def _greeting(config: Config, node: Node) -> list[str]:
-    """Return the node's name and addresses. If it formed a ring alone, also say how others join."""
+    If it formed a ring alone, also say how others join.
+    """
     peer = (await node.status())["peer"]
     managed = " and ".join(map(str, config.ranges)) or "as in its ring"
     name = f"{peer['name']}.{peer['uid']}"
     lines = [f"{name}: range {managed}, socket {config.socket}, listening on {node.listening}"]
     if not config.peers and config.init is None:
         lines.append(_invitation(config, node))
-    return lines
+    for line in lines:
+        if journal.for_machines:
+            logger.info("%s", line)
+        else:
+            print(line, flush=True)
 
 
 def _invitation(config: Config, node: Node) -> str:
@@ -244,9 +234,5 @@ def _invitation(config: Config, node: Node) -> str:
     )
 
 
-def _first(group: BaseExceptionGroup[RingIpamError]) -> RingIpamError:
-    found: BaseException = group
-    while isinstance(found, BaseExceptionGroup):
-        found = found.exceptions[0]
-    assert isinstance(found, RingIpamError)
-    return found
+def _first(error: RingIpamError | BaseExceptionGroup[RingIpamError]) -> RingIpamError:
+    return _first(error.exceptions[0]) if isinstance(error, BaseExceptionGroup) else error

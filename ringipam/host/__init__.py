@@ -1,1 +1,69 @@
-"""What the daemon does on this host for the node itself and for several features."""
+"""What the daemon gives to the features, and does on this host without any.
+
+The `host.py` of a feature has one async context manager, `open_host(host: Host)`. The daemon enters them in the order
+of the list of features, before it serves the API. When it stops, it calls `before_stop`, closes the node and then the
+API, and leaves them in the reverse order. A feature runs its tasks with `upkeep.running`, so they end in that order.
+"""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
+from contextlib import asynccontextmanager
+from typing import Any
+
+from ringipam.calls import Call
+from ringipam.config import Config
+from ringipam.host.announcements import Announcements
+from ringipam.host.strangers import Surroundings
+from ringipam.host.upkeep import PlanReader, logger, running
+from ringipam.kernel.addresses import AddressTable
+from ringipam.kernel.netlink import INTERFACES, Changes, Netlink
+from ringipam.kernel.routes import may_change_routes
+from ringipam.runtime.node import Node
+from ringipam.server.routes import Asker
+
+
+class Host:
+    """A running node and the network of its host. Features meet here, as they do not import each other."""
+
+    def __init__(self, node: Node, table: AddressTable) -> None:
+        self.node = node
+        self.config = node.config
+        """As it was at the start."""
+        self.plan = PlanReader(node)
+        self.table = table
+        self.announcements = Announcements(table)
+        self.takes_addresses = False
+        """Whether features may put addresses on the interfaces, and use `announcements`."""
+        self.asker: Asker = node
+        """Answers the API and the runtimes. A feature that answers requests in front of the node wraps it."""
+        self.warn_by = node.warning_sources.append
+        """Adds a function that returns warnings for `status`."""
+        self.views: dict[type[Call[Any]], Callable[[], Awaitable[Mapping[str, object]]]] = {}
+        """The requests of the API that only a daemon answers."""
+        self.published_routes: list[Callable[[], list[dict[str, object]]]] = []
+        """Functions that return further entries for `ringipam routes`."""
+        self.on_reload: list[Callable[[Config], None]] = []
+        """Called with the new configuration after SIGHUP."""
+        self.before_stop: list[Callable[[], Awaitable[None]]] = []
+        """Called when the daemon stops, while the node still answers."""
+
+
+@asynccontextmanager
+async def open_network(node: Node) -> AsyncIterator[Host]:
+    """Look for strangers, and announce the addresses of features, during the block."""
+    with Netlink() as netlink, Changes(INTERFACES) as changes:
+        host = Host(node, AddressTable(netlink, changes))
+        async with running() as nursery:
+            if host.announcements.is_able:
+                await nursery.start(host.announcements.run)
+            surroundings = Surroundings(node, host.table, host.announcements)
+            await nursery.start(surroundings.run)  # before the first request
+            host.warn_by(surroundings.warnings)
+            if not host.config.voter and may_change_routes():
+                host.takes_addresses = host.announcements.is_able
+                if not host.takes_addresses:
+                    logger.info(
+                        "this host takes no virtual or spare addresses, as that needs the capability CAP_NET_RAW"
+                    )
+            yield host

@@ -2,24 +2,18 @@
 
 from __future__ import annotations
 
-import logging
-import time
-from collections.abc import AsyncIterator, Callable, Collection, Iterable, Iterator
-from contextlib import asynccontextmanager, contextmanager, suppress
+from collections.abc import Callable, Collection, Iterable
+from contextlib import suppress
 from itertools import chain
 from math import inf
-from typing import Any
 
 import trio
 
 from ringipam.address import address_text, family_of
-from ringipam.errors import RingIpamError
-from ringipam.kernel.addresses import AddressTable, Interface, Present, networks
-from ringipam.kernel.announce import Announcer, Claim, Listener
+from ringipam.host.upkeep import going_on, logger, now_s, running
+from ringipam.kernel.addresses import AddressTable, Interface, Present
+from ringipam.kernel.announce import Announcer, Claim, Listener, may_announce
 from ringipam.kernel.links import is_running
-from ringipam.kernel.neighbours import neighbours
-from ringipam.server.routes import Asker
-from ringipam.verbs import NEIGHBOURS_MAX, Neighbour, ShareNeighbours
 
 ANNOUNCED_S = 0.0, 1.1, 2.2
 """When a new address is announced. Linux ignores an announcement less than a second after another one."""
@@ -32,46 +26,27 @@ SHOWN_S = 60.0
 """How long `status` shows another user of an address after it was heard."""
 DEFEND_S = 10.0
 """If another host claims an address of this one, it is announced again at most this often."""
-COLLECT_S = 15.0
-"""How often the neighbours of this host are read."""
-TELL_ALL_S = 300.0
-"""How often the other hosts are told of all of them, not only of new ones."""
-
-logger = logging.getLogger("ringipam")
-
-
-def now_s() -> float:
-    """Return the seconds since the boot, with those in which the machine was suspended."""
-    return time.clock_gettime(time.CLOCK_BOOTTIME)
-
-
-@contextmanager
-def going_on() -> Iterator[None]:
-    """Log what the kernel refuses, so that it does not end the daemon. A failing disk is reported elsewhere."""
-    try:
-        yield
-    except RingIpamError:
-        pass
-    except OSError as error:
-        logger.warning("cannot look after the addresses of this host: %s", error.strerror or error)
 
 
 class Announcements:
-    def __init__(self, asker: Asker, table: AddressTable, announcer: Announcer) -> None:
-        self._asker = asker
-        self._table = table
-        self._announcer = announcer
-        self._listener = Listener(self._claimed)
+    def __init__(self, table: AddressTable) -> None:
+        self.is_able = may_announce()
+        """Otherwise this cannot run, announce or search."""
         self.devices: set[int] = set()
-        """The neighbours on these are collected."""
+        """The devices whose neighbours are wanted in `near`."""
+        self.near: dict[int, dict[int, bytes]] = {}
+        """Device → IP → MAC address of the neighbours that are told one by one."""
+        self._table = table
+        self._announcer: Announcer
+        self._listener: Listener
         self._searches: list[dict[tuple[int, int], str]] = []
         """For each search under way: device and address → the MAC address of another host that has it."""
         self._free: dict[tuple[int, int], float] = {}
         """Device and address that nobody had when it was searched for → until when it is watched."""
         self._rivals: dict[int, tuple[str, float]] = {}
         """Address that is up here → who else uses it, and when that was noticed last."""
-        self.on_claim: Callable[[int, int, str], None] | None = None
-        """Called with device, address and MAC address if somebody claims one of them."""
+        self.on_claim: Callable[[int, int, str], None]
+        """Called with device, address and MAC address if somebody claims an address that was given to `watch`."""
         self._has_changed = False
         """The listener does not know yet which addresses this host has."""
         self._wake = trio.Event()
@@ -86,30 +61,29 @@ class Announcements:
         """The hosts that are also told one by one."""
         self._defended_s: dict[Interface, float] = {}
         """When this host last insisted on an address that another one claimed."""
-        self._near: dict[int, dict[int, bytes]] = {}
-        """Device → IP → MAC address of all known neighbours."""
-        self._told: dict[int, bytes] = {}
-        """The neighbours of which the other hosts know from this one."""
-        self._tell_all_s = 0.0
         self._running: dict[int, bool] = {}
         """Whether the devices of these addresses are connected."""
         self._present: list[Present] = []
         """The addresses of this host when that was found out."""
 
-    async def run(self) -> None:
+    async def run(self, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         """Announce addresses until cancelled."""
-        async with trio.open_nursery() as nursery:
-            nursery.start_soon(self._listener.run)
-            nursery.start_soon(self._collect)
-            while True:
-                with going_on():
-                    if self._has_changed:
-                        self._watch()
-                    self._announce_due()
-                next_s = min((due[0] for due in self._due_s.values()), default=inf)
-                with trio.move_on_after(max(0.0, min(next_s - now_s(), REFRESH_S))):
-                    await self._wake.wait()
-                self._wake = trio.Event()
+        self._listener = Listener(self._claimed)
+        with Announcer() as self._announcer:
+            async with running(self._listener.run):
+                task_status.started()
+                await self._keep_announcing()
+
+    async def _keep_announcing(self) -> None:
+        while True:
+            with going_on():
+                if self._has_changed:
+                    self._watch()
+                self._announce_due()
+            next_s = min((due[0] for due in self._due_s.values()), default=inf)
+            with trio.move_on_after(max(0.0, min(next_s - now_s(), REFRESH_S))):
+                await self._wake.wait()
+            self._wake = trio.Event()
 
     def _announce_due(self) -> None:
         now = now_s()
@@ -132,6 +106,11 @@ class Announcements:
             self._has_new.set()
             self._schedule([place], *ANNOUNCED_S)
         self._until_s[place], self._listed[place] = until_s, listed
+
+    async def wait_for_new(self) -> None:
+        """Wait until an address has been added since the last call."""
+        await self._has_new.wait()
+        self._has_new = trio.Event()
 
     def remove(self, place: Interface) -> None:
         for known in (self._until_s, self._due_s, self._listed, self._defended_s):
@@ -187,7 +166,7 @@ class Announcements:
 
     def _announce(self, place: Interface) -> None:
         device, address, _ = place
-        near = self._near.get(device, {})
+        near = self.near.get(device, {})
         macs = [mac for other, mac in near.items() if family_of(other) == family_of(address)]
         with suppress(OSError):  # the interface is down
             listed = self._listed[place] if family_of(address) == 4 else ()
@@ -195,50 +174,16 @@ class Announcements:
 
     def _claimed(self, claim: Claim) -> None:
         """Announce an address again, as another host says that it has it."""
-        searches = [sought for sought in self._searches if claim[:2] in sought]
+        where, mac = claim[:2], claim.mac.hex(":")
+        searches = [sought for sought in self._searches if where in sought]
         for sought in searches:
-            sought[claim[:2]] = claim.mac.hex(":")
-        if not searches and claim[:2] in self._free and self.on_claim is not None:
-            del self._free[claim[:2]]
-            self.on_claim(*claim[:2], claim.mac.hex(":"))
-        for place in [place for place in self._until_s if place[:2] == claim[:2]]:
+            sought[where] = mac
+        if not searches and where in self._free:
+            del self._free[where]
+            self.on_claim(*where, mac)
+        for place in [place for place in self._until_s if place[:2] == where]:
             if self._defended_s.get(place, 0.0) + DEFEND_S <= now_s():
                 self._defended_s[place] = now_s()
                 self._schedule([place], 0.0)
-                mac = claim.mac.hex(":")
                 self._rivals[place.address] = mac, now_s()
                 logger.warning("%s, which is up here, is also used by %s", address_text(place.address), mac)
-
-    async def _collect(self) -> None:
-        """Exchange neighbours with the other hosts. Each is told, even if a switch drops packets to everyone."""
-        while True:
-            near = {}
-            for device in self.devices:
-                with suppress(OSError):  # it is gone
-                    near[device] = neighbours(self._table.netlink, device)
-            own = {address: mac for known in near.values() for address, mac in known.items()}
-            if now_s() >= self._tell_all_s:
-                self._tell_all_s, self._told = now_s() + TELL_ALL_S, {}
-            news = [Neighbour(*one) for one in own.items() if self._told.get(one[0]) != one[1]][:NEIGHBOURS_MAX]
-            self._told |= dict(news)
-            with suppress(RingIpamError):  # the disk fails
-                answer: Any = await self._asker.ask(ShareNeighbours(tuple(news)))
-                for address, mac in answer["known"]:
-                    for network, device in networks(self._table.read()):
-                        if address in network.range and device in near:
-                            near[device].setdefault(address, mac)
-            self._near = near
-            await trio.sleep(ANNOUNCED_S[1] / 2)
-            with trio.move_on_after(COLLECT_S):
-                await self._has_new.wait()  # the others may have told of further neighbours meanwhile
-            self._has_new = trio.Event()
-
-
-@asynccontextmanager
-async def open_announcements(asker: Asker, table: AddressTable) -> AsyncIterator[Announcements]:
-    with Announcer() as announcer:
-        async with trio.open_nursery() as nursery:
-            announcements = Announcements(asker, table, announcer)
-            nursery.start_soon(announcements.run)
-            yield announcements
-            nursery.cancel_scope.cancel()

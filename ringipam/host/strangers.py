@@ -2,24 +2,25 @@
 
 from __future__ import annotations
 
-import time
+import re
+from collections import Counter
 from collections.abc import Collection, Iterable, Mapping
 from contextlib import suppress
 from pathlib import Path
 from random import SystemRandom
 from socket import if_indextoname, if_nameindex
-from typing import Any
 
 import trio
 
 from ringipam.address import Cidr, parse_address, to_address
 from ringipam.core.needs import OWN
 from ringipam.errors import RequestError
-from ringipam.host.announcements import Announcements, going_on
+from ringipam.host.announcements import Announcements
+from ringipam.host.upkeep import answer_to, going_on, now_s, running
 from ringipam.kernel.addresses import AddressTable, Present, networks
 from ringipam.kernel.links import Link, links
 from ringipam.kernel.neighbours import neighbours
-from ringipam.kernel.netlink import INTERFACES, Changes
+from ringipam.kernel.netlink import INTERFACES, Changes, Netlink
 from ringipam.kernel.routes import PROTOCOL, routes
 from ringipam.server.routes import Asker
 from ringipam.verbs import LookAround
@@ -35,8 +36,7 @@ CONTROLS = 16
 """If one network card answers for so many random addresses, too, it answers for all."""
 DISTRUST = 8
 """A card that answers for so many of the searched addresses is tested like that."""
-
-
+NAME_SERVER = re.compile(r"^[ \t]*nameserver[ \t]+([^\s%]+)", re.MULTILINE)
 INSIDE = "veth", "tun"
 """The kinds of interfaces that connect containers and virtual machines to a bridge."""
 
@@ -44,14 +44,11 @@ INSIDE = "veth", "tun"
 class Surroundings:
     """What the network near this host looks like."""
 
-    def __init__(self, asker: Asker, table: AddressTable, announcements: Announcements | None) -> None:
+    def __init__(self, asker: Asker, table: AddressTable, announcements: Announcements) -> None:
         self._asker = asker
         self._table = table
         self._announcements = announcements
-        """None if this daemon may not search."""
-        self._next_hops: set[int] = set()
-        self._ways: set[int] = set()
-        """The interfaces over which next hops are reached."""
+        self._next_hops: dict[int, int] = {}
         self._outward: set[int] = set()
         """The bridges with a port that leads out of this host."""
         self._routes_s = 0.0
@@ -64,12 +61,10 @@ class Surroundings:
         self._asking = trio.CancelScope()
         self._proxies: dict[tuple[int, str], bool] = {}
         """Interface and MAC address → whether that card answers for every address."""
-        if announcements is not None:
-            announcements.on_claim = self._claimed
+        announcements.on_claim = self._claimed
 
     def warnings(self) -> list[str]:
-        rivals = self._announcements.warnings() if self._announcements is not None else []
-        return rivals + [
+        return self._announcements.warnings() + [
             f"{mac} answers for every address of its network, so other users of addresses cannot be found there"
             for (_, mac), answers_all in self._proxies.items()
             if answers_all
@@ -77,8 +72,7 @@ class Surroundings:
 
     async def run(self, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         """Look around until cancelled. Reports when the core knows of the surroundings."""
-        async with trio.open_nursery() as nursery:
-            nursery.start_soon(self._notice_changes)
+        async with running(self._notice_changes):
             await self._look_around(task_status)
 
     async def _notice_changes(self) -> None:
@@ -116,23 +110,22 @@ class Surroundings:
         """Tell the core what is known, and return the addresses to search for."""
         answers, self._answers = self._answers, {}
         needs = self._needs()
+        leading_out = self._outward.union(self._next_hops.values())
         bridges: dict[int, list[Cidr]] = {}
         for network, link in near.items():
-            if link.kind == "bridge" and link.number not in self._ways | self._outward:
+            if link.kind == "bridge" and link.number not in leading_out:
                 bridges.setdefault(link.number, []).append(network)
         own = tuple(one for one, link in near.items() if link.number not in bridges)
         with trio.CancelScope() as self._asking:
-            answer: Any = await self._asker.ask(
-                LookAround(own, tuple(map(tuple, bridges.values())), needs, answers, self._named)
-            )
-            found: Collection[int] = answer["search"]
-            self._named = answer["named"]
-            return found
+            verb = LookAround(own, tuple(map(tuple, bridges.values())), needs, answers, self._named)
+            answer = await answer_to(self._asker, verb)
+            self._named = answer.named
+            return tuple(answer.search)
         return ()
 
     def _near(self) -> dict[Cidr, Link]:
         """Return the networks in which this daemon can search, with their interfaces."""
-        if self._announcements is None:
+        if not self._announcements.is_able:
             return {}
         found = links(self._table.netlink)
         self._outward = {link.bridge for link in found if link.kind not in INSIDE and link.is_running}
@@ -141,7 +134,7 @@ class Surroundings:
         known = {link.number: link for link in found if link.is_ethernet and link.is_running and link.number not in cut}
         now = trio.current_time()
         # What is up when the daemon starts is taken to be up since the machine has booted.
-        since = now if self._up_s is not None else now - time.clock_gettime(time.CLOCK_BOOTTIME)
+        since = now if self._up_s is not None else now - now_s()
         self._up_s = {number: (self._up_s or {}).get(number, since) for number in known}
         numbers = {name: number for number, name in if_nameindex()} if self._named else {}
         named = [(network, numbers.get(name, 0)) for network, name in self._named.items()]
@@ -153,22 +146,20 @@ class Surroundings:
         """Return the addresses that this host needs itself."""
         if trio.current_time() >= self._routes_s:
             self._routes_s = trio.current_time() + ROUTES_S
-            found = {one.gateway: one.device for one in routes(self._table.netlink, 0) if one.protocol != PROTOCOL}
-            self._next_hops = {gateway for gateway in found if gateway is not None}
-            self._ways = {found[gateway] for gateway in self._next_hops}
+            self._next_hops = foreign_next_hops(self._table.netlink)
         needs = dict.fromkeys(name_servers(), "its name server") | dict.fromkeys(self._next_hops, "its next hop")
         needs |= dict.fromkeys(_own(self._table.read()), OWN)
         return {address: use for address, use in needs.items() if _is_global(address)}
 
     async def _search(self, device: int, network: Cidr, addresses: Collection[int]) -> dict[int, str]:
         """Return who answered for each address, or "" if nobody did; nothing if that is not certain yet."""
-        assert self._announcements is not None
         found = await self._announcements.find_others(device, addresses)
         up_s = (self._up_s or {}).get(device, 0.0)
-        if not found and trio.current_time() < up_s + QUIET_S and not self._forwards(device):
+        # A neighbour that has answered since the interface came up shows that its switch forwards.
+        if not found and trio.current_time() < up_s + QUIET_S and not neighbours(self._table.netlink, device):
             return {}
-        for mac in set(found.values()):
-            if list(found.values()).count(mac) >= min(DISTRUST, len(addresses)) and (device, mac) not in self._proxies:
+        for mac, count in Counter(found.values()).items():
+            if count >= min(DISTRUST, len(addresses)) and (device, mac) not in self._proxies:
                 self._proxies[device, mac] = await self._answers_for_all(device, network, mac)
         strangers = {at: mac for at, mac in found.items() if not self._proxies.get((device, mac))}
         self._announcements.watch(device, [address for address in addresses if address not in strangers])
@@ -179,12 +170,7 @@ class Surroundings:
         self._answers[address] = _answer(device, mac)
         self._asking.cancel()
 
-    def _forwards(self, device: int) -> bool:
-        """Return whether a neighbour has answered since the interface came up."""
-        return bool(neighbours(self._table.netlink, device))
-
     async def _answers_for_all(self, device: int, network: Cidr, mac: str) -> bool:
-        assert self._announcements is not None
         own = set(_own(self._table.read()))
         random = SystemRandom()
         chosen = {random.randrange(*network.issuable) for _ in range(CONTROLS)} - own
@@ -207,15 +193,17 @@ def _is_global(address: int) -> bool:
     return not (known.is_loopback or known.is_link_local or known.is_multicast or known.is_unspecified)
 
 
-def name_servers(file: Path = Path("/etc/resolv.conf")) -> list[int]:
+def foreign_next_hops(netlink: Netlink) -> dict[int, int]:
+    """Return the gateways in the routes of other programs, with their interfaces."""
+    return {
+        one.gateway: one.device for one in routes(netlink, 0) if one.protocol != PROTOCOL and one.gateway is not None
+    }
+
+
+def name_servers() -> list[int]:
     found = []
-    try:
-        lines = file.read_text(errors="replace").splitlines()
-    except OSError:
-        return []
-    for line in lines:
-        words = line.split()
-        if words[:1] == ["nameserver"] and words[1:]:
+    with suppress(OSError):
+        for text in NAME_SERVER.findall(Path("/etc/resolv.conf").read_text(errors="replace")):
             with suppress(RequestError):
-                found.append(parse_address(words[1].partition("%")[0]))
+                found.append(parse_address(text))
     return found

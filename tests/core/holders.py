@@ -11,7 +11,7 @@ from sim.cluster import Request, World
 from sim.virtual import Kernels
 
 LEASE_MS = 2_000
-"""How often a daemon leases the addresses of groups (integrations/groups/keeper.py)."""
+"""How often a daemon leases the addresses of groups (features/virtual/host.py)."""
 
 
 class Daemons(Kernels):

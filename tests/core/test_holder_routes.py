@@ -20,7 +20,8 @@ from ringipam.config import parse_init
 from ringipam.core.durable import PutDocument
 from ringipam.core.needs import OWN
 from ringipam.errors import InUseError, NoSpaceError, RequestError, RingIpamError, StoreError
-from ringipam.features.by_routes.holdings import EdgeAsker
+from ringipam.features.by_routes.holdings import Holdings
+from ringipam.features.by_routes.host import ByRoutesAsker
 from ringipam.features.by_routes.tickets import Ticket, new_ticket, read_record, read_ticket
 from ringipam.kernel.netlink import Netlink
 from ringipam.kernel.routes import PROTOCOL, Route, put_route, routes
@@ -58,12 +59,13 @@ class Node:
 
 
 @asynccontextmanager
-async def daemon(world: World, host: str, boot: str = "boot") -> AsyncIterator[EdgeAsker]:
+async def daemon(world: World, host: str, boot: str = "boot") -> AsyncIterator[ByRoutesAsker]:
     """Look after the routes of a host during the block."""
-    edge = EdgeAsker(Node(world, host), boot, is_able=True)
+    node = Node(world, host)
+    asker = ByRoutesAsker(node, Holdings(node, boot, is_able=True))
     async with trio.open_nursery() as nursery:
-        nursery.start_soon(edge.run)
-        yield edge
+        nursery.start_soon(asker.holdings.run)
+        yield asker
         nursery.cancel_scope.cancel()
 
 
@@ -103,7 +105,7 @@ def site() -> World:
     return world
 
 
-async def lease(asker: EdgeAsker, holder: str) -> Lease:
+async def lease(asker: ByRoutesAsker, holder: str) -> Lease:
     """Allocate an address as CNI does, which needs no plan."""
     leased = await asker.ask(Allocate(holder, parse_cidr("10.60.0.0/25"), 20_000, settle_ms=100))
     assert isinstance(leased, Leased)
@@ -145,7 +147,7 @@ def test_a_host_that_has_lost_its_data_keeps_its_routes_until_it_has_its_leases_
             for _ in range(30):
                 await pass_time(world, 1)
                 has_route.append(web.at in routed())
-            assert not asker.warnings()
+            assert not asker.holdings.warnings()
             assert await lease(asker, "web") == web
             await asker.ask(Release("web"))
 
@@ -190,7 +192,7 @@ def test_routes_that_were_lost_with_the_data_are_back_with_the_lease(is_first: b
         async with daemon(world, "h2") as asker:
             await pass_time(world, 30)
             assert {web.at, before.route} <= routed(PROTOCOL)
-            assert any("restart web" in text for text in asker.warnings()) is not is_first
+            assert any("restart web" in text for text in asker.holdings.warnings()) is not is_first
 
     in_own_network(play)
 
@@ -213,12 +215,12 @@ def test_an_address_stays_taken_if_nobody_has_a_copy_of_its_lease_until_it_is_fr
             async with daemon(world, "h2") as asker:
                 await pass_time(world, 30)
                 assert web.at in routed()
-                [warning] = asker.warnings()
+                [warning] = asker.holdings.warnings()
         async with daemon(world, "h2") as asker:
             await pass_time(world, 5)
             subprocess.run(warning.split("`")[1].split(), check=True)
             await pass_time(world, 15)
-            assert not asker.warnings()
+            assert not asker.holdings.warnings()
             assert not any(map(read_ticket, routed()))
 
     in_own_network(play)
@@ -244,7 +246,7 @@ def test_a_host_whose_disk_was_put_back_keeps_the_routes_of_newer_leases() -> No
                 await pass_time(world, 1)
                 assert newer.at in routed()
                 assert ended.at not in routed(), "another host may have it"
-            assert not asker.warnings()
+            assert not asker.holdings.warnings()
         assert leases_on(world, "h2") == {"newer"}
 
     in_own_network(play)
@@ -278,12 +280,12 @@ def test_a_container_keeps_its_address_while_the_disk_fails_at_the_start() -> No
 
         node = Node(world, "h2")
         node.fails = True
-        edge = EdgeAsker(node, "boot", is_able=True)
+        asker = ByRoutesAsker(node, Holdings(node, "boot", is_able=True))
         async with trio.open_nursery() as nursery:
-            nursery.start_soon(edge.run)
+            nursery.start_soon(asker.holdings.run)
             await pass_time(world, 5)
             node.fails = False
-            assert await lease(edge, "web") == web
+            assert await lease(asker, "web") == web
             nursery.cancel_scope.cancel()
 
     in_own_network(play)
@@ -359,7 +361,7 @@ def test_no_container_gets_the_address_of_a_group_in_a_pool_that_is_unique_by_ro
 def test_a_repeated_request_stores_where_the_container_runs_now(boot: str) -> None:
     """Otherwise the reaper, or a late DEL, releases the address of a running container."""
 
-    async def add(asker: EdgeAsker, netns: str) -> Lease:
+    async def add(asker: ByRoutesAsker, netns: str) -> Lease:
         labels = {"network": "edge", "netns": netns}
         subnet = parse_cidr("10.60.0.0/25")
         await asker.ask(Allocate("web", subnet, 20_000, labels=labels, same=("network",), settle_ms=100))
@@ -383,7 +385,7 @@ def test_a_repeated_request_stores_where_the_container_runs_now(boot: str) -> No
     in_own_network(play)
 
 
-async def allocate_all(asker: EdgeAsker, subnet: str) -> set[int]:
+async def allocate_all(asker: ByRoutesAsker, subnet: str) -> set[int]:
     """Allocate until no address is free. Returns the last byte of each address."""
     found: set[int] = set()
     with suppress(NoSpaceError):

@@ -9,15 +9,14 @@ import sys
 from collections.abc import Iterator
 from functools import partial
 from socket import create_connection, create_server
-from types import SimpleNamespace
-from typing import Any
 
 import pytest
 import trio
 
 from ringipam.address import parse_address, parse_cidr
 from ringipam.features.routes.host import next_hop, own_next_hops
-from ringipam.host.announcements import open_announcements
+from ringipam.host.announcements import Announcements
+from ringipam.host.upkeep import running
 from ringipam.kernel import firewall, nftables
 from ringipam.kernel.addresses import VIRTUAL, AddressTable, Interface, Present, add_address, addresses, preceding
 from ringipam.kernel.links import add_bridge, add_veth, index_of, set_up
@@ -118,15 +117,12 @@ def test_two_searches_for_one_address_at_the_same_time_both_find_its_user(hosts:
             set_up(netlink, "eth0")
             set_up(there, "eth0")
             add_address(there, "eth0", "192.0.2.7/24")
-            node: Any = SimpleNamespace(ask=lambda _: trio.sleep_forever())
+            announcements = Announcements(AddressTable(netlink, changes))
 
             async def once() -> None:
                 found.extend(await announcements.find_others(index_of(netlink, "eth0"), [address]))
 
-            async with (
-                open_announcements(node, AddressTable(netlink, changes)) as announcements,
-                trio.open_nursery() as nursery,
-            ):
+            async with running(announcements.run), trio.open_nursery() as nursery:
                 await trio.sleep(1.5)  # until the link runs
                 nursery.start_soon(once)
                 nursery.start_soon(once)

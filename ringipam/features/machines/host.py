@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import logging
 import shutil
 import signal
 import subprocess
@@ -16,15 +15,16 @@ from typing import Any, NamedTuple
 import trio
 
 from ringipam.address import Cidr, address_text, enclosing, parse_address, to_address
-from ringipam.config import DHCP_OWN, Config
+from ringipam.config import DHCP_OWN
 from ringipam.errors import RequestError, RingIpamError
 from ringipam.features.machines.dnsmasq import ANSWER_S, READ_S, Hosts, find_readers
 from ringipam.features.machines.relay import Relay
+from ringipam.features.machines.sightings import watch_use
+from ringipam.host import Host
+from ringipam.host.upkeep import answer_to, logger, running
 from ringipam.kernel.addresses import present_addresses
-from ringipam.kernel.netlink import Netlink
 from ringipam.lease import network as network_of
 from ringipam.plan import DHCP_LEASE_S, Pool
-from ringipam.server.routes import Asker
 from ringipam.verbs import ServeDhcp
 
 RETRY_S = 1.0
@@ -33,7 +33,16 @@ LOOK_S = 3.0
 FORGET_S = 0.25
 PROGRAMS = "/usr/sbin:/sbin:/usr/local/sbin:/usr/bin:/usr/local/bin"
 
-logger = logging.getLogger("ringipam")
+
+@asynccontextmanager
+async def open_host(host: Host) -> AsyncIterator[None]:
+    async with running() as nursery:
+        keeper = DhcpKeeper(host, nursery)
+        host.warn_by(keeper.warnings)
+        nursery.start_soon(keeper.run)
+        if host.takes_addresses:
+            nursery.start_soon(watch_use, host)
+        yield
 
 
 class Place(NamedTuple):
@@ -44,15 +53,16 @@ class Place(NamedTuple):
 
 
 class DhcpKeeper:
-    def __init__(self, asker: Asker, server: str | None, data_dir: Path, own: Path) -> None:
-        """`own` is the directory for our own server. It need not survive a restart of the host."""
-        self._asker = asker
-        self._server = server
+    def __init__(self, host: Host, nursery: trio.Nursery) -> None:
+        self._host = host
+        self._nursery = nursery
+        self._server = server = host.config.dhcp
+        self._own = own = host.config.socket.with_suffix(".dhcp")
+        """The directory for our own server. It need not survive a restart of the host."""
         self._hosts = Hosts(own if server in (None, DHCP_OWN) else Path(server))
-        self._own = own
         self._leases = own / ".leases"
         """The file with the leases of our own server."""
-        self._note = data_dir / "dhcp-hostsdir"
+        self._note = host.config.data_dir / "dhcp-hostsdir"
         """Names the directory that was used last, so that its entries can be removed."""
         self._relays: dict[Cidr, Relay] = {}
         self._config = ""
@@ -69,16 +79,14 @@ class DhcpKeeper:
         """Keep the entries until cancelled. Without a server, only end what was left."""
         if not self._server and not self._note.exists():
             return
-        async with trio.open_nursery() as nursery:
-            try:
-                with Netlink() as netlink:
-                    await self._keep(netlink, nursery)
-            finally:
-                await self._stop()
-                for relay in self._relays.values():
-                    relay.close()
+        try:
+            await self._keep()
+        finally:
+            await self._stop()
+            for relay in self._relays.values():
+                relay.close()
 
-    async def _keep(self, netlink: Netlink, nursery: trio.Nursery) -> None:
+    async def _keep(self) -> None:
         done, problems, has_begun, look_s = 0, dict[int, str](), False, 0.0
         places: dict[Cidr, Place] = {}
         while True:
@@ -87,15 +95,15 @@ class DhcpKeeper:
                     await self._take_over()
                     has_begun = True
                 if trio.current_time() >= look_s:
-                    places, look_s = await self._find_places(netlink), trio.current_time() + LOOK_S
+                    places, look_s = await self._find_places(), trio.current_time() + LOOK_S
                 if self._process is not None and self._process.poll() is not None:
                     raise OSError(0, f"dnsmasq has ended: {self._said}")
-                answer: Any = await self._asker.ask(ServeDhcp(tuple(places), done, problems, bool(self._server)))
-                problems = await self._carry_out(answer, places, nursery)
-                done, self._problem = answer["number"], next(iter(problems.values()), "")
+                answer = await answer_to(self._host.node, ServeDhcp(tuple(places), done, problems, bool(self._server)))
+                problems = await self._carry_out(answer, places)
+                done, self._problem = answer.number, next(iter(problems.values()), "")
                 if problems:
                     await self._stop()  # it starts again with the next answer
-                if not (self._server or answer["published"]):
+                if not (self._server or answer.published):
                     self._note.unlink(missing_ok=True)
                     return
             except (OSError, RingIpamError) as error:
@@ -126,10 +134,10 @@ class DhcpKeeper:
         self._hosts.load()
         self._note.write_text(str(self._hosts.directory))
 
-    async def _find_places(self, netlink: Netlink) -> dict[Cidr, Place]:
+    async def _find_places(self) -> dict[Cidr, Place]:
         """Return the networks of this host in which it can serve, and open a relay in each."""
         found: dict[Cidr, Place] = {}
-        for (device, address, length), _, tag in present_addresses(netlink) if self._server else ():
+        for (device, address, length), _, tag in present_addresses(self._host.table.netlink) if self._server else ():
             network = enclosing(address, length)
             if not tag and network.family == 4 and length < 31 and not to_address(address).is_loopback:
                 found.setdefault(network, Place(if_indextoname(device), address))
@@ -144,16 +152,16 @@ class DhcpKeeper:
 
     # ── the answer of the core ───────────────────────────────────────────────────────────────────
 
-    async def _carry_out(self, answer: Any, places: Mapping[Cidr, Place], nursery: trio.Nursery) -> dict[int, str]:
+    async def _carry_out(self, answer: Any, places: Mapping[Cidr, Place]) -> dict[int, str]:
         """Change the entries. Returns the addresses that the server does not offer as it should, and why."""
-        pools: Mapping[str, Pool] = answer["pools"]
+        pools: Mapping[str, Pool] = answer.pools
         served = {network: place for network, place in places.items() if _pools_in(network, pools)}
-        entries, changes = self._hosts.entries, answer["changes"]
+        entries, changes = self._hosts.entries, answer.changes
         new = {address: mac for address, mac in changes.items() if mac}
-        ended = list(entries) if answer["all"] else changes.keys() & entries.keys()
+        ended = list(entries) if answer.all else changes.keys() & entries.keys()
         former = {address: entries.pop(address) for address in ended}
         lost = {address: mac for address, mac in former.items() if new.get(address) != mac}
-        if answer["all"] or lost or self._hosts.has_many_files:
+        if answer.all or lost or self._hosts.has_many_files:
             entries.update(new)
             is_read = await self._hosts.read_again([self._relays[network] for network in served], lost)
             if not is_read and self._server != DHCP_OWN:
@@ -161,12 +169,10 @@ class DhcpKeeper:
         elif new:
             self._hosts.add(new)
         if self._server == DHCP_OWN:
-            await self._configure(
-                _config(pools, served, self._hosts.directory, self._leases) if served else "", nursery
-            )
-        elif served and not answer["check"] and not find_readers(self._hosts.directory):
+            await self._configure(_config(pools, served, self._hosts.directory, self._leases) if served else "")
+        elif served and not answer.check and not find_readers(self._hosts.directory):
             raise OSError(0, f"no dnsmasq reads {self._hosts.directory}: see docs/machines.md")
-        return await self._check({at: mac for at, mac in answer["check"].items() if mac})
+        return await self._check({at: mac for at, mac in answer.check.items() if mac})
 
     async def _check(self, expected: dict[int, str]) -> dict[int, str]:
         """Ask the server as a client would. Returns the addresses that it does not offer as expected, and why."""
@@ -184,7 +190,7 @@ class DhcpKeeper:
 
     # ── our own server ───────────────────────────────────────────────────────────────────────────
 
-    async def _configure(self, config: str, nursery: trio.Nursery) -> None:
+    async def _configure(self, config: str) -> None:
         """Run dnsmasq with this configuration, or stop it without one."""
         if config == self._config:
             return
@@ -199,8 +205,8 @@ class DhcpKeeper:
         options = f"--conf-file={file}", "--keep-in-foreground", "--log-facility=-"
         self._process = await trio.lowlevel.open_process([program, *options], stderr=subprocess.PIPE)
         self._config = config
-        nursery.start_soon(self._listen, self._process)
-        nursery.start_soon(self._forget_leases, self._process)
+        self._nursery.start_soon(self._listen, self._process)
+        self._nursery.start_soon(self._forget_leases, self._process)
 
     async def _forget_leases(self, process: trio.Process) -> None:
         """Let our server forget its leases, as the entries are enough for machines that renew theirs.
@@ -260,13 +266,3 @@ def _config(pools: Mapping[str, Pool], places: Mapping[Cidr, Place], directory: 
             if addresses:
                 lines.append(f"dhcp-option=tag:net{number},option:{option},{','.join(addresses)}")
     return "\n".join(lines) + "\n"
-
-
-@asynccontextmanager
-async def open_dhcp(config: Config, asker: Asker) -> AsyncIterator[DhcpKeeper]:
-    """Keep the entries of the DHCP server during the block."""
-    keeper = DhcpKeeper(asker, config.dhcp, config.data_dir, config.socket.with_suffix(".dhcp"))
-    async with trio.open_nursery() as nursery:
-        nursery.start_soon(keeper.run)
-        yield keeper
-        nursery.cancel_scope.cancel()

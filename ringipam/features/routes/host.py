@@ -5,7 +5,6 @@ It asks the node which host has which addresses, and never touches routes of oth
 
 from __future__ import annotations
 
-import logging
 import socket
 from collections.abc import AsyncIterator, Iterable, Iterator, Mapping
 from contextlib import asynccontextmanager, contextmanager, suppress
@@ -15,16 +14,18 @@ from typing import Any, NamedTuple
 import trio
 
 from ringipam.address import Cidr, address_text, enclosing, family_of, parse_address, parse_cidr
+from ringipam.calls import Routes
 from ringipam.codec.limits import NEXT_HOPS_MAX
-from ringipam.config import Config, parse_endpoint
+from ringipam.config import parse_endpoint
 from ringipam.errors import RequestError, RingIpamError
 from ringipam.features.routes.firewalls import Firewalls, Opening
-from ringipam.host.strangers import name_servers
+from ringipam.host import Host
+from ringipam.host.strangers import foreign_next_hops, name_servers
+from ringipam.host.upkeep import answer_to, logger, running
 from ringipam.kernel.addresses import Interface, addresses
 from ringipam.kernel.netlink import INTERFACES, ROUTES, Changes, Netlink
-from ringipam.kernel.routes import PROTOCOL, Route, Way, delete_route, put_route, reaches_elsewhere, routes, way_to
+from ringipam.kernel.routes import Route, Way, delete_route, put_route, reaches_elsewhere, routes, way_to
 from ringipam.kernel.sockets import NETLINK_SOCK_DIAG, connected_addresses
-from ringipam.server.routes import Asker
 from ringipam.verbs import FindRoutes, FoundRoutes, Why
 
 CHECK_S = 0.5
@@ -44,7 +45,17 @@ LINK_LOCAL = parse_cidr("fe80::/10").range
 Scopes = Mapping[int, int]
 NO_SCOPES: Scopes = {}
 
-logger = logging.getLogger("ringipam")
+
+@asynccontextmanager
+async def open_host(host: Host) -> AsyncIterator[None]:
+    """Keep routes during the block. Then they stay, as containers go on while the daemon is down."""
+    keeper = RouteKeeper(host)
+    host.warn_by(keeper.warnings)
+    host.views[Routes] = keeper.show
+    # All but the first can take long: name servers that do not answer, and the lock of iptables.
+    tasks = keeper.keep_routes, keeper.keep_names, keeper.keep_iptables, keeper.keep_nftables
+    async with running(*tasks if keeper.mode != "off" else ()):
+        yield
 
 
 class Entry(NamedTuple):
@@ -57,12 +68,10 @@ class Entry(NamedTuple):
 
 
 class RouteKeeper:
-    def __init__(self, asker: Asker, name: str, mode: str, port: int) -> None:
-        self.mode = mode
+    def __init__(self, host: Host) -> None:
+        self.mode = host.config.routes or "off"
         """`direct`, `export` or `off`."""
-        self._asker = asker
-        self._name = name
-        self._port = port
+        self._host = host
         self._found = FoundRoutes()
         self._named: dict[str, list[int]] = {}
         """The addresses of the other hosts that are known by name."""
@@ -98,9 +107,10 @@ class RouteKeeper:
             await self._ask(None)
             reason = "this host runs with --routes off, or may not change routes"
             self._others = tuple(Entry(one.prefix, one.host, None, reason) for one in self._found.others)
+        published = (route for shown in self._host.published_routes for route in shown())
         return {
             "mode": self.mode,
-            "routes": [self._as_json(entry) for entry in self._shown],
+            "routes": [*map(self._as_json, self._shown), *published],
             "problems": self._failures(),
         }
 
@@ -138,16 +148,7 @@ class RouteKeeper:
 
     # ── the kernel ───────────────────────────────────────────────────────────────────────────────
 
-    async def run(self) -> None:
-        """Keep the routes until cancelled. Then they stay, as containers go on while the daemon is down."""
-        async with trio.open_nursery() as nursery:
-            nursery.start_soon(self._keep_routes)
-            # These can take long: name servers that do not answer, and the lock of iptables.
-            nursery.start_soon(self._keep_names)
-            nursery.start_soon(self._keep_iptables)
-            nursery.start_soon(self._keep_nftables)
-
-    async def _keep_routes(self) -> None:
+    async def keep_routes(self) -> None:
         remove_from_s = trio.current_time() + LEARN_S
         next_hops: tuple[int, ...] = ()
         with Netlink() as netlink, Changes(INTERFACES) as changes, Changes(ROUTES) as route_changes:
@@ -177,7 +178,7 @@ class RouteKeeper:
                         self._look_s = now + LOOK_S
                 await trio.sleep(CHECK_S)
 
-    async def _keep_names(self) -> None:
+    async def keep_names(self) -> None:
         """Look up the other hosts that are known by name. Their addresses can change."""
         while True:
             peers = self._found.peers
@@ -190,14 +191,14 @@ class RouteKeeper:
                 while self._found.peers == peers:
                     await trio.sleep(CHECK_S)
 
-    async def _keep_iptables(self) -> None:
+    async def keep_iptables(self) -> None:
         while True:
             if self._opening is not None:
                 with self._reporting("firewall"):
                     await self._firewalls.keep_iptables(self._opening)
             await trio.sleep(LOOK_S if self._opening else CHECK_S)
 
-    async def _keep_nftables(self) -> None:
+    async def keep_nftables(self) -> None:
         with self._firewalls.watching():
             while True:
                 if self._opening is None:
@@ -224,8 +225,7 @@ class RouteKeeper:
 
     async def _ask(self, next_hops: tuple[int, ...] | None) -> bool:
         """Ask the node for the routes, and tell it this host's next hops. Returns whether something changed."""
-        answer = await self._asker.ask(FindRoutes(next_hops, frozenset(self._foreign), self._near))
-        assert isinstance(answer, FoundRoutes)
+        answer = await answer_to(self._host.node, FindRoutes(next_hops, frozenset(self._foreign), self._near))
         if answer is self._found:
             return False
         self._found = answer
@@ -242,10 +242,10 @@ class RouteKeeper:
         servers = set(name_servers())
         with self._reporting("routes"), Netlink(NETLINK_SOCK_DIAG) as sockets:
             near = shared_networks(netlink, addresses(netlink), self._hosts(), self._scopes)
-            hops = {one.gateway for one in routes(netlink, 0) if one.protocol != PROTOCOL and one.gateway is not None}
+            used = connected_addresses(sockets).union(foreign_next_hops(netlink), servers)
             found = {
                 address
-                for address in (connected_addresses(sockets) | hops | servers) - self._foreign.keys()
+                for address in used - self._foreign.keys()
                 if any(address in one.range and reaches_elsewhere(netlink, address, one) for one in self._ranges)
                 and not any(address in network.range for network in near)
             }
@@ -255,9 +255,9 @@ class RouteKeeper:
         async def note(address: int) -> None:
             with suppress(RingIpamError):
                 async with limit:
-                    answer: Any = await self._asker.ask(Why(address))
+                    answer = await answer_to(self._host.node, Why(address))
                 # A host that does not answer may have a container that is the name server.
-                if answer["leases"] or (answer["missing"] and address in servers):
+                if answer.leases or (answer.missing and address in servers):
                     self._containers.add(address)
                     return
             self._foreign[address] = None
@@ -313,7 +313,7 @@ class RouteKeeper:
         bridges = [(enclosing(at, length), device) for device, at, length in self._addresses if self._is_managed(at)]
         for prefix in self._found.own:
             device = next((device for subnet, device in bridges if subnet.range.covers(prefix.range)), 0)
-            yield Entry(prefix, self._name, Route(prefix, device))
+            yield Entry(prefix, self._host.config.name, Route(prefix, device))
 
     def _needed_opening(self, netlink: Netlink) -> Opening | None:
         """Return what has to pass the firewall, or None while there is no other host."""
@@ -322,7 +322,8 @@ class RouteKeeper:
         if not devices or not self._own:
             return None
         hosts = [Cidr(host, 32 if family_of(host) == 4 else 128) for host in devices]
-        return Opening(self._port, sorted(self._ranges, key=str), hosts, sorted(set(map(_name_of, devices.values()))))
+        port = parse_endpoint(self._host.config.listen_on)[1]
+        return Opening(port, sorted(self._ranges, key=str), hosts, sorted(set(map(_name_of, devices.values()))))
 
 
 def own_next_hops(
@@ -416,14 +417,3 @@ def _name_of(device: int) -> str:
         return socket.if_indextoname(device)
     except OSError:  # it was removed just now
         return f"{device}"
-
-
-@asynccontextmanager
-async def open_routes(config: Config, asker: Asker) -> AsyncIterator[RouteKeeper]:
-    """Keep routes during the block, as `config.routes` says."""
-    keeper = RouteKeeper(asker, config.name, config.routes or "off", parse_endpoint(config.listen_on)[1])
-    async with trio.open_nursery() as nursery:
-        if keeper.mode != "off":
-            nursery.start_soon(keeper.run)
-        yield keeper
-        nursery.cancel_scope.cancel()

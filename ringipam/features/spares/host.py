@@ -2,17 +2,26 @@
 
 from __future__ import annotations
 
-import logging
-from collections.abc import Callable, Iterable
-from typing import Any, NamedTuple
+from collections.abc import AsyncIterator, Iterable
+from contextlib import asynccontextmanager
+from typing import NamedTuple
 
 import trio
 
 from ringipam.address import Cidr, address_text
+from ringipam.calls import SpareAddresses
 from ringipam.errors import RingIpamError
-from ringipam.host.announcements import Announcements, going_on
+from ringipam.host import Host
+from ringipam.host.upkeep import answer_to, going_on, logger, running
 from ringipam.kernel import addresses as kernel
-from ringipam.kernel.addresses import AddressTable, Interface, Present, delete_address, networks, put_address
+from ringipam.kernel.addresses import (
+    Interface,
+    Present,
+    delete_address,
+    keeps_tags,
+    networks,
+    put_address,
+)
 from ringipam.kernel.echo import find_problem
 from ringipam.kernel.netlink import Netlink
 from ringipam.kernel.sockets import NETLINK_SOCK_DIAG, processes_of, used_addresses
@@ -29,8 +38,7 @@ from ringipam.lease import (
     state_since,
     time_text,
 )
-from ringipam.server.routes import Asker
-from ringipam.verbs import Allocate, AllocateBlock, KeepSpares, LeaseList, Leases
+from ringipam.verbs import Allocate, AllocateBlock, KeepSpares, Leases
 
 KEEP_S = 0.5
 """How soon a server on a spare address is noticed."""
@@ -39,13 +47,24 @@ CONNECTED_S = 5.0
 """How soon a connection is noticed that has no server on the same address. To list them takes 3 ms."""
 ASK_S = 10.0
 """How often the core is asked although nothing has changed, as it gives up what is too much."""
+PLAN_S = 1.5
+"""How old the address plan may be. Other features read it, too."""
 TEST_S = 2.0
 """How long the test service may take to answer."""
 LEASE_MS = 5_000
 TRIES_MAX = 64
 """How many places are tested at the same time. Each needs sockets."""
 
-logger = logging.getLogger("ringipam")
+
+@asynccontextmanager
+async def open_host(host: Host) -> AsyncIterator[None]:
+    async with running() as nursery:
+        keeper = SpareKeeper(host, nursery)
+        host.warn_by(keeper.warnings)
+        host.views[SpareAddresses] = keeper.show
+        if host.takes_addresses and keeps_tags():
+            nursery.start_soon(keeper.run)
+        yield
 
 
 class Place(NamedTuple):
@@ -62,10 +81,14 @@ class Place(NamedTuple):
 
 
 class SpareKeeper:
-    def __init__(self, asker: Asker) -> None:
-        self._asker = asker
+    def __init__(self, host: Host, nursery: trio.Nursery) -> None:
+        self._host = host
+        self._nursery = nursery
+        self._sockets: Netlink
         self._places: dict[int, Place] = {}
         """By first address."""
+        self._reserved: set[int] = set()
+        """The places that have not passed their test yet."""
         self._first: dict[int, int] = {}
         """Each address → the first one of its place."""
         self._tests: dict[str, tuple[int, int]] = {}
@@ -93,7 +116,6 @@ class SpareKeeper:
         """The places that any socket used when all were looked at."""
         self._told: object = None
         """What the core has heard last, if its answer has been carried out."""
-        self._plan_version: Callable[[], str] = str
         self._has_begun = False
         """The core has said which addresses this host has."""
         self._done_for: object = None
@@ -115,8 +137,7 @@ class SpareKeeper:
         users: dict[int, set[str]] = {}
         for one in used:
             users.setdefault(first[one.address], set()).add(processes.get(one.inode, "a process"))
-        answer = await self._asker.ask(Leases(where=LeaseFilter(id=f"{SPARE}*")))
-        assert isinstance(answer, LeaseList)
+        answer = await answer_to(self._host.node, Leases(where=LeaseFilter(id=f"{SPARE}*")))
         return {
             "addresses": [
                 {
@@ -132,55 +153,51 @@ class SpareKeeper:
             ]
         }
 
-    async def run(self, table: AddressTable, announcements: Announcements, plan_version: Callable[[], str]) -> None:
+    async def run(self) -> None:
         """Keep the addresses until cancelled. They stay while the daemon is down, as services use them."""
-        self._plan_version = plan_version
-        with Netlink(NETLINK_SOCK_DIAG) as sockets:
-            async with trio.open_nursery() as nursery:
-                while True:
-                    with going_on():
-                        await self._keep(table, sockets, announcements, nursery)
-                    await trio.sleep(KEEP_S if self._places else IDLE_S)
+        with Netlink(NETLINK_SOCK_DIAG) as self._sockets:
+            while True:
+                with going_on():
+                    await self._keep()
+                await trio.sleep(KEEP_S if self._places else IDLE_S)
 
-    async def _keep(
-        self, table: AddressTable, sockets: Netlink, announcements: Announcements, nursery: trio.Nursery
-    ) -> None:
+    async def _keep(self) -> None:
         """Report what became of the places, and make the kernel agree with the answer."""
-        if (there := table.read()) is not self._present:
+        await self._host.plan.read(PLAN_S)
+        if (there := self._host.table.read()) is not self._present:
             self._present, self._networks = there, networks(there)
             self._there = {one.interface for one in self._present if one.tag == kernel.SPARE}
-        announcements.check_links()
+        self._host.announcements.check_links()
         now = trio.current_time()
-        used = self._look(sockets, now)
+        used = self._look(now)
         known = used if self._has_begun else None  # at first, no address is known
         seen = frozenset(self._confirmed), known, dict(self._foreign)
-        told = self._present, *seen, self._plan_version()
+        told = self._present, *seen, self._host.plan.version
         if told == self._told and now < self._ask_s:
             return
         self._ask_s = now + ASK_S
         configured = frozenset(one.address for one in self._there)
-        answer: Any = await self._asker.ask(KeepSpares(configured, *seen))
-        state = answer["places"], answer["claimed"], self._present
+        answer = await answer_to(self._host.node, KeepSpares(configured, *seen))
+        state = answer.places, answer.claimed, self._present
         self._told = told if state == self._done_for else None
-        self._tests = answer["tests"]
+        self._tests = answer.tests
         if state != self._done_for:
-            self._set_places([Place(*one) for one in answer["places"]])
-            self._configure(table.netlink, sockets, announcements, nursery, answer["claimed"])
+            self._set_places([Place(*one) for one in answer.places])
+            self._configure(answer.claimed)
             self._has_begun, self._done_for = True, None if self._left else state
-        if answer["wanted"] and not self._is_leasing:
+        if answer.wanted and not self._is_leasing:
             self._is_leasing = True
-            nursery.start_soon(self._lease, answer["wanted"])
-        elif not answer["wanted"]:
+            self._nursery.start_soon(self._lease, answer.wanted)
+        elif not answer.wanted:
             self._refused.clear()
 
-    def _look(self, sockets: Netlink, now: float) -> frozenset[int]:
+    def _look(self, now: float) -> frozenset[int]:
         """Return the places that sockets use. Connections are looked for less often."""
         if not self._first:
             return frozenset()
         is_due = now >= self._look_s
-        found = {self._first.get(one.address) for one in used_addresses(sockets, connections=is_due)}
-        reserved = {first for first, place in self._places.items() if place.state == RESERVED}  # used by their test
-        used = frozenset(first for first in found if first is not None and first not in reserved)
+        found = {self._first.get(one.address) for one in used_addresses(self._sockets, connections=is_due)}
+        used = frozenset(first for first in found if first is not None) - self._reserved  # their test uses these
         if is_due:
             self._look_s, self._used = now + CONNECTED_S, used
         return used | self._used
@@ -190,62 +207,54 @@ class SpareKeeper:
         former = {address: first for address, first in self._first.items() if address in there}
         self._places = {place.first: place for place in places}
         self._first = former | {at: first for first, place in self._places.items() for at in place.addresses}
-        reserved = {first for first, place in self._places.items() if place.state == RESERVED}
-        self._confirmed &= reserved
-        self._foreign = {first: mac for first, mac in self._foreign.items() if first in reserved}
+        self._reserved = {first for first, place in self._places.items() if place.state == RESERVED}
+        self._confirmed &= self._reserved
+        self._foreign = {first: mac for first, mac in self._foreign.items() if first in self._reserved}
         self._problems = {first: why for first, why in self._problems.items() if first in self._places}
         for first in self._tries.keys() - self._places.keys():
             self._tries.pop(first).cancel()
 
-    def _configure(
-        self,
-        netlink: Netlink,
-        sockets: Netlink,
-        announcements: Announcements,
-        nursery: trio.Nursery,
-        claimed: Iterable[int],
-    ) -> None:
+    def _configure(self, claimed: Iterable[int]) -> None:
         """Remove what belongs to no place and was not claimed, announce what is there, and begin to add the rest."""
         belong = {address for place in self._places.values() for address in place.addresses} | {*claimed}
         ended = [one for one in self._there if one.address not in belong]
-        used = {one.address for one in used_addresses(sockets)} if ended else set()
+        used = {one.address for one in used_addresses(self._sockets)} if ended else set()
         self._left = sorted(one.address for one in ended if one.address in used)  # else a service would lose it
         for one in ended:
             if one.address not in used:
-                announcements.remove(one)
-                delete_address(netlink, *one)
+                self._host.announcements.remove(one)
+                delete_address(self._host.table.netlink, *one)
         for first, place in self._places.items():
             wanted = self._interfaces(place)
             is_new = place.state == RESERVED and first not in self._confirmed and first not in self._foreign
             if is_new or not wanted or not self._there.issuperset(wanted):
                 if first not in self._tries:
                     self._tries[first] = trio.CancelScope()
-                    nursery.start_soon(self._try, netlink, place, announcements)
+                    self._nursery.start_soon(self._try, place)
             else:
                 for one in wanted:
-                    announcements.put(one)
+                    self._host.announcements.put(one)
 
     def _interfaces(self, place: Place) -> list[Interface]:
         """Return the addresses of a place with their device, or none if this host is not on their network."""
         for network, device in self._networks:
             if place.first in network.range:
-                length = 32 if network.family == 4 else 128
-                return [Interface(device, at, length) for at in place.addresses if at in network.issuable]
+                return [Interface(device, at, network.bits) for at in place.addresses if at in network.issuable]
         return []
 
-    async def _try(self, netlink: Netlink, place: Place, announcements: Announcements) -> None:
+    async def _try(self, place: Place) -> None:
         """Configure a place that nobody else on the network uses, and test a new one, until the core gives it up."""
         scope, is_done = self._tries[place.first], False
         with scope:
             while not is_done:
                 async with self._limit:
-                    is_done = await self._bring_up(netlink, place, announcements)
+                    is_done = await self._bring_up(place)
                 if not is_done:
                     await trio.sleep(IDLE_S)
         if self._tries.get(place.first) is scope:
             del self._tries[place.first]
 
-    async def _bring_up(self, netlink: Netlink, place: Place, announcements: Announcements) -> bool:
+    async def _bring_up(self, place: Place) -> bool:
         """Return whether the place is ready, or belongs to something else."""
         wanted = self._interfaces(place)
         if not wanted:
@@ -253,27 +262,27 @@ class SpareKeeper:
         missing = [one for one in wanted if one not in self._there]
         problem = ""
         try:
-            if missing and (owner := await self._find_owner(missing, announcements)):
+            if missing and (owner := await self._find_owner(missing)):
                 logger.warning("%s is also used by %s, so it is left alone", address_text(place.first), owner)
                 if place.state == RESERVED:
                     self._foreign[place.first] = owner
                 return self._note(place, f"it is used by {owner}") or place.state == RESERVED
             for one in missing:
-                put_address(netlink, *one, kernel.FOREVER, self._present, kernel.SPARE)
+                put_address(self._host.table.netlink, *one, kernel.FOREVER, self._present, kernel.SPARE)
             for one in wanted:
-                announcements.put(one)
+                self._host.announcements.put(one)
             if place.state == RESERVED and place.pool in self._tests:
                 problem = await self._test(wanted, *self._tests[place.pool])
         except OSError as error:
             problem = f"the kernel refuses it: {error.strerror}"
         return self._note(place, problem)
 
-    async def _find_owner(self, missing: list[Interface], announcements: Announcements) -> str:
+    async def _find_owner(self, missing: list[Interface]) -> str:
         """Return who else has one of these addresses, or ""."""
         addresses = {one.address for one in missing}
         if any(one.interface.address in addresses for one in self._present if one.tag != kernel.SPARE):
             return "this host itself"
-        found = await announcements.find_others(missing[0].device, addresses)
+        found = await self._host.announcements.find_others(missing[0].device, addresses)
         return next(iter(found.values()), "")
 
     def _note(self, place: Place, problem: str) -> bool:
@@ -307,9 +316,9 @@ class SpareKeeper:
                 continue
             try:
                 if block:
-                    await self._asker.ask(AllocateBlock(holder, block, None, LEASE_MS, labels, pool))
+                    await self._host.node.ask(AllocateBlock(holder, block, None, LEASE_MS, labels, pool))
                 else:
-                    await self._asker.ask(Allocate(holder, None, LEASE_MS, "spare", labels, pool=pool))
+                    await self._host.node.ask(Allocate(holder, None, LEASE_MS, "spare", labels, pool=pool))
             except RingIpamError as error:
                 refused[pool] = error.message
         self._refused = refused

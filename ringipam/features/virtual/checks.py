@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import logging
 import os
 import re
 import shlex
@@ -16,6 +15,7 @@ from urllib.parse import urlsplit
 import trio
 
 from ringipam.health import Check, Event, Hooks
+from ringipam.host.upkeep import logger
 
 HOOK_TIMEOUT_S = 10.0
 WAITING_MAX = 4
@@ -26,8 +26,6 @@ KILLED_S = 1.0
 """How long a killed command may take to end."""
 OUTPUT_GRACE_S = 0.1
 """How long the output is read after the command's end, as a process that it started may keep it open."""
-
-logger = logging.getLogger("ringipam")
 
 
 class Commands:
@@ -95,21 +93,24 @@ class Health:
         """None until the first check has ended. Its result counts at once."""
         self.reason = "the first health check has not ended"
         """Why it is not good, in words."""
+        self.scope = trio.CancelScope()
+        """Cancel it to end `run`."""
         self._check = check
         self._commands = commands
 
     async def run(self) -> None:
         """Check until cancelled."""
         check, differing = self._check, 0
-        while True:
-            next_s = trio.current_time() + check.interval_s
-            problem = await self._problem()
-            is_good = not problem
-            differing = differing + 1 if is_good != self.is_good else 0
-            if self.is_good is None or differing >= (check.rise if is_good else check.fall):
-                self.is_good, differing = is_good, 0
-            self.reason = "" if self.is_good else problem or self.reason
-            await trio.sleep_until(next_s)
+        with self.scope:
+            while True:
+                next_s = trio.current_time() + check.interval_s
+                problem = await self._problem()
+                is_good = not problem
+                differing = differing + 1 if is_good != self.is_good else 0
+                if self.is_good is None or differing >= (check.rise if is_good else check.fall):
+                    self.is_good, differing = is_good, 0
+                self.reason = "" if self.is_good else problem or self.reason
+                await trio.sleep_until(next_s)
 
     async def _problem(self) -> str:
         if self._check.http:

@@ -5,24 +5,23 @@ Addresses are added with a lifetime, and renewed. So the kernel removes them if 
 
 from __future__ import annotations
 
-import logging
 import socket
-from collections.abc import Callable, Collection, Mapping, Sequence
-from contextlib import suppress
+from collections.abc import AsyncIterator, Callable, Collection, Mapping, Sequence
+from contextlib import asynccontextmanager, suppress
 from functools import cache, partial
-from typing import Any
 
 import trio
-from msgspec import convert
 
 from ringipam.address import address_text
+from ringipam.config import Config
 from ringipam.errors import RingIpamError
 from ringipam.features.virtual.checks import Commands, Health, HookRunner
+from ringipam.features.virtual.collector import collect_neighbours
 from ringipam.health import Event
-from ringipam.host.announcements import Announcements, going_on, now_s
+from ringipam.host import Host
+from ringipam.host.upkeep import answer_to, going_on, logger, now_s, running
 from ringipam.kernel.addresses import (
     VIRTUAL,
-    AddressTable,
     Interface,
     Present,
     delete_address,
@@ -32,10 +31,8 @@ from ringipam.kernel.addresses import (
     put_address,
 )
 from ringipam.kernel.links import is_running
-from ringipam.kernel.netlink import Netlink
-from ringipam.plan import Group, Plan
-from ringipam.server.routes import Asker
-from ringipam.verbs import ClaimAddress, KeepGroups, Show
+from ringipam.plan import Group
+from ringipam.verbs import ClaimAddress, KeepGroups
 
 KEEP_S = 0.1
 """How often the core is asked while there are groups."""
@@ -52,15 +49,28 @@ LEASE_S = 2.0
 """How often leases of addresses are requested that were not made."""
 LEASE_MS = 10_000
 
-logger = logging.getLogger("ringipam")
+
+@asynccontextmanager
+async def open_host(host: Host) -> AsyncIterator[None]:
+    async with running() as nursery:
+        if host.takes_addresses:
+            keeper = GroupKeeper(host, nursery)
+            host.warn_by(keeper.warnings)
+            host.on_reload.append(keeper.reload)
+            nursery.start_soon(keeper.run)
+            nursery.start_soon(collect_neighbours, host)
+        yield
 
 
 class GroupKeeper:
-    def __init__(self, asker: Asker, commands: Mapping[str, str]) -> None:
-        self._asker = asker
-        self.commands = Commands(commands)
+    def __init__(self, host: Host, nursery: trio.Nursery) -> None:
+        self._host = host
+        self._netlink = host.table.netlink
+        self._nursery = nursery
+        self._commands = Commands(host.config.commands)
+        self._hooks = HookRunner(nursery, self._commands)
         self._groups: Mapping[str, Group] = {}
-        self.plan_version = ""
+        self._plan_version = ""
         self._plan_due_s = 0.0
         self._up: dict[Interface, str] = {}
         """The addresses that are up, and their groups."""
@@ -69,7 +79,7 @@ class GroupKeeper:
         self._until_s: dict[Interface, float] = {}
         """Until when each address may be up. After a pause of this process, others may have it."""
         self._returned = 0
-        self._health: dict[str, tuple[Health, trio.CancelScope]] = {}
+        self._health: dict[str, Health] = {}
         self._refused: dict[str, str] = {}
         """Group → why its addresses cannot be leased."""
         self._lease_due_s = 0.0
@@ -89,108 +99,102 @@ class GroupKeeper:
         problems = self._refused | {name: why for name, (why, _) in self._failed.items()}
         return [f"the group {name} cannot be up here: {why}" for name, why in sorted(problems.items())]
 
-    async def run(self, table: AddressTable, announcements: Announcements) -> None:
-        """Keep the addresses until cancelled. They outlive a short restart, as they have a lifetime."""
-        async with trio.open_nursery() as nursery:
-            hooks = HookRunner(nursery, self.commands)
-            while True:
-                with going_on():  # otherwise the addresses end by themselves
-                    await self._read_groups(nursery)
-                    await self._keep(table, announcements, hooks, nursery)
-                await trio.sleep(KEEP_S if self._groups or self._up else IDLE_S)
+    def reload(self, config: Config) -> None:
+        self._commands.lines = config.commands
 
-    async def _read_groups(self, nursery: trio.Nursery) -> None:
+    async def run(self) -> None:
+        """Keep the addresses until cancelled. They outlive a short restart, as they have a lifetime."""
+        while True:
+            with going_on():  # otherwise the addresses end by themselves
+                await self._read_groups()
+                await self._keep()
+            await trio.sleep(KEEP_S if self._groups or self._up else IDLE_S)
+
+    async def _read_groups(self) -> None:
         """Read the groups of the address plan, and begin and end their health checks."""
         if trio.current_time() < self._plan_due_s:
             return
         self._plan_due_s = trio.current_time() + IDLE_S
-        answer: Any = await self._asker.ask(Show.PLAN)
-        if answer["version"] == self.plan_version:
+        plan = await self._host.plan.read()
+        if self._host.plan.version == self._plan_version:
             return
-        self.plan_version, before = answer["version"], self._groups
+        self._plan_version, before, self._groups = self._host.plan.version, self._groups, plan.group
         self._failed.clear()
         self._delay_s.clear()
-        self._groups = convert(answer["plan"], Plan).group
         checks = {name: group.check for name, group in self._groups.items() if group.check is not None}
-        known = {name: health.is_good for name, (health, _) in self._health.items()}
+        known = {name: health.is_good for name, health in self._health.items()}
         for name in [name for name in self._health if before[name].check != checks.get(name)]:
-            self._health.pop(name)[1].cancel()
+            self._health.pop(name).scope.cancel()
         for name, check in checks.items():
             if name not in self._health:
-                health, scope = Health(check, self.commands, known.get(name)), trio.CancelScope()
-                self._health[name] = health, scope
-                nursery.start_soon(_until_cancelled, health, scope)
+                self._health[name] = Health(check, self._commands, known.get(name))
+                self._nursery.start_soon(self._health[name].run)
 
-    async def _keep(
-        self, table: AddressTable, announcements: Announcements, hooks: HookRunner, nursery: trio.Nursery
-    ) -> None:
+    async def _keep(self) -> None:
         """Report what is configured, and configure what the core allows. Its times count from before the question."""
         asked_s = now_s()
         if not self._groups and not self._up and self._leftover_until_s <= asked_s < self._check_s:
             return
         self._check_s = asked_s + CHECK_S
-        netlink, there = table.netlink, table.read()
+        announcements, there = self._host.announcements, self._host.table.read()
         announcements.check_links()
-        running = cache(partial(is_running, netlink))
+        is_up = cache(partial(is_running, self._netlink))
         up = {place.address: place.device for place in self._up}
-        devices = _devices(self._groups.values(), there, up, running)
+        devices = _devices(self._groups.values(), there, up, is_up)
         announcements.devices = {*devices.values(), *up.values()} - {0}
-        ours = {one.interface for one in there if one.tag == VIRTUAL}
+        tagged = {one.interface for one in there if one.tag == VIRTUAL}
+        present = {place.address for place in tagged}
         if not keeps_tags():
-            ours |= {one.interface for one in there if one.interface.address in devices}
-        self._find_unfit(devices, running)
-        answer: Any = await self._asker.ask(
-            KeepGroups(
-                frozenset(place.address for place in ours), tuple(sorted(self._unfit)), self._partly | self._unfit
-            )
-        )
-        if not {name for name, *_ in answer["up"]} <= self._groups.keys():
+            present |= {one.interface.address for one in there} & devices.keys()
+        self._find_unfit(devices, is_up)
+        verb = KeepGroups(frozenset(present), tuple(sorted(self._unfit)), self._partly | self._unfit)
+        answer = await answer_to(self._host.node, verb)
+        if not {name for name, *_ in answer.up} <= self._groups.keys():
             self._plan_due_s = 0.0  # a group was created or renamed: read the plan first
             return
         # If the plan names an interface that is missing, an address stays on the one that it has.
         devices = {address: device or up.get(address, 0) for address, device in devices.items()}
         wanted = {
             Interface(devices[address], address, prefix_len): (name, asked_s + left_ms / 1000)
-            for name, address, prefix_len, left_ms in answer["up"]
+            for name, address, prefix_len, left_ms in answer.up
             if devices.get(address)  # 0 if the interface is missing, and nothing if the group is new
         }
         before, allowed = set(self._up.values()), {name for name, _ in wanted.values()}
-        self._tell(hooks, "going_up", allowed - self._allowed)
-        self._tell(hooks, "going_down", self._allowed - allowed)
+        self._tell("going_up", allowed - self._allowed)
+        self._tell("going_down", self._allowed - allowed)
         self._allowed = allowed
-        tagged = {one.interface for one in there if one.tag == VIRTUAL}
         if now_s() < self._leftover_until_s:  # of the process before: the core can still renew them, and they end soon
             tagged = set()
-        self._remove(netlink, (tagged | self._up.keys()) - wanted.keys(), announcements)  # the kernel has ended some
+        self._remove((tagged | self._up.keys()) - wanted.keys())  # the kernel has ended some
         for place in preceding(there) & wanted.keys() & self._up.keys():
-            delete_address(netlink, *place)
+            delete_address(self._netlink, *place)
             self._until_s[place] = 0.0
         for place, (name, until_s) in wanted.items():
-            self._put(netlink, place, name, until_s, there)
+            self._put(place, name, until_s, there)
             if place in self._up:
                 announcements.put(place, self._until_s[place], self._groups[name].listed)
         after = set(self._up.values())
-        self._tell(hooks, "up", after - before)
-        self._tell(hooks, "down", before - after)
-        unleased = {holder.partition(":")[2] for holder, _, _ in answer["unleased"]}
+        self._tell("up", after - before)
+        self._tell("down", before - after)
+        unleased = {holder.partition(":")[2] for holder, _, _ in answer.unleased}
         self._refused = {name: why for name, why in self._refused.items() if name in unleased}
-        if answer["unleased"] and now_s() >= self._lease_due_s:
+        if answer.unleased and now_s() >= self._lease_due_s:
             self._lease_due_s = now_s() + LEASE_S
-            nursery.start_soon(self._lease, answer["unleased"])
-        if answer["returned"] != self._returned:
-            self._returned = answer["returned"]
+            self._nursery.start_soon(self._lease, answer.unleased)
+        if answer.returned != self._returned:
+            self._returned = answer.returned
             announcements.repeat()
 
-    def _find_unfit(self, devices: Mapping[int, int], running: Callable[[int], bool]) -> None:
+    def _find_unfit(self, devices: Mapping[int, int], is_up: Callable[[int], bool]) -> None:
         """Find the groups that this host cannot have: their check fails, or no address can be configured."""
-        unfit = {name: health.reason for name, (health, _) in self._health.items() if not health.is_good}
+        unfit = {name: health.reason for name, health in self._health.items() if not health.is_good}
         self._partly = {}
         for name, group in self._groups.items():
             missing = {}
             for address, _, device in group.placed:
                 if not devices[address]:
                     missing[address] = f"there is no interface {device or f'in the network of {address_text(address)}'}"
-                elif not running(devices[address]):
+                elif not is_up(devices[address]):
                     missing[address] = f"the interface for {address_text(address)} is down"
             if missing:
                 where = unfit if len(missing) == len(group.placed) else self._partly
@@ -206,18 +210,18 @@ class GroupKeeper:
         self._refused = {}
         for holder, address, prefix_len in new:
             try:
-                await self._asker.ask(ClaimAddress(holder, address, prefix_len, LEASE_MS))
+                await self._host.node.ask(ClaimAddress(holder, address, prefix_len, LEASE_MS))
             except RingIpamError as error:
                 self._refused[holder.partition(":")[2]] = error.message
 
-    def _put(self, netlink: Netlink, place: Interface, name: str, until_s: float, there: Sequence[Present]) -> None:
+    def _put(self, place: Interface, name: str, until_s: float, there: Sequence[Present]) -> None:
         """Add an address for whole seconds, or renew it. With less than one left, it ends by itself."""
         seconds = int(until_s - now_s())
         if seconds < 1 or (place in self._up and until_s < self._until_s[place] + RENEW_S):
             return
         is_new = place not in self._up
         try:
-            put_address(netlink, *place, seconds, there)
+            put_address(self._netlink, *place, seconds, there)
         except OSError as error:
             delay_s = self._delay_s.get(name, FAILED_S[0])
             self._delay_s[name] = min(2 * delay_s, FAILED_S[1])
@@ -227,24 +231,23 @@ class GroupKeeper:
         if is_new:
             logger.info("%s of group %s is up here", address_text(place.address), name)
 
-    def _remove(self, netlink: Netlink, places: Collection[Interface], announcements: Announcements) -> None:
+    def _remove(self, places: Collection[Interface]) -> None:
         """Delete addresses that may no longer be up, also those of an earlier process."""
         for place in places:
-            delete_address(netlink, *place)
+            delete_address(self._netlink, *place)
         for place in [place for place in self._up if place in places]:
             name = self._up.pop(place)
-            announcements.remove(place)
+            self._host.announcements.remove(place)
             logger.info("%s of group %s is down here", address_text(place.address), name)
 
-    def _tell(self, hooks: HookRunner, event: Event, names: Collection[str]) -> None:
+    def _tell(self, event: Event, names: Collection[str]) -> None:
         for name in sorted(names):
-            group = self._groups.get(name)
-            if group is not None and group.hooks is not None:
-                hooks.tell(group.hooks, event, name, " ".join(group.addresses), self._unfit.get(name, ""))
+            if (group := self._groups.get(name)) and group.hooks:
+                self._hooks.tell(group.hooks, event, name, " ".join(group.addresses), self._unfit.get(name, ""))
 
 
 def _devices(
-    groups: Collection[Group], there: Collection[Present], up: Mapping[int, int], running: Callable[[int], bool]
+    groups: Collection[Group], there: Collection[Present], up: Mapping[int, int], is_up: Callable[[int], bool]
 ) -> dict[int, int]:
     """Return the interface for each address, or 0: the one that its group names, or else one in its network.
 
@@ -259,14 +262,9 @@ def _devices(
                 found[address] = socket.if_nametoindex(name)
         else:
             fitting = [
-                (network.size, not running(device), device != up.get(address), device)
+                (network.size, not is_up(device), device != up.get(address), device)
                 for network, device in near
                 if address in network.range
             ]
             found[address] = min(fitting)[-1] if fitting else 0
     return found
-
-
-async def _until_cancelled(health: Health, scope: trio.CancelScope) -> None:
-    with scope:
-        await health.run()

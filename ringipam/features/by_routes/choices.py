@@ -1,0 +1,83 @@
+"""Decides where an address that is unique by routes may come from, and which leftover routes go. No I/O."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping, Sequence
+from typing import NamedTuple
+
+from ringipam.address import Cidr, Range, enclosing
+from ringipam.features.by_routes.tickets import TICKETS, Ticket, encoded, read_ticket
+from ringipam.plan import Pool
+from ringipam.ring.intervals import difference
+from ringipam.verbs import Allocate, ClaimAddress
+
+Single = Allocate | ClaimAddress
+
+
+class Source(NamedTuple):
+    """Where an address may come from."""
+
+    subnet: Cidr
+    parts: list[Range]
+    settle_s: float
+
+
+def source_of(verb: Single, pools: Mapping[str, Pool]) -> Source | None:
+    """Return where the address comes from, or None if the ring decides. `pools` are those that are unique by routes."""
+    if isinstance(verb, ClaimAddress):
+        only = [Range(verb.address, verb.address + 1)]
+        if verb.settle_ms:
+            return Source(enclosing(verb.address, verb.prefix_len), only, verb.settle_ms / 1000)
+        return next(
+            (Source(one.subnet, only, one.settle) for one in pools.values() if verb.address in one.subnet.range), None
+        )
+    avoid = [(address, address + 1) for address in verb.avoid]
+    if verb.settle_ms:
+        assert verb.subnet is not None
+        subnet, settle_s = verb.subnet, verb.settle_ms / 1000
+    elif verb.pool and (pool := pools.get(verb.pool)):
+        subnet, settle_s = pool.subnet, pool.settle
+        avoid += pool.never_issued
+        if not pool.gateway:  # then the first address is the gateway
+            avoid.append((subnet.start + 1, subnet.start + 2))
+    else:
+        return None
+    return Source(subnet, difference([verb.span or subnet.issuable], avoid), settle_s)
+
+
+def nth(parts: Sequence[Range], number: int) -> int:
+    """Return an address by its place in the order of all these."""
+    for part in parts:
+        if number < part.size:
+            return part.start + number
+        number -= part.size
+    raise IndexError(number)
+
+
+def leftovers(
+    there: Collection[int],
+    held: Mapping[int, Ticket],
+    returning: Collection[int],
+    ended: Collection[Ticket],
+    *,
+    may_learn: bool,
+) -> tuple[list[int], list[int]]:
+    """Return the routes to delete, which a crash or a failed withdrawal has left, and the unexplained addresses.
+
+    `there` are the routes of this host. Each leftover address has a ticket, which is deleted last. With `may_learn`,
+    further leases can become known.
+    """
+    addresses = {encoded(at): at for at in there if at not in TICKETS.range}
+    own = {ticket.route for ticket in held.values()}
+    replaced = held.keys() | set(map(encoded, returning))
+    unused, unexplained = [], []
+    for left in filter(None, (read_ticket(at) for at in there if at not in own)):
+        address = addresses.get(left.address) if left.address not in held else None
+        if left.held not in ended and left.address not in replaced:
+            if may_learn:
+                continue
+            if address is not None and left == left.held:
+                unexplained.append(address)
+                continue
+        unused += [left.route] if address is None else [address, left.route]
+    return unused, unexplained

@@ -1,0 +1,239 @@
+"""Answers requests for addresses that are unique by routes, in front of the node (docs/edge.md).
+
+The kernel's routing table says what is taken. `tickets` decides which of two hosts may keep an address, and `holdings`
+keeps the leases and routes of this host in agreement.
+"""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager, suppress
+from pathlib import Path
+
+import trio
+from msgspec.structs import replace
+
+from ringipam.address import Range, address_text
+from ringipam.errors import (
+    InUseError,
+    NoSpaceError,
+    NotFoundError,
+    OutOfRangeError,
+    RequestError,
+    RequestTimeoutError,
+    RingIpamError,
+)
+from ringipam.features.by_routes.choices import Single, Source, source_of
+from ringipam.features.by_routes.holdings import Holdings, recorded_again
+from ringipam.features.by_routes.table import routed
+from ringipam.host import Host
+from ringipam.host.upkeep import PlanReader, answer_to, running
+from ringipam.integrations.cni.keyedlock import KeyedLock
+from ringipam.kernel.routes import may_change_routes
+from ringipam.lease import TICKET, Lease, lasting_class
+from ringipam.plan import Plan, Pool
+from ringipam.ring.intervals import difference
+from ringipam.server.questions import leases_of, ranges
+from ringipam.server.routes import Asker
+from ringipam.verbs import (
+    AllLeased,
+    Allocate,
+    AllocateAll,
+    AllocateBlock,
+    Answer,
+    Apply,
+    ClaimAddress,
+    Leased,
+    LeaseList,
+    Leave,
+    Question,
+    Reconcile,
+    RecordLease,
+    Rejoin,
+    Release,
+)
+
+BOOT_ID = Path("/proc/sys/kernel/random/boot_id")
+SEARCH_S = 3.0
+"""How long a request waits at most while the network is asked whether a device has an address."""
+NO_RIGHT = "this daemon may not change routes, so it has no addresses that are unique by routes: start it as root"
+
+
+@asynccontextmanager
+async def open_host(host: Host) -> AsyncIterator[None]:
+    holdings = Holdings(host.asker, BOOT_ID.read_text().partition("-")[0], is_able=may_change_routes())
+    host.asker = ByRoutesAsker(host.asker, holdings)
+    host.warn_by(holdings.warnings)
+    host.published_routes.append(holdings.shown)
+    host.before_stop.append(holdings.close)
+    async with running(holdings.run):
+        yield
+
+
+class ByRoutesAsker:
+    """Answers requests for such addresses, and passes all others on to the node."""
+
+    def __init__(self, asker: Asker, holdings: Holdings) -> None:
+        self.holdings = holdings
+        self._asker = asker
+        self._locks = KeyedLock()
+        self._reader = PlanReader(asker)
+        self._plan = Plan()
+        self._pools: dict[str, Pool] = {}
+        self._virtual: dict[int, str] = {}
+
+    async def ask(self, verb: Question) -> Answer:
+        match verb:
+            case Allocate() | ClaimAddress():
+                source = await self._source(verb)
+                return await self._asker.ask(verb) if source is None else await self._lease(verb, source)
+            case AllocateAll():
+                return await self._lease_all(verb)
+            case Apply() if verb.plan.group:
+                taken = await trio.to_thread.run_sync(routed, _virtual(verb.plan))  # a table can be large
+                verb = replace(verb, routed=taken)
+            case AllocateBlock(pool=pool) if pool and pool in await self._planned():
+                raise RequestError(f"the pool {pool} has no blocks, as its addresses are unique by routes")
+        answer = await self._asker.ask(verb)
+        if isinstance(verb, Release) or (isinstance(verb, Reconcile) and not verb.dry_run):
+            assert isinstance(answer, LeaseList)
+            self.holdings.end(answer.leases)
+        elif isinstance(verb, Leave | Rejoin):
+            self.holdings.compare_soon()  # leases may have been dropped
+        return answer
+
+    async def _planned(self) -> dict[str, Pool]:
+        """Return the pools whose addresses are unique by routes."""
+        if (plan := await self._reader.read()) is not self._plan:
+            self._plan, self._virtual = plan, _virtual(plan)
+            self._pools = {name: pool for name, pool in plan.pool.items() if pool.unique_by == "routes"}
+        return self._pools
+
+    async def _source(self, verb: Single) -> Source | None:
+        """Return where the address comes from, or None if the ring decides."""
+        if isinstance(verb, Allocate) and not verb.pool and not verb.settle_ms:
+            return None  # the most frequent request needs no plan
+        return source_of(verb, await self._planned())
+
+    async def _lease_all(self, verb: AllocateAll) -> Answer:
+        """Lease all addresses, or none."""
+        ours = {
+            index: (one, source)
+            for index, one in enumerate(verb.requests)
+            if not isinstance(one, AllocateBlock) and (source := await self._source(one))
+        }
+        if not ours:
+            return await self._asker.ask(verb)
+        rest = {index: one for index, one in enumerate(verb.requests) if index not in ours}
+        leased: dict[int, Leased] = {}
+        errors: list[RingIpamError] = []
+
+        async def lease(index: int) -> None:
+            try:
+                leased[index] = await self._lease(*ours[index])
+            except RingIpamError as error:
+                errors.append(error)
+                nursery.cancel_scope.cancel()
+
+        try:
+            async with trio.open_nursery() as nursery:
+                for index in ours:
+                    nursery.start_soon(lease, index)
+            if errors:
+                raise errors[0]
+            if rest:
+                answer = await answer_to(self._asker, AllocateAll(tuple(rest.values()), verb.timeout_ms))
+                leased.update(zip(rest, answer.leased, strict=True))
+        except BaseException:
+            with trio.CancelScope(shield=True):
+                for done in leased.values():
+                    if done.new:
+                        await self.ask(Release(done.lease.id, lease=done.lease.lease))
+            raise
+        return AllLeased(tuple(leased[index] for index in sorted(leased)))
+
+    async def _lease(self, verb: Single, source: Source) -> Leased:
+        """Publish an address, wait for the routes of others, and store the lease if this host may keep it."""
+        if not self.holdings.is_able:
+            raise RequestError(NO_RIGHT)
+        if lasting_class(verb.id):
+            raise RequestError(f"{verb.id} can have no address that is unique by routes: only containers can")
+        managed = await ranges(self._asker) if verb.settle_ms else ()  # pools were checked when the plan was applied
+        if any(one.range.intersect(source.subnet.range) for one in managed):
+            raise OutOfRangeError(f"{source.subnet} overlaps the ranges of the ring: it cannot be unique by routes")
+        due_s = trio.current_time() + verb.timeout_ms / 1000
+        await self.holdings.wait_until_known(due_s)
+        async with self._locks.of(verb.id):
+            return await self._existing(verb, source) or await self._new(verb, source, due_s)
+
+    async def _existing(self, verb: Single, source: Source) -> Leased | None:
+        for lease in await leases_of(self._asker, verb.id):
+            same = all(lease.labels.get(key) == verb.labels.get(key) for key in verb.same)
+            if TICKET in lease.labels and same and any(lease.at in part for part in source.parts):
+                if kept := await self.holdings.kept(lease):
+                    return await self._relabel(kept, verb)
+                with suppress(RingIpamError):
+                    await self.ask(Release(lease.id, lease=lease.lease))  # another host has it
+        return None
+
+    async def _relabel(self, lease: Lease, verb: Single) -> Leased | None:
+        """Store the labels of a repeated request, as they say where the container runs now. None if the lease ended."""
+        labels = {**verb.labels, TICKET: lease.labels[TICKET]}
+        if not verb.same or labels == lease.labels:
+            return Leased(lease, new=False)
+        try:
+            answer: Leased = await answer_to(self._asker, recorded_again(lease, labels))
+        except NotFoundError:
+            return None
+        if self.holdings.leased.get(lease.at) is not lease:
+            return None
+        self.holdings.leased[lease.at] = answer.lease
+        return answer
+
+    async def _new(self, verb: Single, source: Source, due_s: float) -> Leased:
+        if isinstance(verb, ClaimAddress) and (group := self._virtual.get(verb.address)):
+            raise InUseError(f"{address_text(verb.address)} is an address of the group {group}")
+        tries = 0
+        while not tries or trio.current_time() < due_s:
+            tries += 1
+            address = self._pick(source)
+            if address is None:
+                self.holdings.table.forget()
+                address = self._pick(source)
+            if address is None and isinstance(verb, ClaimAddress):
+                raise InUseError(f"{address_text(verb.address)} is in use: a route leads to it")
+            if address is None:
+                raise NoSpaceError(
+                    f"no free address in {source.subnet}: routes lead to all of them, or others use them"
+                )
+            wanted = RecordLease("", verb.id, address, source.subnet.prefix_len, verb.class_, verb.labels)
+            if isinstance(verb, ClaimAddress):
+                wanted = replace(wanted, is_named=True, is_new=verb.is_new)
+            only = [Range(address, address + 1)]
+            try:
+                await self._check_strangers(wanted)
+                # Meanwhile, another request or host may have chosen the address.
+                is_free = self._pick(source._replace(parts=only)) is not None
+                if is_free and (leased := await self.holdings.take(wanted, source.settle_s)):
+                    return leased
+            except InUseError:
+                if isinstance(verb, ClaimAddress):
+                    raise
+                source = source._replace(parts=difference(source.parts, only))
+        raise RequestTimeoutError(f"{tries} addresses of {source.subnet} were taken by other hosts at the same moment")
+
+    def _pick(self, source: Source) -> int | None:
+        return self.holdings.table.pick(source, self.holdings.held, self._virtual)
+
+    async def _check_strangers(self, wanted: RecordLease) -> None:
+        """Raise InUseError if something uses an address. That comes first, as our route would cut it off."""
+        due_s = trio.current_time() + SEARCH_S
+        while (
+            await answer_to(self._asker, replace(wanted, dry_run=True))
+        ).is_searching and trio.current_time() < due_s:
+            await trio.sleep(SEARCH_S / 100)
+
+
+def _virtual(plan: Plan) -> dict[int, str]:
+    """Return the virtual addresses of a plan, and their groups."""
+    return {address: name for name, group in plan.group.items() for address, _, _ in group.placed}

@@ -1,0 +1,118 @@
+"""Reads and changes the kernel's routes to single addresses, and follows the tickets among them."""
+
+from __future__ import annotations
+
+import secrets
+import socket
+from collections.abc import Callable, Collection
+from contextlib import suppress
+
+from ringipam.address import Cidr, enclosing, family_of
+from ringipam.features.by_routes.choices import Source, nth
+from ringipam.features.by_routes.tickets import Ticket, encoded, read_ticket
+from ringipam.kernel.netlink import Netlink
+from ringipam.kernel.routes import Route, RouteChanges, delete_route, leads_elsewhere, parts_elsewhere, routes
+from ringipam.ring.intervals import difference
+
+READS_MAX = 5
+"""How often all routes are read until none changes meanwhile."""
+RANDOM_TRIES = 64
+LISTED_MAX = 1 << 16
+"""In networks with more addresses, a free one is only searched for at random."""
+
+
+class Table:
+    def __init__(
+        self, netlink: Netlink, changes: RouteChanges, on_delete: Callable[[int, Ticket | None], None]
+    ) -> None:
+        """`on_delete` is called for each deleted route, with its first address and the ticket that it stood for."""
+        self.netlink = netlink
+        self.network_changes = 0
+        """Grows whenever a route to more than one address may have changed."""
+        self._changes = changes
+        self._on_delete = on_delete
+        self._numbers: dict[int, set[int]] | None = None
+
+    def numbers(self) -> dict[int, set[int]]:
+        """Return the numbers of all tickets, also of this host, by encoded address."""
+        changes = self._changes.read()
+        if changes is None or self._numbers is None:
+            self._numbers, changes = {}, []
+            self.network_changes += 1
+            for _ in range(READS_MAX):
+                changes += [(True, route) for route in routes(self.netlink, 0, [socket.AF_INET6])]
+                meanwhile = self._changes.read()
+                if meanwhile == []:
+                    break  # while routes change, the kernel leaves out others
+                changes += meanwhile or []
+        for is_new, route in changes:
+            start, size = route.destination.start, route.destination.size
+            self.network_changes += size > 1
+            ticket = read_ticket(start) if size == 1 else None
+            if not is_new:
+                self._on_delete(start, ticket)
+            if ticket is None:
+                continue
+            if is_new:
+                self._numbers.setdefault(ticket.address, set()).add(ticket.number)
+            elif leads_elsewhere(self.netlink, start) is False:  # else another route to it is left
+                known = self._numbers.get(ticket.address, set())
+                known.discard(ticket.number)
+                if not known:
+                    self._numbers.pop(ticket.address, None)
+        return self._numbers
+
+    def forget(self) -> None:
+        """Read all tickets again next time. The kernel need not tell of all deleted routes."""
+        self._numbers = None
+
+    def pick(self, source: Source, held: Collection[int], virtual: Collection[int]) -> int | None:
+        """Return a random address to which no route leads, and which is not virtual or, if encoded, held."""
+        numbers = self.numbers()
+        total = sum(part.size for part in source.parts)
+        for _ in range(RANDOM_TRIES if total else 0):
+            address = nth(source.parts, secrets.randbelow(total))
+            if address in virtual or encoded(address) in held or encoded(address) in numbers:
+                continue
+            is_elsewhere = leads_elsewhere(self.netlink, address, source.subnet)
+            if is_elsewhere is None:
+                break  # perhaps a route to the whole network refuses packets
+            if not is_elsewhere:
+                return address
+        if not total or total > LISTED_MAX:
+            return None
+        taken = {route.destination.start for route in _singles(self.netlink)}.union(virtual)
+        parts = difference(source.parts, parts_elsewhere(self.netlink, source.subnet))
+        free = [at for part in parts for at in range(*part) if at not in taken and encoded(at) not in numbers]
+        return secrets.choice(free) if free else None
+
+    def is_in_foreign_network(self, address: int, prefix_len: int) -> bool:
+        """Whether a route leads to a part of the subnet with this address. A lookup would only find our own route."""
+        parts = parts_elsewhere(self.netlink, enclosing(address, prefix_len))
+        return any(part.size > 1 and address in part for part in parts)
+
+    def delete(self, *addresses: int) -> None:
+        for address in addresses:
+            delete_route(self.netlink, route_to(address))
+
+
+def route_to(address: int) -> Route:
+    return Route(Cidr(address, 32 if family_of(address) == 4 else 128))
+
+
+def routed(addresses: Collection[int]) -> frozenset[int]:
+    """Return those addresses that have a ticket, or a route of their own from a routing daemon.
+
+    Both stay while the ringipam daemon of their host is down. The ticket can arrive seconds after the route.
+    """
+    found = []
+    with suppress(OSError), Netlink() as netlink:  # without netlink, this host gets no such routes either
+        found = _singles(netlink)
+    tickets = {ticket.address for route in found if (ticket := read_ticket(route.destination.start))}
+    learned = {route.destination.start for route in found if route.is_learned}
+    return frozenset(address for address in addresses if address in learned or encoded(address) in tickets)
+
+
+def _singles(netlink: Netlink) -> list[Route]:
+    """Return the routes of all programs to single addresses."""
+    return [route for route in routes(netlink, 0) if route.destination.size == 1]

@@ -1,0 +1,45 @@
+"""Collects the neighbours of all hosts. Each hears of a moved address, even if a switch drops packets to everyone."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+
+import trio
+
+from ringipam.errors import RingIpamError
+from ringipam.host import Host
+from ringipam.host.announcements import ANNOUNCED_S
+from ringipam.host.upkeep import answer_to, now_s
+from ringipam.kernel.addresses import networks
+from ringipam.kernel.neighbours import neighbours
+from ringipam.verbs import NEIGHBOURS_MAX, Neighbour, ShareNeighbours
+
+COLLECT_S = 15.0
+"""How often the neighbours of this host are read."""
+TELL_ALL_S = 300.0
+"""How often the other hosts are told of all of them, not only of new ones."""
+
+
+async def collect_neighbours(host: Host) -> None:
+    """Exchange neighbours with the other hosts until cancelled, on the devices that `announcements.devices` names."""
+    told: dict[int, bytes] = {}
+    tell_all_s = 0.0
+    while True:
+        near = {}
+        for device in host.announcements.devices:
+            with suppress(OSError):  # it is gone
+                near[device] = neighbours(host.table.netlink, device)
+        own = {address: mac for known in near.values() for address, mac in known.items()}
+        if now_s() >= tell_all_s:
+            tell_all_s, told = now_s() + TELL_ALL_S, {}
+        news = tuple(Neighbour(at, mac) for at, mac in own.items() if told.get(at) != mac)[:NEIGHBOURS_MAX]
+        told.update(news)
+        with suppress(RingIpamError):  # the disk fails
+            for address, mac in (await answer_to(host.node, ShareNeighbours(news))).known:
+                for network, device in networks(host.table.read()):
+                    if address in network.range and device in near:
+                        near[device].setdefault(address, mac)
+        host.announcements.near = near
+        await trio.sleep(ANNOUNCED_S[1] / 2)
+        with trio.move_on_after(COLLECT_S):
+            await host.announcements.wait_for_new()  # the others may have told of further neighbours meanwhile

@@ -1,0 +1,73 @@
+"""What the tasks have in common that ask the core, and then change the kernel."""
+
+from __future__ import annotations
+
+import logging
+import time
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
+from contextlib import asynccontextmanager, contextmanager
+from math import inf
+from types import SimpleNamespace
+from typing import Any
+
+import trio
+from msgspec import convert
+
+from ringipam.errors import RingIpamError
+from ringipam.plan import Plan
+from ringipam.server.routes import Asker
+from ringipam.verbs import Question, Show
+
+logger = logging.getLogger("ringipam")
+
+
+def now_s() -> float:
+    """Return the seconds since the boot, with those in which the machine was suspended."""
+    return time.clock_gettime(time.CLOCK_BOOTTIME)
+
+
+@asynccontextmanager
+async def running(*tasks: Callable[[], Awaitable[None]]) -> AsyncIterator[trio.Nursery]:
+    """Run tasks during the block. Its end cancels them, and all others of the nursery."""
+    async with trio.open_nursery() as nursery:
+        for task in tasks:
+            nursery.start_soon(task)
+        yield nursery
+        nursery.cancel_scope.cancel()
+
+
+@contextmanager
+def going_on() -> Iterator[None]:
+    """Log what the kernel refuses, so that it does not end the daemon. A failing disk is reported elsewhere."""
+    try:
+        yield
+    except RingIpamError:
+        pass
+    except OSError as error:
+        logger.warning("cannot look after the addresses of this host: %s", error.strerror or error)
+
+
+async def answer_to(asker: Asker, verb: Question) -> Any:
+    """Return the answer to a request. The keys of a dictionary become attributes."""
+    answer = await asker.ask(verb)
+    return SimpleNamespace(**answer) if isinstance(answer, dict) else answer
+
+
+class PlanReader:
+    """Reads the address plan, which is the same object until it changes."""
+
+    def __init__(self, asker: Asker) -> None:
+        self.version = ""
+        self._asker = asker
+        self._plan = Plan()
+        self._answer: object = None
+        self._read_s = -inf
+
+    async def read(self, age_s: float = 0.0) -> Plan:
+        """Return the plan. The node is not asked if it was within the last `age_s`."""
+        if trio.current_time() >= self._read_s + age_s:
+            self._read_s = trio.current_time()
+            answer: Any = await self._asker.ask(Show.PLAN)
+            if answer is not self._answer:
+                self._answer, self.version, self._plan = answer, answer["version"], convert(answer["plan"], Plan)
+        return self._plan
