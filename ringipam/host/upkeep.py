@@ -47,6 +47,22 @@ def going_on() -> Iterator[None]:
         logger.warning("cannot look after the addresses of this host: %s", error.strerror or error)
 
 
+class Problems(dict[str, str]):
+    """What cannot be changed on this host → why."""
+
+    @contextmanager
+    def reporting(self, what: str) -> Iterator[None]:
+        """Log an error of the block once, and keep it for `status` until the block succeeds."""
+        try:
+            yield
+            self.pop(what, None)
+        except OSError as error:
+            problem = f"cannot change the {what} of this host: {error}"
+            if problem != self.get(what):
+                self[what] = problem
+                logger.warning("%s", problem)
+
+
 async def answer_to(asker: Asker, verb: Question) -> Any:
     """Return the answer to a request. The keys of a dictionary become attributes."""
     answer = await asker.ask(verb)

@@ -14,7 +14,7 @@ import pytest
 import trio
 
 from ringipam.address import parse_address, parse_cidr
-from ringipam.features.routes.host import next_hop, own_next_hops
+from ringipam.features.routes.host import Ways, own_next_hops
 from ringipam.host.announcements import Announcements
 from ringipam.host.upkeep import running
 from ringipam.kernel import firewall, nftables
@@ -51,12 +51,11 @@ def test_a_link_local_next_hop_is_used_only_on_its_own_network(hosts: list[str])
                     add_address(end, link, f"192.168.{number}.{host}/24")
                     add_address(end, link, f"fe80::{number}:{host}/64")
 
-        found = own_next_hops(
-            netlink, addresses(netlink), [parse_address(f"192.168.{number}.2") for number in range(2)], [RANGE]
-        )
+        peers = [parse_address(f"192.168.{number}.2") for number in range(2)]
+        found = own_next_hops(Ways(netlink).shared(addresses(netlink), peers), [RANGE])
     for number, other in enumerate(others):
         with inside(other, Netlink) as netlink:
-            hop = next_hop(netlink, found, 6)
+            hop = Ways(netlink).next_hop(found, 6)
             assert hop == (index_of(netlink, "eth0"), parse_address(f"fe80::{number}:1"))
 
 

@@ -105,8 +105,7 @@ class Hosts:
             if limit.cancelled_caught:
                 raise OSError(0, f"dnsmasq does not serve {relay.network}: see docs/machines.md")
             for address, mac in lost.items():
-                if address in relay.network.range:
-                    relay.release(address, mac)
+                relay.release(address, mac)
         return True
 
     async def check_unread(self, relays: Collection[Relay]) -> None:

@@ -10,7 +10,7 @@ from contextlib import asynccontextmanager, suppress
 from os import kill
 from pathlib import Path
 from socket import if_indextoname
-from typing import Any, NamedTuple
+from typing import Any
 
 import trio
 
@@ -45,13 +45,6 @@ async def open_host(host: Host) -> AsyncIterator[None]:
         yield
 
 
-class Place(NamedTuple):
-    """This host in a network."""
-
-    device: str
-    address: int
-
-
 class DhcpKeeper:
     def __init__(self, host: Host, nursery: trio.Nursery) -> None:
         self._host = host
@@ -65,6 +58,7 @@ class DhcpKeeper:
         self._note = host.config.data_dir / "dhcp-hostsdir"
         """Names the directory that was used last, so that its entries can be removed."""
         self._relays: dict[Cidr, Relay] = {}
+        """One in each network of this host in which it can serve."""
         self._config = ""
         """That of our own server, or "" if it does not run."""
         self._process: trio.Process | None = None
@@ -88,18 +82,20 @@ class DhcpKeeper:
 
     async def _keep(self) -> None:
         done, problems, has_begun, look_s = 0, dict[int, str](), False, 0.0
-        places: dict[Cidr, Place] = {}
         while True:
             try:
                 if not has_begun:
                     await self._take_over()
                     has_begun = True
                 if trio.current_time() >= look_s:
-                    places, look_s = await self._find_places(), trio.current_time() + LOOK_S
+                    await self._open_relays()
+                    look_s = trio.current_time() + LOOK_S
                 if self._process is not None and self._process.poll() is not None:
                     raise OSError(0, f"dnsmasq has ended: {self._said}")
-                answer = await answer_to(self._host.node, ServeDhcp(tuple(places), done, problems, bool(self._server)))
-                problems = await self._carry_out(answer, places)
+                answer = await answer_to(
+                    self._host.node, ServeDhcp(tuple(self._relays), done, problems, bool(self._server))
+                )
+                problems = await self._carry_out(answer)
                 done, self._problem = answer.number, next(iter(problems.values()), "")
                 if problems:
                     await self._stop()  # it starts again with the next answer
@@ -134,28 +130,28 @@ class DhcpKeeper:
         self._hosts.load()
         self._note.write_text(str(self._hosts.directory))
 
-    async def _find_places(self) -> dict[Cidr, Place]:
-        """Return the networks of this host in which it can serve, and open a relay in each."""
-        found: dict[Cidr, Place] = {}
+    async def _open_relays(self) -> None:
+        """Make the relays follow the addresses of this host."""
+        found: dict[Cidr, tuple[int, str]] = {}
         for (device, address, length), _, tag in present_addresses(self._host.table.netlink) if self._server else ():
             network = enclosing(address, length)
             if not tag and network.family == 4 and length < 31 and not to_address(address).is_loopback:
-                found.setdefault(network, Place(if_indextoname(device), address))
+                found.setdefault(network, (address, if_indextoname(device)))
         for network, relay in list(self._relays.items()):
-            if network not in found or found[network].address != relay.own:
+            if found.get(network) != (relay.own, relay.device):
                 self._relays.pop(network).close()
-        for network in found.keys() - self._relays.keys():
-            relay = Relay(network, found[network].address)
-            await relay.open()
-            self._relays[network] = relay
-        return found
+        for network, place in found.items():
+            if network not in self._relays:
+                relay = Relay(network, *place)
+                await relay.open()
+                self._relays[network] = relay
 
     # ── the answer of the core ───────────────────────────────────────────────────────────────────
 
-    async def _carry_out(self, answer: Any, places: Mapping[Cidr, Place]) -> dict[int, str]:
+    async def _carry_out(self, answer: Any) -> dict[int, str]:
         """Change the entries. Returns the addresses that the server does not offer as it should, and why."""
         pools: Mapping[str, Pool] = answer.pools
-        served = {network: place for network, place in places.items() if _pools_in(network, pools)}
+        served = [relay for network, relay in self._relays.items() if _pools_in(network, pools)]
         entries, changes = self._hosts.entries, answer.changes
         new = {address: mac for address, mac in changes.items() if mac}
         ended = list(entries) if answer.all else changes.keys() & entries.keys()
@@ -163,7 +159,7 @@ class DhcpKeeper:
         lost = {address: mac for address, mac in former.items() if new.get(address) != mac}
         if answer.all or lost or self._hosts.has_many_files:
             entries.update(new)
-            is_read = await self._hosts.read_again([self._relays[network] for network in served], lost)
+            is_read = await self._hosts.read_again(served, lost)
             if not is_read and self._server != DHCP_OWN:
                 await self._hosts.check_unread(self._relays.values())
         elif new:
@@ -217,10 +213,8 @@ class DhcpKeeper:
             with suppress(OSError, ValueError, RequestError):  # there are none yet, or dnsmasq is writing them
                 for line in self._leases.read_text().splitlines():
                     _, mac, text, *_ = line.split(" ")
-                    address = parse_address(text)
-                    for network, relay in self._relays.items():
-                        if address in network.range:
-                            relay.release(address, mac)
+                    for relay in self._relays.values():
+                        relay.release(parse_address(text), mac)
             await trio.sleep(FORGET_S)
 
     async def _listen(self, process: trio.Process) -> None:
@@ -242,7 +236,7 @@ def _pools_in(network: Cidr, pools: Mapping[str, Pool]) -> list[Pool]:
     return [pool for pool in pools.values() if network.range.covers(pool.subnet.range)]
 
 
-def _config(pools: Mapping[str, Pool], places: Mapping[Cidr, Place], directory: Path, leases: Path) -> str:
+def _config(pools: Mapping[str, Pool], served: list[Relay], directory: Path, leases: Path) -> str:
     """Return the configuration of a server that gives addresses only to known interfaces."""
     lines = [
         "port=0",
@@ -255,11 +249,11 @@ def _config(pools: Mapping[str, Pool], places: Mapping[Cidr, Place], directory: 
         f"dhcp-hostsdir={directory}",
         "dhcp-option=option:router",  # none, unless a pool has a gateway
     ]
-    for number, (network, place) in enumerate(places.items()):
-        whole = network_of(network)
-        lines.append(f"interface={place.device}")
+    for number, relay in enumerate(served):
+        whole = network_of(relay.network)
+        lines.append(f"interface={relay.device}")
         lines.append(f"dhcp-range=set:net{number},{whole.network_address},static,{whole.netmask},{DHCP_LEASE_S}")
-        within = _pools_in(network, pools)
+        within = _pools_in(relay.network, pools)
         routers = [pool.gateway for pool in within if pool.gateway][:1]
         servers = list(dict.fromkeys(one for pool in within for one in pool.dns))
         for option, addresses in (("router", routers), ("dns-server", servers)):

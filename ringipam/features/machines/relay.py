@@ -10,6 +10,7 @@ from collections.abc import Iterable, Mapping
 import trio
 
 from ringipam.address import Cidr, address_text
+from ringipam.kernel.netlink import pack_address
 
 SERVER_PORT = 67
 DISCOVER, RELEASE = 1, 7
@@ -20,6 +21,7 @@ offered one, the next server's, the relay's), the MAC address, and the mark befo
 MARK = bytes.fromhex("63825363")
 MESSAGE_TYPE, SERVER, END = 53, 54, 255
 ETHERNET = 1
+NONE = bytes(4)
 UDP_HEAD = 8
 
 
@@ -29,10 +31,11 @@ class Relay:
     It hears the answers with a raw socket, as the port of relays is also the server's.
     """
 
-    def __init__(self, network: Cidr, own: int) -> None:
+    def __init__(self, network: Cidr, own: int, device: str) -> None:
         self.network = network
         self.own = own
-        self._own = socket.inet_aton(address_text(own))
+        self.device = device
+        self._own = pack_address(own)
         self._server = address_text(own), SERVER_PORT
         self._out = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
         try:
@@ -63,23 +66,21 @@ class Relay:
         return found
 
     def release(self, address: int, mac: str) -> None:
-        """End the lease of an interface, which no longer gets this address."""
-        options = bytes([SERVER, 4]) + self._own
-        self._send(RELEASE, mac, client=socket.inet_aton(address_text(address)), options=options)
+        """End the lease of an interface, which no longer gets this address, if that is in this network."""
+        if address in self.network.range:
+            options = bytes([SERVER, 4]) + self._own
+            self._send(RELEASE, mac, client=pack_address(address), options=options)
 
     def _send(
         self,
         kind: int,
         mac: str,
         *,
-        number: bytes = bytes(4),
-        client: bytes = bytes(4),
-        relay: bytes = bytes(4),
+        number: bytes = NONE,
+        client: bytes = NONE,
+        relay: bytes = NONE,
         options: bytes = b"",
     ) -> None:
         hardware = bytes.fromhex(mac.replace(":", ""))
-        nobody = bytes(4)
-        head = HEAD.pack(
-            REQUEST, ETHERNET, len(hardware), 1, number, 0, 0, client, nobody, nobody, relay, hardware, MARK
-        )
+        head = HEAD.pack(REQUEST, ETHERNET, len(hardware), 1, number, 0, 0, client, NONE, NONE, relay, hardware, MARK)
         self._out.sendto(head + bytes([MESSAGE_TYPE, 1, kind]) + options + bytes([END]), self._server)

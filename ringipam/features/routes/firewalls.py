@@ -2,16 +2,23 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
-from contextlib import ExitStack, contextmanager, suppress
+from collections.abc import Sequence
 from functools import partial
 from typing import NamedTuple
 
 import trio
 
 from ringipam.address import Cidr
+from ringipam.host.upkeep import Problems
 from ringipam.kernel import firewall, nftables
 from ringipam.kernel.netlink import Changes
+
+WAIT_S = 0.5
+"""How soon it is noticed that something has to pass."""
+LOOK_S = 5.0
+"""How often the rules are checked."""
+IDLE_SHARE = 4
+"""If nftables change all the time, the pause between two looks is this many times as long as a look."""
 
 in_thread = partial(trio.to_thread.run_sync, abandon_on_cancel=True)
 
@@ -26,11 +33,9 @@ class Opening(NamedTuple):
 
 
 class Firewalls:
-    def __init__(self) -> None:
-        self._changes: Changes | None = None
-        self._iptables: Opening | None = None
-        self._nftables: Opening | None = None
-        """What the rules of each were made for."""
+    def __init__(self, problems: Problems) -> None:
+        self.wanted: Opening | None = None
+        self._problems = problems
         self._closed: dict[nftables.Table, str] = {}
         self._ranges: Sequence[Cidr] = ()
 
@@ -41,32 +46,36 @@ class Firewalls:
             for table, why in self._closed.items()
         ]
 
-    @contextmanager
-    def watching(self) -> Iterator[None]:
-        """Notice changes of nftables during the block. Docker writes a chain anew for each container."""
-        with ExitStack() as stack:
-            with suppress(OSError):  # the kernel has no nftables
-                self._changes = stack.enter_context(Changes(nftables.RULES, nftables.NETLINK_NETFILTER))
-            yield
+    async def keep_iptables(self) -> None:
+        """Add what is missing, until cancelled."""
+        done = None
+        while True:
+            if wanted := self.wanted:
+                with self._problems.reporting("firewall"):
+                    families = {one.family for one in wanted.ranges}
+                    if wanted != done or not await in_thread(firewall.are_first, wanted.port, families):
+                        await in_thread(firewall.admit, *wanted)
+                        done = wanted
+            await trio.sleep(LOOK_S if self.wanted else WAIT_S)
 
-    async def wait_for_change(self) -> None:
-        if self._changes is None:
-            await trio.sleep_forever()
-        else:
-            await trio.lowlevel.wait_readable(self._changes.fileno())
-
-    async def keep_iptables(self, wanted: Opening) -> None:
-        """Add what is missing. Raises OSError."""
-        families = {one.family for one in wanted.ranges}
-        if wanted != self._iptables or not await in_thread(firewall.are_first, wanted.port, families):
-            await in_thread(firewall.admit, *wanted)
-            self._iptables = wanted
-
-    async def keep_nftables(self, wanted: Opening) -> None:
-        """Add what is missing. Raises OSError."""
-        if self._changes is not None and (self._changes.any() or wanted != self._nftables):
-            self._nftables = None  # an error is tried again
-            self._closed = await in_thread(nftables.admit, *wanted)
-            self._ranges = wanted.ranges
-            if set(self._closed.values()) <= {nftables.OWNED}:
-                self._nftables = wanted
+    async def keep_nftables(self) -> None:
+        """Add what is missing after each change, until cancelled. Docker writes a chain anew for each container."""
+        try:
+            changes = Changes(nftables.RULES, nftables.NETLINK_NETFILTER)
+        except OSError:  # the kernel has no nftables
+            return
+        done = None
+        with changes:
+            while True:
+                while not (wanted := self.wanted):
+                    await trio.sleep(WAIT_S)
+                begun_s = trio.current_time()
+                with self._problems.reporting("nftables"):
+                    if changes.any() or wanted != done:
+                        done = None  # an error is tried again
+                        self._closed, self._ranges = await in_thread(nftables.admit, *wanted), wanted.ranges
+                        if set(self._closed.values()) <= {nftables.OWNED}:
+                            done = wanted
+                await trio.sleep(min(LOOK_S, IDLE_SHARE * (trio.current_time() - begun_s)))
+                with trio.move_on_after(LOOK_S):
+                    await trio.lowlevel.wait_readable(changes)

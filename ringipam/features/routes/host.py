@@ -6,9 +6,9 @@ It asks the node which host has which addresses, and never touches routes of oth
 from __future__ import annotations
 
 import socket
-from collections.abc import AsyncIterator, Iterable, Iterator, Mapping
-from contextlib import asynccontextmanager, contextmanager, suppress
-from functools import cache, partial
+from collections.abc import AsyncIterator, Iterable, Iterator
+from contextlib import asynccontextmanager, suppress
+from functools import cache
 from typing import Any, NamedTuple
 
 import trio
@@ -21,7 +21,7 @@ from ringipam.errors import RequestError, RingIpamError
 from ringipam.features.routes.firewalls import Firewalls, Opening
 from ringipam.host import Host
 from ringipam.host.strangers import foreign_next_hops, name_servers
-from ringipam.host.upkeep import answer_to, logger, running
+from ringipam.host.upkeep import Problems, answer_to, running
 from ringipam.kernel.addresses import Interface, addresses
 from ringipam.kernel.netlink import INTERFACES, ROUTES, Changes, Netlink
 from ringipam.kernel.routes import Route, Way, delete_route, put_route, reaches_elsewhere, routes, way_to
@@ -33,17 +33,12 @@ CHECK_S = 0.5
 LEARN_S = 10.0
 """The daemon removes no routes for this long after its start, as it still learns where the other hosts are."""
 LOOK_S = 5.0
-"""How often this host's addresses and firewall are checked."""
+"""How often this host's addresses are checked."""
 RESOLVE_S = 10.0
 """How often the names of other hosts are looked up."""
-IDLE_SHARE = 4
-"""If nftables change all the time, the pause between two looks is this many times as long as a look."""
 FOREIGN_MAX, ASKED_MAX, NAMED_MAX = 512, 64, 5
 """How many addresses routes leave out, how many are looked up at once, and how many a warning names."""
 LINK_LOCAL = parse_cidr("fe80::/10").range
-
-Scopes = Mapping[int, int]
-NO_SCOPES: Scopes = {}
 
 
 @asynccontextmanager
@@ -53,7 +48,7 @@ async def open_host(host: Host) -> AsyncIterator[None]:
     host.warn_by(keeper.warnings)
     host.views[Routes] = keeper.show
     # All but the first can take long: name servers that do not answer, and the lock of iptables.
-    tasks = keeper.keep_routes, keeper.keep_names, keeper.keep_iptables, keeper.keep_nftables
+    tasks = keeper.keep_routes, keeper.keep_names, keeper.firewalls.keep_iptables, keeper.firewalls.keep_nftables
     async with running(*tasks if keeper.mode != "off" else ()):
         yield
 
@@ -94,12 +89,10 @@ class RouteKeeper:
         """Prefixes whose route the kernel refuses, and why."""
         self._containers: set[int] = set()
         """Addresses that would be in `_foreign`, but are leased."""
-        self._scopes: dict[int, int] = {}
-        """Link-local address of another host → the device on which it is."""
-        self._firewalls = Firewalls()
-        self._opening: Opening | None = None
-        self._problems: dict[str, str] = {}
-        """What cannot be changed on this host → why."""
+        self._netlink = host.table.netlink
+        self._ways = Ways(self._netlink)
+        self._problems = Problems()
+        self.firewalls = Firewalls(self._problems)
 
     async def show(self) -> dict[str, Any]:
         """The routes, and what is missing, as in `ringipam routes --json`."""
@@ -115,7 +108,7 @@ class RouteKeeper:
         }
 
     def _failures(self) -> list[str]:
-        return [*self._problems.values(), *self._firewalls.warnings()]
+        return [*self._problems.values(), *self.firewalls.warnings()]
 
     @property
     def _shown(self) -> tuple[Entry, ...]:
@@ -151,30 +144,30 @@ class RouteKeeper:
     async def keep_routes(self) -> None:
         remove_from_s = trio.current_time() + LEARN_S
         next_hops: tuple[int, ...] = ()
-        with Netlink() as netlink, Changes(INTERFACES) as changes, Changes(ROUTES) as route_changes:
+        with Changes(INTERFACES) as changes, Changes(ROUTES) as route_changes:
             while True:
                 now = trio.current_time()
                 is_due = now >= self._look_s
                 with suppress(RingIpamError):  # the disk fails, or the node is shutting down
                     is_due |= await self._ask(next_hops)
-                    if is_due and await self._note_foreign(netlink):
+                    if is_due and await self._note_foreign():
                         await self._ask(next_hops)
-                with self._reporting("routes"):
+                with self._problems.reporting("routes"):
                     if changes.any() or not self._addresses:
-                        self._addresses, is_due = addresses(netlink), True
+                        self._addresses, is_due = addresses(self._netlink), True
                     if route_changes.any() or is_due:
                         self._look_s = now  # so that all of this is repeated if the kernel refuses a part
-                        self._scopes = _scopes_of(self._found.peers)
-                        next_hops = own_next_hops(netlink, self._addresses, self._hosts(), self._ranges, self._scopes)
-                        near = shared_networks(netlink, self._addresses, self._hosts(), self._scopes)
+                        self._ways = Ways(self._netlink, self._found.peers)
+                        shared = self._ways.shared(self._addresses, self._hosts())
+                        next_hops, near = own_next_hops(shared, self._ranges), _networks(shared)
                         if near != self._near:
                             self._near = near
                             with suppress(RingIpamError):
                                 await self._ask(next_hops)
-                        self._others = tuple(self._direct(netlink)) if self.mode == "direct" else ()
+                        self._others = tuple(self._direct()) if self.mode == "direct" else ()
                         self._own = tuple(self._exported()) if self._hosts() else ()
-                        self._opening = self._needed_opening(netlink)
-                        self._keep(netlink, remove=now >= remove_from_s)
+                        self.firewalls.wanted = self._needed_opening()
+                        self._keep(remove=now >= remove_from_s)
                         self._look_s = now + LOOK_S
                 await trio.sleep(CHECK_S)
 
@@ -191,38 +184,6 @@ class RouteKeeper:
                 while self._found.peers == peers:
                     await trio.sleep(CHECK_S)
 
-    async def keep_iptables(self) -> None:
-        while True:
-            if self._opening is not None:
-                with self._reporting("firewall"):
-                    await self._firewalls.keep_iptables(self._opening)
-            await trio.sleep(LOOK_S if self._opening else CHECK_S)
-
-    async def keep_nftables(self) -> None:
-        with self._firewalls.watching():
-            while True:
-                if self._opening is None:
-                    await trio.sleep(CHECK_S)
-                    continue
-                begun_s = trio.current_time()
-                with self._reporting("nftables"):
-                    await self._firewalls.keep_nftables(self._opening)
-                await trio.sleep(min(LOOK_S, IDLE_SHARE * (trio.current_time() - begun_s)))
-                with trio.move_on_after(LOOK_S):
-                    await self._firewalls.wait_for_change()
-
-    @contextmanager
-    def _reporting(self, what: str) -> Iterator[None]:
-        """Log an error of the block once, and show it as a warning until the block succeeds."""
-        try:
-            yield
-            self._problems.pop(what, None)
-        except OSError as error:
-            problem = f"cannot change the {what} of this host: {error}"
-            if problem != self._problems.get(what):
-                self._problems[what] = problem
-                logger.warning("%s", problem)
-
     async def _ask(self, next_hops: tuple[int, ...] | None) -> bool:
         """Ask the node for the routes, and tell it this host's next hops. Returns whether something changed."""
         answer = await answer_to(self._host.node, FindRoutes(next_hops, frozenset(self._foreign), self._near))
@@ -232,7 +193,7 @@ class RouteKeeper:
         self._ranges.update(answer.ranges)
         return True
 
-    async def _note_foreign(self, netlink: Netlink) -> bool:
+    async def _note_foreign(self) -> bool:
         """Look for addresses in the ranges that this host reaches by another route. Returns whether there are new ones.
 
         A route of ours would cut them off, and end the session of an operator who works from there.
@@ -240,13 +201,13 @@ class RouteKeeper:
         known = len(self._foreign)
         found: set[int] = set()
         servers = set(name_servers())
-        with self._reporting("routes"), Netlink(NETLINK_SOCK_DIAG) as sockets:
-            near = shared_networks(netlink, addresses(netlink), self._hosts(), self._scopes)
-            used = connected_addresses(sockets).union(foreign_next_hops(netlink), servers)
+        with self._problems.reporting("routes"), Netlink(NETLINK_SOCK_DIAG) as sockets:
+            near = _networks(self._ways.shared(addresses(self._netlink), self._hosts()))
+            used = connected_addresses(sockets).union(foreign_next_hops(self._netlink), servers)
             found = {
                 address
                 for address in used - self._foreign.keys()
-                if any(address in one.range and reaches_elsewhere(netlink, address, one) for one in self._ranges)
+                if any(address in one.range and reaches_elsewhere(self._netlink, address, one) for one in self._ranges)
                 and not any(address in network.range for network in near)
             }
         self._containers &= found
@@ -276,26 +237,28 @@ class RouteKeeper:
     def _is_managed(self, address: int) -> bool:
         return any(address in one.range for one in self._ranges)
 
-    def _keep(self, netlink: Netlink, *, remove: bool) -> None:
+    def _keep(self, *, remove: bool) -> None:
         """Make the kernel's routes equal to those that are needed, inside the cluster's ranges.
 
         Where no route is known, the kernel keeps its own, which may be the one from before a restart.
         """
-        there = {route.destination: route for route in routes(netlink) if self._is_managed(route.destination.start)}
+        there = {
+            route.destination: route for route in routes(self._netlink) if self._is_managed(route.destination.start)
+        }
         self._refused = {}
         needed = (*self._own, *self._others)
         for prefix, _, route, _ in needed:
             if route is not None and there.get(prefix) != route:
                 try:
-                    put_route(netlink, route)
+                    put_route(self._netlink, route)
                 except OSError as error:
                     self._refused[prefix] = f"the kernel refuses it: {error.strerror}"
         for prefix in there.keys() - {entry.prefix for entry in needed} if remove else ():
-            delete_route(netlink, there[prefix])
+            delete_route(self._netlink, there[prefix])
 
-    def _direct(self, netlink: Netlink) -> Iterator[Entry]:
+    def _direct(self) -> Iterator[Entry]:
         """Yield the routes to the ranges of other hosts."""
-        found = cache(partial(next_hop, netlink, scopes=self._scopes))
+        found = cache(self._ways.next_hop)
         for prefix, host, hops in self._found.others:
             hop = found(hops, prefix.family)
             if hop is not None:
@@ -315,10 +278,11 @@ class RouteKeeper:
             device = next((device for subnet, device in bridges if subnet.range.covers(prefix.range)), 0)
             yield Entry(prefix, self._host.config.name, Route(prefix, device))
 
-    def _needed_opening(self, netlink: Netlink) -> Opening | None:
+    def _needed_opening(self) -> Opening | None:
         """Return what has to pass the firewall, or None while there is no other host."""
-        ways = {host: way for host in sorted(self._hosts()) if (way := _way(netlink, host, self._scopes))}
-        devices = {host: way.device for host, way in ways.items() if not way.is_local}
+        devices = {
+            host: way.device for host in sorted(self._hosts()) if (way := self._ways.to(host)) and not way.is_local
+        }
         if not devices or not self._own:
             return None
         hosts = [Cidr(host, 32 if family_of(host) == 4 else 128) for host in devices]
@@ -326,73 +290,60 @@ class RouteKeeper:
         return Opening(port, sorted(self._ranges, key=str), hosts, sorted(set(map(_name_of, devices.values()))))
 
 
-def own_next_hops(
-    netlink: Netlink,
-    there: Iterable[Interface],
-    hosts: Iterable[int],
-    ranges: Iterable[Cidr],
-    scopes: Scopes = NO_SCOPES,
-) -> tuple[int, ...]:
+class Ways:
+    """How this host reaches others. The kernel cannot know on which network a link-local address is, but peers such as
+    `[fe80::1%eth0]:6783` say it."""
+
+    def __init__(self, netlink: Netlink, peers: Iterable[str] = ()) -> None:
+        self._netlink = netlink
+        self._scopes: dict[int, int] = {}
+        for peer in peers:
+            if "%" in peer and (address := _literal(peer)) is not None:
+                scope = parse_endpoint(peer)[0].partition("%")[2]
+                with suppress(OSError):  # there is no such device
+                    self._scopes[address] = int(scope) if scope.isdecimal() else socket.if_nametoindex(scope)
+
+    def to(self, host: int) -> Way | None:
+        if host in LINK_LOCAL:
+            return Way(self._scopes[host], None, None, is_local=False) if host in self._scopes else None
+        return way_to(self._netlink, host)
+
+    def shared(self, there: Iterable[Interface], hosts: Iterable[int]) -> list[Interface]:
+        """Return this host's addresses on the devices on which it reaches other hosts directly."""
+        devices = {way.device for way in map(self.to, hosts) if way and way.is_direct}
+        return [one for one in there if one.device in devices]
+
+    def next_hop(self, next_hops: tuple[int, ...], family: int) -> tuple[int, int] | None:
+        """Return the device and gateway to a host for packets of a family, or None if they have no common network."""
+        near: dict[int, int] = {}
+        device = None
+        for hop in next_hops:
+            if hop not in LINK_LOCAL or hop in self._scopes:  # others are on the network of the address before them
+                way = self.to(hop)
+                device = way.device if way and way.is_direct else None
+            if device is not None:
+                near[hop] = device
+        # IPv4 packets can also go to a gateway with an IPv6 address.
+        usable = sorted((family_of(hop) != family, hop) for hop in near if family_of(hop) in (family, 6))
+        return (near[usable[0][1]], usable[0][1]) if usable else None
+
+
+def own_next_hops(shared: Iterable[Interface], ranges: Iterable[Cidr]) -> tuple[int, ...]:
     """Return this host's addresses on the networks that it shares with other hosts, except those in `ranges`.
 
     Each link-local address comes after another one of its network. There, an address of IPv4 is the most likely one to
     be on a network of the other hosts.
     """
-    shared = _shared_devices(netlink, hosts, scopes)
     found = [
         (device, at in LINK_LOCAL, family_of(at) == 4, at)
-        for device, at, _ in there
-        if device in shared and not any(at in one.range for one in ranges)
+        for device, at, _ in shared
+        if not any(at in one.range for one in ranges)
     ]
     return tuple(at for *_, at in sorted(found)[:NEXT_HOPS_MAX])
 
 
-def shared_networks(
-    netlink: Netlink, there: Iterable[Interface], hosts: Iterable[int], scopes: Scopes
-) -> tuple[Cidr, ...]:
-    """Return the networks of this host on which it reaches other hosts directly."""
-    shared = _shared_devices(netlink, hosts, scopes)
-    found = {enclosing(at, length) for device, at, length in there if device in shared}
-    return tuple(sorted(found, key=lambda network: network.start))
-
-
-def _shared_devices(netlink: Netlink, hosts: Iterable[int], scopes: Scopes) -> set[int]:
-    return {way.device for host in hosts if (way := _way(netlink, host, scopes)) is not None and way.is_direct}
-
-
-def _way(netlink: Netlink, host: int, scopes: Scopes) -> Way | None:
-    """Like `way_to`. The kernel cannot know on which network a link-local address is."""
-    if host in LINK_LOCAL:
-        return Way(scopes[host], None, None, is_local=False) if host in scopes else None
-    return way_to(netlink, host)
-
-
-def _scopes_of(peers: Iterable[str]) -> dict[int, int]:
-    """Return the devices that peers such as `[fe80::1%eth0]:6783` name."""
-    found = {}
-    for peer in peers:
-        if "%" in peer and (address := _literal(peer)) is not None:
-            scope = parse_endpoint(peer)[0].partition("%")[2]
-            with suppress(OSError):  # there is no such device
-                found[address] = int(scope) if scope.isdecimal() else socket.if_nametoindex(scope)
-    return found
-
-
-def next_hop(
-    netlink: Netlink, next_hops: tuple[int, ...], family: int, scopes: Scopes = NO_SCOPES
-) -> tuple[int, int] | None:
-    """Return the device and gateway to a host for packets of a family, or None if they have no common network."""
-    near: dict[int, int] = {}
-    device = None
-    for hop in next_hops:
-        if hop not in LINK_LOCAL or hop in scopes:  # others are on the same network as the address before them
-            way = _way(netlink, hop, scopes)
-            device = way.device if way is not None and way.is_direct else None
-        if device is not None:
-            near[hop] = device
-    # IPv4 packets can also go to a gateway with an IPv6 address.
-    usable = sorted((family_of(hop) != family, hop) for hop in near if family_of(hop) in (family, 6))
-    return (near[usable[0][1]], usable[0][1]) if usable else None
+def _networks(there: Iterable[Interface]) -> tuple[Cidr, ...]:
+    return tuple(sorted({enclosing(at, length) for _, at, length in there}, key=lambda network: network.start))
 
 
 def _literal(peer: str) -> int | None:

@@ -83,6 +83,7 @@ class Place(NamedTuple):
 class SpareKeeper:
     def __init__(self, host: Host, nursery: trio.Nursery) -> None:
         self._host = host
+        self._announcements = host.announcements
         self._nursery = nursery
         self._sockets: Netlink
         self._places: dict[int, Place] = {}
@@ -167,7 +168,7 @@ class SpareKeeper:
         if (there := self._host.table.read()) is not self._present:
             self._present, self._networks = there, networks(there)
             self._there = {one.interface for one in self._present if one.tag == kernel.SPARE}
-        self._host.announcements.check_links()
+        self._announcements.check_links()
         now = trio.current_time()
         used = self._look(now)
         known = used if self._has_begun else None  # at first, no address is known
@@ -222,18 +223,18 @@ class SpareKeeper:
         self._left = sorted(one.address for one in ended if one.address in used)  # else a service would lose it
         for one in ended:
             if one.address not in used:
-                self._host.announcements.remove(one)
+                self._announcements.remove(one)
                 delete_address(self._host.table.netlink, *one)
         for first, place in self._places.items():
             wanted = self._interfaces(place)
-            is_new = place.state == RESERVED and first not in self._confirmed and first not in self._foreign
+            is_new = first in self._reserved and first not in self._confirmed and first not in self._foreign
             if is_new or not wanted or not self._there.issuperset(wanted):
                 if first not in self._tries:
                     self._tries[first] = trio.CancelScope()
                     self._nursery.start_soon(self._try, place)
             else:
                 for one in wanted:
-                    self._host.announcements.put(one)
+                    self._announcements.put(one)
 
     def _interfaces(self, place: Place) -> list[Interface]:
         """Return the addresses of a place with their device, or none if this host is not on their network."""
@@ -270,7 +271,7 @@ class SpareKeeper:
             for one in missing:
                 put_address(self._host.table.netlink, *one, kernel.FOREVER, self._present, kernel.SPARE)
             for one in wanted:
-                self._host.announcements.put(one)
+                self._announcements.put(one)
             if place.state == RESERVED and place.pool in self._tests:
                 problem = await self._test(wanted, *self._tests[place.pool])
         except OSError as error:
@@ -282,7 +283,7 @@ class SpareKeeper:
         addresses = {one.address for one in missing}
         if any(one.interface.address in addresses for one in self._present if one.tag != kernel.SPARE):
             return "this host itself"
-        found = await self._host.announcements.find_others(missing[0].device, addresses)
+        found = await self._announcements.find_others(missing[0].device, addresses)
         return next(iter(found.values()), "")
 
     def _note(self, place: Place, problem: str) -> bool:
