@@ -20,10 +20,6 @@ ID_LENGTH_MAX = 256
 NAME_LENGTH_MAX = 64
 LABELS_MAX = 32
 LABEL_LENGTH_MAX = 256
-VIA = "ringipam.via"
-"""The label that names the integration that made a lease. Only that integration releases it."""
-ROLE = "ringipam.role"
-"""The label that says what a lease of Docker is for."""
 CONTAINER_ID_LENGTH = 64
 SHORT_ID_LENGTH = 12
 """The part of a container's id that Docker and Podman show by default."""
@@ -37,28 +33,13 @@ SPARE = "spare:"
 """Ids of the spare addresses of a host start with it (core/spares.py)."""
 RESERVED, STANDBY, ACTIVE, UNMANAGED, UNALLOCATED = "reserved", "standby", "active", "unmanaged", "unallocated"
 """The states of spare addresses."""
+
+# The keys under which the wire, the database and JSON have the fields of the same name. See `Lease`.
+VIA, ROLE, TICKET, NAMED = "ringipam.via", "ringipam.role", "ringipam.ticket", "ringipam.named"
 STATE, SINCE, MARKED, FOREIGN = "state", "state since", "used", "used by MAC"
-"""The labels of a spare address: its state, since when, whether somebody marked it as used, and which other device uses
-it. Claimed addresses have the last one, too."""
-TICKET = "ringipam.ticket"
-"""The label of a lease that is unique by routes: the number of its ticket, the boot of this host in which that was
-published, and how long to wait for others (integrations/edge.py)."""
-MAC_LABEL = "mac"
-"""The label of a machine's lease: the interface that gets the address by DHCP."""
-WITHHELD = "mac withheld"
-"""The label while that changes: the interface to which a DHCP server may still offer the address."""
-USED_BY = "used by "
-"""The labels of a user's address begin with it for each machine that uses the address. It cannot be released then."""
-LAST_USE = "last use"
-"""The label of an address of a user or machine: the day on which it was last seen on its network."""
-ENDING = "ending"
-"""The label of a lasting lease that ends as soon as everybody has confirmed that they do not use the address."""
-MODE = "mode"
-"""The label of a group's lease: the mode in which the address may be up."""
-PASSED = "passed"
-"""The label of a group's lease that another group had before, which may still be up somewhere."""
-NAMED = "ringipam.named"
-"""The label of a container's lease if somebody has asked for exactly this address."""
+MAC_LABEL, WITHHELD, FIRST_MAC, USED_BY, LAST_USE = "mac", "mac withheld", "first mac", "used by ", "last use"
+ENDING, MODE, PASSED = "ending", "mode", "passed"
+
 STATIC = "static"
 """The class of an address that was claimed."""
 DEVICE = "user"
@@ -71,6 +52,24 @@ LASTING = ("user", "machine", "group")
 EXPOSED = "weave:expose"
 """The id under which Weave's clients claim an address for each host itself."""
 MAC = re.compile(r"[0-9a-f]{2}(:[0-9a-f]{2}){5}")
+
+
+class _Text:
+    """A field of a lease that is kept as a label, as earlier releases know no other fields. "" if it is not set."""
+
+    def __init__(self, key: str) -> None:
+        self._key = key
+
+    def __get__(self, lease: Lease | None, _: type) -> str:
+        return lease.labels.get(self._key, "") if lease else ""
+
+
+class _Flag:
+    def __init__(self, key: str) -> None:
+        self._key = key
+
+    def __get__(self, lease: Lease | None, _: type) -> bool:
+        return lease is not None and self._key in lease.labels
 
 
 class Lease(Struct, frozen=True, gc=False):
@@ -89,6 +88,50 @@ class Lease(Struct, frozen=True, gc=False):
     since: datetime
     """UTC."""
     labels: Mapping[str, str] = field(default_factory=lambda: NO_LABELS)
+
+    via = _Text(VIA)
+    """The integration that made it. Only that one releases it."""
+    role = _Text(ROLE)
+    """What a lease of Docker is for."""
+    is_named = _Flag(NAMED)
+    """Somebody has asked for exactly this address for a container."""
+    ticket = _Text(TICKET)
+    """If it is unique by routes: its ticket, the boot in which that was published, and how long to wait for others."""
+    foreign = _Text(FOREIGN)
+    """The device that answered for a claimed or spare address."""
+    state = _Text(STATE)
+    """The state of a spare address."""
+    marked = _Text(MARKED)
+    """Set if somebody has marked a spare address as used."""
+    mac = _Text(MAC_LABEL)
+    """The interface of a machine that gets the address by DHCP."""
+    mac_withheld = _Text(WITHHELD)
+    """While that changes: the interface to which a DHCP server may still offer the address."""
+    first_mac = _Text(FIRST_MAC)
+    """While it is brought to another ring: the MAC address by which its machine was registered."""
+    last_use = _Text(LAST_USE)
+    """The day on which the address of a user or machine was last seen on its network."""
+    is_ending = _Flag(ENDING)
+    """A lasting lease ends as soon as everybody has confirmed that they do not use the address."""
+    mode = _Text(MODE)
+    """The mode in which the address of a group may be up."""
+    is_passed = _Flag(PASSED)
+    """Another group had the address before, and may still be up somewhere."""
+
+    @property
+    def state_since(self) -> datetime:
+        """When a spare address came into its state."""
+        return parse_time(self.labels[SINCE]) if SINCE in self.labels else self.since
+
+    @property
+    def used_by(self) -> list[str]:
+        """The machines that use the address of a user. It cannot be released then."""
+        return [key.removeprefix(USED_BY) for key in self.labels if key.startswith(USED_BY) and key != FOREIGN]
+
+    def changed(self, labels: Mapping[str, str]) -> Lease:
+        """Return the lease with these changes of its labels. An empty value deletes one."""
+        kept = {key: value for key, value in {**self.labels, **labels}.items() if value or key not in labels}
+        return replace(self, labels=kept)
 
     def __hash__(self) -> int:
         return hash(self.lease)
@@ -268,7 +311,7 @@ def gateway_id(subnet: Cidr) -> str:
 
 def is_own_gateway(lease: Lease) -> bool:
     """Return whether a host has chosen this gateway for itself. Only one that a user has named can be shared."""
-    return lease.id.startswith(GATEWAY) and (lease.labels.get(VIA) == "cni" or lease.labels.get(ROLE) == "gateway")
+    return lease.id.startswith(GATEWAY) and (lease.via == "cni" or lease.role == "gateway")
 
 
 def spare_id(pool: str, number: int) -> str:
@@ -283,12 +326,7 @@ def spare_pool(holder: str) -> str:
 
 def is_configured_spare(lease: Lease) -> bool:
     """Whether a lease is a spare address that may be on an interface."""
-    return bool(spare_pool(lease.id)) and lease.labels.get(STATE) in (RESERVED, STANDBY, ACTIVE)
-
-
-def state_since(lease: Lease) -> datetime:
-    """Return when a spare address came into its state."""
-    return parse_time(lease.labels[SINCE]) if SINCE in lease.labels else lease.since
+    return bool(spare_pool(lease.id)) and lease.state in (RESERVED, STANDBY, ACTIVE)
 
 
 def group_id(name: str) -> str:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from typing import Any
 
-from ringipam.lease import LAST_USE, Lease, machine_of, time_text
+from ringipam.lease import Lease, machine_of, time_text
 
 SEEN = ("user", "machine")
 """The classes whose addresses can be unused. Other leases end with their use."""
@@ -40,4 +40,4 @@ def overview(leases: Iterable[Lease], by: str) -> list[dict[str, Any]]:
 
 def _last_use(lease: Lease) -> str:
     """The day on which the address was last seen on the network, or ""."""
-    return lease.labels.get(LAST_USE, "")
+    return lease.last_use

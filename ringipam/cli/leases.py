@@ -25,7 +25,7 @@ from ringipam.cli.arguments import (
 from ringipam.cli.output import print_csv, print_json, print_table
 from ringipam.config import OLDER_THAN_S, check_age
 from ringipam.errors import NotFoundError, RequestError
-from ringipam.lease import FOREIGN, SHORT_ID_LENGTH, Lease, age_text, check_id, lasting_class, machine_id, user_id
+from ringipam.lease import SHORT_ID_LENGTH, Lease, age_text, check_id, lasting_class, machine_id, user_id
 from ringipam.overview import GROUPED
 
 CLASSES = ("container", "static", "block", "user", "machine", "group", "spare")
@@ -143,7 +143,7 @@ def _allocate(options: argparse.Namespace) -> None:
 def _claim(options: argparse.Namespace) -> None:
     lease = client(options).claim(_holder(options), options.interface, options.timeout)
     _print_lease(lease, options.json)
-    if answer := lease.labels.get(FOREIGN):
+    if answer := lease.foreign:
         print(f"ringipam: {lease.address} is in use already: {answer}", file=sys.stderr)
 
 

@@ -7,7 +7,6 @@ import sys
 
 from ringipam.cli.arguments import Commands, Parser, add_command, add_json, add_socket, add_timeout, client
 from ringipam.cli.output import print_json, print_table
-from ringipam.lease import MAC_LABEL
 
 
 def add_commands(commands: Commands[argparse.ArgumentParser]) -> None:
@@ -38,7 +37,7 @@ def add_commands(commands: Commands[argparse.ArgumentParser]) -> None:
 
 def _add(options: argparse.Namespace) -> None:
     daemon = client(options)
-    former = {lease.labels.get(MAC_LABEL) for lease in daemon.lookup(f"machine:{options.machine}")}
+    former = {lease.mac for lease in daemon.lookup(f"machine:{options.machine}")}
     daemon.add_machine(options.machine, options.mac)
     _done(options)
     for mac in filter(None, former - {options.mac.lower()}):

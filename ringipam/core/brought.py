@@ -21,12 +21,12 @@ from ringipam.address import Range
 from ringipam.core.durable import Stored
 from ringipam.core.lasting import Lasting
 from ringipam.core.part import Part
-from ringipam.core.rejoin import BROUGHT, FIRST_MAC, brought
+from ringipam.core.rejoin import BROUGHT, brought
 from ringipam.core.search import Searches, Waiter
 from ringipam.core.shared import KEPT
 from ringipam.core.state import State
 from ringipam.errors import RequestError
-from ringipam.lease import DEVICE, Lease, is_device, machine_of
+from ringipam.lease import DEVICE, FIRST_MAC, Lease, is_device, machine_of
 
 CHECK_MS = 1_000
 CONFIRM_MS = 10_000
@@ -62,13 +62,12 @@ class Brought(Part):
 
     def _as_here(self, lease: Lease) -> Lease:
         """A machine whose name another one has in this ring becomes a device: it keeps the address, without DHCP."""
-        labels = {key: value for key, value in lease.labels.items() if key != FIRST_MAC}
-        first, here = lease.labels.get(FIRST_MAC, ""), self.shared.mac_of(machine_of(lease.id) or lease.id)
+        first, here = lease.first_mac, self.shared.mac_of(machine_of(lease.id) or lease.id)
         if first and here and first != here:
             return replace(
                 lease, id=f"{lease.id.partition(':')[2]}.{first.replace(':', '-')}", class_=DEVICE, labels={}
             )
-        return replace(lease, labels=labels)
+        return lease.changed({FIRST_MAC: ""})
 
     def _is_settled(self, brought: Lease) -> bool:
         """Take the next step for a lease. Returns whether there is none left."""

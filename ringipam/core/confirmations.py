@@ -21,7 +21,7 @@ from ringipam.core.state import State
 from ringipam.core.users import Users
 from ringipam.errors import NotReadyError, PeerError, RingIpamError
 from ringipam.gossip.antientropy import compare_register
-from ringipam.lease import ENDING, FOREIGN, MAC_LABEL, NO_LABELS, USED_BY, WITHHELD, Lease
+from ringipam.lease import ENDING, MAC_LABEL, NO_LABELS, WITHHELD, Lease
 from ringipam.messages import ChangeLasting, LastingAnswer, Registration, Standing, StoreLasting
 
 RETRY_MS = 500
@@ -198,7 +198,7 @@ class Confirmations(Part):
             if error := self._objection_to(task, known):
                 self._finish(task, error)
                 return
-            returned = task.labels.get(MAC_LABEL, "") == known.lease.labels.get(WITHHELD, "") != ""
+            returned = task.labels.get(MAC_LABEL, "") == known.lease.mac_withheld != ""
             if self.obstacle() and not returned:
                 return  # nothing was sent yet, so the request can still be refused
         elif not task.release and not (current and known.held):
@@ -208,11 +208,8 @@ class Confirmations(Part):
             self._finish(task, _changed_meanwhile(task))
             return
         if task.change is None and task.wanted and current and known.held:
-            wanted = {**known.lease.labels, **task.wanted}
-            if task.withdraws and (former := known.lease.labels.get(MAC_LABEL)):
-                wanted[WITHHELD] = former
-            labels = {key: value for key, value in wanted.items() if value}
-            known = known._replace(lease=replace(known.lease, labels=labels))
+            withheld = {WITHHELD: known.lease.mac} if task.withdraws and known.lease.mac else {}
+            known = known._replace(lease=known.lease.changed({**task.wanted, **withheld}))
         # A repeated confirmation is a new change, so that no earlier request can release the lease any more.
         again = task.change is None and not task.release and all(other.change != known for other in self._tasks)
         if again or known.claim != claim or known.lease != self.register.changes[address].lease:
@@ -298,14 +295,14 @@ class Confirmations(Part):
             return _released_meanwhile(task)
         if task.release and current and known.held and known.number > task.known:
             return NotReadyError(f"{task.lease.id} has asked for {task.lease.address} again: repeat the release")
-        users = [key.removeprefix(USED_BY) for key in known.lease.labels if key.startswith(USED_BY) and key != FOREIGN]
+        users = known.lease.used_by
         if task.release and current and known.held and users:
             first = f"`ringipam machine detach {users[0]} {known.lease.address}`"
             return NotReadyError(f"{known.lease.address} is used by the machines {', '.join(users)}: first run {first}")
         mac = task.labels.get(MAC_LABEL)
-        if mac and mac != known.lease.labels.get(MAC_LABEL) and self._servers.of(known.lease):
+        if mac and mac != known.lease.mac and self._servers.of(known.lease):
             # Only an address that no server offers to anybody else may get another MAC address (S30).
-            is_free = self._withdrawn.get(known.address) == known.number or known.lease.labels.get(WITHHELD) == mac
+            is_free = self._withdrawn.get(known.address) == known.number or known.lease.mac_withheld == mac
             return None if is_free else _changed_meanwhile(task)
         return None
 

@@ -14,7 +14,7 @@ from ringipam.core.settings import name_of
 from ringipam.core.state import State
 from ringipam.core.waiting import Waiting
 from ringipam.errors import InUseError, NotReadyError
-from ringipam.lease import ENDING, SPARE, Lease, age_text, as_claimed
+from ringipam.lease import SPARE, Lease, age_text, as_claimed
 from ringipam.messages import AddressFound, AddressQuery, PastLease
 from ringipam.verbs import CheckGateway, Why
 
@@ -115,7 +115,7 @@ class Explaining(Part):
         within = self.ranges.of(address)
         silent = [peer for peer in self.members.others() if not self.members.reachable(peer)]
         leases = sorted(map(as_claimed, _leases(inquiry)), key=lambda lease: lease.lease)
-        ending = any(ENDING in lease.labels and lease.class_ == "group" for lease in leases)
+        ending = any(lease.is_ending and lease.class_ == "group" for lease in leases)
         # A spare address has a line for each of its states, which follows its id.
         lines = {
             (one.lease, one.id, one.since): one._replace(id=one.id.replace("(", " ("))

@@ -8,7 +8,7 @@ from ringipam.core.lasting import Lasting
 from ringipam.core.part import Part
 from ringipam.core.state import State
 from ringipam.errors import RingIpamError
-from ringipam.lease import MODE, group_id
+from ringipam.lease import group_id
 from ringipam.plan import AVAILABLE, MAJORITY
 
 UNUSED_MS = 60_000
@@ -39,7 +39,7 @@ class GroupLeases(Part):
         for lease in list(unused.values()):
             heir = self.shared.group_at.get(lease.at, "")
             able = heir and self.possession.possesses(lease.at, lease.at + 1)
-            if able and self.shared.plan.group[heir].mode != AVAILABLE and lease.labels.get(MODE) == MAJORITY:
+            if able and self.shared.plan.group[heir].mode != AVAILABLE and lease.mode == MAJORITY:
                 self._lasting.pass_on(lease, group_id(heir))  # the voters decide where it is up
                 del unused[lease.at]
         is_known = self.shared.compared or not self.members.others()

@@ -10,7 +10,7 @@ from sortedcontainers import SortedDict
 
 from ringipam.address import ALL_ADDRESSES, Range
 from ringipam.core.possession import RANGES_PER_MESSAGE_MAX
-from ringipam.lease import BLOCK, FOREIGN, GATEWAY, STATIC, VIA, Lease, as_claimed, group_id, is_own_gateway
+from ringipam.lease import BLOCK, GATEWAY, STATIC, Lease, as_claimed, group_id, is_own_gateway
 from ringipam.ring.intervals import Intervals, covering_ranges, difference, merged, to_ranges
 
 if TYPE_CHECKING:
@@ -69,8 +69,8 @@ class Holders:
         """
         is_mine = self._me in self._strangers.peers_with(address)
         for lease in leases:
-            is_claim = as_claimed(lease).class_ == STATIC and VIA not in lease.labels
-            if not lease.id.startswith(GATEWAY) and not (is_claim and (is_mine or FOREIGN not in lease.labels)):
+            is_claim = as_claimed(lease).class_ == STATIC and not lease.via
+            if not lease.id.startswith(GATEWAY) and not (is_claim and (is_mine or not lease.foreign)):
                 return Holder(lease.id, lease.host, lease)
             is_here = lease.host == self._settings.name or lease.lease in self._leases.by_number
             if is_own_gateway(lease) and not (is_here or is_mine):

@@ -84,7 +84,7 @@ class Lasting(Part):
                 on_result(error)
 
         # Some server may still offer it to the former interface.
-        known = current.labels.get(MAC_LABEL), current.labels.get(WITHHELD)
+        known = current.mac, current.mac_withheld
         if mac and mac not in known and self._servers.of(lease):
             self._confirmations.label(current, {MAC_LABEL: ""}, due_ms, label)
         else:
@@ -196,10 +196,10 @@ class Lasting(Part):
         odd: dict[int, int] = {}
         busy = self._confirmations.addresses()
         for lease in self.register.of_machines():
-            mac, labels = self.shared.mac_for(lease), lease.labels
+            mac = self.shared.mac_for(lease)
             is_mine = self.possession.ring.at(lease.at).owner == self.me and lease.at not in busy
-            is_possible = labels.get(WITHHELD) == mac or not self._servers.unreached(lease)
-            if mac and labels.get(MAC_LABEL) != mac and is_mine and is_possible:
+            is_possible = lease.mac_withheld == mac or not self._servers.unreached(lease)
+            if mac and lease.mac != mac and is_mine and is_possible:
                 number = odd[lease.at] = self.register.changes[lease.at].number
                 if self._odd.get(lease.at) == number:
                     self.confirm(lease, self.effects.now + REPAIR_MS)

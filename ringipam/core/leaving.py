@@ -22,7 +22,7 @@ from ringipam.core.state import State
 from ringipam.core.waiting import Waiting
 from ringipam.errors import FencedError, NotReadyError, PeerError, RequestError, RequestTimeoutError
 from ringipam.gossip.antientropy import compare_register
-from ringipam.lease import ACTIVE, GATEWAY, STATE, Lease, is_configured_spare, spare_pool
+from ringipam.lease import ACTIVE, GATEWAY, Lease, is_configured_spare, spare_pool
 from ringipam.messages import LeaveConfirmed, LeaveNotice, Standing
 from ringipam.ring.shares import divide_among_heirs
 from ringipam.verbs import Leave
@@ -283,4 +283,4 @@ class Leaving(Part):
 
 def _is_used(lease: Lease) -> bool:
     """Whether something may need a lease. Without containers, no gateway is used."""
-    return lease.labels.get(STATE) == ACTIVE if spare_pool(lease.id) else not lease.id.startswith(GATEWAY)
+    return lease.state == ACTIVE if spare_pool(lease.id) else not lease.id.startswith(GATEWAY)

@@ -10,7 +10,7 @@ from ringipam.core.part import Part, Verbs
 from ringipam.core.state import State
 from ringipam.core.waiting import Waiting
 from ringipam.errors import RequestError
-from ringipam.lease import STATIC, VIA, Lease
+from ringipam.lease import STATIC, Lease
 from ringipam.verbs import LookAround
 
 PARK_MS = TELL_MS = 5_000
@@ -94,7 +94,7 @@ class Lookout(Part):
     def _is_ours(self, address: int) -> bool:
         """Whether a container of this host has an address. One that somebody has claimed for the host is its own."""
         lease = self._lease_of(address)
-        is_claimed = lease is not None and lease.class_ == STATIC and lease.at == address and VIA not in lease.labels
+        is_claimed = lease is not None and lease.class_ == STATIC and lease.at == address and not lease.via
         return lease is not None and lease.class_ != "group" and not is_claimed
 
     def _lease_of(self, address: int) -> Lease | None:

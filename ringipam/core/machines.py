@@ -22,7 +22,7 @@ from ringipam.core.servers import Servers
 from ringipam.core.settings import name_of
 from ringipam.core.state import State
 from ringipam.errors import InUseError, NotFoundError, NotReadyError, RingIpamError
-from ringipam.lease import LAST_USE, MAC_LABEL, USED_BY, Lease, lasting_class, machine_id
+from ringipam.lease import LAST_USE, USED_BY, Lease, lasting_class, machine_id
 from ringipam.machine import MACHINE, Machine
 from ringipam.verbs import AddressMachine, Allocate, AssociateMachine, NoteUse, PutMachine, RemoveMachine
 
@@ -76,9 +76,9 @@ class Machines(Part):
             raise NotReadyError(f"the machine {verb.name} is being changed by another request: repeat yours")
         former = self.shared.machines.get(verb.name)
         for lease in () if former else (*self.register.of(holder), *self.leases.of(holder)):  # from another ring
-            if (mac := lease.labels.get(MAC_LABEL, verb.mac)) != verb.mac:
+            if lease.mac not in ("", verb.mac):
                 raise InUseError(
-                    f"a machine {verb.name} has {lease.address} with {mac}: add that one, or choose another name"
+                    f"a machine {verb.name} has {lease.address} with {lease.mac}: add that one, or choose another name"
                 )
         leases = self.register.of(machine_id(verb.name)) if former and former.mac != verb.mac else []
         self._lasting.check_servers(leases)
@@ -110,7 +110,7 @@ class Machines(Part):
         """
         lease = self.register.at(verb.address)
         shown = address_text(verb.address)
-        is_marked = lease is not None and f"{USED_BY}{verb.name}" in lease.labels  # perhaps by a request that failed
+        is_marked = lease is not None and verb.name in lease.used_by  # perhaps by a request that failed
         if verb.on:
             self._known(verb.name)
         if verb.on and (lease is None or lasting_class(lease.id) != "user"):
@@ -161,13 +161,13 @@ class Machines(Part):
         """Note the day of use with each lease, where all hosts see it."""
         today = self.effects.date().date().isoformat()
         for lease in filter(None, map(self.register.at, verb.seen)):
-            if lease.labels.get(LAST_USE, "") < today:
+            if lease.last_use < today:
                 self._lasting.note(lease, {LAST_USE: today}, self.effects.now + NOTE_MS, lambda _: None)
         unseen = (
             lease.at
             for network in verb.networks
             for lease in self.register.held_within(*network.range)
-            if lease.class_ != "group" and lease.labels.get(LAST_USE, "") < today
+            if lease.class_ != "group" and lease.last_use < today
         )
         self.effects.reply(request, {"unseen": list(islice(self.rng.drawn(list(unseen)), LOOKED_MAX))})
 

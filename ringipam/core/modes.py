@@ -14,7 +14,7 @@ from ringipam.core.state import State
 from ringipam.core.strangers import GONE, SEARCHED
 from ringipam.core.voters import Voters
 from ringipam.errors import NotReadyError
-from ringipam.lease import MODE, group_id
+from ringipam.lease import group_id
 from ringipam.messages import Standing
 from ringipam.plan import AVAILABLE, GROUP_PREFIX, MAJORITY, Plan
 
@@ -123,7 +123,7 @@ class Modes(GroupPlans):
                 lease, owner = self.register.at(address), self.possession.ring.at(address).owner
                 if lease is None or lease.class_ != "group" or owner == self.me or self.members.reachable(owner):
                     continue
-                if lease.id != group_id(name) or (lease.labels.get(MODE), group.mode) == (MAJORITY, AVAILABLE):
+                if lease.id != group_id(name) or (lease.mode, group.mode) == (MAJORITY, AVAILABLE):
                     raise NotReadyError(
                         f"group {name}: {name_of(owner)} owns {lease.address} and cannot be reached: start it again,"
                         " or remove it if it is off for good"

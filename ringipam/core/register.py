@@ -11,7 +11,7 @@ from sortedcontainers import SortedDict
 from ringipam.address import ALL_ADDRESSES, Range
 from ringipam.core.durable import PutRegistration, Stored
 from ringipam.core.effects import Effects
-from ringipam.lease import MAC_LABEL, Lease, machine_of
+from ringipam.lease import Lease, machine_of
 from ringipam.messages import Registration
 
 FINGERPRINT_SIZE = 8
@@ -44,7 +44,7 @@ class Register:
         self._addresses.setdefault(change.lease.id, set()).add(change.address)
         if machine := machine_of(change.lease.id):
             self._by_machine.setdefault(machine, set()).add(change.address)
-        if change.held and machine and (mac := change.lease.labels.get(MAC_LABEL)):
+        if change.held and machine and (mac := change.lease.mac):
             self._by_mac.setdefault(mac, set()).add(change.address)
 
     def put(self, change: Registration) -> bool:
@@ -55,7 +55,7 @@ class Register:
         if known is not None:
             _discard(self._addresses, known.lease.id, change.address)
             _discard(self._by_machine, machine_of(known.lease.id), change.address)
-            _discard(self._by_mac, known.lease.labels.get(MAC_LABEL, ""), change.address)
+            _discard(self._by_mac, known.lease.mac, change.address)
         self.changes[change.address] = change
         self._index(change)
         self._whole = None

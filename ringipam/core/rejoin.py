@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 
 from msgspec import json
-from msgspec.structs import replace
 
 from ringipam.core.durable import BeginAnew, Conflict, PutConflict, PutMeta
 from ringipam.core.election import Election
@@ -16,7 +15,7 @@ from ringipam.core.part import Messages, Part, Verbs
 from ringipam.core.state import State
 from ringipam.core.waiting import Waiting
 from ringipam.errors import NotReadyError, RequestError
-from ringipam.lease import Lease, machine_of
+from ringipam.lease import FIRST_MAC, Lease, machine_of
 from ringipam.messages import DuplicateIdentity, Health, Introduce, Introduced, Member, Standing
 from ringipam.verbs import Rejoin
 
@@ -25,8 +24,6 @@ AFTER_REJOIN = "nothing here uses an address that `ringipam list` does not show 
 NO_WITNESS = "no member of the ring can be reached, and one must know the new peer first: try again when one can"
 WITNESS_TIMEOUT_MS = 3_000
 """How long a rejoin waits until a member has stored the new peer."""
-FIRST_MAC = "first mac"
-"""A label of these leases only: the MAC address by which the machine is registered."""
 BROUGHT = "brought"
 """The key in `meta` of the leases that are still to be asked for."""
 
@@ -166,8 +163,8 @@ class Rejoins(Part):
 
     def _with_machine(self, lease: Lease) -> Lease:
         """Note which machine has a lease, as the other ring may have another one of that name."""
-        mac = self.shared.mac_of(machine_of(lease.id)) if machine_of(lease.id) and FIRST_MAC not in lease.labels else ""
-        return replace(lease, labels={**lease.labels, FIRST_MAC: mac}) if mac else lease
+        mac = self.shared.mac_of(machine_of(lease.id)) if machine_of(lease.id) and not lease.first_mac else ""
+        return lease.changed({FIRST_MAC: mac}) if mac else lease
 
     def _finish_rejoin(self, request: int, verb: Rejoin) -> None:
         if verb.dry_run:

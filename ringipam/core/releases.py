@@ -11,7 +11,7 @@ from ringipam.core.leases import matches, no_such_lease
 from ringipam.core.part import Part, Verbs
 from ringipam.core.state import State
 from ringipam.errors import RequestError
-from ringipam.lease import ACTIVE, STANDBY, STATE, VIA, Lease, is_listed, lasting_class, spare_pool
+from ringipam.lease import ACTIVE, STANDBY, Lease, is_listed, lasting_class, spare_pool
 from ringipam.verbs import LeaseList, Reconcile, Release
 
 SINCE_MS = 999
@@ -56,7 +56,7 @@ class Releases(Part):
         if not leases:
             raise no_such_lease(verb)
         for lease in leases:
-            if (state := lease.labels.get(STATE)) in (STANDBY, ACTIVE) and spare_pool(lease.id):
+            if (state := lease.state) in (STANDBY, ACTIVE) and spare_pool(lease.id):
                 raise RequestError(f"{lease.address} is {state}: this host gives it up when it has one too many")
         for lease in leases:
             self.drop(lease)
@@ -94,7 +94,7 @@ def orphaned(leases: Iterable[Lease], verb: Reconcile, now_ms: int) -> list[Leas
         lease
         for lease in leases
         if lease.class_ == "container"
-        and VIA not in lease.labels
+        and not lease.via
         and lease.id != str(lease.address)
         and lease.labels.items() >= verb.labels.items()
         and lease.since.timestamp() * 1000 <= made_ms

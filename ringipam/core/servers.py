@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from ringipam.core.part import Part
 from ringipam.errors import InUseError
-from ringipam.lease import MAC, MAC_LABEL, Lease, machine_id, machine_of
+from ringipam.lease import MAC, Lease, machine_id, machine_of
 
 
 class Servers(Part):
@@ -39,5 +39,5 @@ class Servers(Part):
 
 def offered_mac(lease: Lease | None) -> str:
     """The interface that gets the address of a lease by DHCP, or ""."""
-    mac = lease.labels.get(MAC_LABEL, "") if lease is not None and lease.class_ == "machine" else ""
+    mac = lease.mac if lease is not None and lease.class_ == "machine" else ""
     return mac if MAC.fullmatch(mac) else ""

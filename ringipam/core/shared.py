@@ -20,7 +20,7 @@ from ringipam.core.needs import NEEDS, read_needs
 from ringipam.core.pools import Pools
 from ringipam.core.settings import Settings, name_of
 from ringipam.errors import RequestError
-from ringipam.lease import MAC, MAC_LABEL, WITHHELD, Lease, machine_of
+from ringipam.lease import MAC, Lease, machine_of
 from ringipam.machine import DHCP, MACHINE, Machine, read_machine, read_subnets
 from ringipam.messages import COUNTER_MAX, DocumentVersion, Rumour, Seen
 from ringipam.plan import Plan, overlaps, read_documents, without_contested
@@ -187,7 +187,7 @@ class SharedDocuments:
 
     def mac_for(self, lease: Lease) -> str:
         """Like `mac_of`. If two operators gave one name to different hardware at once, each keeps its address."""
-        mac = lease.labels.get(MAC_LABEL) or lease.labels.get(WITHHELD)
+        mac = lease.mac or lease.mac_withheld
         versions = self.documents.get(f"{MACHINE}{lease.id.removeprefix('machine:')}", ())
         rivals = filter(None, (read_machine(version.content) for version in versions[1:]))
         return mac if mac and any(one.mac == mac for one in rivals) else self.mac_of(lease.id)

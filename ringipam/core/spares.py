@@ -32,7 +32,6 @@ from ringipam.lease import (
     as_claimed,
     spare_id,
     spare_pool,
-    state_since,
     time_text,
 )
 from ringipam.messages import Standing
@@ -82,19 +81,19 @@ class Spares(Part):
         if self._former != self.history.former:  # leases were restored from a copy
             self._former = self.history.former
             self._ids |= {lease.id for lease in self.leases if spare_pool(lease.id)}
-        return [lease for holder in sorted(self._ids) for lease in self.leases.of(holder) if STATE in lease.labels]
+        return [lease for holder in sorted(self._ids) for lease in self.leases.of(holder) if lease.state]
 
     def conflicts(self) -> Iterator[dict[str, object]]:
         """The addresses that another host on the network uses."""
         for lease in self._all():
-            if lease.labels[STATE] == UNMANAGED:
+            if lease.state == UNMANAGED:
                 yield {
                     "first": address_text(lease.at),
                     "last": address_text(lease.span.end - 1),
                     "peers": [],
                     "leases": [lease.as_json()],
-                    "since": time_text(state_since(lease)),
-                    "advice": f"{lease.labels[FOREIGN]} uses it without a lease, so it is issued to nobody. Exclude it"
+                    "since": time_text(lease.state_since),
+                    "advice": f"{lease.foreign} uses it without a lease, so it is issued to nobody. Exclude it"
                     f" from the pool, or once it is unused, run `ringipam release {lease.id}` on {lease.host}",
                 }
 
@@ -116,10 +115,10 @@ class Spares(Part):
         for name, leases in by_pool.items():
             self._end_surplus(name, leases)
         places = [
-            (lease.at, lease.block.size if lease.class_ == BLOCK else 1, lease.labels[STATE], spare_pool(lease.id))
+            (lease.at, lease.block.size if lease.class_ == BLOCK else 1, lease.state, spare_pool(lease.id))
             for lease in self._all()
             if lease.lease not in self._ending
-            and lease.labels[STATE] != UNMANAGED
+            and lease.state != UNMANAGED
             # After its removal, a host that was off must not bring addresses back that others have now.
             and (lease.at in verb.configured or self.use.may_return(lease))
         ]
@@ -136,8 +135,8 @@ class Spares(Part):
 
     def _advance(self, lease: Lease, seen: KeepSpares) -> None:
         """Change the state of an address if what the daemon has seen demands it."""
-        state, address = lease.labels[STATE], lease.at
-        is_used = MARKED in lease.labels or (seen.used is not None and address in seen.used)
+        state, address = lease.state, lease.at
+        is_used = bool(lease.marked) or (seen.used is not None and address in seen.used)
         is_used &= self.members.me.standing is not Standing.LEAVING  # the operator has said that nothing uses it
         if state == RESERVED and lease.lease in self._ending:
             if seen.configured.isdisjoint(range(*lease.span)):
@@ -165,7 +164,7 @@ class Spares(Part):
     def _end_surplus(self, name: str, leases: Iterable[Lease]) -> None:
         """Give up one of too many standby addresses after each `release_after_s`: the newest one unused for so long."""
         wanted = self._kept[name][0].standby if name in self._kept else 0
-        ready = [lease for lease in leases if lease.labels[STATE] == STANDBY]
+        ready = [lease for lease in leases if lease.state == STANDBY]
         unfit = [lease for lease in ready if not self._fits(lease)]
         if len(ready) - len(unfit) > wanted:
             unfit = ready
@@ -189,7 +188,7 @@ class Spares(Part):
                 continue
             leases = by_pool.get(name, [])
             ready = sum(
-                lease.labels[STATE] in (RESERVED, STANDBY) and lease.lease not in self._ending and self._fits(lease)
+                lease.state in (RESERVED, STANDBY) and lease.lease not in self._ending and self._fits(lease)
                 for lease in leases
             )
             taken, number = {lease.id for lease in leases}, 0
@@ -213,13 +212,13 @@ class Spares(Part):
 
     def _age_s(self, lease: Lease) -> float:
         """Return for how long an address has been in its state."""
-        return self.effects.now / 1000 - state_since(lease).timestamp()
+        return self.effects.now / 1000 - lease.state_since.timestamp()
 
     # ── the state ────────────────────────────────────────────────────────────────────────────────
 
     def _change(self, lease: Lease, state: str, more: Mapping[str, str] = NO_LABELS) -> Lease:
         """Store the next state of an address. Raises RequestError if it is not a neighbour of the current one."""
-        before = lease.labels[STATE]
+        before = lease.state
         if not {(before, state), (state, before)} & STEPS:
             raise RequestError(f"{lease.address} is {before}, and cannot become {state} at once")
         self._record(lease)
@@ -234,7 +233,7 @@ class Spares(Part):
 
     def _record(self, lease: Lease) -> None:
         """Add a line to the history of the address: for how long it was in its state."""
-        phase = replace(lease, id=f"{lease.id} ({lease.labels[STATE]})", since=state_since(lease))
+        phase = replace(lease, id=f"{lease.id} ({lease.state})", since=lease.state_since)
         self.effects.emit(LeaseEnded(phase, self.effects.now))
 
     # ── use by hand ──────────────────────────────────────────────────────────────────────────────
@@ -242,13 +241,11 @@ class Spares(Part):
     def _use(self, request: int, verb: UseSpare) -> None:
         """Mark an address as used, although no socket of this host uses it, or end that."""
         lease = self.leases.at(verb.address) or self.leases.block_over(verb.address)
-        if lease is None or not spare_pool(lease.id) or STATE not in lease.labels:
+        if lease is None or not spare_pool(lease.id) or not lease.state:
             raise NotFoundError(
                 f"{address_text(verb.address)} is no spare address of this host: see `ringipam addresses`"
             )
-        if verb.on and lease.labels[STATE] != ACTIVE:
+        if verb.on and lease.state != ACTIVE:
             lease = self._change(lease, ACTIVE)
-        labels = {key: value for key, value in lease.labels.items() if key != MARKED}
-        marked = replace(lease, labels={**labels, MARKED: "by hand"} if verb.on else labels)
-        self.use.relabel(marked)
+        self.use.relabel(lease.changed({MARKED: "by hand" if verb.on else ""}))
         self.effects.reply(request, None)

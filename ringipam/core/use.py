@@ -32,7 +32,6 @@ from ringipam.core.possession import EPOCH_JUMP_MAX
 from ringipam.errors import PeerError
 from ringipam.lease import (
     LASTING,
-    NAMED,
     STATIC,
     Lease,
 )
@@ -239,7 +238,7 @@ class Use(Holders):
                 map(partial(exclude_each_other, rival), self.held(*rival.span))
             ):
                 self.begin(rival)
-        return self.free(*lease.span, was_named=lease.class_ == STATIC or NAMED in lease.labels)
+        return self.free(*lease.span, was_named=lease.class_ == STATIC or lease.is_named)
 
     def end_lasting(self, change: Registration) -> Registration:
         """End a lease that all hosts know, after they have confirmed that. Returns the change that tells them."""

@@ -21,7 +21,7 @@ from ringipam.core.resolutions import Resolutions
 from ringipam.core.settings import name_of
 from ringipam.core.state import State
 from ringipam.core.usage import Usage
-from ringipam.lease import FOREIGN, STATIC, is_device, time_text
+from ringipam.lease import STATIC, is_device, time_text
 from ringipam.messages import Health, Member, Standing
 from ringipam.verbs import Show
 
@@ -278,7 +278,7 @@ class Views(Part):
         """The addresses that were leased here, and that another host has got by itself since."""
         for address, need in self.strangers.needed.items():
             lease = self.leases.at(address) or self.leases.block_over(address)
-            is_known = lease is None or lease.class_ == STATIC or FOREIGN in lease.labels
+            is_known = lease is None or lease.class_ == STATIC or lease.foreign
             if need.use == OWN and lease is not None and not is_known:
                 yield {
                     "first": address_text(address),

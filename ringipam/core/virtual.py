@@ -23,7 +23,7 @@ from ringipam.address import address_text
 from ringipam.core.state import State
 from ringipam.core.strangers import SEARCHED
 from ringipam.core.users import Users
-from ringipam.lease import ENDING, MODE, PASSED, Lease, group_id
+from ringipam.lease import ENDING, MODE, Lease, group_id
 from ringipam.plan import AVAILABLE, MAJORITY, Group
 
 CHANGING = "changing to majority"
@@ -66,9 +66,9 @@ class VirtualAddresses(Users):
         lease = self.register.at(address)
         if lease is None:  # a range was added here while the address was up: it stays up, and is leased soon
             return address in self.use.configured and self.leases.at(address) is None
-        if lease.id != group_id(name) or ENDING in lease.labels:
+        if lease.id != group_id(name) or lease.is_ending:
             return False
-        mode = lease.labels.get(MODE, "")  # "" if an earlier release has made the lease
+        mode = lease.mode  # "" if an earlier release has made the lease
         if (not mode and group.mode == AVAILABLE) or (mode in (AVAILABLE, CHANGING) and group.mode != AVAILABLE):
             return address in self.use.configured
         return mode in ("", group.mode or MAJORITY)
@@ -109,17 +109,17 @@ class VirtualAddresses(Users):
     def first_labels(self, lease: Lease) -> dict[str, str]:
         """Like `labels`, but a change is announced first if it ends a mode in which others may have the address up."""
         labels = self.labels(lease)
-        is_change = labels.get(MODE) == MAJORITY and lease.labels.get(MODE) in (AVAILABLE, CHANGING)
-        is_change |= labels.get(MODE) == AVAILABLE and PASSED in lease.labels  # only voters keep the former group away
+        is_change = labels.get(MODE) == MAJORITY and lease.mode in (AVAILABLE, CHANGING)
+        is_change |= labels.get(MODE) == AVAILABLE and lease.is_passed  # only voters keep the former group away
         return {**labels, MODE: CHANGING} if is_change else labels
 
     def is_changing(self, group: Group) -> bool:
         """Whether some member may still take a group for one in mode `available`."""
         leases = filter(None, (self.register.at(address) for address, *_ in group.placed))
-        return group.mode != AVAILABLE and any(one.labels.get(MODE) in (AVAILABLE, CHANGING) for one in leases)
+        return group.mode != AVAILABLE and any(one.mode in (AVAILABLE, CHANGING) for one in leases)
 
     def must_stop(self, lease: Lease) -> list[str]:
-        stops = ENDING in lease.labels or lease.labels.get(MODE) == CHANGING
+        stops = lease.is_ending or lease.mode == CHANGING
         return [self.me, *self.members.others()] if stops else []
 
     # ── what is configured ───────────────────────────────────────────────────────────────────────

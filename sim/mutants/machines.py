@@ -19,7 +19,7 @@ MUTANTS = (
         "another-mac-at-once",
         "An address gets another MAC address while a server may still offer it to the former one.",
         Edit(Lasting.confirm, "if mac and mac not in known and self._servers.of(lease):", "if False:"),
-        Edit(Confirmations._objection_to, "if mac and mac != known.lease.labels.get(MAC_LABEL)", "if False"),
+        Edit(Confirmations._objection_to, "if mac and mac != known.lease.mac", "if False"),
     ),
     caught_by_tests(
         "S30",

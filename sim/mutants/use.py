@@ -41,7 +41,7 @@ MUTANTS = (
         "free-before-it-is-down",
         52,
         "An address that left its group is free although members may still have it up.",
-        Edit(VirtualAddresses.must_stop, "ENDING in lease.labels or", "False and"),
+        Edit(VirtualAddresses.must_stop, "lease.is_ending or", "False and"),
     ),
     _mutant(
         "block-told-by-its-first-address",
@@ -170,7 +170,7 @@ TESTED = (
         "V6",
         "passed-lease-is-shared-at-once",
         "A group changes to mode `available` while the group that had its address may be up.",
-        Edit(VirtualAddresses.first_labels, "and PASSED in lease.labels", "and False"),
+        Edit(VirtualAddresses.first_labels, "and lease.is_passed", "and False"),
     ),
     caught_by_tests(
         "S20",

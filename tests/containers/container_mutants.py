@@ -9,7 +9,7 @@ import sys
 
 from container_model import Violation, run
 
-from ringipam.core import reconcile
+from ringipam.core import releases
 from ringipam.integrations.cni import plugin, reaper
 from ringipam.integrations.cni.plugin import Plugin
 from ringipam.integrations.cni.reaper import Reaper
@@ -134,7 +134,7 @@ MUTANTS = (
         "docs/integrating.md, reconcile",
         "`reconcile` frees what was leased after its list was made.",
         RULE,
-        (Edit(reconcile.orphaned, "lease.since.timestamp() * 1000 <= made_ms", "True"),),
+        (Edit(releases.orphaned, "lease.since.timestamp() * 1000 <= made_ms", "True"),),
         Shown(1),
     ),
     Mutant(
@@ -142,7 +142,7 @@ MUTANTS = (
         "docs/integrating.md, reconcile",
         "`reconcile` frees leases of CNI and Docker, which its list does not name.",
         RULE,
-        (Edit(reconcile.orphaned, "and VIA not in lease.labels", ""),),
+        (Edit(releases.orphaned, "and not lease.via", ""),),
         Shown(5),
     ),
 )

@@ -119,7 +119,7 @@ class Holdings:
     def end(self, leases: Iterable[Lease]) -> None:
         """Withdraw the routes of leases that were released."""
         for lease in leases:
-            if TICKET in lease.labels:
+            if lease.ticket:
                 self._ended.add(_record(lease).ticket)
                 if lease.at in self.leased:
                     self._withdraw(lease.at)
@@ -193,7 +193,7 @@ class Holdings:
     async def _known_leases(self) -> tuple[dict[int, tuple[Lease, Record]], bool]:
         """Return the leases with a ticket by address, and whether further ones may become known."""
         answer = await answer_to(self._asker, Leases())
-        return {one.at: (one, _record(one)) for one in answer.leases if TICKET in one.labels}, answer.recovering
+        return {one.at: (one, _record(one)) for one in answer.leases if one.ticket}, answer.recovering
 
     async def _compare(self, nursery: trio.Nursery, learn_until_s: float) -> None:
         """Restore lost routes, and remove those that nobody uses."""
@@ -297,4 +297,4 @@ def recorded_again(lease: Lease, labels: Mapping[str, str]) -> RecordLease:
 
 
 def _record(lease: Lease) -> Record:
-    return read_record(lease.at, lease.labels[TICKET])
+    return read_record(lease.at, lease.ticket)

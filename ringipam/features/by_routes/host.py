@@ -169,7 +169,7 @@ class ByRoutesAsker:
     async def _existing(self, verb: Single, source: Source) -> Leased | None:
         for lease in await leases_of(self._asker, verb.id):
             same = all(lease.labels.get(key) == verb.labels.get(key) for key in verb.same)
-            if TICKET in lease.labels and same and any(lease.at in part for part in source.parts):
+            if lease.ticket and same and any(lease.at in part for part in source.parts):
                 if kept := await self.holdings.kept(lease):
                     return await self._relabel(kept, verb)
                 with suppress(RingIpamError):
@@ -178,7 +178,7 @@ class ByRoutesAsker:
 
     async def _relabel(self, lease: Lease, verb: Single) -> Leased | None:
         """Store the labels of a repeated request, as they say where the container runs now. None if the lease ended."""
-        labels = {**verb.labels, TICKET: lease.labels[TICKET]}
+        labels = {**verb.labels, TICKET: lease.ticket}
         if not verb.same or labels == lease.labels:
             return Leased(lease, new=False)
         try:

@@ -23,7 +23,7 @@ from ringipam.kernel.namespaces import connected_namespaces, inside
 from ringipam.kernel.netlink import Netlink
 from ringipam.kernel.pings import Outcome, Ping, Reply, ping_all
 from ringipam.kernel.routes import way_to
-from ringipam.lease import GATEWAY, STATIC, VIA, Lease
+from ringipam.lease import GATEWAY, STATIC, Lease
 
 TARGETS_MAX = 3
 """How many containers of a host are tried. Some may have ended, or ignore pings."""
@@ -52,7 +52,7 @@ def check_hosts(here: str, others: Collection[str], leases: Iterable[Lease]) -> 
     """Test each other host, once for each family in which both hosts have containers."""
     held: dict[str, list[int]] = {}
     # A runtime's newest containers are the most likely ones to be running.
-    for lease in sorted(leases, key=lambda lease: (VIA in lease.labels, lease.lease), reverse=True):
+    for lease in sorted(leases, key=lambda lease: (lease.via, lease.lease), reverse=True):
         if lease.class_ in ("container", STATIC) and not lease.id.startswith(GATEWAY):
             held.setdefault(lease.host, []).append(lease.at)
     own = set(held.pop(here, ()))

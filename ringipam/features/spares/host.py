@@ -27,15 +27,12 @@ from ringipam.kernel.netlink import Netlink
 from ringipam.kernel.sockets import NETLINK_SOCK_DIAG, processes_of, used_addresses
 from ringipam.lease import (
     BLOCK,
-    FOREIGN,
-    MARKED,
     RESERVED,
     SPARE,
     STATE,
     Lease,
     LeaseFilter,
     spare_pool,
-    state_since,
     time_text,
 )
 from ringipam.verbs import Allocate, AllocateBlock, KeepSpares, Leases
@@ -144,13 +141,13 @@ class SpareKeeper:
                 {
                     "address": str(lease.subnet if lease.class_ == BLOCK else lease.address),
                     "pool": spare_pool(lease.id),
-                    "state": lease.labels[STATE],
-                    "since": time_text(state_since(lease)),
+                    "state": lease.state,
+                    "since": time_text(lease.state_since),
                     "used_by": [*sorted(users.get(lease.at, ())), *_marks(lease)],
                     "problem": self._problems.get(lease.at, ""),
                 }
                 for lease in answer.leases
-                if STATE in lease.labels
+                if lease.state
             ]
         }
 
@@ -328,4 +325,4 @@ class SpareKeeper:
 
 def _marks(lease: Lease) -> list[str]:
     """Return who uses a spare address without a socket on this host."""
-    return [lease.labels[key] for key in (MARKED, FOREIGN) if key in lease.labels]
+    return list(filter(None, (lease.marked, lease.foreign)))

@@ -21,7 +21,7 @@ SAME = (NETWORK, INTERFACE, SET)
 
 
 def is_ours(lease: Lease) -> bool:
-    return lease.labels.get(VIA) == "cni"
+    return lease.via == "cni"
 
 
 def belongs_to(lease: Lease, network: str, interface: str) -> bool:

@@ -164,10 +164,10 @@ class Driver:
         if key in self.gateways:
             self.released_gateways.add(key)  # also if another host has the lease
         for lease in await leases_of(self._asker, address_text(address)):
-            if lease.labels.get(VIA) == DOCKER and lease.labels.get(POOL) == str(pool):
+            if lease.via == DOCKER and lease.labels.get(POOL) == str(pool):
                 await release(self._asker, lease.id, lease.lease)
         for lease in await leases_of(self._asker, pool.gateway_holder):
-            if lease.at == address and lease.labels.get(VIA) == DOCKER:
+            if lease.at == address and lease.via == DOCKER:
                 self.released_gateways.add(key)  # after a restart it is not in `gateways` yet
                 if pool.block is None:
                     self.wake()

@@ -24,7 +24,7 @@ from ringipam.integrations.docker.driver import BLOCK, DOCKER, GATEWAY, GATEWAYS
 from ringipam.integrations.docker.pools import LOCAL, Pool
 from ringipam.integrations.engine import Engine, Snapshot
 from ringipam.integrations.leases import AbandonedLeases
-from ringipam.lease import ROLE, VIA, Lease
+from ringipam.lease import Lease
 from ringipam.server.questions import leases_of, release
 from ringipam.server.routes import Asker
 from ringipam.store.files import replace_file
@@ -103,7 +103,7 @@ class Reconciler:
         """Compare once. Raises ApiError or RingIpamError if not everything could be done."""
         given_back = set(driver.released_gateways)
         # The leases are read before Docker is asked, so that newer ones are not judged.
-        leases = [lease for lease in await leases_of(self._asker) if lease.labels.get(VIA) == DOCKER]
+        leases = [lease for lease in await leases_of(self._asker) if lease.via == DOCKER]
         self._concerned |= bool(leases)
         snapshot = await self._engine.snapshot()
         self._concerned = True
@@ -184,7 +184,7 @@ class Reconciler:
         if not snapshot.unknown_addresses:
             return
         # Read the leases again: Docker releases such addresses when it starts, before it answers.
-        leases = [lease for lease in await leases_of(self._asker) if lease.labels.get(VIA) == DOCKER]
+        leases = [lease for lease in await leases_of(self._asker) if lease.via == DOCKER]
         blocks = {lease.block: (lease.id, lease.lease) for lease in leases if _role(lease) == BLOCK}
         for address in sorted(snapshot.unknown_addresses - {lease.at for lease in leases}):
             for subnet in {subnet for subnet, _ in self._subnets(snapshot) if address in subnet.range}:
@@ -246,4 +246,4 @@ def _is_known(lease: Lease, snapshot: Snapshot) -> bool:
 
 
 def _role(lease: Lease) -> str | None:
-    return lease.labels.get(ROLE)
+    return lease.role

@@ -27,7 +27,7 @@ from ringipam.errors import RingIpamError
 from ringipam.integrations.apiclient import ApiError, RefusedError
 from ringipam.integrations.engine import STOPPED, Engine, State, read_event
 from ringipam.integrations.watch.sightings import FILE, SeenContainers
-from ringipam.lease import SHORT_ID_LENGTH, VIA, Lease
+from ringipam.lease import SHORT_ID_LENGTH, Lease
 from ringipam.server.questions import leases_of, release
 from ringipam.server.routes import Asker
 from ringipam.verbs import Allocate, AllocateAll, Answer, ClaimAddress, Question
@@ -228,7 +228,7 @@ class _Watch:
         await self._check_engine()
         self._present = {name: container for container in states for name in _names(container)}
         seen = self._sightings.of(self._place)
-        holders = {lease.id for lease in await leases_of(self._asker) if VIA not in lease.labels}
+        holders = {lease.id for lease in await leases_of(self._asker) if not lease.via}
         held = {container for container in {*states, *seen} if not holders.isdisjoint(_names(container))}
         self._sightings.add(self._place, held & states.keys())
         for container in sorted(held):
@@ -291,7 +291,7 @@ class _Watch:
     async def _leases_of(self, container: str) -> list[Lease]:
         """Return the container's leases, without those of other integrations."""
         held = [lease for name in _names(container) for lease in await leases_of(self._asker, name)]
-        return [lease for lease in held if VIA not in lease.labels]
+        return [lease for lease in held if not lease.via]
 
     async def _release(self, lease: Lease, why: str) -> None:
         self.releasing[lease.id] = trio.Event()
