@@ -67,6 +67,8 @@ _MODULES = {
 def __getattr__(name: str) -> object:
     if name not in __all__:
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
+    if name in _MODULES and name not in ("Config", "Lease"):
+        import_module(f"{__name__}.features").modules("requests")  # they add their methods to nodes and clients
     value: object = getattr(import_module(f"{__name__}.{_MODULES.get(name, 'errors')}"), name)
     globals()[name] = value
     return value

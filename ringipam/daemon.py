@@ -56,6 +56,7 @@ def run(config: Config, reload: Callable[[], Config]) -> int:
     If the daemon cannot start or cannot continue, it raises RingIpamError if people read its log. Otherwise it logs the
     reason.
     """
+    features.modules("requests")  # they add their routes
     journal = open_journal(config.log_format)
     config = _for_this_host(config)
     failure: RingIpamError | None = None

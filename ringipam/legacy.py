@@ -7,30 +7,27 @@ the same about the other one under `ipv6`.
 
 from __future__ import annotations
 
-from argparse import ArgumentParser, Namespace
 from collections.abc import Callable, Mapping
 from contextlib import AbstractAsyncContextManager, suppress
 from dataclasses import dataclass, replace
 from functools import partial
 from importlib import import_module
 from ipaddress import ip_interface
-from typing import Annotated, Any, Literal, TypeVar, cast
+from typing import Any
 
-from msgspec import UNSET, Meta, UnsetType, defstruct
-
-from ringipam import calls, interface
+from ringipam import interface
 from ringipam.address import Cidr, Network, Range, parse_subnet
-from ringipam.calls import Call, Json
+from ringipam.api.cluster import Leave, Rejoin, RemovePeers
+from ringipam.api.request import Answer, Json, Verb, as_json
+from ringipam.api.views import ShowConflicts, ShowPeers, ShowRing, ShowStatus, View
 from ringipam.config import Config as BaseConfig
 from ringipam.config import format_endpoint, parse_endpoint
 from ringipam.errors import OutOfRangeError, RequestError, RingIpamError
 from ringipam.lease import Lease
-from ringipam.verbs import Leave, Question, Rejoin, RemovePeers, Show
-
-T = TypeVar("T")
 
 IPV6 = "ipv6"
 """The field of an answer with the part about the IPv6 range, and the directory of its data."""
+WITH_OLD_FIELDS = (View, Leave, RemovePeers, Rejoin)
 
 
 # ── configuration ─────────────────────────────────────────────────────────────────────────────────
@@ -154,15 +151,15 @@ class Interface(interface.Interface):
 
     async def ring(self, family: int | None = None) -> Json:
         """Return the owners of all addresses, as in `ringipam ring --json`. Old: `family`, 4 or 6."""
-        return of_family(await super().ring(), family)
+        return of_family(await self.perform(ShowRing), family)
 
     async def peers(self, family: int | None = None) -> Json:
         """Return the other members, as in `ringipam peers --json`. Old: `family`, 4 or 6."""
-        return of_family(await super().peers(), family)
+        return of_family(await self.perform(ShowPeers), family)
 
     async def conflicts(self, family: int | None = None) -> Json:
         """Return the addresses that more than one host may use, as in `ringipam conflicts --json`. Old: `family`."""
-        return of_family(await super().conflicts(), family)
+        return of_family(await self.perform(ShowConflicts), family)
 
 
 class DualStack(Interface):
@@ -185,19 +182,21 @@ class DualStack(Interface):
         """Old: this node, for the ranges of one family."""
         return OneFamily(self, family)
 
-    async def answered(self, verb: Question, answer: T) -> T | Json:
-        """Add what an answer had: `universe`, and if this host was launched with `iprange6` the part about that."""
+    async def answered(self, verb: Verb, answer: Answer) -> Answer:
+        """Add what an answer had: `universe`, and if this host was launched with `iprange6` the part about that.
+
+        So the answers to these requests are in their JSON form from here on.
+        """
+        if not isinstance(verb, WITH_OLD_FIELDS):
+            return answer
         own = self.config
-        if not isinstance(answer, dict):
-            return answer
+        shown: Json = as_json(answer)
         if not (isinstance(own, Config) and own.iprange6):
-            return {**answer, "universe": _universe(answer)} if verb in (Show.STATUS, Show.RING) else answer
-        if isinstance(verb, Leave | RemovePeers | Rejoin):
-            return {**answer, IPV6: {name: _nothing(value) for name, value in answer.items()}}
-        if verb not in (Show.STATUS, Show.RING, Show.PEERS, Show.CONFLICTS):
-            return answer
-        first, second = _part(answer, 4, str(own.universe)), _part(answer, 6, own.iprange6)
-        if verb is Show.STATUS:
+            return {**shown, "universe": _universe(shown)} if isinstance(verb, ShowStatus | ShowRing) else shown
+        if not isinstance(verb, View):
+            return {**shown, IPV6: {name: _nothing(value) for name, value in shown.items()}}
+        first, second = _part(shown, 4, str(own.universe)), _part(shown, 6, own.iprange6)
+        if isinstance(verb, ShowStatus):
             count = await self._count_leases(parse_subnet(own.iprange6).range)
             first["leases"] -= count
             second |= {"leases": count, "subnet": own.subnet6 or own.iprange6}
@@ -205,7 +204,7 @@ class DualStack(Interface):
 
     async def _count_leases(self, within: Range) -> int:
         with suppress(RingIpamError):  # `status` answers even if the leases cannot be read
-            return sum(lease.at in within for lease in (await self.perform(calls.ListLeases())).leases)
+            return sum(lease.at in within for lease in await self.leases())
         return 0
 
 
@@ -239,44 +238,10 @@ class OneFamily:
 # ── HTTP and commands ─────────────────────────────────────────────────────────────────────────────
 
 
-Family = Annotated[Literal["4", "6"], Meta(description="Old: only about ranges of this family.")] | UnsetType
-
-
-def _with_family(kind: type[Call[Any]]) -> type[Call[Any]]:
-    """The same request, with the parameter `family`."""
-
-    def result(call: Any, answer: Json) -> Json:
-        return of_family(answer, None if call.family is UNSET else int(call.family))
-
-    inside = {"__doc__": kind.__doc__, "result": result}
-    found = defstruct(kind.__name__, [("family", Family, UNSET)], bases=(kind,), namespace=inside, frozen=True)
-    return cast("type[Call[Any]]", found)
-
-
-VIEWS = (calls.Status, calls.Ring, calls.Peers, calls.Conflicts)
-CALLS = tuple(_with_family(kind) if kind in VIEWS else kind for kind in calls.CALLS)
-
-
-def with_old_fields(schemas: Mapping[str, Json]) -> dict[str, Json]:
+def add_old_fields(schemas: Mapping[str, Json]) -> None:
     """Add the fields of earlier releases to the schemas of answers."""
-    found = dict(schemas)
     for name in ("Status", "Ring", "Peers", "Conflicts", "Removal", "Heirs", "Rejoin"):
-        schema = found[name]
         second = {"$ref": f"#/components/schemas/{name}", "description": "Old: on a host with `iprange6`, about that."}
-        found[name] = {**schema, "properties": {**schema["properties"], IPV6: second}}
-        if name in ("Status", "Ring"):
-            found[name]["properties"]["universe"] = {"type": "string", "description": "Old: the first of `ranges`."}
-    return found
-
-
-def add_launch_options(parser: ArgumentParser) -> None:
-    parser.add_argument("--iprange6", metavar="CIDR", help="old: one more --iprange, of IPv6")
-    parser.add_argument("--subnet6", metavar="CIDR", help="old: no longer needed, as requests name their IPv6 subnet")
-
-
-def add_family_option(parser: ArgumentParser) -> None:
-    parser.add_argument("--ipv6", dest="family", action="store_const", const=6, help="old: only about IPv6 ranges")
-
-
-def shown(answer: Json, options: Namespace) -> Json:
-    return of_family(answer, getattr(options, "family", None))
+        schemas[name]["properties"][IPV6] = second
+    for name in ("Status", "Ring"):
+        schemas[name]["properties"]["universe"] = {"type": "string", "description": "Old: the first of `ranges`."}

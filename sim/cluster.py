@@ -8,6 +8,7 @@ from hashlib import blake2b
 from typing import TYPE_CHECKING, Protocol
 
 from ringipam.address import ALL_ADDRESSES, Cidr, Range, parse_address, parse_cidr
+from ringipam.api.request import as_json
 from ringipam.config import Init, parse_init
 from ringipam.core.durable import Change, Stored
 from ringipam.core.events import Asked, Cancelled, Effect, Event, Persist, Reply
@@ -335,7 +336,7 @@ class World:
         request = self.requests[number]
         if not request.open:
             return
-        request.answer = answer
+        request.answer = as_json(answer)  # as a client sees it
         request.answered_ms = self.loop.now
         self._open[request.host].pop(number, None)
         for hook in self._hooks["answered"]:

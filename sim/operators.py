@@ -26,7 +26,9 @@ from ringipam.verbs import (
     Release,
     RemovePeers,
     Resolve,
-    Show,
+    ShowConflicts,
+    ShowPeers,
+    ShowStatus,
     Verb,
 )
 from sim.faults.fault import crash_for
@@ -121,7 +123,7 @@ class Operators(Orders):
         self._given_up = [name for name in self._given_up if not self._is_off(name)]
         if up:
             host = self._draw.pick(up)
-            self._run(host.name, Show.STATUS, partial(self._tend, host))
+            self._run(host.name, ShowStatus(), partial(self._tend, host))
 
     def _tend(self, host: Host, status: dict[str, Any]) -> None:
         name, state = host.name, status["state"]
@@ -139,8 +141,8 @@ class Operators(Orders):
         else:
             if name in self._given_up:  # with an empty disk, it can have joined the first ring by itself
                 self._join_first_ring(name, status)
-            self._run(name, Show.CONFLICTS, partial(self._settle, name))
-            self._run(name, Show.PEERS, partial(self._remove_dead, name, status))
+            self._run(name, ShowConflicts(), partial(self._settle, name))
+            self._run(name, ShowPeers(), partial(self._remove_dead, name, status))
         if self.adding and state == "ready" and self._is_due("add a range"):
             self._run(name, AddRange(self._draw.pick(list(self.adding)), TIMEOUT_MS))
 
@@ -173,7 +175,7 @@ class Operators(Orders):
                 self._run(name, Connect(stay[0].settings.address))
                 self.world.loop.after(3_000, self._run, name, Rejoin())
 
-        self._run(stay[0].name, Show.STATUS, compare)
+        self._run(stay[0].name, ShowStatus(), compare)
 
     def _has_changed(self, name: str) -> None:
         if name in self._given_up:
@@ -291,7 +293,7 @@ class Operators(Orders):
             if verb.end - verb.start > 1 or verb.start not in map(parse_address, others):
                 self._run(host, verb)
 
-        self._run(host, Show.CONFLICTS, unless_a_device, thinks=False)
+        self._run(host, ShowConflicts(), unless_a_device, thinks=False)
 
     def _is_worst(self, name: str, shown: dict[str, Any]) -> bool:
         """Whether this host owns an address in conflict that a container elsewhere has.

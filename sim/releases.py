@@ -203,6 +203,8 @@ class _Translator:
             if issubclass(kind, tuple | list | set | frozenset):
                 return lambda value: kind(map(self, value))
             return lambda value: value
+        if kind.__name__.startswith("Show"):  # the releases have one enum for the views
+            return lambda _: import_module(f"{self._package}.verbs").Show[kind.__name__.removeprefix("Show").upper()]
         target: Any = self._named(kind)
         if issubclass(kind, Enum):
             return lambda value: target[value.name]

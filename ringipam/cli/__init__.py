@@ -5,30 +5,30 @@ from __future__ import annotations
 import argparse
 import os
 import sys
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from importlib import import_module
 from io import TextIOWrapper
 from typing import NoReturn
 
 from ringipam.cli.arguments import Parser
+from ringipam.cli.output import warn
 from ringipam.errors import DaemonUnreachableError, RingIpamError
+from ringipam.features import FEATURES
 
 OK, REFUSED, WRONG_USAGE, UNREACHABLE = 0, 1, 2, 3
 
-GROUPS = {
+FIRST = {
     "launch": ("launch",),
     "leases": ("allocate", "claim", "lookup", "release", "reconcile", "list"),
     "install": ("cni", "unit"),
     "views": ("status", "ring", "peers", "conflicts", "why"),
-    "routes": ("routes",),
-    "spares": ("addresses", "use", "responder"),
-    "machines": ("machine",),
-    "groups": ("groups", "move", "drain"),
+}
+LAST = {
     "plan": ("apply", "export", "usage"),
     "members": ("connect", "forget", "prime", "leave", "remove-peer", "rejoin", "range"),
     "disk": ("backup", "check", "repair", "history"),
 }
-"""The modules with their commands."""
+"""The modules with their commands. Those of the features stand between the two in the help."""
 
 
 def main(argv: Sequence[str] | None = None) -> int:
@@ -56,7 +56,7 @@ def main(argv: Sequence[str] | None = None) -> int:
 
 
 def _fail(error: RingIpamError, status: int) -> int:
-    print(f"ringipam: {' '.join(error.message.split())}", file=sys.stderr)
+    warn(" ".join(error.message.split()))
     return status
 
 
@@ -65,11 +65,24 @@ def _parser(command: Sequence[str]) -> Parser:
     parser = Parser(prog="ringipam", description="Addresses for containers, from a range that hosts share.")
     parser.add_argument("--version", action=_Version, nargs=0, default=argparse.SUPPRESS, help="print the version")
     # With `prog`, argparse does not format a usage line, which is slow.
-    commands = parser.add_subparsers(metavar="COMMAND", required=True, parser_class=Parser, prog="ringipam")
-    wanted = [group for group, names in GROUPS.items() if set(command) & set(names)]
-    for group in wanted or GROUPS:
-        import_module(f"ringipam.cli.{group}").add_commands(commands)
+    commands = parser.add_subparsers(metavar="COMMAND", required=True, prog="ringipam")
+    wanted = next(([module] for module, names in _groups() if set(command) & set(names)), None)
+    for module in wanted or dict(_groups()):
+        import_module(module).add_commands(commands)
     return parser
+
+
+def _groups() -> Iterator[tuple[str, Sequence[str]]]:
+    """Yield each module with its commands.
+
+    A feature with a `cli.py` names them as `COMMANDS` in its `__init__.py`. `HELP_RANK` moves them down in the help.
+    """
+    yield from ((f"{__name__}.{module}", names) for module, names in FIRST.items())
+    features = [import_module(f"ringipam.features.{name}") for name in FEATURES]
+    for feature in sorted(features, key=lambda feature: getattr(feature, "HELP_RANK", 0)):
+        if hasattr(feature, "COMMANDS"):
+            yield f"{feature.__name__}.cli", feature.COMMANDS
+    yield from ((f"{__name__}.{module}", names) for module, names in LAST.items())
 
 
 class _Version(argparse.Action):

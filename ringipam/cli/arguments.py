@@ -5,17 +5,21 @@ from __future__ import annotations
 import argparse
 import sys
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Any, NoReturn, TypeVar
+from operator import methodcaller
+from typing import TYPE_CHECKING, Any, NoReturn, TypeAlias
 
+from ringipam.cli.output import print_json, warn
 from ringipam.config import TIMEOUT_S, check_timeout
 from ringipam.errors import RequestError
 
 if TYPE_CHECKING:
-    from ringipam.client.blocking import Client
+    from ringipam import Client
 
-P = TypeVar("P", bound=argparse.ArgumentParser)
-
-Commands = argparse._SubParsersAction  # argparse has no public name for it
+Commands: TypeAlias = "argparse._SubParsersAction[Parser]"  # argparse has no public name for it
+Argument = Callable[["Parser"], object]
+"""Adds an argument or option to a command."""
+Run = Callable[[argparse.Namespace], int | None]
+"""Runs a command, and returns its exit status; None means success."""
 
 
 class Parser(argparse.ArgumentParser):
@@ -25,19 +29,34 @@ class Parser(argparse.ArgumentParser):
         self.exit(2, f"ringipam: {' '.join(message.split())} (see {self.prog} --help)\n")
 
 
-def add_command(
-    commands: Commands[P], name: str, about: str, run: Callable[[argparse.Namespace], int | None], **options: Any
-) -> P:
-    """Add a command. `run` returns its exit status; None means success."""
+def add_command(commands: Commands, name: str, about: str, run: Run, *arguments: Argument, **options: Any) -> Parser:
+    """Add a command. It can call `wrong_usage` of its options with a message, which ends the program with status 2."""
     parser = commands.add_parser(name, help=about, description=about, **options)
-    parser.set_defaults(run=run)
+    parser.set_defaults(run=run, wrong_usage=parser.error)
+    for add in arguments:
+        add(parser)
     return parser
+
+
+def add_group(commands: Commands, name: str, about: str, metavar: str) -> Commands:
+    """Add a command that only has further commands, such as `range add`."""
+    parser = commands.add_parser(name, help=about, description=about)
+    return parser.add_subparsers(metavar=metavar, required=True, prog=parser.prog)
+
+
+def argument(name: str, metavar: str | None = None, about: str | None = None, **options: Any) -> Argument:
+    """Describe an argument or option, with the `options` of `ArgumentParser.add_argument`."""
+    return methodcaller("add_argument", name, metavar=metavar, help=about, **options)
+
+
+def flag(name: str, about: str, **options: Any) -> Argument:
+    return methodcaller("add_argument", name, action="store_true", help=about, **options)
 
 
 def checked(check: Callable[[Any], object], kind: Callable[[str], Any] = str) -> Callable[[str], Any]:
     """Return a type for an argument: its text or number, unchanged, if `check` accepts it."""
 
-    def argument(text: str) -> Any:
+    def parse(text: str) -> Any:
         value = kind(text)
         try:
             check(value)
@@ -45,39 +64,44 @@ def checked(check: Callable[[Any], object], kind: Callable[[str], Any] = str) ->
             raise argparse.ArgumentTypeError(error.message) from None
         return value
 
-    argument.__name__ = kind.__name__  # argparse names the type in its error if `kind` raises ValueError
-    return argument
+    parse.__name__ = kind.__name__  # argparse names the type in its error if `kind` raises ValueError
+    return parse
 
 
-def add_socket(parser: argparse.ArgumentParser) -> None:
-    about = "the daemon's socket, a path or http[s]://HOST:PORT; also from RINGIPAM_SOCKET"
-    parser.add_argument("--socket", metavar="PATH", help=about)
-    for flag, text in (
-        ("--token-file", "over TCP: a file with the token; also from RINGIPAM_TOKEN_FILE"),
-        ("--ca", "over TCP: the authority that certifies the daemon (the system's)"),
-        ("--cert", "over TCP: this client's certificate, with its --key"),
-        ("--key", "over TCP: its private key"),
-    ):
-        parser.add_argument(flag, metavar="FILE", help=text)
+SOCKET = (
+    argument("--socket", "PATH", "the daemon's socket, a path or http[s]://HOST:PORT; also from RINGIPAM_SOCKET"),
+    argument("--token-file", "FILE", "over TCP: a file with the token; also from RINGIPAM_TOKEN_FILE"),
+    argument("--ca", "FILE", "over TCP: the authority that certifies the daemon (the system's)"),
+    argument("--cert", "FILE", "over TCP: this client's certificate, with its --key"),
+    argument("--key", "FILE", "over TCP: its private key"),
+)
+JSON = flag("--json", "print JSON")
+DAEMON = (*SOCKET, JSON)
+"""The options of a command that prints an answer of the daemon."""
+TIMEOUT = argument(
+    "--timeout",
+    "S",
+    f"maximum wait in seconds ({TIMEOUT_S:.0f})",
+    type=checked(check_timeout, float),
+    default=TIMEOUT_S,
+)
+YES = flag("--yes", "do not ask; needed where there is no terminal")
 
 
-def add_json(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("--json", action="store_true", help="print JSON")
+def view(method: str, show: Callable[[Any], None], *passed: str) -> Run:
+    """Return a command that calls a method of the client with the `passed` options, and shows the result."""
 
+    def run(options: argparse.Namespace) -> None:
+        found = getattr(client(options), method)(*(getattr(options, name) for name in passed))
+        (print_json if options.json else show)(found)
 
-def add_timeout(parser: argparse.ArgumentParser) -> None:
-    about = f"maximum wait in seconds ({TIMEOUT_S:.0f})"
-    parser.add_argument("--timeout", metavar="S", type=checked(check_timeout, float), default=TIMEOUT_S, help=about)
-
-
-def add_yes(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("--yes", action="store_true", help="do not ask; needed where there is no terminal")
+    return run
 
 
 def require_yes(options: argparse.Namespace, what: str) -> None:
     """If there is no terminal and --yes is not given, end the program with status 2."""
     if not options.yes and not sys.stdin.isatty():
-        print(f"ringipam: {what}: confirm this with --yes, as there is no terminal to ask on", file=sys.stderr)
+        warn(f"{what}: confirm this with --yes, as there is no terminal to ask on")
         raise SystemExit(2)
 
 
@@ -98,6 +122,6 @@ def ask(question: str) -> None:
 
 def client(options: argparse.Namespace) -> Client:
     """Return a client of the daemon given by `--socket`."""
-    from ringipam.client.blocking import Client
+    from ringipam import Client
 
     return Client(options.socket, token_file=options.token_file, ca=options.ca, cert=options.cert, key=options.key)

@@ -4,21 +4,34 @@ from __future__ import annotations
 
 import argparse
 import gc
-import sys
+from argparse import Namespace
+from collections.abc import Iterator
 from pathlib import Path
 
 from ringipam import legacy
-from ringipam.cli.arguments import Commands, add_command
+from ringipam.cli.arguments import (
+    Argument,
+    Commands,
+    add_command,
+    argument,
+    flag,
+)
+from ringipam.cli.output import (
+    warn,
+)
 from ringipam.config import Config, load_config
 from ringipam.errors import RequestError
 
 
-def add_commands(commands: Commands[argparse.ArgumentParser]) -> None:
+def add_commands(commands: Commands) -> None:
     about = "run the daemon of this host, in the foreground"
     # With SUPPRESS, options that are not given have no default that would override the configuration file.
-    parser = add_command(commands, "launch", about, _launch, argument_default=argparse.SUPPRESS)
-    parser.add_argument("peers", metavar="PEER", nargs="*", help="another host, HOST or HOST:PORT")
-    for flag, metavar, text in (
+    add_command(commands, "launch", about, _launch, *_arguments(), argument_default=argparse.SUPPRESS)
+
+
+def _arguments() -> Iterator[Argument]:
+    yield argument("peers", "PEER", "another host, HOST or HOST:PORT", nargs="*")
+    for name, metavar, text in (
         ("--subnet", "CIDR", "the default subnet of addresses (the ranges); may be larger than a range"),
         ("--name", "NAME", "this host's name among the others (the host name)"),
         ("--listen", "HOST:PORT", "for other hosts (port 6783 on all addresses; without credentials 127.0.0.1)"),
@@ -40,60 +53,49 @@ def add_commands(commands: Commands[argparse.ArgumentParser]) -> None:
         ("--cert", "FILE", "this host's certificate"),
         ("--key", "FILE", "its private key"),
         ("--routes", "MODE", "to containers on other hosts: direct, export for a routing daemon, or off (direct)"),
-        (
-            "--dhcp",
-            "own|DIR",
-            "run a DHCP server for machines, or use DIR, the dhcp-hostsdir of a dnsmasq (none)",
-        ),
+        ("--dhcp", "own|DIR", "run a DHCP server for machines, or use DIR, the dhcp-hostsdir of a dnsmasq (none)"),
         ("--log-format", "FORMAT", "of the log on standard error: text, or json with one object per line"),
         ("--cni-dir", "DIR", "where the CNI program stores releases while the daemon is down (cni in --data-dir)"),
         ("--config", "FILE", "a TOML file with these options; the command line takes precedence"),
     ):
-        parser.add_argument(flag, metavar=metavar, help=text)
-    parser.add_argument(
+        yield argument(name, metavar, text)
+    yield argument(
         "--iprange",
-        metavar="CIDR",
+        "CIDR",
+        "addresses that all hosts share; can be repeated. A host that joins a ring needs none",
         action="append",
-        help="addresses that all hosts share; can be repeated. A host that joins a ring needs none",
     )
-    parser.add_argument(
-        "--exclude", metavar="ADDRESS|CIDR", nargs="+", action="extend", help="never allocated, but can be claimed"
-    )
-    parser.add_argument(
-        "--tag",
-        dest="tags",
-        metavar="TAG",
-        action="append",
-        help="a tag of this host, as pools can be for certain tags",
-    )
-    parser.add_argument(
+    yield argument("--exclude", "ADDRESS|CIDR", "never allocated, but can be claimed", nargs="+", action="extend")
+    yield argument("--tag", "TAG", "a tag of this host, as pools can be for certain tags", dest="tags", action="append")
+    yield argument(
         "--watch",
-        metavar="PATH",
-        action="append",
-        help="API socket of a container engine, to release the addresses of containers that are gone; can be repeated,"
+        "PATH",
+        "API socket of a container engine, to release the addresses of containers that are gone; can be repeated,"
         " or none (for root, the sockets of Docker and Podman)",
+        action="append",
     )
-    parser.add_argument(
+    yield argument(
         "--on-restart",
+        about="verify: issue nothing until another host confirms that the data here is current (trust)",
         choices=("trust", "verify"),
-        help="verify: issue nothing until another host confirms that the data here is current (trust)",
     )
-    parser.add_argument("--copies", metavar="N", type=int, help="other hosts that have a copy of the leases here (2)")
-    parser.add_argument(
+    yield argument("--copies", "N", "other hosts that have a copy of the leases here (2)", type=int)
+    yield argument(
         "--reap-after",
+        "S",
+        "after a reboot, how long runtimes have to start containers again with their addresses (300)",
         dest="reap_after_s",
-        metavar="S",
         type=float,
-        help="after a reboot, how long runtimes have to start containers again with their addresses (300)",
     )
-    parser.add_argument("--voter", action="store_true", help="take no virtual addresses, only vote where they are up")
-    parser.add_argument("--insecure", action="store_true", help="let anybody on the network be a peer")
-    legacy.add_launch_options(parser)
+    yield flag("--voter", "take no virtual addresses, only vote where they are up")
+    yield flag("--insecure", "let anybody on the network be a peer")
+    yield argument("--iprange6", "CIDR", "old: one more --iprange, of IPv6")
+    yield argument("--subnet6", "CIDR", "old: no longer needed, as requests name their IPv6 subnet")
 
 
-def _launch(options: argparse.Namespace) -> int:
+def _launch(options: Namespace) -> int:
     settings = vars(options)
-    del settings["run"]
+    del settings["run"], settings["wrong_usage"]
     path = settings.pop("config", None)
     if not settings.get("peers"):
         settings.pop("peers", None)  # use those in the configuration file
@@ -104,7 +106,7 @@ def _launch(options: argparse.Namespace) -> int:
     try:
         config = load()
     except RequestError as error:
-        print(f"ringipam: {' '.join(error.message.split())}", file=sys.stderr)
+        warn(" ".join(error.message.split()))
         return 2
     gc.disable()  # Until the daemon is ready, as nearly all objects created at the start are kept.
     try:

@@ -5,11 +5,31 @@ from __future__ import annotations
 import csv
 import json
 import sys
+from argparse import Namespace
 from collections.abc import Iterable, Mapping, Sequence
 
 
 def print_json(data: object) -> None:
     print(json.dumps(data, indent=2, ensure_ascii=False))
+
+
+def print_answer(options: Namespace, data: object, *lines: str) -> None:
+    """Print `data` with --json, and otherwise the lines."""
+    if options.json:
+        print_json(data)
+    else:
+        for line in lines:
+            print(line)
+
+
+def warn(text: str) -> None:
+    print(f"ringipam: {text}", file=sys.stderr)
+
+
+def print_fields(fields: Iterable[tuple[str, str]]) -> None:
+    """Print lines that begin with a short title."""
+    for title, text in fields:
+        print(f"{title:<8} {text}".rstrip())
 
 
 def print_csv(rows: Sequence[Mapping[str, object]]) -> None:
@@ -35,6 +55,14 @@ def print_table(titles: Sequence[str], rows: Iterable[Sequence[object]]) -> None
             for cell, width, on_right in zip(row, widths, right, strict=True)
         )
         print("  ".join(cells).rstrip())
+
+
+def print_rows(titles: Sequence[str], rows: Sequence[Sequence[object]], otherwise: str) -> None:
+    """Print a table, or a text if it has no rows."""
+    if rows:
+        print_table(titles, rows)
+    else:
+        print(otherwise)
 
 
 def size_text(size: int) -> str:

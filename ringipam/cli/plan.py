@@ -2,17 +2,34 @@
 
 from __future__ import annotations
 
-import argparse
 import sys
 import tomllib
+from argparse import Namespace
 from collections.abc import Iterator
 from functools import cache, partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from ringipam.address import Range, parse_cidr
-from ringipam.cli.arguments import Commands, add_command, add_json, add_socket, add_yes, ask, client, confirm
-from ringipam.cli.output import count_text, print_json, print_table, size_text
+from ringipam.cli.arguments import (
+    DAEMON,
+    YES,
+    Commands,
+    add_command,
+    argument,
+    ask,
+    client,
+    confirm,
+    flag,
+    view,
+)
+from ringipam.cli.output import (
+    count_text,
+    print_json,
+    print_table,
+    size_text,
+    warn,
+)
 from ringipam.errors import RequestError
 
 if TYPE_CHECKING:
@@ -21,20 +38,23 @@ if TYPE_CHECKING:
 HOURS_SHOWN_MAX = 24 * 365
 
 
-def add_commands(commands: Commands[argparse.ArgumentParser]) -> None:
-    apply = add_command(commands, "apply", "replace the address plan of all hosts with the one in a file", _apply)
-    apply.add_argument("file", metavar="FILE", help="as `ringipam export` writes it; - for standard input")
-    apply.add_argument("--merge", action="store_true", help="keep the pools and groups that the file does not name")
-    apply.add_argument("--dry-run", action="store_true", help="only show what would change")
-    add_yes(apply)
-    export = add_command(commands, "export", "print the address plan", _export)
-    usage = add_command(commands, "usage", "show how full the ranges and pools are", _usage)
-    for parser in (apply, export, usage):
-        add_socket(parser)
-        add_json(parser)
+def add_commands(commands: Commands) -> None:
+    add_command(
+        commands,
+        "apply",
+        "replace the address plan of all hosts with the one in a file",
+        _apply,
+        argument("file", "FILE", "as `ringipam export` writes it; - for standard input"),
+        flag("--merge", "keep the pools and groups that the file does not name"),
+        flag("--dry-run", "only show what would change"),
+        YES,
+        *DAEMON,
+    )
+    add_command(commands, "export", "print the address plan", view("plan", _export), *DAEMON)
+    add_command(commands, "usage", "show how full the ranges and pools are", view("usage", _usage), *DAEMON)
 
 
-def _apply(options: argparse.Namespace) -> None:
+def _apply(options: Namespace) -> None:
     plan, daemon = _read_plan(options.file), client(options)
     if not options.dry_run:
         daemon.prime()  # without a ring there is nobody to share a plan with
@@ -50,7 +70,8 @@ def _apply(options: argparse.Namespace) -> None:
             print(f"note: {note}")
     if planned["changes"] and not options.dry_run:
         changes = planned["changes"]
-        _confirm(options, [*_losses(changes, daemon.groups()["groups"]), *_used_pools(changes, daemon)])
+        groups = daemon.groups()["groups"] if hasattr(daemon, "groups") else []  # a feature adds that method
+        _confirm(options, [*_losses(changes, groups), *_used_pools(changes, daemon)])
         planned = daemon.apply(plan, based_on=seen)
     if options.json:
         print_json(planned)
@@ -93,7 +114,7 @@ def _used_pools(changes: list[dict[str, Any]], daemon: Client) -> Iterator[str]:
             yield f"the pool {name} loses {count_text(count, 'lease')}: {loss}"
 
 
-def _confirm(options: argparse.Namespace, losses: list[str]) -> None:
+def _confirm(options: Namespace, losses: list[str]) -> None:
     """Ask on a terminal before something that is in use is lost, even with --yes. Scripts go on with a warning."""
     if losses and sys.stdin.isatty():
         print(*losses, sep="\n", file=sys.stderr)
@@ -101,7 +122,7 @@ def _confirm(options: argparse.Namespace, losses: list[str]) -> None:
     else:
         confirm(options, "apply these changes to all hosts")
         for loss in losses:
-            print(f"ringipam: warning: {loss}", file=sys.stderr)
+            warn(f"warning: {loss}")
 
 
 def _read_plan(name: str) -> dict[str, Any]:
@@ -145,21 +166,13 @@ def _shown(value: object) -> str:
     return " ".join(map(str, value)) if isinstance(value, list) else str(value)
 
 
-def _export(options: argparse.Namespace) -> None:
-    found = client(options).plan()
-    if options.json:
-        print_json(found)
-        return
+def _export(found: dict[str, Any]) -> None:
     import tomli_w
 
     print(tomli_w.dumps(found["plan"]), end="")
 
 
-def _usage(options: argparse.Namespace) -> None:
-    found = client(options).usage()
-    if options.json:
-        print_json(found)
-        return
+def _usage(found: dict[str, Any]) -> None:
     rows: list[tuple[object, ...]] = []
     for area in found["usage"]:
         name = area["pool"] or "(no pool)"

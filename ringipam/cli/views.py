@@ -3,25 +3,32 @@
 from __future__ import annotations
 
 import argparse
-from collections.abc import Callable
-from typing import Any, cast
+from argparse import Namespace
+from typing import Any
 
 from ringipam.address import parse_address, parse_span
 from ringipam.cli.arguments import (
+    DAEMON,
+    YES,
     Commands,
-    Parser,
     add_command,
-    add_json,
-    add_socket,
-    add_yes,
+    argument,
     checked,
     client,
     confirm,
+    flag,
+    view,
 )
-from ringipam.cli.output import count_text, print_json, print_table, size_text
+from ringipam.cli.output import (
+    count_text,
+    print_answer,
+    print_fields,
+    print_rows,
+    print_table,
+    size_text,
+)
 from ringipam.errors import RequestError
 from ringipam.lease import age_text
-from ringipam.legacy import add_family_option, shown
 
 View = dict[str, Any]
 """The daemon's JSON (docs/http.md)."""
@@ -37,38 +44,36 @@ NEXT_STEP = {
 }
 
 
-def add_commands(commands: Commands[argparse.ArgumentParser]) -> None:
-    _add_view(commands, "status", "show the state of this host, and what to do", _status)
-    add_family_option(_add_view(commands, "ring", "show which host owns which addresses", _ring))
-    add_family_option(_add_view(commands, "peers", "show the other hosts", _peers))
-    why = add_command(commands, "why", "show who has an address, who had it, and which host may issue it", _why)
-    why.add_argument("address", metavar="ADDRESS", type=checked(parse_address))
-    add_socket(why)
-    add_json(why)
-    conflicts = _add_view(commands, "conflicts", "show addresses that more than one host may use", _conflicts)
-    add_family_option(conflicts)
-    _add_resolve(conflicts)
+def add_commands(commands: Commands) -> None:
+    old = argument("--ipv6", about="old: only about IPv6 ranges", dest="family", action="store_const", const=6)
+    add_command(commands, "status", "show the state of this host, and what to do", view("status", _status), *DAEMON)
+    add_command(commands, "ring", "show which host owns which addresses", view("ring", _ring, "family"), *DAEMON, old)
+    add_command(commands, "peers", "show the other hosts", view("peers", _peers, "family"), *DAEMON, old)
+    about = "show who has an address, who had it, and which host may issue it"
+    address = argument("address", "ADDRESS", type=checked(parse_address))
+    add_command(commands, "why", about, view("why", _why, "address"), address, *DAEMON)
+    about = "show addresses that more than one host may use"
+    conflicts = add_command(commands, "conflicts", about, view("conflicts", _conflicts, "family"), *DAEMON, old)
+    add_command(
+        conflicts.add_subparsers(metavar="resolve", prog=conflicts.prog),
+        "resolve",
+        "confirm that only the owner uses these addresses, so that they can be issued again",
+        _resolve,
+        argument("first", "ADDRESS|CIDR", "the addresses, or the first of them"),
+        argument("last", "LAST", "the last of them", nargs="?"),
+        flag("--take", "make this host the owner"),
+        YES,
+        # Without a default of their own, these options keep the values given before `resolve`.
+        argument("--socket", "PATH", "where the daemon listens", default=argparse.SUPPRESS),
+        flag("--json", "print JSON", default=argparse.SUPPRESS),
+    )
 
 
-def _add_resolve(parser: argparse.ArgumentParser) -> None:
-    actions = parser.add_subparsers(metavar="resolve", parser_class=Parser, prog="ringipam conflicts")
-    about = "confirm that only the owner uses these addresses, so that they can be issued again"
-    resolve = add_command(actions, "resolve", about, _resolve)
-    resolve.add_argument("first", metavar="ADDRESS|CIDR", help="the addresses, or the first of them")
-    resolve.add_argument("last", metavar="LAST", nargs="?", help="the last of them")
-    resolve.add_argument("--take", action="store_true", help="make this host the owner")
-    resolve.set_defaults(wrong=resolve.error)
-    add_yes(resolve)
-    # Without a default of their own, these options keep the values given before `resolve`.
-    resolve.add_argument("--socket", metavar="PATH", default=argparse.SUPPRESS, help="where the daemon listens")
-    resolve.add_argument("--json", action="store_true", default=argparse.SUPPRESS, help="print JSON")
-
-
-def _resolve(options: argparse.Namespace) -> None:
+def _resolve(options: Namespace) -> None:
     try:
         parse_span(options.first, options.last)
     except RequestError as error:
-        options.wrong(error.message)
+        options.wrong_usage(error.message)
     span = options.first if options.last is None else f"{options.first} to {options.last}"
     owner = "make this host the owner of" if options.take else "leave to their owner"
     question = f"{owner} {span}: no container elsewhere uses them"
@@ -77,36 +82,17 @@ def _resolve(options: argparse.Namespace) -> None:
         question = f"let others have {span}, although {user} answers for it"
     confirm(options, question)
     done = client(options).resolve(options.first, options.last, options.take)
-    if options.json:
-        print_json(done)
-        return
-    addresses = " to ".join(dict.fromkeys(map(str, cast("list[str]", done["resolved"]))))
-    if waits_for := cast("list[str]", done.get("waits_for", [])):
-        print(f"{addresses} stays in doubt until {' and '.join(waits_for)} was heard again: see `ringipam conflicts`")
-    else:
-        print(f"no longer in doubt: {addresses}")
+    addresses = " to ".join(dict.fromkeys(done["resolved"]))
+    text = f"no longer in doubt: {addresses}"
+    if waits_for := " and ".join(done.get("waits_for", ())):
+        text = f"{addresses} stays in doubt until {waits_for} was heard again: see `ringipam conflicts`"
+    print_answer(options, done, text)
 
 
 def _other_user(conflicts: View, address: str) -> str:
     """Return what uses an address without a lease, if nothing else is in doubt there."""
     found = [shown for shown in conflicts["conflicts"] if shown["first"] == shown["last"] == address]
     return "" if len(found) != 1 or found[0]["leases"] else found[0].get("used_by", "")
-
-
-def _add_view(
-    commands: Commands[argparse.ArgumentParser], name: str, about: str, show: Callable[[View], None]
-) -> argparse.ArgumentParser:
-    def run(options: argparse.Namespace) -> None:
-        data: View = shown(getattr(client(options), name)(), options)
-        if options.json:
-            print_json(data)
-        else:
-            show(data)
-
-    parser = add_command(commands, name, about, run)
-    add_socket(parser)
-    add_json(parser)
-    return parser
 
 
 def _status(status: View) -> None:
@@ -130,15 +116,10 @@ def _status(status: View) -> None:
     lines += [("warning", warning) for warning in status["warnings"]]
     if state in NEXT_STEP:
         lines.append(("next", NEXT_STEP[state]))
-    for title, text in lines:
-        print(f"{title:<8} {text}".rstrip())
+    print_fields(lines)
 
 
-def _why(options: argparse.Namespace) -> None:
-    found: View = client(options).why(options.address)
-    if options.json:
-        print_json(found)
-        return
+def _why(found: View) -> None:
     held = [f"{lease['id']} ({lease['class']}) on {lease['host']} since {lease['since']}" for lease in found["leases"]]
     lines = [
         ("address", found["address"]),
@@ -149,8 +130,7 @@ def _why(options: argparse.Namespace) -> None:
         *(("ending", f"{host} has not confirmed yet that it does not use the address") for host in found["waits_for"]),
         *(("missing", f"{host} did not answer, and may know more") for host in found["missing"]),
     ]
-    for title, text in lines:
-        print(f"{title:<8} {text}")
+    print_fields(lines)
 
 
 def _ring(ring: View) -> None:
@@ -176,10 +156,7 @@ def _ring(ring: View) -> None:
 
 
 def _peers(peers: View) -> None:
-    if not peers["peers"]:
-        print("no other peers")
-        return
-    print_table(
+    print_rows(
         ("NAME", "UID", "ADDRESS", "STATE", "OWNED", "FREE", "LAST SEEN"),
         [
             (
@@ -193,6 +170,7 @@ def _peers(peers: View) -> None:
             )
             for peer in peers["peers"]
         ],
+        "no other peers",
     )
 
 
@@ -201,10 +179,7 @@ def _by_range(peer: View, figure: str) -> str:
 
 
 def _conflicts(conflicts: View) -> None:
-    if not conflicts["conflicts"]:
-        print("no conflicts")
-        return
-    print_table(
+    print_rows(
         ("FIRST", "LAST", "PEERS", "LEASES", "SINCE"),
         [
             (
@@ -217,6 +192,7 @@ def _conflicts(conflicts: View) -> None:
             )
             for conflict in conflicts["conflicts"]
         ],
+        "no conflicts",
     )
     for advice in dict.fromkeys(conflict["advice"] for conflict in conflicts["conflicts"]):
         print(advice)

@@ -7,9 +7,9 @@ from collections.abc import Callable, Coroutine
 from contextlib import AbstractContextManager, nullcontext
 from functools import wraps
 from pathlib import Path
-from types import TracebackType
 from typing import Any, Concatenate, ParamSpec, TypeVar
 
+from ringipam.api.request import BlockingMethods
 from ringipam.client.daemon import DaemonInterface
 
 P = ParamSpec("P")
@@ -36,7 +36,7 @@ def _blocking(
     return blocking
 
 
-class Client:
+class Client(BlockingMethods):
     """The methods of a node, carried out by the daemon at `socket`. The default is the socket of `ringipam launch`.
 
     `socket` may also be `http[s]://HOST:PORT`, the address of a daemon's `--http`, with a token or a certificate
@@ -63,7 +63,7 @@ class Client:
     def __enter__(self) -> Client:
         return self
 
-    def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, at: TracebackType | None) -> None:
+    def __exit__(self, kind: object, error: object, at: object) -> None:
         self.close()
 
     close = _blocking(DaemonInterface.aclose)
@@ -78,30 +78,7 @@ class Client:
     ring = _blocking(DaemonInterface.ring)
     peers = _blocking(DaemonInterface.peers)
     conflicts = _blocking(DaemonInterface.conflicts)
-    why = _blocking(DaemonInterface.why)
-    history = _blocking(DaemonInterface.history)
-    plan = _blocking(DaemonInterface.plan)
-    apply = _blocking(DaemonInterface.apply)
-    usage = _blocking(DaemonInterface.usage)
-    groups = _blocking(DaemonInterface.groups)
-    move = _blocking(DaemonInterface.move)
-    drain = _blocking(DaemonInterface.drain)
-    use = _blocking(DaemonInterface.use)
-    overview = _blocking(DaemonInterface.overview)
-    machines = _blocking(DaemonInterface.machines)
-    add_machine = _blocking(DaemonInterface.add_machine)
-    machine_address = _blocking(DaemonInterface.machine_address)
-    attach = _blocking(DaemonInterface.attach)
-    remove_machine = _blocking(DaemonInterface.remove_machine)
-    prime = _blocking(DaemonInterface.prime)
-    connect = _blocking(DaemonInterface.connect)
-    forget = _blocking(DaemonInterface.forget)
-    leave = _blocking(DaemonInterface.leave)
     remove_peers = _blocking(DaemonInterface.remove_peers)
-    add_range = _blocking(DaemonInterface.add_range)
-    resolve = _blocking(DaemonInterface.resolve)
-    rejoin = _blocking(DaemonInterface.rejoin)
-
     perform = _blocking(DaemonInterface.perform)
 
 

@@ -3,16 +3,13 @@
 from __future__ import annotations
 
 from contextlib import AbstractContextManager
-from types import TracebackType
-from typing import TypeVar
+from typing import Any
 
 import anyio
 from anyio.abc import ByteStream, SocketAttribute
 
-from ringipam.calls import Call
+from ringipam.api.request import Verb
 from ringipam.client.daemon import DaemonInterface
-
-T = TypeVar("T")
 
 CONNECT_S = 10.0
 CONNECTIONS_MAX = 32
@@ -54,15 +51,13 @@ class AsyncClient(DaemonInterface):
     async def __aenter__(self) -> AsyncClient:
         return self
 
-    async def __aexit__(
-        self, kind: type[BaseException] | None, error: BaseException | None, at: TracebackType | None
-    ) -> None:
+    async def __aexit__(self, kind: object, error: object, at: object) -> None:
         await self.aclose()
 
-    async def perform(self, call: Call[T]) -> T:
+    async def perform(self, kind: type[Verb], /, **arguments: Any) -> Any:
         self._slots = self._slots or anyio.Semaphore(CONNECTIONS_MAX)
         async with self._slots:
-            return await super().perform(call)
+            return await super().perform(kind, **arguments)
 
     async def _dial(self) -> _Connection:
         door = self._door

@@ -5,7 +5,6 @@ from __future__ import annotations
 import errno
 import json
 import os
-import re
 from abc import abstractmethod
 from bisect import bisect_right
 from collections.abc import Iterable, Mapping
@@ -13,21 +12,18 @@ from contextlib import AbstractContextManager, suppress
 from http import HTTPStatus
 from itertools import accumulate
 from pathlib import Path
-from typing import Any, Protocol, TypeVar
+from typing import Any, Protocol
 from urllib.parse import quote, urlencode
 
-from msgspec import to_builtins
 from msgspec.json import encode as encode_json
 
-from ringipam.calls import Call
+from ringipam.api.request import Json, Operation, Report, Verb, in_path
 from ringipam.client.answers import AnswerParser, is_stale
 from ringipam.client.door import daemon_address
 from ringipam.config import OLDER_THAN_S, TIMEOUT_S
 from ringipam.errors import DaemonUnreachableError, NotFoundError, RequestError, RingIpamError, error_from_code
 from ringipam.lease import Lease, check_ids, is_listed
 from ringipam.legacy import Interface
-
-T = TypeVar("T")
 
 REQUEST_SIZE_MAX = 128 * 1024
 """Daemons of earlier releases refuse larger bodies."""
@@ -77,36 +73,40 @@ class DaemonInterface(Interface):
         while self._idle:
             await self._idle.pop()[0].aclose()
 
-    async def perform(self, call: Call[T]) -> T:
-        """Carry out one call, on an idle connection if there is one.
+    async def perform(self, kind: type[Verb], /, **arguments: Any) -> Any:
+        """Send one request, on an idle connection if there is one.
 
-        If that connection breaks, a call that may be repeated is sent once more, on a new connection.
+        If that connection breaks, a request that may be repeated is sent once more, on a new connection.
         """
-        request = encode(call, self._door.token)
+        operation, name = kind.operation, self._door.name
+        route, request = encode(operation, arguments, self._door.token)
+        timeout_s = float(arguments.get("timeout", TIMEOUT_S)) + GRACE_S
         while self._idle:
             connection, answers = self._idle.pop()
             if is_stale(connection.fileno()):
                 await connection.aclose()
                 continue
             try:
-                return await self._exchange(connection, answers, call, request)
+                return decode(operation, *await self._exchange(connection, answers, request, timeout_s))
             except OSError:
-                if not is_repeatable(call):
-                    raise connection_lost(self._door.name, call) from None
+                if operation.once or arguments.get("id") == "_":  # that id is a new holder each time
+                    raise connection_lost(name, route) from None
             break
         try:
             connection = await self._dial()
         except (OSError, ValueError) as error:
             cause = error.__cause__ or error
-            raise unreachable(self._door.name, getattr(cause, "strerror", None) or str(cause)) from None
+            raise unreachable(name, getattr(cause, "strerror", None) or str(cause)) from None
         try:
-            return await self._exchange(connection, AnswerParser(), call, request)
+            return decode(operation, *await self._exchange(connection, AnswerParser(), request, timeout_s))
         except OSError:
-            raise connection_lost(self._door.name, call) from None
+            raise connection_lost(name, route) from None
 
-    async def _exchange(self, connection: Connection, answers: AnswerParser, call: Call[T], request: bytes) -> T:
+    async def _exchange(
+        self, connection: Connection, answers: AnswerParser, request: bytes, timeout_s: float
+    ) -> tuple[int, bytes]:
         try:
-            with connection.limit(answer_timeout_s(call)):
+            with connection.limit(timeout_s):
                 await connection.send(request)
                 while not answers.complete:
                     data = await connection.receive()
@@ -117,13 +117,13 @@ class DaemonInterface(Interface):
             # A late answer must not be taken for that of the next call. Closing also cancels the request.
             await connection.aclose()
             if isinstance(error, TimeoutError):
-                raise unreachable(self._door.name, f"no answer within {answer_timeout_s(call):.0f} s") from None
+                raise unreachable(self._door.name, f"no answer within {timeout_s:.0f} s") from None
             raise
         if answers.reusable:
             self._idle.append((connection, answers))
         else:
             await connection.aclose()
-        return decode(call, *answers.take())
+        return answers.take()
 
     async def reconcile(
         self,
@@ -150,11 +150,19 @@ class DaemonInterface(Interface):
         return gone
 
 
-def encode(call: Call[Any], token: str | None) -> bytes:
-    """Return the HTTP request for `call`. Raises RequestError if a path parameter is missing."""
-    method, path = call.http.split()
-    fields = to_builtins(call)
-    for name in re.findall(r"{(\w+)}", path):
+def encode(operation: Operation, arguments: Json, token: str | None) -> tuple[str, bytes]:
+    """Return the route and the HTTP request. Raises RequestError if a path parameter is missing."""
+    fields = {}
+    for outer in operation.fields.values():
+        value = arguments.get(outer.parameter)
+        if value is not None and value != outer.default:  # daemons of earlier releases refuse fields that are new
+            fields[outer.name] = str(value) if outer.also else value
+    method, path = operation.method, operation.paths[0]
+    for longer in operation.paths[1:]:
+        if fields.keys() >= {*in_path(longer)}:
+            path = longer
+    route = f"{method} {path}"
+    for name in in_path(path):
         value = fields.pop(name, "")
         if not value:
             raise RequestError(f"{name} is missing")
@@ -164,39 +172,33 @@ def encode(call: Call[Any], token: str | None) -> bytes:
         texts = {name: value if isinstance(value, str) else json.dumps(value) for name, value in fields.items()}
         path += f"?{urlencode(texts)}" if texts else ""
     else:
-        body = encode_json(fields)
+        body = encode_json(fields, enc_hook=_plain)
     shown = "" if token is None else f"Authorization: Bearer {token}\r\n"
     head = f"{method} {path} HTTP/1.1\r\nHost: localhost\r\n{shown}Content-Length: {len(body)}\r\n\r\n"
-    return head.encode("ascii") + body
+    return route, head.encode("ascii") + body
 
 
-def decode(call: Call[T], status: int, body: bytes) -> T:
+def _plain(value: object) -> object:
+    return dict(value) if isinstance(value, Mapping) else str(value)
+
+
+def decode(operation: Operation, status: int, body: bytes) -> Any:
     """Decode an answer. Raises a RingIpamError if it is an error."""
     if status == HTTPStatus.UNAUTHORIZED:
         raise RingIpamError(body[:200].decode(errors="replace").strip())
     try:
         data = json.loads(body)
         if status < 300:
-            return call.read(data)
+            if operation.answer is type(None):
+                return None
+            read = dict if issubclass(operation.answer, Report) else operation.answer.from_json
+            return operation.kind.result(read(data))
         error = data["error"]
         code, message = str(error.pop("code")), str(error.pop("message"))
     except (ValueError, KeyError, TypeError, AttributeError):
         shown = body[:80].decode(errors="replace").strip()
         raise RingIpamError(f"the server is not a ringipam daemon, as it answered {status} {shown!r}") from None
     raise error_from_code(code, message, error)
-
-
-def answer_timeout_s(call: Call[Any]) -> float:
-    """Return how long a client waits for the answer, in seconds."""
-    return float(getattr(call, "timeout_s", TIMEOUT_S)) + GRACE_S
-
-
-def is_repeatable(call: Call[Any]) -> bool:
-    """Return whether a call may be repeated if the connection breaks before the answer.
-
-    With the id `_`, each call allocates for a new holder.
-    """
-    return not call.once and getattr(call, "id", None) != "_"
 
 
 def unreachable(socket: object, why: str) -> DaemonUnreachableError:
@@ -212,9 +214,9 @@ def unreachable(socket: object, why: str) -> DaemonUnreachableError:
     )
 
 
-def connection_lost(socket: str, call: Call[Any]) -> DaemonUnreachableError:
+def connection_lost(socket: str, route: str) -> DaemonUnreachableError:
     """Return the error for a connection that broke after the request was sent, which may have been carried out."""
     otherwise = ", or does not accept our certificate" if socket.startswith("https:") else ""
     return DaemonUnreachableError(
-        f"the daemon at {socket} went away before it answered {call.http}{otherwise}: check whether it was done"
+        f"the daemon at {socket} went away before it answered {route}{otherwise}: check whether it was done"
     )

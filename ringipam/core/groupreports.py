@@ -10,6 +10,7 @@ from ringipam.core.state import State
 from ringipam.core.virtual import VirtualAddresses
 from ringipam.core.voters import Voters
 from ringipam.errors import NotFoundError, RequestError
+from ringipam.features.virtual.requests import ShowGroups
 from ringipam.lease import time_text
 from ringipam.plan import Group
 from ringipam.verbs import Drain, MoveGroup
@@ -23,7 +24,7 @@ class GroupReports(Part):
         self._virtual = virtual
 
     def verbs(self) -> Verbs:
-        return {MoveGroup: self._move, Drain: self._drain}
+        return {MoveGroup: self._move, Drain: self._drain, ShowGroups: self._show}
 
     def _move(self, request: int, verb: MoveGroup) -> None:
         group = self.shared.plan.group.get(verb.group)
@@ -42,20 +43,23 @@ class GroupReports(Part):
         alone = [name for name in mine if verb.on and not self._groups.best(name, self.shared.plan.group[name])]
         self.effects.reply(request, {"nowhere": alone})
 
-    def show(self) -> dict[str, object]:
+    def _show(self, request: int, _: ShowGroups) -> None:
         """All groups, as in `ringipam groups --json`."""
         self._groups.look_around()
         voters = self._voters.current
-        return {
-            "groups": [self._shown(name, group) for name, group in self.shared.plan.group.items()],
-            "voters": [
-                {"host": self.members.title(voter), "reachable": voter == self.me or self.members.reachable(voter)}
-                for voter in voters.members
-            ],
-            "drained": sorted(
-                name_of(peer) for peer in (self.me, *self.members.others()) if self._groups.drained(peer)
-            ),
-        }
+        self.effects.reply(
+            request,
+            {
+                "groups": [self._shown(name, group) for name, group in self.shared.plan.group.items()],
+                "voters": [
+                    {"host": self.members.title(voter), "reachable": voter == self.me or self.members.reachable(voter)}
+                    for voter in voters.members
+                ],
+                "drained": sorted(
+                    name_of(peer) for peer in (self.me, *self.members.others()) if self._groups.drained(peer)
+                ),
+            },
+        )
 
     def _shown(self, name: str, group: Group) -> dict[str, object]:
         peer, since_ms = self._groups.seen.get(name, ("", 0))

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Mapping
 from typing import Any
 
+from ringipam.api.views import ConflictReport
 from ringipam.core.state import State
 from ringipam.messages import Body
 from ringipam.verbs import Verb
@@ -56,6 +57,6 @@ class Part:
         """What an operator has to look at, for `status`."""
         return ()
 
-    def conflicts(self) -> Iterable[dict[str, object]]:
+    def conflicts(self) -> Iterable[ConflictReport]:
         """Addresses that more than one host may use, for `conflicts`."""
         return ()

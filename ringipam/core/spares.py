@@ -8,6 +8,7 @@ from datetime import UTC, datetime
 from msgspec.structs import replace
 
 from ringipam.address import Range, address_text
+from ringipam.api.views import ConflictReport
 from ringipam.core.durable import Stored
 from ringipam.core.events import LeaseEnded
 from ringipam.core.part import Part, Verbs
@@ -83,19 +84,15 @@ class Spares(Part):
             self._ids |= {lease.id for lease in self.leases if spare_pool(lease.id)}
         return [lease for holder in sorted(self._ids) for lease in self.leases.of(holder) if lease.state]
 
-    def conflicts(self) -> Iterator[dict[str, object]]:
+    def conflicts(self) -> Iterator[ConflictReport]:
         """The addresses that another host on the network uses."""
         for lease in self._all():
             if lease.state == UNMANAGED:
-                yield {
-                    "first": address_text(lease.at),
-                    "last": address_text(lease.span.end - 1),
-                    "peers": [],
-                    "leases": [lease.as_json()],
-                    "since": time_text(lease.state_since),
-                    "advice": f"{lease.foreign} uses it without a lease, so it is issued to nobody. Exclude it"
-                    f" from the pool, or once it is unused, run `ringipam release {lease.id}` on {lease.host}",
-                }
+                advice = (
+                    f"{lease.foreign} uses it without a lease, so it is issued to nobody. Exclude it from the pool, or"
+                    f" once it is unused, run `ringipam release {lease.id}` on {lease.host}"
+                )
+                yield ConflictReport.of(lease.span, [lease], lease.state_since, advice)
 
     # ── the daemon ───────────────────────────────────────────────────────────────────────────────
 

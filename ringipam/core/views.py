@@ -2,10 +2,35 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
-from typing import Any
+from collections.abc import Callable, Iterator, Sequence
+from typing import TypeVar
 
-from ringipam.address import ALL_ADDRESSES, Cidr, address_text
+from msgspec import convert
+
+from ringipam.address import ALL_ADDRESSES, Cidr, Range, address_text
+from ringipam.api.cluster import ShowPlan
+from ringipam.api.request import Answer, Verb
+from ringipam.api.views import (
+    ConflictReport,
+    ConflictsReport,
+    CopiesReport,
+    HealthReport,
+    NameReport,
+    NodeState,
+    PeerReport,
+    PeersReport,
+    PendingReport,
+    RangeReport,
+    RingReport,
+    ShareReport,
+    ShowConflicts,
+    ShowPeers,
+    ShowRing,
+    ShowStatus,
+    ShowUsage,
+    StatusReport,
+    TokenReport,
+)
 from ringipam.core.allocator import Allocator
 from ringipam.core.disputes import Disputes
 from ringipam.core.durable import Conflict
@@ -21,9 +46,10 @@ from ringipam.core.resolutions import Resolutions
 from ringipam.core.settings import name_of
 from ringipam.core.state import State
 from ringipam.core.usage import Usage
-from ringipam.lease import STATIC, is_device, time_text
+from ringipam.lease import STATIC, is_device
 from ringipam.messages import Health, Member, Standing
-from ringipam.verbs import Show
+
+S = TypeVar("S", bound=ShareReport)
 
 
 class Views(Part):
@@ -51,52 +77,51 @@ class Views(Part):
         self._disputes = disputes
         self._resolutions = resolutions
         self._replication = replication
-        self._planner = planner
-        self._usage = usage
         self._features = features
+        self._views: dict[type[Verb], Callable[[], Answer]] = {
+            ShowStatus: self.status,
+            ShowRing: self.ring,
+            ShowPeers: self.peers,
+            ShowConflicts: self.in_doubt,
+            ShowPlan: planner.show,
+            ShowUsage: usage.show,
+        }
 
     def verbs(self) -> Verbs:
-        return {Show: self._show}
+        return dict.fromkeys(self._views, self._show)
 
-    def _show(self, request: int, what: Show) -> None:
-        shown = {
-            Show.STATUS: self.status,
-            Show.RING: self.ring,
-            Show.PEERS: self.peers,
-            Show.CONFLICTS: self.in_doubt,
-            Show.PLAN: self._planner.show,
-            Show.USAGE: self._usage.show,
-            Show.MACHINES: lambda: next(one for one in self._features if type(one).__name__ == "Machines").show(),
-            Show.GROUPS: lambda: next(one for one in self._features if type(one).__name__ == "GroupReports").show(),
-        }
-        self.effects.reply(request, shown[what]())
+    def _show(self, request: int, verb: Verb) -> None:
+        self.effects.reply(request, self._views[type(verb)]())
 
-    def status(self) -> dict[str, object]:
+    def status(self) -> StatusReport:
         obstacle = self._obstacles.of_default()
         state, reason = self._state(obstacle)
-        ranges = [self._figures(one, self.members.me) for one in self.ranges.all]
-        return {
-            "peer": _name(self.me),
-            "ranges": ranges,
-            **self._totals(ranges, "owned", "free", "range_free"),
-            "subnet": " ".join(dict.fromkeys(str(source.subnet) for source in self.ranges.default)),
-            "cluster": self.possession.cluster or None,
-            "state": state,
-            "reason": reason,
-            "serving": not obstacle,
-            "leases": len(self.leases) + self._devices(),
-            "routes": self.settings.routes,
-            "copies": {"wanted": self.settings.copies, "hosts": list(map(name_of, self._replication.holders))},
-            "peers": self._health(),
-            "pending": self._allocator.describe_requests(),
-            "warnings": [
+        ranges = list(map(self._own_share, self.ranges.all))
+        counted = self._of_default(ranges)
+        return StatusReport(
+            peer=NameReport(*_name(self.me)),
+            ranges=ranges,
+            owned=sum(one.owned for one in counted),
+            free=sum(one.free for one in counted),
+            range_free=sum(one.range_free for one in counted),
+            subnet=" ".join(dict.fromkeys(str(source.subnet) for source in self.ranges.default)),
+            cluster=self.possession.cluster or None,
+            state=state,
+            reason=reason,
+            serving=not obstacle,
+            leases=len(self.leases) + self._devices(),
+            routes=self.settings.routes,
+            copies=CopiesReport(self.settings.copies, list(map(name_of, self._replication.holders))),
+            peers=self._health(),
+            pending=convert(self._allocator.describe_requests(), list[PendingReport]),
+            warnings=[
                 *self.effects.warnings.values(),
                 *self._links.refusals(alone=True).values(),
                 *self._doubts(),
                 *self.shared.warnings(),
                 *(text for part in self._features for text in part.warnings()),
             ],
-        }
+        )
 
     def _devices(self) -> int:
         """How many addresses were claimed here for devices."""
@@ -104,24 +129,19 @@ class Views(Part):
         found = (lease for span in pools for lease in self.register.held_within(*span))
         return sum(is_device(lease) and lease.host == self.settings.name for lease in found)
 
-    def _figures(self, one: Cidr, member: Member) -> dict[str, object]:
-        """How many addresses of a range a host has; for this host also how many are free on all reachable hosts."""
-        if member.peer == self.me:
-            return {
-                "range": str(one),
-                "owned": sum(owned.size for owned in self.possession.possessed(*one.range)),
-                "free": dict(self.use.available())[one.start],
-                "range_free": self.use.free_of(one),
-            }
+    def _own_share(self, one: Cidr) -> RangeReport:
+        owned = sum(owned.size for owned in self.possession.possessed(*one.range))
+        return RangeReport(str(one), owned, dict(self.use.available())[one.start], self.use.free_of(one))
+
+    def _share(self, one: Cidr, member: Member) -> ShareReport:
         owned = self.possession.ring.owners(*one.range).get(member.peer, 0)
-        return {"range": str(one), "owned": owned, "free": dict(member.free).get(one.start, 0)}
+        return ShareReport(str(one), owned, dict(member.free).get(one.start, 0))
 
-    def _totals(self, ranges: list[dict[str, Any]], *keys: str) -> dict[str, int]:
-        """Sums over the default ranges only, as an IPv6 range would hide a full IPv4 range."""
-        chosen = [shown for one, shown in zip(self.ranges.all, ranges, strict=True) if self._is_default(one)]
-        return {key: sum(shown[key] for shown in chosen) for key in keys}
+    def _of_default(self, shares: list[S]) -> list[S]:
+        """Sums count the default ranges only, as an IPv6 range would hide a full IPv4 range."""
+        return [share for one, share in zip(self.ranges.all, shares, strict=True) if self._is_default(one)]
 
-    def _state(self, obstacle: str) -> tuple[str, str | None]:
+    def _state(self, obstacle: str) -> tuple[NodeState, str | None]:
         """The state of this host and its reason."""
         if self.members.me.standing is Standing.LEFT:
             return "left", self.history.fenced
@@ -209,99 +229,85 @@ class Views(Part):
         """Whether an address comes from this range if the caller names no subnet."""
         return any(one.range.intersect(source.subnet.range) for source in self.ranges.default)
 
-    def _health(self) -> dict[str, int]:
+    def _health(self) -> HealthReport:
         states = [m.health for m in self.members.all() if m.peer != self.me and not m.standing.gone]
-        return {health.name.lower(): states.count(health) for health in Health}
+        return HealthReport(*map(states.count, (Health.ALIVE, Health.SUSPECT, Health.DEAD)))
 
-    def ring(self) -> dict[str, object]:
+    def ring(self) -> RingReport:
         """The ring. It is the same on all hosts when gossip has converged."""
         segments = self.possession.ring.segments() if self.possession.cluster else ()
-        return {
-            "ranges": list(map(str, self.ranges.all)),
-            "cluster": self.possession.cluster or None,
-            "tokens": [
-                {
-                    "first": address_text(start),
-                    "last": address_text(end - 1),
-                    "size": end - start,
-                    "owner": claim.owner,
-                    "epoch": claim.epoch,
-                    "version": claim.version,
-                    "writer": claim.writer,
-                }
-                for start, end, claim in segments
-                if claim.owner or self.ranges.of(start) is not None  # outside of the ranges nobody owns anything
-            ],
-        }
+        tokens = [
+            TokenReport(
+                address_text(start),
+                address_text(end - 1),
+                end - start,
+                claim.owner,
+                claim.epoch,
+                claim.version,
+                claim.writer,
+            )
+            for start, end, claim in segments
+            if claim.owner or self.ranges.of(start) is not None  # outside of the ranges nobody owns anything
+        ]
+        return RingReport(list(map(str, self.ranges.all)), self.possession.cluster or None, tokens)
 
-    def peers(self) -> dict[str, object]:
+    def peers(self) -> PeersReport:
         shown = []
         newcomers = [self._links.member(peer) for peer in self._links.without_ring() if peer not in self.members]
         for member in sorted([*self.members.all(), *newcomers]):
             if member.peer == self.me or (member.standing.gone and not member.address):
                 continue
             linked = self._links.link_to(member.peer) is not None
-            ranges = [self._figures(one, member) for one in self.ranges.all]
+            ranges = [self._share(one, member) for one in self.ranges.all]
+            counted = self._of_default(ranges)
             silent_s = 0 if member.health is Health.ALIVE else self.members.unreachable_s(member.peer, self.effects.now)
             shown.append(
-                {
-                    **_name(member.peer),
-                    "address": member.address,
-                    "state": _state_of(member),
-                    **self._totals(ranges, "owned", "free"),
-                    "ranges": ranges,
-                    "last_seen_s": silent_s,
-                    "linked": linked,
-                    "protocol": self._links.protocol(member.peer) if linked else None,
-                    "ignored": self._links.ignored(member.peer) if linked else 0,
-                }
+                PeerReport(
+                    *_name(member.peer),
+                    address=member.address,
+                    state=_state_of(member),
+                    owned=sum(one.owned for one in counted),
+                    free=sum(one.free for one in counted),
+                    ranges=ranges,
+                    last_seen_s=silent_s,
+                    linked=linked,
+                    protocol=self._links.protocol(member.peer) if linked else None,
+                    ignored=self._links.ignored(member.peer) if linked else 0,
+                )
             )
-        return {"peers": shown}
+        return PeersReport(shown)
 
-    def in_doubt(self) -> dict[str, object]:
-        shown: list[dict[str, object]] = [
-            {
-                "first": address_text(conflict.start),
-                "last": address_text(conflict.end - 1),
-                "peers": list(conflict.peers),
-                "leases": [lease.as_json() for lease in self.use.held(conflict.start, conflict.end)],
-                "since": time_text(self.effects.date(conflict.since_ms)),
-                "advice": self._advice(conflict),
-            }
-            for conflict in sorted((*self.possession.conflicts.values(), *self._disputes.carried()))
+    def in_doubt(self) -> ConflictsReport:
+        shown = [
+            ConflictReport.of(
+                Range(one.start, one.end),
+                self.use.held(one.start, one.end),
+                self.effects.date(one.since_ms),
+                self._advice(one),
+                one.peers,
+            )
+            for one in sorted((*self.possession.conflicts.values(), *self._disputes.carried()))
         ]
-        shown += [one for part in self._features for one in part.conflicts()]
+        shown += (one for part in self._features for one in part.conflicts())
         shown += self._own_addresses()
-        return {"conflicts": shown + [self._stranger(at) for at in self.strangers.taken if self.use.stranger(at)]}
+        return ConflictsReport(shown + [self._stranger(at) for at in self.strangers.taken if self.use.stranger(at)])
 
-    def _own_addresses(self) -> Iterator[dict[str, object]]:
+    def _own_addresses(self) -> Iterator[ConflictReport]:
         """The addresses that were leased here, and that another host has got by itself since."""
         for address, need in self.strangers.needed.items():
             lease = self.leases.at(address) or self.leases.block_over(address)
             is_known = lease is None or lease.class_ == STATIC or lease.foreign
             if need.use == OWN and lease is not None and not is_known:
-                yield {
-                    "first": address_text(address),
-                    "last": address_text(address),
-                    "peers": [],
-                    "leases": [lease.as_json()],
-                    "since": time_text(lease.since),
-                    "used_by": str(need),
-                    "advice": f"{need.host} has the address of {lease.id} itself: give one of them another address",
-                }
+                advice = f"{need.host} has the address of {lease.id} itself: give one of them another address"
+                yield ConflictReport.of(Range(address, address + 1), [lease], lease.since, advice, used_by=str(need))
 
-    def _stranger(self, address: int) -> dict[str, object]:
+    def _stranger(self, address: int) -> ConflictReport:
         since = self.effects.date(self.strangers.taken[address].since_ms)
-        return {
-            "first": address_text(address),
-            "last": address_text(address),
-            "peers": [],
-            "leases": [],
-            "since": time_text(since),
-            "used_by": self.use.stranger(address),
-            "advice": "addresses that something uses without a lease are issued to nobody. If an answer is wrong, run"
-            " `ringipam conflicts resolve ADDRESS`",
-        }
+        advice = (
+            "addresses that something uses without a lease are issued to nobody. If an answer is wrong, run"
+            " `ringipam conflicts resolve ADDRESS`"
+        )
+        return ConflictReport.of(Range(address, address + 1), [], since, advice, used_by=self.use.stranger(address))
 
     def _advice(self, conflict: Conflict) -> str:
         waits_for = self._resolutions.waits_for(conflict.start, conflict.end)
@@ -334,5 +340,5 @@ def _state_of(member: Member) -> str:
     return (member.health if member.standing is Standing.MEMBER else member.standing).name.lower()
 
 
-def _name(peer: str) -> dict[str, object]:
-    return {"name": name_of(peer), "uid": peer.rpartition(".")[2]}
+def _name(peer: str) -> tuple[str, str]:
+    return name_of(peer), peer.rpartition(".")[2]

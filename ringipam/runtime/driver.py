@@ -33,9 +33,9 @@ from ringipam.runtime.disk import Disk
 from ringipam.runtime.past import PastLeases
 from ringipam.runtime.ratelimit import Log as LogTo
 from ringipam.runtime.transport import Transport
-from ringipam.verbs import AllLeased, Answer, FoundRoutes, Leased, LeaseList, Verb
+from ringipam.verbs import Answer, Verb
 
-Outcome = Leased | AllLeased | LeaseList | FoundRoutes | dict[str, object] | None
+Outcome = Answer
 """An answer that is not an error."""
 
 logger = logging.getLogger("ringipam")

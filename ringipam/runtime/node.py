@@ -6,12 +6,13 @@ import logging
 from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import asynccontextmanager, suppress
 from itertools import count
-from typing import TypeVar
+from typing import Any
 
 import trio
 
-from ringipam import features
-from ringipam.calls import Call
+from ringipam.api.host import Farewell
+from ringipam.api.request import Answer, Verb
+from ringipam.api.views import History, StatusReport
 from ringipam.config import Config, format_endpoint
 from ringipam.core.durable import Stored
 from ringipam.core.peer import Peer
@@ -22,7 +23,7 @@ from ringipam.legacy import DualStack
 from ringipam.runtime.clock import Clock
 from ringipam.runtime.credentials import Credentials
 from ringipam.runtime.disk import Disk, open_disk
-from ringipam.runtime.driver import Driver, Outcome
+from ringipam.runtime.driver import Driver
 from ringipam.runtime.environment import Environment
 from ringipam.runtime.hostroutes import overlaps
 from ringipam.runtime.identity import initial_changes, settings
@@ -31,9 +32,6 @@ from ringipam.runtime.ratelimit import Log, RateLimitedLog
 from ringipam.runtime.readonly import ReadOnlyView, is_shown
 from ringipam.runtime.transport import Transport, bound_to, open_listeners
 from ringipam.store.history import history
-from ringipam.verbs import Farewell, History, Question
-
-T = TypeVar("T")
 
 RETRY_S_MIN = 0.5
 RETRY_S_MAX = 5.0
@@ -132,10 +130,10 @@ class Node(DualStack):
         """`HOST:PORT`, with the actual port if the configured port is 0."""
         return format_endpoint(*bound_to(self._listeners[0]))
 
-    async def perform(self, call: Call[T]) -> T:
-        return call.result(await self.ask(call.verb()))
+    async def perform(self, kind: type[Verb], /, **arguments: Any) -> Any:
+        return kind.result(await kind.operation.parse(arguments).send(self.ask))
 
-    async def ask(self, verb: Question) -> Outcome:
+    async def ask(self, verb: Verb) -> Answer:
         """Return the answer once it is durable. Raises RingIpamError if the answer is an error."""
         if isinstance(verb, History):  # works even if the disk is full
             return await self._environment.in_thread(history, self.config.data_dir, verb.address)
@@ -148,8 +146,8 @@ class Node(DualStack):
                     raise
                 await replaced.wait()  # nothing of the request was kept, so it can be repeated
                 continue
-            if isinstance(answer, dict) and isinstance(warnings := answer.get("warnings"), list):
-                warnings += [text for notice in self.warning_sources for text in notice()]
+            if isinstance(answer, StatusReport):
+                answer.warnings += self.warnings
             return await self.answered(verb, answer)
         raise NotReadyError("this node is shutting down")
 

@@ -4,20 +4,20 @@ from __future__ import annotations
 
 import trio
 
-from ringipam import features
+from ringipam.api.leases import Leases
+from ringipam.api.request import Answer, Verb
+from ringipam.api.views import HealthReport, ShowConflicts, ShowRing, ShowStatus, StatusReport
 from ringipam.core.durable import Stored
 from ringipam.core.events import Asked, Reply
 from ringipam.core.peer import Peer
 from ringipam.core.rng import Rng
 from ringipam.core.settings import Settings
 from ringipam.errors import RingIpamError, StoreError
-from ringipam.runtime.driver import Outcome
-from ringipam.verbs import Leases, Show, Verb
 
 
 def is_shown(verb: Verb) -> bool:
     """Return whether the database has the answer. It has no health of peers, and no leases of other hosts."""
-    return verb in (Show.STATUS, Show.RING, Show.CONFLICTS) or (isinstance(verb, Leases) and not verb.cluster)
+    return isinstance(verb, ShowStatus | ShowRing | ShowConflicts) or (isinstance(verb, Leases) and not verb.cluster)
 
 
 class ReadOnlyView:
@@ -31,28 +31,21 @@ class ReadOnlyView:
         self._now = now
         self._readable = readable
 
-    async def ask(self, verb: Verb) -> Outcome:
+    async def ask(self, verb: Verb) -> Answer:
         """Return the answer as of the last successful commit.
 
         Raises StoreError for requests that need the disk or other hosts.
         """
         await trio.lowlevel.checkpoint()
-        if not is_shown(verb) or not (self._readable or verb is Show.STATUS):
+        if not is_shown(verb) or not (self._readable or isinstance(verb, ShowStatus)):
             raise StoreError(self.failure.message)
         effects = self._peer.step(Asked(0, verb), self._now)
         answer = next(effect.answer for effect in effects if isinstance(effect, Reply))
         if isinstance(answer, RingIpamError):
             raise answer
-        if verb is Show.STATUS:
-            assert isinstance(answer, dict)
-            warnings = answer["warnings"]
-            assert isinstance(warnings, list)
+        if isinstance(answer, StatusReport):
             if not self._readable:
-                warnings.append("the database cannot be read, so this host's leases and ranges are not shown")
-            answer |= {
-                "state": "refusing",
-                "reason": self.failure.message,
-                "serving": False,
-                "peers": {"alive": 0, "suspect": 0, "dead": 0},  # there are no connections
-            }
+                answer.warnings.append("the database cannot be read, so this host's leases and ranges are not shown")
+            answer.state, answer.reason, answer.serving = "refusing", self.failure.message, False
+            answer.peers = HealthReport(0, 0, 0)  # there are no connections
         return answer

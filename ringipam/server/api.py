@@ -12,12 +12,14 @@ from typing import Any
 
 import trio
 
+from ringipam.api.cluster import Prime
+from ringipam.api.request import Report, as_json
+from ringipam.api.views import ShowStatus, ShowUsage
 from ringipam.errors import RequestError, RingIpamError
 from ringipam.server import openapi, v1, weave
 from ringipam.server.http import Request, Response
 from ringipam.server.metrics import CONTENT_TYPE, Metrics
-from ringipam.server.routes import Arguments, Asker, NoRouteError, Route, Router
-from ringipam.verbs import Prime, Show
+from ringipam.server.routes import Arguments, Asker, NoRouteError, Respond, Route, Router
 
 READY_S = 2.0
 """The time limit of /readyz. A node that has not answered by then is not ready."""
@@ -27,13 +29,18 @@ PRIME_MS = 500
 _log = logging.getLogger(__name__)
 
 
+class ReadyReport(Report):
+    state: str
+    reason: str | None
+
+
 class Api:
     """The API with all its routes. `handle` never raises an error."""
 
     def __init__(self, asker: Asker, version: str, more: Sequence[Route] = ()) -> None:
         self._asker = asker
         self._metrics = Metrics()
-        self.routes = (*v1.ROUTES, *weave.ROUTES, *self._own_routes(), *more)
+        self.routes = (*v1.routes(), *weave.ROUTES, *self._own_routes(), *more)
         self._router = Router(self.routes)
         self._document = v1.json_response(HTTPStatus.OK, openapi.document(self.routes, version))
 
@@ -66,34 +73,20 @@ class Api:
             return route.refuse(broken), broken.code
 
     def _own_routes(self) -> tuple[Route, ...]:
+        def get(path: str, name: str, about: str, respond: Respond, answers: dict[int, type | str]) -> Route:
+            return Route("GET", path, name, about, respond, v1.refusal, answers, "read")
+
+        ready = "Whether an allocation would succeed now."
         return (
-            Route("GET", "/healthz", "health", "The process is running.", _alive, v1.refusal, {200: "text/plain"}),
-            Route(
-                "GET",
-                "/readyz",
-                "health",
-                "Whether an allocation would succeed now.",
-                _ready,
-                v1.refusal,
-                {200: "Ready", 503: "Ready"},
-            ),
-            Route(
-                "GET", "/metrics", "metrics", "Metrics for Prometheus.", self._scrape, v1.refusal, {200: "text/plain"}
-            ),
-            Route(
-                "GET",
-                "/v1/openapi.json",
-                "openapi",
-                "This document.",
-                self._describe,
-                v1.refusal,
-                {200: "application/json"},
-            ),
+            get("/healthz", "health", "The process is running.", _alive, {200: "text/plain"}),
+            get("/readyz", "health", ready, _ready, {200: ReadyReport, 503: ReadyReport}),
+            get("/metrics", "metrics", "Metrics for Prometheus.", self._scrape, {200: "text/plain"}),
+            get("/v1/openapi.json", "openapi", "This document.", self._describe, {200: "application/json"}),
         )
 
     async def _scrape(self, asker: Asker, arguments: Arguments) -> Response:
-        status: Any = await asker.ask(Show.STATUS)
-        usage: Any = await asker.ask(Show.USAGE)
+        status: Any = await asker.ask(ShowStatus())
+        usage = as_json(await asker.ask(ShowUsage()))
         return Response(HTTPStatus.OK, self._metrics.render(status, usage), CONTENT_TYPE)
 
     async def _describe(self, asker: Asker, arguments: Arguments) -> Response:
@@ -108,17 +101,17 @@ async def _ready(asker: Asker, arguments: Arguments) -> Response:
     """Answer 200 if an allocation would succeed now. If there is no ring, start to form one."""
     try:
         with trio.fail_after(READY_S):
-            status: Any = await asker.ask(Show.STATUS)
+            status: Any = await asker.ask(ShowStatus())
             if status["cluster"] is None and not status["serving"]:
                 with suppress(RingIpamError):
                     await asker.ask(Prime(PRIME_MS))
-                status = await asker.ask(Show.STATUS)
+                status = await asker.ask(ShowStatus())
     except trio.TooSlowError:  # answers wait for earlier commits (S15)
         status = {"serving": False, "state": "slow", "reason": f"the disk has not answered for {READY_S:.0f} s"}
     except RingIpamError as error:
         status = {"serving": False, "state": error.code, "reason": error.message}
     code = HTTPStatus.OK if status["serving"] else HTTPStatus.SERVICE_UNAVAILABLE
-    return v1.json_response(code, {"state": status["state"], "reason": status["reason"]})
+    return v1.json_response(code, ReadyReport(status["state"], status["reason"]))
 
 
 def _refuse_path(path: str, status: int, code: str, message: str) -> Response:

@@ -8,11 +8,14 @@ from typing import Any
 from msgspec import convert
 
 from ringipam.address import Cidr, parse_cidr
+from ringipam.api.cluster import ShowPlan
+from ringipam.api.leases import LeaseList, Leases, Release
+from ringipam.api.request import as_json
+from ringipam.api.views import ShowStatus
 from ringipam.errors import NotFoundError, NotReadyError
 from ringipam.lease import Lease
 from ringipam.plan import Plan, Pool
 from ringipam.server.routes import Asker
-from ringipam.verbs import LeaseList, Leases, Release, Show
 
 
 async def leases_of(asker: Asker, holder: str | None = None) -> tuple[Lease, ...]:
@@ -33,13 +36,13 @@ async def release(asker: Asker, holder: str, number: str) -> bool:
 
 async def planned_pools(asker: Asker) -> Mapping[str, Pool]:
     """Return the pools of the address plan by name."""
-    answer: Any = await asker.ask(Show.PLAN)
+    answer = as_json(await asker.ask(ShowPlan()))
     return convert(answer["plan"], Plan).pool
 
 
 async def ranges(asker: Asker) -> tuple[Cidr, ...]:
     """Return the cluster's ranges; () on a host that does not know them yet."""
-    status: Any = await asker.ask(Show.STATUS)
+    status: Any = await asker.ask(ShowStatus())
     return tuple(parse_cidr(shown["range"]) for shown in status["ranges"])
 
 
@@ -50,7 +53,7 @@ def subnets_in(status: Mapping[str, Any]) -> tuple[Cidr, ...]:
 
 async def default_subnets(asker: Asker) -> tuple[Cidr, ...]:
     """Return the default subnets of a node. Raises NotReadyError if it does not know them yet."""
-    status: Any = await asker.ask(Show.STATUS)
+    status: Any = await asker.ask(ShowStatus())
     if not status["subnet"]:
         raise NotReadyError("this host has not joined a ring yet, and knows no ranges")
     return subnets_in(status)

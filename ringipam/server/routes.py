@@ -5,19 +5,20 @@ from __future__ import annotations
 import re
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass
-from typing import Any, Protocol
+from typing import Protocol
 from urllib.parse import unquote
 
-from ringipam.calls import Call
+from msgspec import Struct
+
+from ringipam.api.request import Answer, Permission, Verb, in_path
 from ringipam.errors import RequestError, RingIpamError
 from ringipam.server.http import Response
-from ringipam.verbs import Answer, Question
 
 
 class Asker(Protocol):
     """A node, as seen by the HTTP API."""
 
-    async def ask(self, verb: Question) -> Answer:
+    async def ask(self, verb: Verb) -> Answer:
         """Return the answer once it is stored. Raises RingIpamError. Cancelling the call cancels the request (S18)."""
         ...
 
@@ -48,9 +49,11 @@ class Route:
     respond: Respond
     refuse: Callable[[RingIpamError], Response]
     """Formats an error as a response."""
-    answers: Mapping[int, str]
-    """The status codes of success, each with the name of its schema in the OpenAPI document, or a media type."""
-    call: type[Call[Any]] | None = None
+    answers: Mapping[int, type | str]
+    """The status codes of success, each with the type of its answer or a media type."""
+    permission: Permission = "admin"
+    """Who may send it. Nothing enforces that yet."""
+    form: type[Struct] | None = None
     """Declares the fields of the request. If it is None, there are only those in the path."""
     raw: bool = False
     """Whether the body and the errors have their own format."""
@@ -91,8 +94,7 @@ class Router:
             if (match := shape.fullmatch(path)) is None:
                 continue
             if (route := routes.get(method)) is not None:
-                names = re.findall(r"{(\w+)}", route.path)
-                return route, dict(zip(names, map(_decode, match.groups()), strict=True))
+                return route, dict(zip(in_path(route.path), map(_decode, match.groups()), strict=True))
             allowed |= routes.keys()
         raise NoRouteError(", ".join(sorted(allowed)))
 

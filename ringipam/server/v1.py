@@ -1,25 +1,23 @@
-"""The JSON API, version 1. Its routes are the requests that ringipam.calls declares."""
+"""The JSON API, version 1. Its routes follow from the requests that are served (ringipam.api.request)."""
 
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Mapping
-from dataclasses import replace
 from functools import cache
 from http import HTTPStatus
-from typing import Any, TypeVar, cast
+from typing import Any
 from urllib.parse import parse_qsl
 
-from msgspec import DecodeError, ValidationError, convert, json
-from msgspec.structs import fields
+from msgspec import DecodeError, Struct, ValidationError, convert, json
+from msgspec.structs import asdict, fields
 
-from ringipam.calls import Call, LeaseOverview
+from ringipam.api.leases import AllLeased, Leased, LeaseList, Leases
+from ringipam.api.request import OPERATIONS, Operation, Verb, as_json
+from ringipam.api.views import View
 from ringipam.errors import RequestError, RingIpamError
-from ringipam.legacy import CALLS
+from ringipam.legacy import of_family
 from ringipam.server.http import Response
 from ringipam.server.routes import Arguments, Asker, Route
-from ringipam.verbs import AllLeased, Answer, Leased, LeaseList, Leases
-
-C = TypeVar("C", bound=Call[Any])
 
 STATUS_OF_ERROR = {
     "bad_request": HTTPStatus.BAD_REQUEST,
@@ -50,18 +48,18 @@ def error_response(status: int, code: str, message: str, details: Mapping[str, o
     return json_response(status, {"error": {**(details or {}), "code": code, "message": message}})
 
 
-def read_call(kind: type[C], arguments: Arguments) -> C:
-    """Decode a request from its path, query and body. Raises RequestError."""
+def _read(form: type[Struct], arguments: Arguments) -> Struct:
+    """Decode the arguments of a request from its path, query and body. Raises RequestError."""
     texts = arguments.path
     if arguments.query:
         texts = {**texts, **_read_query(arguments.query)}
     try:
         if not texts:
-            return cast("C", json.decode(arguments.body or b"{}", type=kind))
-        types = _types(kind)
+            return json.decode(arguments.body or b"{}", type=form)
+        types = _types(form)
         values = {name: convert(text, types.get(name, str), strict=False) for name, text in texts.items()}
         body = json.decode(arguments.body, type=dict[str, Any]) if arguments.body else {}
-        return cast("C", convert({**body, **values}, kind))
+        return convert({**body, **values}, form)
     except ValidationError as error:
         raise invalid(error) from None
     except (DecodeError, RecursionError, UnicodeDecodeError):
@@ -86,51 +84,50 @@ def _read_query(query: str) -> dict[str, str]:
 
 
 @cache
-def _types(kind: type[Call[Any]]) -> dict[str, Any]:
-    return {field.encode_name: field.type for field in fields(kind)}
+def _types(form: type[Struct]) -> dict[str, Any]:
+    return {field.encode_name: field.type for field in fields(form)}
 
 
-def _response(answer: Answer, *, of_cluster: bool) -> Response:
+def _response(request: Verb, answer: object) -> Response:
     match answer:
         case Leased(lease, new, unreached):
             shown = lease.as_json() | ({"unreached": unreached} if unreached else {})
             return json_response(HTTPStatus.CREATED if new else HTTPStatus.OK, shown)
         case AllLeased(leased):
             status = HTTPStatus.CREATED if any(one.new for one in leased) else HTTPStatus.OK
-            return json_response(status, {"leases": [one.lease.as_json() for one in leased]})
-        case LeaseList() if of_cluster:
-            return json_response(HTTPStatus.OK, answer.as_json())
+            return json_response(status, {"leases": [lease.as_json() for lease in answer.leases]})
+        case LeaseList() if isinstance(request, Leases) and request.cluster:
+            shown = answer.as_json()
         case LeaseList(leases):
-            return json_response(HTTPStatus.OK, {"leases": [lease.as_json() for lease in leases]})
+            shown = {"leases": [lease.as_json() for lease in leases]}
         case _:
-            return json_response(HTTPStatus.OK, answer or {})
+            shown = of_family(as_json(answer) or {}, request.family if isinstance(request, View) else None)
+    return json_response(HTTPStatus.OK, shown)
 
 
-def _route(kind: type[Call[Any]]) -> Route:
+def _route(operation: Operation, path: str, show: Callable[[], Awaitable[object]] | None = None) -> Route:
+    form, name = operation.form(path), operation.name
+
     async def respond(asker: Asker, arguments: Arguments) -> Response:
-        call = read_call(kind, arguments)
-        verb = call.verb()
-        answer = await asker.ask(verb)
-        if isinstance(answer, dict) or isinstance(call, LeaseOverview):
-            return json_response(HTTPStatus.OK, call.result(answer))
-        return _response(answer, of_cluster=isinstance(verb, Leases) and verb.cluster)
+        request = operation.parse(asdict(_read(form, arguments)))
+        return _response(request, await (show() if show else request.send(asker.ask)))
 
-    method, path = kind.http.split()
-    answers: dict[int, str] = {HTTPStatus.OK: kind.answers}
-    if kind.name in ("allocate", "claim"):
-        answers[HTTPStatus.CREATED] = kind.answers
-    about = (kind.__doc__ or "").partition("\n")[0]
-    return Route(method, path, kind.name, about, respond, refusal, answers, kind)
+    codes = (HTTPStatus.OK, HTTPStatus.CREATED) if name in ("allocate", "claim") else (HTTPStatus.OK,)
+    answers = dict.fromkeys(map(int, codes), operation.answer)
+    about = (operation.kind.__doc__ or "").partition("\n")[0]
+    return Route(operation.method, path, name, about, respond, refusal, answers, operation.permission, form)
 
 
-def daemon_view(kind: type[Call[Any]], show: Callable[[], Awaitable[Mapping[str, object]]]) -> Route:
-    """Return the operation of the API that shows what only a daemon knows, not a node."""
-
-    async def respond(_: Asker, arguments: Arguments) -> Response:
-        read_call(kind, arguments)
-        return json_response(HTTPStatus.OK, await show())
-
-    return replace(_route(kind), respond=respond)
+def daemon_view(kind: type[Verb], show: Callable[[], Awaitable[object]]) -> Route:
+    """Return the route that shows what only a daemon knows, not a node."""
+    return _route(kind.operation, kind.operation.paths[0], show)
 
 
-ROUTES = tuple(map(_route, CALLS))
+@cache
+def _routes(operation: Operation) -> list[Route]:
+    return [_route(operation, path) for path in operation.paths]
+
+
+def routes() -> list[Route]:
+    """Return the routes of all requests that a node answers, including those of the features that were loaded."""
+    return [route for operation in OPERATIONS if not operation.daemon for route in _routes(operation)]

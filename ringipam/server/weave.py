@@ -9,6 +9,10 @@ from http import HTTPStatus
 from typing import Any
 
 from ringipam.address import Cidr, address_text, parse_address, parse_interface, parse_subnet
+from ringipam.api.cluster import Prime, RemovePeers
+from ringipam.api.leases import Allocate, ClaimAddress, Leased, Release
+from ringipam.api.request import Permission, as_json
+from ringipam.api.views import ShowStatus
 from ringipam.config import TIMEOUT_S, TIMEOUT_S_MAX
 from ringipam.core.finder import ANONYMOUS
 from ringipam.errors import NotFoundError, RequestError, RequestTimeoutError, RingIpamError
@@ -16,7 +20,6 @@ from ringipam.lease import BLOCK, EXPOSED, Lease, check_former_holder, check_id,
 from ringipam.server.http import TEXT, Response
 from ringipam.server.questions import default_subnet, leases_of
 from ringipam.server.routes import Arguments, Asker, Respond, Route
-from ringipam.verbs import Allocate, ClaimAddress, Leased, Prime, Release, RemovePeers, Show
 
 TIMEOUT_MS = round(TIMEOUT_S * 1000)
 STATUS = """\
@@ -112,8 +115,7 @@ async def _remove(asker: Asker, arguments: Arguments) -> Response:
         answer = await asker.ask(RemovePeers((peer,), TIMEOUT_MS, off=True))
     except NotFoundError:
         return text_response(HTTPStatus.OK, f"0 IPs taken over from {peer}\n")
-    assert isinstance(answer, dict)
-    return text_response(HTTPStatus.OK, f"{answer['taken']} IPs taken over from {peer}\n")
+    return text_response(HTTPStatus.OK, f"{as_json(answer)['taken']} IPs taken over from {peer}\n")
 
 
 async def _ring(asker: Asker, arguments: Arguments) -> Response:
@@ -127,7 +129,7 @@ async def _ring(asker: Asker, arguments: Arguments) -> Response:
 
 async def _status(asker: Asker, arguments: Arguments) -> Response:
     """Return the part of Weave's status that concerns the address manager."""
-    status: Any = await asker.ask(Show.STATUS)
+    status: Any = await asker.ask(ShowStatus())
     condition = f"{status['state']} ({status['reason']})" if status["reason"] else status["state"]
     managed = " ".join(shown["range"] for shown in status["ranges"])
     return text_response(HTTPStatus.OK, STATUS.format(condition=condition, managed=managed, **status))
@@ -153,11 +155,12 @@ def _inside(subnet: Cidr, leases: Iterable[Lease]) -> list[Lease]:
 
 
 def _route(method: str, path: str, verb: str, about: str, respond: Respond, answers: dict[int, str]) -> Route:
-    return Route(method, path, verb, f"weave: {about}", respond, refusal, answers)
+    return Route(method, path, verb, f"weave: {about}", respond, refusal, answers, _PERMISSIONS.get(verb, "allocate"))
 
 
 _PLAIN = {200: "text/plain"}
 _EMPTY = {204: ""}
+_PERMISSIONS: dict[str, Permission] = {"lookup": "read", "status": "read", "remove": "admin"}
 
 
 ROUTES = (

@@ -13,7 +13,7 @@ from calling import IPRANGE, SUBNET, Host, Netns, conf, open_host
 from calling import Answer as Said
 
 from ringipam.errors import StoreError
-from ringipam.verbs import AllocateAll, Answer, Leases, Release, Show, Verb
+from ringipam.verbs import AllocateAll, Answer, Leases, Release, ShowPlan, ShowStatus, Verb
 
 TWO = {"ranges": [[{"subnet": "10.1.2.0/24"}], [{"subnet": "10.1.3.0/24"}]]}
 BOTH = (IPRANGE, "fd00::/48")
@@ -607,7 +607,7 @@ class Saying:
 
     async def ask(self, verb: Verb) -> Answer:
         answer = await self._node.ask(verb)
-        return {**answer, **self._status} if verb is Show.STATUS and isinstance(answer, dict) else answer
+        return {**answer, **self._status} if verb == ShowStatus() and isinstance(answer, dict) else answer
 
 
 NOTHING_YET = [{"range": IPRANGE, "owned": 0, "free": 0, "range_free": 0}]
@@ -690,7 +690,7 @@ async def test_all_addresses_of_an_add_are_asked_for_at_once(tmp_path: Path) -> 
         cni.plugin._asker = Listening()
         assert (await cni("ADD", conf(ipam=DUAL), args="IP=fd00::b")).done
 
-    [verb] = [verb for verb in asked if not isinstance(verb, Leases | Show)]
+    [verb] = [verb for verb in asked if not isinstance(verb, Leases | ShowStatus | ShowPlan)]
     assert isinstance(verb, AllocateAll)
     assert len(verb.requests) == 2
 

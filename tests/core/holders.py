@@ -6,7 +6,7 @@ from typing import Any
 
 from ringipam.lease import Lease
 from ringipam.plan import Group, Plan
-from ringipam.verbs import Allocate, Answer, Apply, ClaimAddress, KeepGroups, Leased, Show, Verb
+from ringipam.verbs import Allocate, Answer, Apply, ClaimAddress, KeepGroups, Leased, ShowConflicts, Verb
 from sim.cluster import Request, World
 from sim.virtual import Kernels
 
@@ -62,5 +62,5 @@ def allocate_all(world: World, *hosts: str) -> dict[str, str]:
 
 def in_doubt(world: World, host: str) -> list[str]:
     """The first address of each conflict that a host shows."""
-    found: Any = answer(world, host, Show.CONFLICTS)
+    found: Any = answer(world, host, ShowConflicts())
     return [conflict["first"] for conflict in found["conflicts"]]

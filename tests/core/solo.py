@@ -7,6 +7,7 @@ from dataclasses import replace
 
 from ringipam import features
 from ringipam.address import parse_address, parse_cidr
+from ringipam.api.request import as_json
 from ringipam.config import parse_init
 from ringipam.core.durable import Stored
 from ringipam.core.events import (
@@ -115,7 +116,7 @@ class Solo:
                 case Send(link, Envelope(target=target, body=body)):
                     sent.append((target or self._greeted[link], body))
                 case Reply(request, answer):
-                    self.answers[request] = answer
+                    self.answers[request] = as_json(answer)  # as a client sees it
                 case Dial(address):
                     self.dialled.append(address)
                 case _:

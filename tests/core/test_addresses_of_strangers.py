@@ -32,7 +32,8 @@ from ringipam.verbs import (
     RecordLease,
     Release,
     Resolve,
-    Show,
+    ShowConflicts,
+    ShowStatus,
     Verb,
 )
 
@@ -188,7 +189,7 @@ def test_a_host_that_gets_the_address_of_a_container_by_itself_is_shown_as_a_con
     said = '{"its own address":"10.0.0.1"}'
     solo.receive(B, Members((), (), (DocumentVersion(f"needs/{B}", 1, B, said),)))
 
-    (shown,) = solo.answer(Show.CONFLICTS)["conflicts"]  # type: ignore[index, call-overload]
+    (shown,) = solo.answer(ShowConflicts())["conflicts"]  # type: ignore[index, call-overload]
 
     assert shown["first"] == "10.0.0.1"
     assert name_of(B) in shown["advice"]
@@ -256,14 +257,14 @@ def test_an_address_that_a_stranger_gave_up_is_tried_again() -> None:
 
 def test_conflicts_shows_who_answered_and_an_operator_can_accept_it() -> None:
     network = Network(Solo(), "10.0.0.1")
-    (shown,) = network.solo.answer(Show.CONFLICTS)["conflicts"]  # type: ignore[index, call-overload]
+    (shown,) = network.solo.answer(ShowConflicts())["conflicts"]  # type: ignore[index, call-overload]
     assert shown["first"] == "10.0.0.1"
     assert shown["used_by"] == PRINTER
 
     assert isinstance(network.solo.answer(Resolve(ip("10.0.0.1"), ip("10.0.0.1") + 1)), dict)
 
     assert allocate(network) == "10.0.0.1"
-    assert network.solo.answer(Show.CONFLICTS) == {"conflicts": []}
+    assert network.solo.answer(ShowConflicts()) == {"conflicts": []}
 
 
 def is_up(network: Network) -> bool:
@@ -346,7 +347,7 @@ def test_a_container_that_answers_is_no_stranger() -> None:
 
     network.look({address: "02:42:00:00:00:01 on br0"})
 
-    assert network.solo.answer(Show.CONFLICTS) == {"conflicts": []}
+    assert network.solo.answer(ShowConflicts()) == {"conflicts": []}
     network.answer(Release("c1"))
     again = network.answer(ClaimAddress("c1", address, 24, 5_000, class_="container", is_new=True))
     assert isinstance(again, Leased)
@@ -431,7 +432,7 @@ def test_a_range_that_is_full_of_strangers_says_so() -> None:
 
     assert isinstance(refused, NoSpaceError)
     assert "ringipam conflicts" in refused.message
-    status: Any = network.solo.answer(Show.STATUS)
+    status: Any = network.solo.answer(ShowStatus())
     assert status["ranges"][0]["free"] == 0
 
 

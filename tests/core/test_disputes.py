@@ -26,7 +26,7 @@ from ringipam.messages import (
     SpaceRequest,
     Standing,
 )
-from ringipam.verbs import Allocate, Answer, Leased, Resolve, Show
+from ringipam.verbs import Allocate, Answer, Leased, Resolve, ShowRing
 
 
 def told(solo: Solo) -> list[Dispute]:
@@ -273,11 +273,11 @@ def test_taking_over_takes_what_is_in_doubt_and_nothing_in_between() -> None:
 
 def test_s23_a_fenced_peer_takes_nothing_over() -> None:
     solo, lease = removed_while_alive()
-    before = solo.answer(Show.RING)
+    before = solo.answer(ShowRing())
 
     assert isinstance(resolve(solo, str(lease.address), take=True), FencedError)
 
-    assert solo.answer(Show.RING) == before
+    assert solo.answer(ShowRing()) == before
     assert [entry["leases"] for entry in conflicts(solo)] == [[lease.as_json()]]
 
 

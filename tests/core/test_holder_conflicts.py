@@ -25,7 +25,7 @@ from ringipam.verbs import (
     Release,
     RemovePeers,
     Resolve,
-    Show,
+    ShowConflicts,
     Verb,
 )
 from sim.cluster import World
@@ -231,9 +231,9 @@ def test_a_removal_does_not_end_the_wait_for_a_host_that_has_reported_a_lease_si
         world.restart("h1")
         world.run_for(5_000)
 
-    assert "h2 was removed while it was running" in str(answer(world, "h1", Show.CONFLICTS))
+    assert "h2 was removed while it was running" in str(answer(world, "h1", ShowConflicts()))
     assert not is_issued_after_resolve(world, address, *OTHERS)
-    assert f"remove-peer {world.hosts['h2'].settings.peer} --off` again" in str(answer(world, "h1", Show.CONFLICTS))
+    assert f"remove-peer {world.hosts['h2'].settings.peer} --off` again" in str(answer(world, "h1", ShowConflicts()))
 
 
 def test_the_wait_for_a_removed_host_ends_when_it_is_switched_off_and_removed_again() -> None:

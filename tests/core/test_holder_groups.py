@@ -23,7 +23,8 @@ from ringipam.verbs import (
     MoveGroup,
     RecordLease,
     RemovePeers,
-    Show,
+    ShowGroups,
+    ShowStatus,
 )
 from sim.cluster import World
 
@@ -190,14 +191,14 @@ def test_a_group_without_a_mode_gets_a_majority_once_there_are_three_hosts(mode:
     for _ in range(350):
         world.run_for(100)
         assert [daemons.up(at) for at in addresses] == before, "no client notices"
-        shown: Any = answer(world, "h1", Show.GROUPS)
+        shown: Any = answer(world, "h1", ShowGroups())
         assert shown["groups"][0]["mode"] == "available" or len(shown["voters"]) == 3
 
     assert mode_of(world) == (mode or "majority")
 
 
 def mode_of(world: World) -> str:
-    found: Any = answer(world, "h1", Show.GROUPS)
+    found: Any = answer(world, "h1", ShowGroups())
     return str(found["groups"][0]["mode"])
 
 
@@ -213,11 +214,11 @@ def test_status_names_the_host_that_may_still_bring_a_group_up_in_the_old_mode()
     world.run_for(20_000)
 
     assert daemons.up(WEB) == ["h1", "h3"]
-    assert "web can be up twice until h3 has confirmed" in str(answer(world, "h1", Show.STATUS))
+    assert "web can be up twice until h3 has confirmed" in str(answer(world, "h1", ShowStatus()))
     world.network.mend_all()
     world.run_for(20_000)
     assert daemons.up(WEB) == ["h1"]
-    assert "can be up twice" not in str(answer(world, "h1", Show.STATUS))
+    assert "can be up twice" not in str(answer(world, "h1", ShowStatus()))
 
 
 @pytest.mark.parametrize("mode", ["available", "majority"])

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from contextlib import suppress
 from typing import Any
 
@@ -10,7 +9,8 @@ import pytest
 from holders import allocate_all, answer, apply
 from test_holder_groups import WEB, ring_with_daemons
 
-from ringipam.calls import Call, Claim, NewLease, NewLeases, ReleaseAll
+from ringipam.api.leases import Allocate, AllocateAll, ClaimAddress, Release
+from ringipam.api.request import Verb
 from ringipam.errors import RequestError
 from ringipam.plan import Group
 from ringipam.verbs import Leased
@@ -18,21 +18,25 @@ from ringipam.verbs import Leased
 
 @pytest.mark.parametrize("holder", ["group:db", "gateway:10.0.0.0/24"])
 @pytest.mark.parametrize(
-    "call",
-    [NewLease, lambda holder: NewLeases(holder, ["10.0.0.0/24"]), lambda holder: Claim(holder, "10.0.0.9", "24")],
+    ("kind", "arguments"),
+    [
+        (Allocate, {}),
+        (AllocateAll, {"subnets": ["10.0.0.0/24"]}),
+        (ClaimAddress, {"address": "10.0.0.9", "len_": "24"}),
+    ],
     ids=["allocate", "allocate-several", "claim"],
 )
 def test_nobody_gets_an_address_under_an_id_that_ringipam_uses_itself(
-    holder: str, call: Callable[[str], Call[Any]]
+    holder: str, kind: type[Verb], arguments: dict[str, object]
 ) -> None:
     with pytest.raises(RequestError):
-        call(holder).verb()
+        kind.operation.parse({"id": holder, **arguments})
 
 
 def test_an_address_that_was_given_to_somebody_is_not_released_by_the_daemon() -> None:
     world, _ = ring_with_daemons(address_range="10.0.0.0/27")
     try:
-        wanted: Any = NewLease("group:db").verb()
+        wanted: Any = Allocate.operation.parse({"id": "group:db"})
         given = answer(world, "h1", wanted)
     except RequestError:
         return  # it is a reserved id
@@ -53,7 +57,7 @@ def test_the_address_of_a_group_that_is_up_cannot_be_released_by_hand() -> None:
     assert daemons.up(WEB) == ["h1"]
 
     with suppress(RequestError):
-        release: Any = ReleaseAll("group:web").verb()
+        release: Any = Release.operation.parse({"id": "group:web"})
         answer(world, "h1", release)
 
     assert "10.0.0.20" not in allocate_all(world, *world.hosts)

@@ -23,7 +23,8 @@ from ringipam.verbs import (
     Release,
     RemovePeers,
     Resolve,
-    Show,
+    ShowConflicts,
+    ShowStatus,
 )
 from sim.cluster import World
 
@@ -177,7 +178,7 @@ def test_of_two_hosts_with_one_name_none_is_taken_for_the_former_self_of_the_oth
         world.cut("h4", other)
     world.run_for(30_000)
 
-    status = str(answer(world, "h1", Show.STATUS))
+    status = str(answer(world, "h1", ShowStatus()))
     refused = str(answer(world, "h1", Release("user:bob")))
 
     assert "two hosts are called h2" in status
@@ -196,7 +197,7 @@ def test_a_host_whose_only_partner_has_its_name_is_not_told_to_remove_that() -> 
     world.cut("h1", "h2")
     world.run_for(30_000)
 
-    status = str(answer(world, "h1", Show.STATUS))
+    status = str(answer(world, "h1", ShowStatus()))
 
     assert "two hosts are called debian" in status
     assert "came back as" not in status
@@ -206,7 +207,7 @@ def test_a_host_whose_only_partner_has_its_name_is_not_told_to_remove_that() -> 
 def test_of_two_containers_with_one_address_the_one_that_is_not_restarted_keeps_it(keeps: str) -> None:
     """Follows the advice of `conflicts` after the data was lost."""
     world, (forgotten, _) = put_back_and_cut_off(clock_ms=0)
-    assert "forgotten" in str(answer(world, "h2", Show.CONFLICTS))
+    assert "forgotten" in str(answer(world, "h2", ShowConflicts()))
     moves = "new-1" if keeps == "forgotten" else "forgotten"
 
     answer(world, "h2", Release(moves))

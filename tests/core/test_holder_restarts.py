@@ -13,7 +13,7 @@ from test_replicas import world_of
 
 from ringipam.core.history import TRUST_MS
 from ringipam.messages import Recall
-from ringipam.verbs import Allocate, Leased, RemovePeers, Show
+from ringipam.verbs import Allocate, Leased, RemovePeers, ShowStatus
 from sim.cluster import World
 
 
@@ -83,7 +83,7 @@ def test_status_names_the_members_that_have_not_said_what_they_remember() -> Non
     world.restart("h1")
     world.run_for(20_000)
 
-    status = answer(world, "h1", Show.STATUS)
+    status = answer(world, "h1", ShowStatus())
 
     assert isinstance(status, dict)
     assert "h3" in str(status["reason"])

@@ -31,7 +31,10 @@ from ringipam.verbs import (
     Release,
     RemovePeers,
     Resolve,
-    Show,
+    ShowConflicts,
+    ShowMachines,
+    ShowPlan,
+    ShowStatus,
     Verb,
 )
 from sim.cluster import World
@@ -93,7 +96,7 @@ def test_an_address_that_somebody_has_in_the_ring_that_stays_is_a_conflict() -> 
 
     give_up(world)
 
-    shown = " ".join(str(answer(world, host, Show.CONFLICTS)) for host in world.hosts)
+    shown = " ".join(str(answer(world, host, ShowConflicts())) for host in world.hosts)
     assert ANN in shown
     assert "container" in shown
     assert str(other.lease) in str(answer(world, "h1", Leases("container"))), "its holder keeps it"
@@ -117,7 +120,7 @@ def test_what_the_other_ring_released_or_planned_changes_nothing() -> None:
 
     found = answer(world, "h6", Leases("user:bob"))
     assert str(bob.address) in str(found)
-    plan = str(answer(world, "h6", Show.PLAN))
+    plan = str(answer(world, "h6", ShowPlan()))
     assert "192.0.2.1/24" in plan
     assert "192.0.2.9/24" not in plan
 
@@ -270,7 +273,7 @@ def test_the_range_that_status_asks_for_gives_nobody_the_address_of_a_brought_us
     bob = leased(answer(world, "h4", Allocate("user:bob", extra, 10_000)))
     world.run_for(5_000)
     give_up(world, ["h5", "h6"])
-    assert "ringipam range add" in str(answer(world, "h5", Show.STATUS))
+    assert "ringipam range add" in str(answer(world, "h5", ShowStatus()))
 
     assert isinstance(answer(world, "h1", AddRange(extra, 10_000)), dict)
     container = leased(answer(world, "h1", Allocate("container", extra, 10_000)))
@@ -350,7 +353,7 @@ def test_a_new_machine_does_not_get_the_address_of_a_brought_one_with_its_name()
     brought = leased(answer(world, "h4", AddressMachine("m1", "metal", 8_000)))
     world.run_for(5_000)
     give_up(world)
-    assert answer(world, "h1", Show.MACHINES)["machines"] == [], "the name looks free"
+    assert answer(world, "h1", ShowMachines())["machines"] == [], "the name looks free"
 
     answer(world, "h1", PutMachine("m1", OTHER))
     new = answer(world, "h1", AddressMachine("m1", "metal", 8_000))

@@ -12,6 +12,7 @@ from dataclasses import replace
 import pytest
 import trio
 from holders import answer
+from ringipam.tickets import Ticket, new_ticket, read_record, read_ticket
 from test_replicas import leases_on, world_of
 from trio.testing import MockClock
 
@@ -29,7 +30,7 @@ from ringipam.lease import TICKET, Lease
 from ringipam.messages import DocumentVersion
 from ringipam.plan import Group, Plan, Pool
 from ringipam.server.questions import leases_of
-from ringipam.verbs import Allocate, Answer, Apply, ClaimAddress, Leased, LookAround, Question, Release, Verb
+from ringipam.verbs import Allocate, Answer, Apply, ClaimAddress, Leased, LookAround, Question, Release
 from sim.cluster import World
 
 CLONE_NEWNET = 0x40000000
@@ -48,7 +49,6 @@ class Node:
         self.fails = False
 
     async def ask(self, verb: Question) -> Answer:
-        assert isinstance(verb, Verb)
         if self.fails:
             raise StoreError("the disk is full")
         while (found := answer(self._world, self._host, verb)) is None:

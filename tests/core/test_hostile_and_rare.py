@@ -36,7 +36,7 @@ from ringipam.messages import (
     SpaceRequest,
     Terms,
 )
-from ringipam.verbs import Allocate, Connect, Forget, LeaseList, Leases, Prime, Release, Show
+from ringipam.verbs import Allocate, Connect, Forget, LeaseList, Leases, Prime, Release, ShowStatus
 
 B = "b.00000000bbbb"
 C = "c.00000000cccc"
@@ -44,7 +44,7 @@ HUGE = 1 << 62
 
 
 def warnings(solo: Solo) -> list[str]:
-    status = solo.answer(Show.STATUS)
+    status = solo.answer(ShowStatus())
     assert isinstance(status, dict)
     return status["warnings"]
 

@@ -37,7 +37,7 @@ from ringipam.verbs import (
     Release,
     RemovePeers,
     Resolve,
-    Show,
+    ShowConflicts,
     Why,
 )
 from sim.cluster import World
@@ -251,7 +251,7 @@ def test_who_takes_a_conflict_over_knows_the_leases_there() -> None:
     world.crash("h2")
     world.restart("h2")
     world.run_for(20_000)
-    assert BOB in str(answer(world, "h2", Show.CONFLICTS))
+    assert BOB in str(answer(world, "h2", ShowConflicts()))
 
     answer(world, "h2", Release("c1"))
     taken = answer(world, "h2", Resolve(lease.at, lease.at + 1, take=True))

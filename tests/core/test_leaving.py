@@ -27,7 +27,7 @@ from ringipam.messages import (
     Rumour,
     Standing,
 )
-from ringipam.verbs import Allocate, Leases, Leave, Prime, RemovePeers, Show
+from ringipam.verbs import Allocate, Leases, Leave, Prime, RemovePeers, ShowStatus
 from sim.cluster import World
 
 A = "a.00000000aaaa"
@@ -134,7 +134,7 @@ def test_s11_a_leaver_is_not_gone_before_its_heirs_have_its_ranges_durably_and_s
     error = solo.answers[number]
     assert isinstance(error, RequestTimeoutError)
     assert "it goes on: waiting for a (" in error.message
-    status = solo.answer(Show.STATUS)
+    status = solo.answer(ShowStatus())
     assert isinstance(status, dict)
     assert "leaving the ring" in str(status["reason"])
 

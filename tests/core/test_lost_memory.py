@@ -57,7 +57,8 @@ from ringipam.verbs import (
     Release,
     RemovePeers,
     Resolve,
-    Show,
+    ShowConflicts,
+    ShowStatus,
     Verb,
 )
 from sim.cluster import World
@@ -96,7 +97,7 @@ def commits(solo: Solo, count: int) -> None:
 
 
 def status(solo: Solo) -> dict[str, object]:
-    found = solo.answer(Show.STATUS)
+    found = solo.answer(ShowStatus())
     assert isinstance(found, dict)
     return found
 
@@ -640,7 +641,7 @@ def test_a_carried_lease_whose_address_somebody_uses_meanwhile_is_in_doubt() -> 
     solo.receive(B, Denied(asked[-1].number, Denial.IN_USE, "other", (), 16))
     solo.wait(2_000)
 
-    shown = solo.answer(Show.CONFLICTS)
+    shown = solo.answer(ShowConflicts())
     assert isinstance(shown, dict)
     assert [[lease["id"] for lease in entry["leases"]] for entry in shown["conflicts"]] == [["web"]]  # type: ignore[attr-defined]
 

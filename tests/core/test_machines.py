@@ -25,7 +25,7 @@ from ringipam.verbs import (
     RemoveMachine,
     RemovePeers,
     ServeDhcp,
-    Show,
+    ShowMachines,
 )
 from sim.dhcp import POOL, begin, run
 
@@ -92,7 +92,7 @@ def test_a_removed_machine_gives_all_its_addresses_back() -> None:
     assert solo.answer(RemoveMachine("m1")) is None
 
     assert all(solo.peer.register.at(address) is None for address in addresses)
-    found: Any = solo.answer(Show.MACHINES)
+    found: Any = solo.answer(ShowMachines())
     assert found["machines"] == []
     assert isinstance(solo.answer(RemoveMachine("m1")), NotFoundError)
 

@@ -10,7 +10,7 @@ from ringipam.core.durable import PutMember
 from ringipam.core.members import NOT_UPGRADED
 from ringipam.errors import RequestError
 from ringipam.messages import AskRemoval, DenyRemoval, Health, Member, Members, PromiseRemoval
-from ringipam.verbs import RemovePeers, Show
+from ringipam.verbs import RemovePeers, ShowStatus
 
 OTHER_RING = "x.0000000000ff"
 
@@ -76,7 +76,7 @@ def test_a_member_agrees_to_no_removal_before_it_has_heard_all_others(heard: boo
 def test_status_says_who_is_missing() -> None:
     solo = upgraded(A)
 
-    status = solo.answer(Show.STATUS)
+    status = solo.answer(ShowStatus())
 
     assert isinstance(status, dict)
     assert any(text.startswith("a has not been heard since this host was upgraded") for text in status["warnings"])

@@ -11,7 +11,7 @@ from ringipam.address import parse_cidr, parse_range
 from ringipam.config import Config
 from ringipam.errors import NotReadyError, OutOfRangeError, RequestError
 from ringipam.messages import AskRemoval
-from ringipam.verbs import AddRange, Allocate, Leased, Prime, Show
+from ringipam.verbs import AddRange, Allocate, Leased, Prime, ShowStatus
 from sim.cluster import World
 
 OTHER = "other.00000000bbbb"
@@ -36,7 +36,7 @@ def test_a_default_subnet_that_no_range_of_the_ring_has_is_named_and_the_other_r
     solo.settings = replace(solo.settings, ranges=(), subnet=parse_cidr("192.168.0.0/24"))
     solo.restart()
 
-    refused, status = solo.answer(Allocate("c1", None, 5_000)), solo.answer(Show.STATUS)
+    refused, status = solo.answer(Allocate("c1", None, 5_000)), solo.answer(ShowStatus())
 
     assert isinstance(refused, OutOfRangeError)
     assert refused.message == "--subnet 192.168.0.0/24 does not lie inside 10.0.0.0/24: restart this daemon without it"
@@ -51,7 +51,7 @@ def test_a_member_says_who_adds_a_range_and_speaks_of_no_removal() -> None:
     new = parse_cidr("10.1.0.0/24").range
     solo.receive(OTHER, AskRemoval(1, (), False, *new, (new,), b"", 0))
 
-    status = solo.answer(Show.STATUS)
+    status = solo.answer(ShowStatus())
 
     assert isinstance(status, dict)
     (warning,) = [text for text in status["warnings"] if OTHER in text]

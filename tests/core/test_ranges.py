@@ -25,7 +25,7 @@ from ringipam.verbs import (
     Rejoin,
     Release,
     RemovePeers,
-    Show,
+    ShowStatus,
     Verb,
 )
 from sim.cluster import Request, World
@@ -343,5 +343,5 @@ def test_a_new_range_has_no_more_free_addresses_than_it_has() -> None:
     ask(world, "h1", AddRange(parse_cidr("10.64.0.0/25"), 10_000), 500)
 
     for _ in range(20):
-        status: Any = ask(world, "h1", Show.STATUS, 100).answer
+        status: Any = ask(world, "h1", ShowStatus(), 100).answer
         assert status["ranges"][1]["range_free"] <= 126

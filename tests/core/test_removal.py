@@ -36,7 +36,7 @@ from ringipam.messages import (
     Rumour,
     Standing,
 )
-from ringipam.verbs import Allocate, Forget, Leased, Leases, RemovePeers, Show
+from ringipam.verbs import Allocate, Forget, Leased, Leases, RemovePeers, ShowPeers, ShowStatus
 
 A = "a.00000000aaaa"
 B = "b.00000000bbbb"
@@ -444,7 +444,7 @@ def test_a_host_that_is_gone_is_forgotten_by_the_views_and_by_nobody_else() -> N
     solo.answer(Forget("x"))
     solo.restart()
 
-    shown = solo.answer(Show.PEERS)
+    shown = solo.answer(ShowPeers())
     assert isinstance(shown, dict)
     assert "x" not in [peer["name"] for peer in shown["peers"]]
     assert solo.stored.members[X].standing is Standing.REMOVED
@@ -690,7 +690,7 @@ def test_s10_a_takeover_that_nobody_saw_comes_after_its_coordinator_was_removed_
     answered(solo, B)
     assert number in solo.answers
     gossip(solo, entry(HALF, A, A, 9, epoch=5), by=B)
-    status = solo.answer(Show.STATUS)
+    status = solo.answer(ShowStatus())
     assert isinstance(status, dict)
     assert any("gone and still owns" in warning for warning in status["warnings"])  # type: ignore[union-attr]
 
@@ -859,7 +859,7 @@ def test_s23_a_fenced_member_grants_and_issues_nothing_removes_nobody_and_goes_o
     assert isinstance(solo.answer(RemovePeers((X,), 5_000, off=True)), FencedError)
     assert solo.answer(Leases("web")) == before
     assert solo.peer.possessed() == []
-    status = solo.answer(Show.STATUS)
+    status = solo.answer(ShowStatus())
     assert isinstance(status, dict)
     assert (status["state"], "rejoin" in str(status["reason"])) == ("fenced", True)
 

@@ -29,7 +29,8 @@ from ringipam.verbs import (
     Rejoin,
     Release,
     RemovePeers,
-    Show,
+    ShowConflicts,
+    ShowStatus,
     Verb,
 )
 from sim.cluster import World
@@ -96,7 +97,7 @@ def test_two_other_hosts_know_each_lease_within_two_seconds() -> None:
     world.run_for(SOON_MS)
 
     assert list(copies_of(world, "h2").values()) == [{"a", "b"}] * 2
-    status = answer(world, "h2", Show.STATUS)
+    status = answer(world, "h2", ShowStatus())
     assert isinstance(status, dict)
     assert status["copies"] == {"wanted": 2, "hosts": list(copies_of(world, "h2"))}
 
@@ -298,7 +299,7 @@ def test_a_host_with_an_empty_disk_has_its_leases_again_and_nobody_else_gets_the
     assert {lease.address: lease.id for lease in host.disk.durable.leases.values()} == before
     again = allocate(world, "h2", ["c7"])
     assert before[again[0].address] == "c7"
-    conflicts = answer(world, "h2", Show.CONFLICTS)
+    conflicts = answer(world, "h2", ShowConflicts())
     assert conflicts == {"conflicts": []}
 
 
@@ -374,7 +375,7 @@ def test_a_host_with_an_old_disk_has_its_leases_again_and_nobody_else_gets_them(
     assert now.items() >= before.items()
     assert set(now.values()) == {*before.values(), "old"}
     assert not host.fenced
-    assert answer(world, "h2", Show.CONFLICTS) == {"conflicts": []}
+    assert answer(world, "h2", ShowConflicts()) == {"conflicts": []}
     [again] = allocate(world, "h2", ["c7"])
     assert before[again.address] == "c7"
 
@@ -401,7 +402,7 @@ def test_what_a_host_issued_on_an_old_disk_is_not_forgotten_when_the_loss_become
     world.run_for(20_000)
 
     assert "c1" in leases_on(world, "h2")
-    assert "user:eve" in str(answer(world, "h2", Show.CONFLICTS))
+    assert "user:eve" in str(answer(world, "h2", ShowConflicts()))
 
 
 def test_a_host_with_an_old_disk_does_not_change_the_copies_of_its_newer_leases() -> None:
@@ -467,7 +468,7 @@ def test_an_address_that_a_stale_copy_returned_after_a_partition_is_listed_as_a_
     world.run_for(15_000)
 
     for name in ("h2", other):
-        listed = answer(world, name, Show.CONFLICTS)
+        listed = answer(world, name, ShowConflicts())
         assert isinstance(listed, dict)
         assert [conflict["first"] for conflict in listed["conflicts"]] == [str(lease.address)]
 
@@ -505,7 +506,7 @@ def test_a_host_that_was_removed_by_mistake_owns_its_addresses_again_once_it_has
     world.run_for(15_000)
 
     assert allocate(world, "h2", [f"c{number}" for number in range(10)]) == before
-    assert [answer(world, host, Show.CONFLICTS) for host in world.hosts] == [{"conflicts": []}] * 4
+    assert [answer(world, host, ShowConflicts()) for host in world.hosts] == [{"conflicts": []}] * 4
 
 
 def test_a_host_that_may_send_no_copies_sleeps_until_it_may() -> None:
@@ -528,7 +529,7 @@ def test_status_counts_the_copies_that_were_stored_and_not_those_that_were_sent(
     world = world_of(2, checked=False)
 
     def copies() -> object:
-        status = answer(world, "h1", Show.STATUS)
+        status = answer(world, "h1", ShowStatus())
         assert isinstance(status, dict)
         return status["copies"]
 

@@ -39,7 +39,7 @@ from ringipam.messages import (
     SpaceRequest,
     Terms,
 )
-from ringipam.verbs import Allocate, Forget, Leased, LeaseList, Leases, Prime, Release, Show
+from ringipam.verbs import Allocate, Forget, Leased, LeaseList, Leases, Prime, Release, ShowStatus
 from sim.cluster import World
 
 B = "b.00000000bbbb"
@@ -177,7 +177,7 @@ def test_s5_a_ballot_on_other_terms_is_refused_and_shown() -> None:
     answers = solo.receive(B, Prepare(ballot, Terms("consensus", 1, (), RANGES)))
 
     assert answers == [Rejected(ballot, None, f"me was launched for {mine}, not {theirs}")]
-    status = solo.answer(Show.STATUS)
+    status = solo.answer(ShowStatus())
     assert isinstance(status, dict)
     assert status["warnings"] == [f"b holds an election of {theirs}, not {mine}"]
 
@@ -211,7 +211,7 @@ def test_a_host_that_may_have_lost_its_disk_joins_the_ring_that_calls_it_and_fou
     assert solo.receive(B, vote) == []
     solo.wait(4_900)
     assert [body for _, body in solo.sent if isinstance(body, Prepare | Promise)] == []
-    assert "older ring" in str(solo.answer(Show.STATUS))
+    assert "older ring" in str(solo.answer(ShowStatus()))
     assert not solo.peer.cluster
 
     solo.link(C, cluster="thering")
@@ -396,7 +396,7 @@ def test_s6_a_peer_of_a_foreign_ring_is_refused_and_its_adoption_is_durable_befo
     assert kinds[0] is Persist
     assert newcomer.stored.meta["cluster"] == "first"
     newcomer.link(C, cluster="second")
-    status = newcomer.answer(Show.STATUS)
+    status = newcomer.answer(ShowStatus())
     assert isinstance(status, dict)
     assert status["state"] == "refusing"
     assert "another ring" in str(status["reason"])

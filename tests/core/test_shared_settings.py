@@ -23,7 +23,7 @@ from ringipam.gossip.roster import POSITIONS
 from ringipam.messages import COUNTER_MAX, DocumentVersion, Envelope, Rumour
 from ringipam.messages import Members as MemberPage
 from ringipam.plan import DOCUMENT_LENGTH_MAX, Plan, Pool
-from ringipam.verbs import Apply, Show
+from ringipam.verbs import Apply, ShowPlan, ShowStatus
 from sim.cluster import World
 
 B = "b.00000000000b"
@@ -32,7 +32,7 @@ AGREED_MS = 10_000
 
 
 def plans(world: World) -> set[str]:
-    return {str(answer(world, name, Show.PLAN)) for name, host in world.hosts.items() if host.up}
+    return {str(answer(world, name, ShowPlan())) for name, host in world.hosts.items() if host.up}
 
 
 def changed(world: World, host: str, **pools: Pool) -> dict[str, object]:
@@ -42,7 +42,7 @@ def changed(world: World, host: str, **pools: Pool) -> dict[str, object]:
 
 
 def warnings(world: World, host: str) -> str:
-    status = answer(world, host, Show.STATUS)
+    status = answer(world, host, ShowStatus())
     assert isinstance(status, dict)
     return " ".join(map(str, status["warnings"]))  # type: ignore[call-overload]
 
@@ -195,7 +195,7 @@ def test_a_document_of_a_newer_release_is_kept_and_passed_on() -> None:
     solo.restart()
 
     assert {*solo.peer.shared.documents} == {VOTERS, "tenant/acme", "pool/x"}
-    assert solo.answer(Show.PLAN) != {}
+    assert solo.answer(ShowPlan()) != {}
     assert solo.allocate("next").at >= parse_address("10.0.0.1")
 
 

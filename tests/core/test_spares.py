@@ -12,7 +12,6 @@ from msgspec.structs import asdict, replace
 from solo import Solo, ip
 
 from ringipam.address import parse_address, parse_subnet
-from ringipam.calls import Claim, NewLease
 from ringipam.core.events import LeaseEnded
 from ringipam.core.spares import CONFIRM_S, RETRY_MS
 from ringipam.errors import NotFoundError, RequestError
@@ -204,9 +203,9 @@ def test_wrong_settings_are_refused(change: dict[str, Any], why: str) -> None:
 
 def test_nobody_else_can_take_the_id_of_a_spare_address() -> None:
     with pytest.raises(RequestError, match="are for spare addresses"):
-        NewLease("spare:public:1").verb()
+        Allocate.operation.parse({"id": "spare:public:1"})
     with pytest.raises(RequestError, match="are for spare addresses"):
-        Claim("spare:public:1", "10.0.0.9", "24").verb()
+        ClaimAddress.operation.parse({"id": "spare:public:1", "address": "10.0.0.9", "len_": "24"})
 
 
 def test_d8_a_reservation_that_is_not_confirmed_ends_and_the_next_one_waits() -> None:

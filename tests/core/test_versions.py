@@ -10,7 +10,7 @@ from solo import Solo
 from ringipam.core.events import Close, Effect, LinkUp, Log, NotUnderstood, Received, Send
 from ringipam.errors import PeerError
 from ringipam.messages import PROTOCOL_MAX, PROTOCOL_MIN, Hello, Refused
-from ringipam.verbs import Show
+from ringipam.verbs import ShowPeers, ShowStatus
 
 PEER = "h2.00000000bbbb"
 NEW = PROTOCOL_MAX + 1
@@ -32,7 +32,7 @@ def ring_of_one() -> Solo:
 
 def shown(solo: Solo) -> dict[str, object]:
     """The entry of the only other host in the output of `peers`."""
-    peers = solo.answer(Show.PEERS)
+    peers = solo.answer(ShowPeers())
     assert isinstance(peers, dict)
     assert isinstance(peers["peers"], list)
     [peer] = peers["peers"]
@@ -100,7 +100,7 @@ def test_hosts_with_no_protocol_in_common_are_told_which_of_them_to_upgrade(
     [said] = [effect.message for effect in effects if isinstance(effect, Send) and isinstance(effect.message, Refused)]
     assert f"upgrade ringipam on {older}, or put back on {newer}" in said.reason
     assert any(isinstance(effect, Close) for effect in effects)
-    status = solo.answer(Show.STATUS)
+    status = solo.answer(ShowStatus())
     assert isinstance(status, dict)
     assert status["state"] == "refusing"
     assert said.reason in str(status["reason"])
@@ -113,7 +113,7 @@ def test_the_other_side_of_a_refusal_shows_the_same_reason() -> None:
 
     solo.step(Received(1, Refused("upgrade ringipam on me")))
 
-    status = solo.answer(Show.STATUS)
+    status = solo.answer(ShowStatus())
     assert isinstance(status, dict)
     assert "h2" in str(status["reason"])
     assert "upgrade ringipam on me" in str(status["reason"])
@@ -123,7 +123,7 @@ def test_hosts_that_are_linked_and_have_no_ring_yet_are_shown() -> None:
     solo = Solo(init="consensus=3")
     solo.link(PEER, cluster="")
 
-    shown = solo.answer(Show.PEERS)
+    shown = solo.answer(ShowPeers())
 
     assert isinstance(shown, dict)
     assert [(peer["name"], peer["state"]) for peer in shown["peers"]] == [("h2", "alive")]

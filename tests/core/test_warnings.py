@@ -6,7 +6,7 @@ from solo import Solo
 
 from ringipam.core.events import DeadlinePassed, DialFailed, LinkDown, LinkUp, Log
 from ringipam.messages import Health, Member, Rumour
-from ringipam.verbs import Prime, Show
+from ringipam.verbs import Prime, ShowStatus
 
 B = "b.00000000bbbb"
 C = "c.00000000cccc"
@@ -14,7 +14,7 @@ AT = "host-b:6783"
 
 
 def status(solo: Solo) -> dict[str, object]:
-    found = solo.answer(Show.STATUS)
+    found = solo.answer(ShowStatus())
     assert isinstance(found, dict)
     return found
 

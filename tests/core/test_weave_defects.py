@@ -15,7 +15,7 @@ from ringipam.core.durable import DropLease, PutTokens
 from ringipam.errors import FencedError, RequestError
 from ringipam.messages import Grant, Health, Member, Rumour, SpaceRequest
 from ringipam.ring.intervals import Intervals
-from ringipam.verbs import Allocate, Leased, LeaseList, Leases, Prime, RemovePeers, Show
+from ringipam.verbs import Allocate, Leased, LeaseList, Leases, Prime, RemovePeers, ShowConflicts, ShowPeers, ShowStatus
 from sim.cluster import Request, World
 
 B = "b.00000000bbbb"
@@ -26,7 +26,7 @@ def segment(first: str, size: int, version: int, owner: str, writer: str) -> Seg
 
 
 def conflicts(solo: Solo) -> list[dict[str, object]]:
-    answer = solo.answer(Show.CONFLICTS)
+    answer = solo.answer(ShowConflicts())
     assert isinstance(answer, dict)
     found = answer["conflicts"]
     assert isinstance(found, list)
@@ -91,7 +91,7 @@ def test_d8_a_lease_outside_what_the_stored_ring_gives_us_is_reported_not_forgot
 
     solo.restart()
 
-    status = solo.answer(Show.STATUS)
+    status = solo.answer(ShowStatus())
     assert isinstance(status, dict)
     assert status["warnings"] == [
         "1 addresses that are leased here belong to other hosts. This host asks for them, and until then they are in"
@@ -123,7 +123,7 @@ def test_d9_figures_of_free_space_are_hints_and_never_a_reason_to_reject_a_peer(
     solo.receive(B, Rumour(1, (), (Member(B, "b:6783", 3, Health.ALIVE, ((ip("10.0.0.0"), 10**12),)),)))
     solo.receive(B, Rumour(2, (), (Member(B, "b:6783", 2, Health.ALIVE, ()),)))
 
-    peers = solo.answer(Show.PEERS)
+    peers = solo.answer(ShowPeers())
     assert isinstance(peers, dict)
     assert peers["peers"][0]["state"] == "alive"  # type: ignore[index]
     assert conflicts(solo) == []
@@ -183,7 +183,7 @@ def remove(world: World, at: str, *names: str, force: bool = False) -> Request:
 
 def in_doubt(world: World, name: str) -> set[str]:
     """All addresses in the output of `conflicts` on this host."""
-    request = world.ask(name, Show.CONFLICTS)
+    request = world.ask(name, ShowConflicts())
     world.run_for(100)
     assert isinstance(request.answer, dict)
     found: set[str] = set()

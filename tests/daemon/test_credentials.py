@@ -13,7 +13,7 @@ from pathlib import Path
 from process import Daemon
 
 from ringipam import Client
-from ringipam.calls import ListLeases
+from ringipam.api.leases import Leases
 
 OLD, NEW, FOREIGN = "the former password of all hosts", "the password that follows it", "quite another password"
 TOKEN, WRONG_TOKEN = "a-token-for-the-api-over-tcp", "a-token-that-somebody-guessed"
@@ -45,7 +45,7 @@ def linked(daemon: Daemon) -> bool:
     """Whether the only other host answers a request for its leases."""
     with Client(daemon.socket) as client:
         known = client.status()["peers"] != {"alive": 0, "suspect": 0, "dead": 0}
-        listed = client.perform(ListLeases(cluster=True))
+        listed = client.perform(Leases, cluster=True)
         return known and not (listed.unreachable or listed.copied)
 
 

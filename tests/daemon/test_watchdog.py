@@ -7,7 +7,6 @@ import sys
 from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
-from typing import TypeVar
 
 import pytest
 import trio
@@ -18,20 +17,18 @@ sys.path.insert(0, str(Path(__file__).parent.parent / "server"))
 from asking import FakeNode
 
 from ringipam import daemon
-from ringipam.calls import Call
+from ringipam.api.request import Verb
 from ringipam.errors import NotReadyError
 from ringipam.interface import Interface
 
 WATCHED_S = 60
 
-T = TypeVar("T")
-
 
 class Node(FakeNode, Interface):
     """A fake node with the methods of a real one."""
 
-    async def perform(self, call: Call[T]) -> T:
-        return call.result(await self.ask(call.verb()))
+    async def perform(self, kind: type[Verb], /, **arguments: object) -> object:
+        return kind.result(await self.ask(kind.operation.parse(arguments)))
 
 
 @pytest.fixture

@@ -153,8 +153,8 @@ def _request(
     route: Route, rng: random.Random, texts: tuple[str, ...], values: tuple[Any, ...], headers: tuple[str, ...]
 ) -> bytes:
     given = (
-        [field for field in msgspec.structs.fields(route.call) if f"{{{field.encode_name}}}" not in route.path]
-        if route.call
+        [field for field in msgspec.structs.fields(route.form) if f"{{{field.encode_name}}}" not in route.path]
+        if route.form
         else []
     )
     in_query = route.method in ("GET", "DELETE")

@@ -26,7 +26,7 @@ from ringipam.core.peer import Peer
 from ringipam.core.rng import Rng
 from ringipam.errors import PeerError
 from ringipam.messages import Introduced, Message
-from ringipam.verbs import Allocate, ClaimAddress, Leases, Show
+from ringipam.verbs import Allocate, ClaimAddress, Leases, ShowStatus
 
 STRANGER = "b.00000000bbbb"
 HONEST = "c.00000000cccc"
@@ -127,7 +127,7 @@ class Attacked:
         """Check that a refused message left no changes, which the next event would store. The runtime closes the
         link."""
         solo = self.solo
-        effects = solo.step(Asked(STATUS_REQUEST + self.refused, Show.STATUS))
+        effects = solo.step(Asked(STATUS_REQUEST + self.refused, ShowStatus()))
         assert not any(isinstance(effect, Persist) for effect in effects), "a refused message left changes behind"
         assert solo.peer.possessed() == before
         solo.step(LinkDown(solo._links[STRANGER], "closed"))

@@ -115,9 +115,9 @@ def test_a_refusal_that_changed_something(monkeypatch: Patch) -> None:
 
     routes = tuple(
         Route(r.method, r.path, r.verb, r.summary, allocate, r.refuse, r.answers) if r.verb == "prime" else r
-        for r in v1.ROUTES
+        for r in v1.routes()
     )
-    monkeypatch.setattr(v1, "ROUTES", routes)
+    monkeypatch.setattr(v1, "routes", lambda: routes)
 
     assert "changed something" in str(noticed(http_target, inputs))
 

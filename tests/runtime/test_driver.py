@@ -34,7 +34,7 @@ from ringipam.messages import Message, Refused
 from ringipam.runtime.clock import Clock
 from ringipam.runtime.driver import Driver
 from ringipam.runtime.past import PastLeases
-from ringipam.verbs import Show
+from ringipam.verbs import ShowStatus
 
 STATUS: dict[str, object] = {"state": "ready"}
 FACT = Persist((PutMeta("boots", "1"),))
@@ -117,7 +117,7 @@ class Caller:
     async def ask(self, driver: Driver) -> None:
         with self.scope:
             try:
-                self.answer = await driver.ask(Show.STATUS)
+                self.answer = await driver.ask(ShowStatus())
             except RingIpamError as error:
                 self.error = error
 
@@ -152,7 +152,7 @@ async def test_an_answer_that_changes_nothing_needs_no_disk() -> None:
     world = World()
     world.script.on_ask()
 
-    assert await world.driver.ask(Show.STATUS) == STATUS
+    assert await world.driver.ask(ShowStatus()) == STATUS
 
 
 async def test_an_answer_that_is_an_error_is_raised() -> None:
@@ -160,7 +160,7 @@ async def test_an_answer_that_is_an_error_is_raised() -> None:
     world.script.on_ask(answer=NoSpaceError("none left"))
 
     with pytest.raises(NoSpaceError, match="none left"):
-        await world.driver.ask(Show.STATUS)
+        await world.driver.ask(ShowStatus())
 
 
 async def test_all_who_ask_in_one_turn_share_a_commit() -> None:
@@ -195,7 +195,7 @@ async def test_a_lone_caller_has_its_commit_made_at_once_by_a_disk_that_is_quick
     world.script.on_ask(FACT, Send(1, Refused("after it")))
     world.quick = True
 
-    assert await world.driver.ask(Show.STATUS) == STATUS
+    assert await world.driver.ask(ShowStatus()) == STATUS
 
     assert (len(world.commits), world.carried) == (1, [("send", 1, Refused("after it"))])
 
@@ -276,7 +276,7 @@ async def test_a_caller_that_goes_away_undecided_withdraws_its_request() -> None
         caller.scope.cancel()
 
     assert caller.scope.cancelled_caught
-    assert world.script.seen == [Asked(1, Show.STATUS), Cancelled(1)]
+    assert world.script.seen == [Asked(1, ShowStatus()), Cancelled(1)]
 
 
 async def test_an_answer_on_its_way_through_the_disk_still_reaches_its_caller() -> None:
@@ -296,7 +296,7 @@ async def test_a_caller_cancelled_beforehand_asks_nothing() -> None:
 
     with trio.CancelScope() as scope:
         scope.cancel()
-        await world.driver.ask(Show.STATUS)
+        await world.driver.ask(ShowStatus())
 
     assert world.script.seen == []
 
@@ -325,7 +325,7 @@ async def test_a_commit_that_fails_at_once_ends_everything_behind_it_too() -> No
     world.quick, world.broken = True, StoreError("no space left on device")
 
     with pytest.raises(StoreError, match="no space left on device"):
-        await world.driver.ask(Show.STATUS)
+        await world.driver.ask(ShowStatus())
 
     assert world.carried == []
     assert world.driver.failure is world.broken
@@ -340,7 +340,7 @@ async def test_after_a_failed_commit_nothing_is_taken_in() -> None:
 
     world.driver.handle(Received(1, Refused("no")))
     with pytest.raises(StoreError, match="no space left on device"):
-        await world.driver.ask(Show.STATUS)
+        await world.driver.ask(ShowStatus())
 
     assert len(world.script.seen) == steps
 
@@ -486,7 +486,7 @@ async def test_under_steady_load_a_deadline_that_is_brought_forward_is_kept(auto
     async def call() -> None:
         with suppress(StoreError):
             while True:
-                await world.driver.ask(Show.STATUS)
+                await world.driver.ask(ShowStatus())
                 await trio.sleep(0.001)
 
     world.script.answers[DeadlinePassed] = wake

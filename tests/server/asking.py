@@ -38,7 +38,12 @@ from ringipam.verbs import (
     Release,
     RemovePeers,
     Resolve,
-    Show,
+    ShowConflicts,
+    ShowPeers,
+    ShowPlan,
+    ShowRing,
+    ShowStatus,
+    ShowUsage,
 )
 
 SINCE = datetime(2026, 11, 21, 9, tzinfo=UTC)
@@ -97,10 +102,10 @@ class FakeNode:
                 return LeaseList(tuple(found), ("host9",) if verb.cluster else (), copied)
             case History(address):
                 return {"address": address_text(address), "history": [HISTORY_LINE]}
-            case Show.STATUS:
+            case ShowStatus():
                 return self._status()
-            case Show():
-                return VIEWS[verb]
+            case ShowUsage() | ShowPlan() | ShowRing() | ShowPeers() | ShowConflicts():
+                return VIEWS[type(verb)]
             case Prime() | Connect() | Forget():
                 return None
             case Leave():
@@ -227,10 +232,10 @@ USAGE = {
     "full_in_hours": 5.0,
     "hosts": [{"host": "host1", "reachable": True, "leased": 30, "resting": 2, "free": 20}],
 }
-VIEWS: dict[Show, dict[str, object]] = {
-    Show.USAGE: {"usage": [USAGE]},
-    Show.PLAN: {"plan": {"pool": {"pods": {"cidr": "10.32.0.0/16"}}}, "version": "1f"},
-    Show.RING: {
+VIEWS: dict[type, dict[str, object]] = {
+    ShowUsage: {"usage": [USAGE]},
+    ShowPlan: {"plan": {"pool": {"pods": {"cidr": "10.32.0.0/16"}}}, "version": "1f"},
+    ShowRing: {
         "ranges": ["10.32.0.0/12", "fd00:32::/64"],
         "cluster": "6f1c",
         "tokens": [
@@ -245,7 +250,7 @@ VIEWS: dict[Show, dict[str, object]] = {
             }
         ],
     },
-    Show.PEERS: {
+    ShowPeers: {
         "peers": [
             {
                 "name": "host2",
@@ -265,7 +270,7 @@ VIEWS: dict[Show, dict[str, object]] = {
             }
         ]
     },
-    Show.CONFLICTS: {
+    ShowConflicts: {
         "conflicts": [
             {
                 "first": "10.32.0.9",

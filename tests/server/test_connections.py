@@ -15,7 +15,7 @@ from ringipam.server.connection import CONNECTIONS_MAX, IDLE_S, SEND_S, Endpoint
 from ringipam.server.http import TEXT, Request, Response
 from ringipam.server.listener import tcp_listener, unix_listener
 from ringipam.server.surface import serve_api
-from ringipam.verbs import Show
+from ringipam.verbs import ShowStatus
 
 POST = b"POST /ip/%b HTTP/1.1\r\nHost: localhost\r\n\r\n"
 
@@ -63,7 +63,7 @@ async def test_a_client_that_hangs_up_withdraws_its_request(http: Speaker, book:
     await stream.aclose()
     await trio.testing.wait_all_tasks_blocked()
 
-    assert book.withdrawn == [Show.STATUS], "it was looking for the default subnet"
+    assert book.withdrawn == [ShowStatus()], "it was looking for the default subnet"
     assert not book.leases
 
 

@@ -17,6 +17,8 @@ def problems(schema: dict[str, Any], schemas: dict[str, Any], value: Any, at: st
     """Return where `value` does not match `schema`. Supports only what these schemas use."""
     if "$ref" in schema:
         return problems(schemas[schema["$ref"].rpartition("/")[2]], schemas, value, at)
+    if "anyOf" in schema:
+        return min((problems(one, schemas, value, at) for one in schema["anyOf"]), key=len)
     types = schema.get("type", [])
     types = [types] if isinstance(types, str) else types
     python = {"string": str, "integer": int, "number": (int, float), "boolean": bool, "object": dict, "array": list}
@@ -54,8 +56,7 @@ async def test_every_reference_leads_somewhere_and_every_name_is_unique(document
     references = set(re.findall(r"#/components/schemas/(\w+)", str(document)))
     operations = [operation for methods in document["paths"].values() for operation in methods.values()]
 
-    only_daemons = {"Routes", "Addresses"}
-    assert references == set(document["components"]["schemas"]) - only_daemons
+    assert references == set(document["components"]["schemas"])
     assert len({operation["operationId"] for operation in operations}) == len(operations)
     for path, methods in document["paths"].items():
         for operation in methods.values():

@@ -10,6 +10,7 @@ from speaking import Speaker
 
 from ringipam import errors
 from ringipam.address import parse_address, parse_cidr
+from ringipam.api.views import View
 from ringipam.errors import RingIpamError
 from ringipam.verbs import (
     AddRange,
@@ -25,7 +26,10 @@ from ringipam.verbs import (
     Release,
     RemovePeers,
     Resolve,
-    Show,
+    ShowConflicts,
+    ShowPeers,
+    ShowRing,
+    ShowStatus,
 )
 
 FOUR = parse_address("10.32.0.4")
@@ -391,10 +395,10 @@ async def test_no_host_is_removed_unless_the_caller_says_that_it_is_off(http: Sp
     assert book.asked == [RemovePeers(("host2",), 30_000, force=True)]
 
 
-@pytest.mark.parametrize("what", [Show.STATUS, Show.RING, Show.PEERS, Show.CONFLICTS])
-async def test_a_view_refuses_an_unknown_query(http: Speaker, book: FakeNode, what: Show) -> None:
-    assert (await http("GET", f"/v1/{what.value}")).status == 200
-    answer = await http("GET", f"/v1/{what.value}?range=6")
+@pytest.mark.parametrize("what", [ShowStatus(), ShowRing(), ShowPeers(), ShowConflicts()])
+async def test_a_view_refuses_an_unknown_query(http: Speaker, book: FakeNode, what: View[Any]) -> None:
+    assert (await http("GET", f"/v1/{what.operation.name}")).status == 200
+    answer = await http("GET", f"/v1/{what.operation.name}?range=6")
 
     assert (answer.status, answer.error) == (400, "bad_request")
     assert book.asked == [what]

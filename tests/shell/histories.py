@@ -26,7 +26,22 @@ from ringipam.errors import NoSpaceError
 from ringipam.messages import Hello
 from ringipam.runtime import link
 from ringipam.runtime.identity import OLDER_RING_MS
-from ringipam.verbs import Allocate, ClaimAddress, Leased, Leases, Release, Show, Verb
+from ringipam.verbs import (
+    Allocate,
+    ClaimAddress,
+    Leased,
+    Leases,
+    Release,
+    ShowConflicts,
+    ShowGroups,
+    ShowMachines,
+    ShowPeers,
+    ShowPlan,
+    ShowRing,
+    ShowStatus,
+    ShowUsage,
+    Verb,
+)
 
 ADDRESS_RANGES = ("10.0.0.0/27", "10.0.0.0/26", "10.0.0.0/22", "fd00::/64")
 FOUNDING_S = OLDER_RING_MS / 1000
@@ -136,7 +151,17 @@ class History:
             return ClaimAddress(f"c{self._ids}", address, address_range.prefix_len, timeout_ms)
         if drawn < 960:
             return Leases(rng.pick((None, known)))
-        return rng.pick((Leases(cluster=True), *Show))
+        views = (
+            ShowStatus(),
+            ShowRing(),
+            ShowPeers(),
+            ShowConflicts(),
+            ShowPlan(),
+            ShowUsage(),
+            ShowMachines(),
+            ShowGroups(),
+        )
+        return rng.pick((Leases(cluster=True), *views))
 
     def _subnet(self) -> Cidr | None:
         """In half of the cases a small subnet, which fills up so that hosts must ask others for space."""

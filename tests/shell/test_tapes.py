@@ -34,6 +34,7 @@ from tapes import (
 from trio.testing import MockClock, wait_all_tasks_blocked
 
 import sim.host
+from ringipam.api.request import as_json
 from ringipam.core.durable import Change, Stored
 from ringipam.core.events import Asked, Cancelled, Close, Dial, Reply, Send
 from ringipam.errors import PeerError, RingIpamError, StoreError
@@ -314,4 +315,4 @@ def plain(entry: Entry) -> object:
 
 
 def comparable(answer: Answer) -> object:
-    return (type(answer), answer.message, answer.details) if isinstance(answer, RingIpamError) else answer
+    return (type(answer), answer.message, answer.details) if isinstance(answer, RingIpamError) else as_json(answer)

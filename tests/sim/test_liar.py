@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from ringipam.ring.intervals import Intervals
-from ringipam.verbs import Allocate, Leased, RemovePeers, Show
+from ringipam.verbs import Allocate, Leased, RemovePeers, ShowConflicts
 from sim.checkers import Checker
 from sim.checkers.leases import NoAddressLeasedTwice
 from sim.checkers.possession import NoAddressPossessedTwice
@@ -82,7 +82,7 @@ def test_after_a_liar_was_found_out_and_removed_everything_goes_on(kind: str) ->
 def test_who_lied_about_others_ranges_is_named() -> None:
     world, liar, _ = lied_to("others' ranges", seed=9)
 
-    shown = [world.ask(name, Show.CONFLICTS) for name in world.hosts if name != "liar"]
+    shown = [world.ask(name, ShowConflicts()) for name in world.hosts if name != "liar"]
     world.run_for(100)
 
     advice = str([request.answer for request in shown])

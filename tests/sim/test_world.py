@@ -8,7 +8,7 @@ from ringipam.core.durable import PutMeta
 from ringipam.core.rng import Rng
 from ringipam.errors import NoSpaceError, RequestTimeoutError
 from ringipam.messages import Grant, Introduced
-from ringipam.verbs import Allocate, Leased, Rejoin, Show
+from ringipam.verbs import Allocate, Leased, Rejoin, ShowPeers
 from sim.cluster import Request, World
 from sim.disk import Disk
 from sim.loop import Loop
@@ -133,7 +133,7 @@ def test_a_caller_leaves_only_while_nothing_is_decided() -> None:
 
 def linked(world: World, host: str) -> set[str]:
     """The hosts to which `host` has a link."""
-    shown = world.ask(host, Show.PEERS).answer
+    shown = world.ask(host, ShowPeers()).answer
     assert isinstance(shown, dict)
     peers = shown["peers"]
     assert isinstance(peers, list)

@@ -1,1 +1,3 @@
 """Routes to the containers of other hosts (docs/routes.md)."""
+
+COMMANDS = ("routes",)

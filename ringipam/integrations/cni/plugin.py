@@ -71,7 +71,7 @@ from ringipam.server.connection import caller_process, came_over_tcp
 from ringipam.server.http import Response
 from ringipam.server.questions import default_subnets, leases_of, planned_pools, release, subnets_in
 from ringipam.server.routes import Arguments, Asker
-from ringipam.verbs import AllLeased, Allocate, AllocateAll, CheckGateway, ClaimAddress, Leased, Show, Source
+from ringipam.verbs import AllLeased, Allocate, AllocateAll, CheckGateway, ClaimAddress, Leased, ShowStatus, Source
 
 ADD_MS = 10_000
 """Timeout for space from other hosts. Runtimes give a plugin a minute or more."""
@@ -399,7 +399,7 @@ class Plugin:
     async def _status_of_node(self) -> dict[str, Any]:
         try:
             with trio.fail_after(STATUS_S):
-                status = await self._asker.ask(Show.STATUS)
+                status = await self._asker.ask(ShowStatus())
         except trio.TooSlowError:  # the answer waits for earlier commits
             raise CniError(UNAVAILABLE, f"the disk has not answered for {STATUS_S:.0f} s") from None
         except RingIpamError as error:

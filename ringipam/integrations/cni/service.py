@@ -27,7 +27,7 @@ def route(plugin: Plugin) -> Route:
     about = (
         "A call of the CNI plugin: the CNI_* variables, each followed by a zero byte, then a zero byte and the input."
     )
-    return Route("POST", PATH, "cni", about, plugin.respond, refuse, {200: "application/json"}, raw=True)
+    return Route("POST", PATH, "cni", about, plugin.respond, refuse, {200: "application/json"}, "allocate", raw=True)
 
 
 @asynccontextmanager

@@ -28,7 +28,7 @@ from ringipam.lease import Lease
 from ringipam.server.questions import leases_of, release
 from ringipam.server.routes import Asker
 from ringipam.store.files import replace_file
-from ringipam.verbs import Show
+from ringipam.verbs import ShowStatus
 
 DRIVER = "ringipam"
 """The name of this driver in Docker's networks, unless the plugin's socket has another name."""
@@ -174,7 +174,7 @@ class Reconciler:
         """
         if _role(gateway) == GATEWAY or "#" in gateway.labels.get(POOL, ""):  # no other host uses a block
             return True
-        status: Any = await self._asker.ask(Show.STATUS)
+        status: Any = await self._asker.ask(ShowStatus())
         return not any(status["peers"].values())
 
     # ── claiming ─────────────────────────────────────────────────────────────────────────────────

@@ -2,49 +2,61 @@
 
 from __future__ import annotations
 
-import argparse
+from argparse import Namespace
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
-from ringipam import calls
-from ringipam.cli.arguments import Commands, add_command, add_json, add_socket, client
-from ringipam.cli.output import count_text, print_json, print_table
+from ringipam.cli.arguments import (
+    DAEMON,
+    Commands,
+    add_command,
+    client,
+    flag,
+)
+from ringipam.cli.output import (
+    count_text,
+    print_answer,
+    print_json,
+    print_rows,
+    print_table,
+)
 from ringipam.errors import DaemonUnreachableError, RequestError
+from ringipam.features.routes.requests import ShowRoutes
 
 if TYPE_CHECKING:
     from ringipam import Client
     from ringipam.features.routes.reach import Tested
 
 
-def add_commands(commands: Commands[argparse.ArgumentParser]) -> None:
-    parser = add_command(commands, "routes", "show and test the routes to containers on other hosts", _routes)
-    parser.add_argument(
-        "--remove", action="store_true", help="remove all routes and firewall rules of ringipam from this host"
+def add_commands(commands: Commands) -> None:
+    add_command(
+        commands,
+        "routes",
+        "show and test the routes to containers on other hosts",
+        _routes,
+        flag("--remove", "remove all routes and firewall rules of ringipam from this host"),
+        flag("--no-test", "send no packets between containers"),
+        *DAEMON,
     )
-    parser.add_argument("--no-test", action="store_true", help="send no packets between containers")
-    add_socket(parser)
-    add_json(parser)
 
 
-def _routes(options: argparse.Namespace) -> None:
+def _routes(options: Namespace) -> None:
     if options.remove:
         _remove(options)
         return
     daemon = client(options)
-    found = daemon.perform(calls.Routes())
+    found = daemon.perform(ShowRoutes)
     if options.json:
         print_json({**found, "tests": [] if options.no_test else [one._asdict() for one in _tests(daemon)]})
         return
-    if found["routes"]:
-        print_table(("PREFIX", "HOST", "ROUTE"), [(one["prefix"], one["host"], _way(one)) for one in found["routes"]])
-    else:
-        print("no routes: no other host has addresses")
+    rows = [(one["prefix"], one["host"], _way(one)) for one in found["routes"]]
+    print_rows(("PREFIX", "HOST", "ROUTE"), rows, "no routes: no other host has addresses")
     for problem in found.get("problems", ()):
         print(f"warning: {problem}")
     if not options.no_test and (tests := _tests(daemon)):
         print()
-        rows = [(one.host, one.source, one.target, f"{one.result}: {one.detail}") for one in tests]
-        print_table(("HOST", "FROM", "TO", "PACKETS BETWEEN CONTAINERS"), rows)
+        results = [(one.host, one.source, one.target, f"{one.result}: {one.detail}") for one in tests]
+        print_table(("HOST", "FROM", "TO", "PACKETS BETWEEN CONTAINERS"), results)
 
 
 def _tests(daemon: Client) -> list[Tested]:
@@ -62,7 +74,7 @@ def _way(shown: dict[str, str]) -> str:
     return f"{via}dev {shown['device']}" if shown["device"] else "offered to a routing daemon"
 
 
-def _remove(options: argparse.Namespace) -> None:
+def _remove(options: Namespace) -> None:
     from ringipam.kernel import firewall, nftables
     from ringipam.kernel.netlink import Netlink
     from ringipam.kernel.routes import delete_route, routes
@@ -79,7 +91,5 @@ def _remove(options: argparse.Namespace) -> None:
         nftables.withdraw()
     except OSError as error:
         raise RequestError(f"cannot remove routes: {error.strerror or error}") from None
-    if options.json:
-        print_json({"removed": [str(route.destination) for route in found]})
-    else:
-        print(f"removed {count_text(len(found), 'route')} and the firewall rules of ringipam")
+    text = f"removed {count_text(len(found), 'route')} and the firewall rules of ringipam"
+    print_answer(options, {"removed": [str(route.destination) for route in found]}, text)

@@ -2,35 +2,46 @@
 
 from __future__ import annotations
 
-import argparse
 import time
-from collections.abc import Mapping
+from argparse import Namespace
+from typing import Any
 
-from ringipam.cli.arguments import Commands, add_command, add_json, add_socket, client
-from ringipam.cli.output import print_json, print_table
+from ringipam.cli.arguments import (
+    DAEMON,
+    Commands,
+    add_command,
+    argument,
+    client,
+    flag,
+    view,
+)
+from ringipam.cli.output import (
+    print_answer,
+    print_table,
+)
 from ringipam.errors import RequestTimeoutError
 
 LEAVE_S, LOOK_S = 15.0, 0.2
 """How long `drain` waits until the addresses have left, and how often it looks."""
 
 
-def add_commands(commands: Commands[argparse.ArgumentParser]) -> None:
-    shown = add_command(commands, "groups", "show where the groups of virtual addresses are, and why", _groups)
-    move = add_command(commands, "move", "move a group of virtual addresses to another host", _move)
-    move.add_argument("group", metavar="GROUP")
-    move.add_argument("host", metavar="HOST", nargs="?", default="", help="by default, where the group belongs")
-    drain = add_command(commands, "drain", "move all virtual addresses away from this host", _drain)
-    drain.add_argument("--off", action="store_true", help="let them come back")
-    for parser in (shown, move, drain):
-        add_socket(parser)
-        add_json(parser)
+def add_commands(commands: Commands) -> None:
+    about = "show where the groups of virtual addresses are, and why"
+    add_command(commands, "groups", about, view("groups", _groups), *DAEMON)
+    add_command(
+        commands,
+        "move",
+        "move a group of virtual addresses to another host",
+        _move,
+        argument("group", "GROUP"),
+        argument("host", "HOST", "by default, where the group belongs", nargs="?", default=""),
+        *DAEMON,
+    )
+    about = "move all virtual addresses away from this host"
+    add_command(commands, "drain", about, _drain, flag("--off", "let them come back"), *DAEMON)
 
 
-def _groups(options: argparse.Namespace) -> None:
-    found = client(options).groups()
-    if options.json:
-        print_json(found)
-        return
+def _groups(found: dict[str, Any]) -> None:
     if not found["groups"]:
         print("no groups: `ringipam apply` creates them")
         return
@@ -59,13 +70,13 @@ def _groups(options: argparse.Namespace) -> None:
         print(f"drained: {', '.join(found['drained'])} (run `ringipam drain --off` there to end that)")
 
 
-def _move(options: argparse.Namespace) -> None:
+def _move(options: Namespace) -> None:
     client(options).move(options.group, options.host)
     where = f"moves to {options.host}" if options.host else "goes where it belongs"
-    _done(options, f"{options.group} {where}", {})
+    print_answer(options, {}, f"{options.group} {where}")
 
 
-def _drain(options: argparse.Namespace) -> None:
+def _drain(options: Namespace) -> None:
     daemon = client(options)
     here = daemon.status()["peer"]["name"]
     mine = {group["group"] for group in daemon.groups()["groups"] if group["host"] == here}
@@ -82,11 +93,4 @@ def _drain(options: argparse.Namespace) -> None:
     leave = "no virtual address is left on this host"
     if found["nowhere"]:
         leave = f"down now, as no other host can take over: {', '.join(found['nowhere'])} (`ringipam drain --off`)"
-    _done(options, "virtual addresses may come back" if options.off else leave, found)
-
-
-def _done(options: argparse.Namespace, text: str, found: Mapping[str, object]) -> None:
-    if options.json:
-        print_json(found)
-    else:
-        print(text)
+    print_answer(options, found, "virtual addresses may come back" if options.off else leave)

@@ -1,0 +1,181 @@
+"""The requests about the members, ranges and address plan of the cluster, and their reports (docs/http.md)."""
+
+from typing import Annotated, Self
+
+from msgspec import UNSET, UnsetType, field
+
+from ringipam.address import Cidr, Network, parse_range, parse_span
+from ringipam.api.fields import DryRun, Text, Timeout
+from ringipam.api.leases import LeaseReport
+from ringipam.api.request import Json, Outer, Report, Request, about, served
+from ringipam.config import peer_endpoint
+from ringipam.plan import Plan, read_plan
+
+DropLeases = Annotated[bool, Outer("Release all leases of this host, as their containers are gone.")]
+Documents = Annotated[Json, about("The documents of the file, as JSON.")]
+
+
+@served("POST /v1/prime", "prime", "allocate")
+class Prime(Request[None], frozen=True):
+    """Form the ring now if there is none, and wait for it."""
+
+    timeout_ms: Timeout
+
+
+@served("POST /v1/peers", "connect", "admin")
+class Connect(Request[None], frozen=True):
+    """Connect to the host at `HOST:PORT`, and again whenever the connection is lost."""
+
+    address: Annotated[str, Outer("HOST or HOST:PORT.", peer_endpoint)]
+
+
+@served("POST /v1/peers/{peer}/forget", "forget", "admin")
+class Forget(Request[None], frozen=True):
+    """Stop connecting to a host. It stays a member (safety.md S4)."""
+
+    peer: Text
+
+
+class HeirsReport(Report):
+    heirs: dict[str, int]
+
+
+@served("POST /v1/leave", "leave", "admin")
+class Leave(Request[HeirsReport], frozen=True):
+    """Give all ranges to other hosts and leave the ring. Returns `heirs`: how many addresses each host got.
+
+    If it takes longer, it raises RequestTimeoutError, which names the missing hosts, and continues by itself, even
+    after a restart.
+    """
+
+    timeout_ms: Timeout
+    drop_leases: DropLeases = False
+
+
+class TargetReport(Report):
+    peer: str
+    last_heard_s: int | None
+    leases: int | None
+
+
+class RemovalReport(Report):
+    """The first four fields tell what was done, the others what a dry run would do."""
+
+    removed: list[str] | UnsetType = UNSET
+    taken: Annotated[int, about("Addresses that were taken over.")] | UnsetType = UNSET
+    without: Annotated[list[str], about("With `force`: hosts that did not answer.")] | UnsetType = UNSET
+    also: Annotated[list[str], about("Hosts that coordinated a removal at the same time.")] | UnsetType = UNSET
+    would_remove: list[str] | UnsetType = UNSET
+    would_take: int | UnsetType = UNSET
+    in_use: int | UnsetType = UNSET
+    hosts: list[TargetReport] | UnsetType = UNSET
+    must_answer: list[str] | UnsetType = UNSET
+    unreachable: list[str] | UnsetType = UNSET
+
+
+@served("DELETE /v1/peers/{peer}", "remove", "admin", method=False)
+class RemovePeers(Request[RemovalReport], frozen=True):
+    """Remove hosts that are switched off for good, and take over their addresses. Separate names with commas."""
+
+    peers: Annotated[tuple[str, ...], Outer(check=lambda names: tuple(names.split(",")), type=str, name="peer")]
+    timeout_ms: Timeout
+    off: Annotated[bool, Outer("Confirms that the machines are off for good. Required for any change.")] = False
+    force: Annotated[bool, Outer("Continue without members that do not answer.")] = False
+    dry_run: DryRun = False
+
+
+class RejoinReport(Report):
+    from_: str = field(name="from")
+    to: str | None
+    leases: list[LeaseReport]
+    becomes: str
+    next: str
+    once: Annotated[str, about("The condition under which `next` is safe.")]
+
+
+@served("POST /v1/rejoin", "rejoin", "admin", once=True)
+class Rejoin(Request[RejoinReport], frozen=True):
+    """Make a host that is fenced, or belongs to another ring, a new peer. Returns what becomes of its leases."""
+
+    dry_run: DryRun = False
+    drop_leases: DropLeases = False
+
+
+class AddedReport(Report):
+    added: str
+    ranges: list[str]
+
+
+@served("POST /v1/ranges", "add_range", "admin", once=True)
+class AddRange(Request[AddedReport], frozen=True):
+    """Add a range to the cluster, for good. Returns `added` and all `ranges`.
+
+    If members do not agree it adds nothing, and raises RequestTimeoutError, which names them.
+    """
+
+    range: Annotated[Cidr, Outer("As a CIDR.", parse_range, str, parameter="new", also=Network)]
+    timeout_ms: Timeout
+
+
+class ResolvedReport(Report):
+    resolved: list[str]
+    waits_for: (
+        Annotated[list[str], about("Hosts that have to be heard first, as they may have the address.")] | UnsetType
+    ) = UNSET
+
+
+@served("POST /v1/conflicts/resolve", "resolve", "admin", once=True)
+class Resolve(Request[ResolvedReport], frozen=True):
+    """Resolve a conflict, once only the owner uses these addresses. With `take`, this host becomes the owner."""
+
+    start: int
+    end: int
+    """The first address after them."""
+    take: bool = False
+
+    @classmethod
+    def from_outside(
+        cls,
+        first: Annotated[str, Outer("The first address, or a CIDR.")],
+        last: Annotated[str | None, Outer("The last address. Default: the first.", str, str)] = None,
+        take: Annotated[bool, Outer("Make this host the owner.")] = False,
+    ) -> Self:
+        return cls(*parse_span(first, last), take)
+
+
+class PlanReport(Report):
+    plan: Documents
+    version: str
+
+
+@served("GET /v1/plan", "plan", "read")
+class ShowPlan(Request[PlanReport], frozen=True):
+    """Return the address plan that all hosts share, and its `version`."""
+
+
+class ChangeReport(Report):
+    name: str
+    before: Documents | None
+    after: Documents | None
+
+
+class ChangesReport(Report):
+    changes: list[ChangeReport]
+    notes: Annotated[list[str], about("What the operator should know about the changes.")]
+    version: str
+
+
+@served("PUT /v1/plan", "apply", "admin")
+class Apply(Request[ChangesReport], frozen=True):
+    """Replace the address plan. Returns the `changes`, and the `version` of the new plan.
+
+    With `based_on`, nothing is changed unless that is the current version.
+    """
+
+    plan: Annotated[Plan, Outer("As `GET /v1/plan` shows it.", read_plan, Json)]
+    based_on: Annotated[
+        str, Outer("The `version` of the plan that you have seen. If it is outdated, nothing is changed.")
+    ] = ""
+    dry_run: DryRun = False
+    routed: frozenset[int] = frozenset()
+    """The virtual addresses of the plan that are taken according to the routing table. The daemon adds them."""

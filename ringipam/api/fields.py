@@ -1,0 +1,43 @@
+"""Fields that several requests and reports have."""
+
+from collections.abc import Mapping
+from typing import Annotated
+
+from msgspec import Meta
+
+from ringipam.address import Address, parse_address
+from ringipam.api.request import Outer
+from ringipam.config import TIMEOUT_S, TIMEOUT_S_MAX, check_timeout
+from ringipam.errors import RequestError
+from ringipam.lease import TICKET, check_labels
+
+
+def own_labels(labels: object) -> dict[str, str]:
+    """Return labels that a user may set, or raise RequestError."""
+    found = check_labels(labels)
+    if TICKET in found:
+        raise RequestError(f"the label {TICKET} is set by the daemon")
+    return found
+
+
+Text = Annotated[str, Outer()]
+Switch = Annotated[bool, Outer()]
+AddressField = Annotated[int, Outer(check=parse_address, type=str, also=Address)]
+PoolName = Annotated[str, Outer("The name of a pool of the address plan, instead of a subnet.")]
+DryRun = Annotated[bool, Outer("Change nothing, only show what would be done.")]
+Labels = Annotated[
+    Mapping[str, str], Outer("Stored with the lease, for the caller's own use.", own_labels, dict[str, str], default={})
+]
+Timeout = Annotated[
+    int,
+    Outer(
+        "Maximum wait in seconds.",
+        lambda seconds: max(1, round(check_timeout(seconds) * 1000)),
+        Annotated[float, Meta(gt=0, le=TIMEOUT_S_MAX)],
+        name="timeout_s",
+        parameter="timeout",
+        default=TIMEOUT_S,
+    ),
+]
+
+Time = Annotated[str, Meta(extra_json_schema={"format": "date-time"})]

@@ -1,0 +1,46 @@
+"""The requests that only the node's own process sends, and their answers."""
+
+from collections.abc import Mapping, Sequence
+
+from msgspec import Struct
+
+from ringipam.address import Cidr
+from ringipam.api.request import Request
+
+
+class ToSearch(Struct, frozen=True):
+    search: Sequence[int]
+    """The addresses to search for next."""
+    named: Mapping[Cidr, str]
+    """The networks of groups, with the interfaces to look for."""
+
+
+class LookAround(Request[ToSearch], frozen=True):
+    """Tell who else uses addresses near this host. Answered when there is more to search for, or after a while."""
+
+    near: tuple[Cidr, ...] = ()
+    """The networks in which the daemon can search."""
+    bridged: tuple[tuple[Cidr, ...], ...] = ()
+    """Those of each bridge to which perhaps only containers of this host are connected."""
+    needs: Mapping[int, str] = {}
+    """The addresses that this host needs itself, and what for."""
+    answers: Mapping[int, str] = {}
+    """Each address that was searched for → who answered, or "" if nobody did. Also addresses that others claim."""
+    named: Mapping[Cidr, str] = {}
+    """As in the last answer that the daemon got: networks of groups, with the interfaces that it has looked for."""
+
+
+class GatewayAllowed(Struct, frozen=True):
+    is_certain: bool
+    """False if a host that could know better is silent."""
+
+
+class CheckGateway(Request[GatewayAllowed], frozen=True):
+    """Ask whether this host may put an address on its own interface, as the gateway of containers."""
+
+    address: int
+    timeout_ms: int = 2_000
+
+
+class Farewell(Request[None], frozen=True):
+    """This process ends. Answered once the other hosts are told how far its history goes (S12)."""

@@ -1,0 +1,348 @@
+"""The requests about leases, and their answers. Their methods are written out in ringipam.interface."""
+
+from collections.abc import Awaitable, Callable, Mapping
+from typing import Annotated, Literal, NamedTuple, Self
+
+from msgspec import UNSET, DecodeError, Meta, Struct, UnsetType, convert, field, json
+
+from ringipam.address import Address, Cidr, Network, Range, parse_address, parse_interface, parse_subnet
+from ringipam.api.fields import DryRun, Labels, PoolName, Text, Time, Timeout, own_labels
+from ringipam.api.request import Answer, Json, Outer, Report, Request, Verb, about, served
+from ringipam.config import OLDER_THAN_S, OLDER_THAN_S_MAX, check_age
+from ringipam.errors import RequestError
+from ringipam.lease import (
+    EVERY_LEASE,
+    Lease,
+    LeaseFilter,
+    check_filter,
+    check_former_holder,
+    check_id,
+    check_ids,
+    check_labels,
+    check_new_holder,
+    lasting_class,
+)
+from ringipam.overview import overview
+
+SUBNETS_MAX = 64
+
+HOLDER = "The holder of the lease. The same id and subnet get the same lease."
+NewHolder = Annotated[str, Outer(HOLDER, check_new_holder, name="id")]
+Age = Annotated[float, Meta(ge=0, le=OLDER_THAN_S_MAX)]
+Unreachable = Annotated[list[str], about("Hosts whose leases are missing, as they cannot be reached.")]
+
+
+# ── answers ───────────────────────────────────────────────────────────────────────────────────────
+
+
+class LeaseReport(Report):
+    """A lease."""
+
+    lease: Annotated[str, about("Never reused.")]
+    id: str
+    address: str
+    prefix_len: int
+    subnet: str
+    class_: str = field(name="class")
+    host: str
+    since: Time
+    labels: dict[str, str]
+    unreached: (
+        Annotated[list[str], about("Hosts whose DHCP server does not know the address yet, as they cannot be reached.")]
+        | UnsetType
+    ) = UNSET
+
+    @classmethod
+    def of(cls, lease: Lease) -> Self:
+        return convert(lease.as_json(), cls)
+
+
+class CopyReport(Report):
+    """A host that cannot be reached, whose leases are listed from a copy of that age."""
+
+    host: str
+    age_s: int
+
+
+class LeasesReport(Report):
+    leases: list[LeaseReport]
+    unreachable: Unreachable | UnsetType = UNSET
+    copied: list[CopyReport] | UnsetType = UNSET
+
+
+class Leased(Struct, frozen=True, gc=False):
+    """A stored lease. `new` is False if it existed before the request."""
+
+    lease: Lease
+    new: bool
+    unreached: tuple[str, ...] = ()
+    """Hosts whose DHCP server does not know the address yet, as they cannot be reached."""
+
+    @classmethod
+    def from_json(cls, data: Json) -> Self:
+        return cls(Lease.from_json(data), False, tuple(data.get("unreached", ())))
+
+
+class AllLeased(Struct, frozen=True, gc=False):
+    """The leases of an `AllocateAll`."""
+
+    leased: tuple[Leased, ...]
+
+    @property
+    def leases(self) -> list[Lease]:
+        return [one.lease for one in self.leased]
+
+    @classmethod
+    def from_json(cls, data: Json) -> Self:
+        return cls(tuple(map(Leased.from_json, data["leases"])))
+
+
+class Copied(NamedTuple):
+    """A host that cannot be reached, and how old the replica of its leases is."""
+
+    host: str
+    age_s: int
+
+
+class LeaseList(Struct, frozen=True, gc=False):
+    leases: tuple[Lease, ...]
+    unreachable: tuple[str, ...] = ()
+    """Hosts whose leases are missing, as neither they nor a host with a replica can be reached."""
+    copied: tuple[Copied, ...] = ()
+    """Hosts whose leases come from a replica."""
+    recovering: bool = False
+    """This host may have had more leases, or other ones: it still has to hear that from other hosts (safety.md S27).
+    Only said of a list of all its leases."""
+
+    def as_json(self) -> dict[str, object]:
+        return {
+            "leases": [lease.as_json() for lease in self.leases],
+            "unreachable": list(self.unreachable),
+            "copied": [copied._asdict() for copied in self.copied],
+        }
+
+    @classmethod
+    def from_json(cls, data: Json) -> Self:
+        copied = tuple(Copied(one["host"], one["age_s"]) for one in data.get("copied", ()))
+        return cls(tuple(map(Lease.from_json, data["leases"])), tuple(data.get("unreachable", ())), copied)
+
+
+# ── requests ──────────────────────────────────────────────────────────────────────────────────────
+
+
+class Source(NamedTuple):
+    """A subnet, or a part of it, from which an address may come."""
+
+    subnet: Cidr
+    span: Range | None = None
+    """Only this part of the subnet."""
+    avoid: tuple[int, ...] = ()
+    """Addresses that must not be issued, such as the gateway of a network."""
+    pooled: bool = False
+    """The request names a pool, or is for a user or machine. So it gets no address inside a leased block."""
+
+
+@served("POST /v1/leases", "allocate", "allocate", method=False)
+class Allocate(Request[Leased], frozen=True):
+    """Allocate an address, or a whole block. It is stored before the answer.
+
+    Without a subnet or pool, it comes from the node's default subnets. A block is an `AllocateBlock` for the core.
+    """
+
+    id: str
+    subnet: Cidr | None
+    timeout_ms: int
+    class_: str = "container"
+    labels: Mapping[str, str] = {}
+    span: Range | None = None
+    avoid: tuple[int, ...] = ()
+    """As in `Source`."""
+    instead: tuple[Source, ...] = ()
+    """Further sources, tried in order when the subnet has no free address. Resting addresses are issued last."""
+    same: tuple[str, ...] = ()
+    """Keys of labels that must match for an existing lease of `id` to be returned. Its other labels are updated."""
+    pool: str = ""
+    """The name of a pool, instead of a subnet."""
+    settle_ms: int = 0
+    """If set, the routing table says what is taken, and this is the wait for other hosts (integrations/edge.py)."""
+
+    @classmethod
+    def from_outside(
+        cls,
+        *,
+        holder: NewHolder,
+        subnet: Annotated[
+            Cidr | None,
+            Outer(
+                "The subnet of the address, as a CIDR. Default: the cluster's ranges.", parse_subnet, str, also=Network
+            ),
+        ] = None,
+        pool: PoolName = "",
+        block: Annotated[
+            int | None, Outer("Allocate a block with this prefix length.", type=Annotated[int, Meta(ge=0, le=128)])
+        ] = None,
+        timeout_ms: Timeout,
+        labels: Labels,
+        class_: Annotated[Literal["container", "static"], Outer("`reconcile` keeps `static` leases.")] = "container",
+    ) -> Verb:
+        if subnet is not None and pool:
+            raise RequestError("name a subnet or a pool, not both")
+        if block is None:
+            return cls(holder, subnet, timeout_ms, class_, labels, pool=pool)
+        if lasting_class(holder):
+            raise RequestError("a user or machine gets single addresses, not blocks")
+        return AllocateBlock(holder, block, subnet, timeout_ms, labels, pool)
+
+
+class AllocateBlock(Request[Leased], frozen=True):
+    """Allocate a whole free block of length `prefix_len` for `id`.
+
+    The lease has the class `block`, the block as its subnet, and the block's first address. Addresses of the block are
+    issued only to requests that name the block or a subnet inside it.
+    """
+
+    id: str
+    prefix_len: int
+    subnet: Cidr | None
+    """The block lies inside this subnet, or in any range if None."""
+    timeout_ms: int
+    labels: Mapping[str, str] = {}
+    pool: str = ""
+
+
+@served("PUT /v1/leases/{id}/{address}/{len}", "claim", "allocate", method=False)
+class ClaimAddress(Request[Leased], frozen=True):
+    """Claim exactly this address for `id`."""
+
+    id: str
+    address: int
+    prefix_len: int
+    timeout_ms: int
+    outside: bool = False
+    """Allow an address outside the cluster's ranges, as Weave does. No other host is asked about it."""
+    labels: Mapping[str, str] = {}
+    class_: str = "static"
+    same: tuple[str, ...] = ()
+    """As for `Allocate`. If the labels of a lease of `id` differ, the address is in use."""
+    is_new: bool = False
+    """Nothing uses the address for `id` yet, so it is refused if something else on the network does."""
+    settle_ms: int = 0
+    """As for `Allocate`."""
+
+    @classmethod
+    def from_outside(cls, holder: NewHolder, address: Text, len_: Text, timeout_ms: Timeout, labels: Labels) -> Self:
+        return cls(holder, *parse_interface(f"{address}/{len_}"), timeout_ms, labels=labels)
+
+
+@served("POST /v1/leases/all", "allocate", "allocate", method=False)
+class AllocateAll(Request[AllLeased], frozen=True):
+    """Allocate several addresses, or none at all. The answer has them in the same order."""
+
+    requests: tuple[Allocate | ClaimAddress, ...]
+    timeout_ms: int
+
+    @classmethod
+    def from_outside(
+        cls,
+        holder: NewHolder,
+        subnets: Annotated[list[str], Outer("One address of each, as CIDRs.")],
+        timeout_ms: Timeout,
+        labels: Labels,
+    ) -> Self:
+        if not 1 <= len(subnets) <= SUBNETS_MAX:
+            raise RequestError(f"subnets is a list of 1 to {SUBNETS_MAX} subnets")
+        return cls(tuple(Allocate(holder, parse_subnet(one), timeout_ms, labels=labels) for one in subnets), timeout_ms)
+
+
+# Only once, as the address may have a new holder by then (safety.md S22).
+@served("DELETE /v1/leases/{id} /v1/leases/{id}/{address}", "release", "allocate", once=True, method=False)
+class Release(Request[LeaseList], frozen=True):
+    """Release all leases of a holder on this host, or that of one address, or exactly one lease."""
+
+    id: Annotated[str, Outer(HOLDER, check_former_holder)]
+    address: Annotated[int | None, Outer(check=parse_address, type=str, also=Address)] = None
+    lease: Annotated[
+        str | None,
+        Outer("Only this lease, so that the request can be repeated safely.", lambda text: text or None, str),
+    ] = None
+
+
+@served("POST /v1/reconcile", "reconcile", "allocate", once=True, method=False)
+class Reconcile(Request[LeaseList], frozen=True):
+    """Release the leases of this host whose containers are gone."""
+
+    live: Annotated[frozenset[str], Outer("The ids of all running containers. May be empty.", check_ids, list[str])]
+    older_than_ms: Annotated[
+        int,
+        Outer(
+            "Keep leases younger than this, in seconds.",
+            lambda seconds: round(check_age(seconds) * 1000),
+            Age,
+            "older_than_s",
+            default=OLDER_THAN_S,
+        ),
+    ]
+    labels: Annotated[
+        Mapping[str, str], Outer("Only leases with all of these labels.", own_labels, dict[str, str], default={})
+    ] = {}
+    """So each runtime on a host can reconcile its own."""
+    dry_run: DryRun = False
+
+
+@served("GET /v1/leases", "lookup", "read", method=False)
+class Leases(Request[LeaseList], frozen=True):
+    """List the leases of this host or of all hosts, of one id or of all."""
+
+    id: str | None = None
+    cluster: bool = False
+    timeout_ms: int = 5_000
+    where: LeaseFilter = EVERY_LEASE
+    pool: str = ""
+    older_than_ms: int = 0
+
+    @classmethod
+    def from_outside(
+        cls,
+        holder: Annotated[str | None, Outer("Only the leases of this holder.", check_id, str, "id")] = None,
+        cluster: Annotated[bool, Outer("List the leases of all hosts.")] = False,
+        match: Annotated[str, Outer("Only ids that match this pattern, with `*` and `?`.")] = "",
+        host: Annotated[str, Outer("Only leases that this host issued.")] = "",
+        class_: Annotated[str, Outer("Only leases of this class.")] = "",
+        labels: Annotated[str, Outer("Only leases with these labels, as a JSON object.")] = "",
+        pool: Annotated[str, Outer("Only addresses of this pool.")] = "",
+        older_than_s: Annotated[float, Outer("Only leases that are at least this old.", type=Age)] = 0.0,
+    ) -> Self:
+        try:
+            wanted = check_labels(json.decode(labels)) if labels else {}
+        except DecodeError:
+            raise RequestError(f"labels is a JSON object, not {labels!r:.80}") from None
+        where = check_filter(LeaseFilter(match, host, class_, wanted))
+        return cls(holder, cluster, where=where, pool=pool, older_than_ms=round(older_than_s * 1000))
+
+
+class RowReport(Report, kw_only=True):
+    user: str | UnsetType = UNSET
+    machine: str | UnsetType = UNSET
+    class_: str | UnsetType = field(default=UNSET, name="class")
+    host: str | UnsetType = UNSET
+    addresses: int
+    oldest: Time
+    least_used: Annotated[str, about("The address that was not used for the longest time, if any.")]
+    last_use: Annotated[str, about("The day on which that was last seen on its network.")]
+
+
+class OverviewReport(Report):
+    rows: list[RowReport]
+    unreachable: Unreachable
+
+
+@served("GET /v1/overview", "overview", "read")
+class ShowOverview(Request[OverviewReport], frozen=True):
+    """Sum up the leases of all hosts, as `ringipam list --by` does."""
+
+    by: Annotated[Literal["user", "machine", "class", "host"], Outer("What each row is about.")] = "user"
+
+    async def send(self, ask: Callable[[Verb], Awaitable[Answer]]) -> OverviewReport:
+        found = await ask(Leases(cluster=True))
+        assert isinstance(found, LeaseList)
+        return OverviewReport(convert(overview(found.leases, self.by), list[RowReport]), list(found.unreachable))

@@ -1,0 +1,224 @@
+"""The base of all requests, and what follows from their declaration.
+
+A request is one struct, a subclass of `Request[ITS ANSWER]`. Its handler in the core receives that very object. With
+`@served`, users can send it too: it gets a route, a place in the OpenAPI document, a metric, and a method of `Node`,
+`Client` and `AsyncClient`. Its docstring is that of the method, and the first line is the summary of the route.
+
+    @served("POST /v1/addresses/{address}/note", "note", "allocate")
+    class Note(Request[None], frozen=True):
+        '''Store a note on an address.'''
+
+        address: AddressField
+        text: Annotated[str, Outer("What to note.")] = ""
+
+Users can set only the fields that have an `Outer`; `fields.py` has the usual ones. The method takes them in their
+order, but the timeout last. If users name other things than the struct has, the struct defines the class method
+`from_outside`, whose parameters count instead of its fields.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Awaitable, Callable, Mapping
+from functools import cached_property
+from inspect import Parameter, Signature, signature
+from typing import TYPE_CHECKING, Annotated, Any, ClassVar, Generic, Literal, TypeVar, get_args, get_origin
+
+from msgspec import Meta, Struct, defstruct, to_builtins
+from msgspec.structs import replace
+
+from ringipam.errors import RingIpamError
+
+A = TypeVar("A")
+K = TypeVar("K", bound="type[Verb]")
+
+Json = dict[str, Any]
+Permission = Literal["read", "allocate", "admin"]
+"""Who may send a request. Each includes those before it."""
+Answer = Struct | dict[str, object] | RingIpamError | None
+REQUIRED = Parameter.empty
+
+
+class Report(Struct):
+    """An answer that users get as it is, as JSON. Fields that are UNSET are left out."""
+
+
+def as_json(answer: object) -> Any:
+    """Return a report as users see it, and any other answer unchanged."""
+    return to_builtins(answer) if isinstance(answer, Report) else answer
+
+
+def about(text: str) -> Meta:
+    """Describe a field of a report in the OpenAPI document."""
+    return Meta(description=text)
+
+
+class Request(Struct, Generic[A], frozen=True, gc=False):
+    """A request that is answered with an `A`."""
+
+    operation: ClassVar[Operation]
+    """Only if users can send it."""
+
+    def send(self, ask: Callable[[Verb], Awaitable[Answer]]) -> Awaitable[Answer]:
+        """Get the answer for a user. A request without a handler can make it from the answers to other requests."""
+        return ask(self)
+
+    @staticmethod
+    def result(answer: Any) -> Any:
+        """Return what the library makes of the answer."""
+        return as_json(answer)
+
+
+Verb = Request[Any]
+Question = Verb
+
+
+class Outer(Struct, frozen=True, eq=False):
+    """How users set a field of a request. What is not given is as in the struct."""
+
+    about: str = ""
+    check: Callable[[Any], object] | None = None
+    """Turns the user's value into that of the field, or raises RequestError. It never gets None."""
+    type: Any = None
+    """In JSON."""
+    name: str = ""
+    parameter: str = ""
+    """The name in the library, if it is another one than in HTTP."""
+    default: Any = REQUIRED
+    """With None, the default of the struct counts."""
+    also: Any = None
+    """The library also takes objects of this type, in place of their text."""
+
+
+class Operation:
+    """A request as users see it. Most is worked out on first use, so that the command line starts quickly."""
+
+    def __init__(self, kind: type[Verb], http: str, name: str, permission: Permission, once: bool, daemon: bool):
+        self.kind, self.name, self.permission, self.once, self.daemon = kind, name, permission, once, daemon
+        self.method, *self.paths = http.split()
+        self.answer: Any = get_args(kind.__orig_bases__[0])[0]  # type: ignore[attr-defined]
+        self._make: Callable[..., Verb] = getattr(kind, "from_outside", kind)
+
+    @cached_property
+    def fields(self) -> dict[str, Outer]:
+        """What users can set, by its name in the struct."""
+        found = {}
+        for key, field in signature(self._make).parameters.items():
+            if get_origin(field.annotation) is Annotated:
+                inner, outer = get_args(field.annotation)
+                found[key] = replace(
+                    outer,
+                    type=outer.type or inner,
+                    name=outer.name or key.rstrip("_"),
+                    parameter=outer.parameter or outer.name or key,
+                    default=field.default if outer.default is REQUIRED else outer.default,
+                )
+        return found
+
+    def parse(self, arguments: Mapping[str, Any]) -> Verb:
+        """Return the request for arguments with the library's names. Raises RequestError."""
+        values = {}
+        for key, outer in self.fields.items():
+            value = arguments.get(outer.parameter, outer.default)
+            if value is not None:
+                if outer.also:
+                    value = str(value)
+                values[key] = outer.check(value) if outer.check else value
+        return self._make(**values)
+
+    def form(self, path: str) -> type[Struct]:
+        """Return the struct that decodes the arguments at one of the paths. It refuses the fields of other paths."""
+        foreign = {*in_path(" ".join(self.paths))} - {*in_path(path)}
+        outers = [outer for outer in self.fields.values() if outer.name not in foreign]
+        fields: list[Any] = [
+            (
+                outer.parameter,
+                Annotated[outer.type, Meta(description=outer.about or None)],
+                *(() if outer.default is REQUIRED else (outer.default,)),
+            )
+            for outer in outers
+        ]
+        names = {outer.parameter: outer.name for outer in outers}
+        return defstruct(self.kind.__name__, fields, rename=names, kw_only=True, forbid_unknown_fields=True)
+
+    def signature(self) -> Signature:
+        """Return the signature of the library's method."""
+        parameters = [Parameter("self", Parameter.POSITIONAL_OR_KEYWORD)]
+        for outer in sorted(self.fields.values(), key=lambda outer: outer.parameter == "timeout"):
+            hint = get_args(outer.type)[0] if get_origin(outer.type) is Annotated else outer.type
+            hint = hint | outer.also if outer.also else hint
+            hint = hint | None if outer.default is None else hint
+            parameters.append(parameters[0].replace(name=outer.parameter, default=outer.default, annotation=hint))
+        usual = None if self.answer is type(None) else Json
+        own = self.kind.result is not Request.result
+        return Signature(parameters, return_annotation=signature(self.kind.result).return_annotation if own else usual)
+
+
+def in_path(path: str) -> list[str]:
+    """Return the names of the parameters in a path such as `/v1/leases/{id}`."""
+    return re.findall(r"{(\w+)}", path)
+
+
+class AsyncMethods:
+    """Gets a coroutine for each request that is served. A subclass provides `perform`."""
+
+    if TYPE_CHECKING:
+
+        def __getattr__(self, name: str) -> Callable[..., Awaitable[Any]]: ...
+
+
+class BlockingMethods:
+    """Gets a plain method for each request that is served. A subclass provides `perform`."""
+
+    if TYPE_CHECKING:
+
+        def __getattr__(self, name: str) -> Callable[..., Any]: ...
+
+
+class _Method:
+    """Stands for the method of an operation, which is made on first use."""
+
+    def __init__(self, operation: Operation, owner: type) -> None:
+        self._operation, self._owner = operation, owner
+
+    def __get__(self, instance: object, owner: type) -> Any:
+        kind, name, shape = self._operation.kind, self._operation.name, self._operation.signature()
+
+        def blocking(*args: object, **named: object) -> Any:
+            arguments = shape.bind(*args, **named).arguments
+            return arguments.pop("self").perform(kind, **arguments)
+
+        async def waiting(*args: object, **named: object) -> Any:
+            return await blocking(*args, **named)
+
+        method: Any = waiting if self._owner is AsyncMethods else blocking
+        method.__name__, method.__qualname__ = name, f"{self._owner.__name__}.{name}"
+        method.__doc__, method.__signature__ = kind.__doc__, shape
+        setattr(self._owner, name, method)
+        return method.__get__(instance, owner)
+
+
+OPERATIONS: list[Operation] = []
+"""Those of all modules that were imported."""
+
+
+def served(
+    http: str, name: str, permission: Permission, *, once: bool = False, method: bool = True, daemon: bool = False
+) -> Callable[[K], K]:
+    """Let users send a request.
+
+    `http` is a method and a path, or several paths with more and more fields. The other fields are in the query or the
+    body. `name` is that of the metric and of the library's method, unless `method` is false.
+
+    With `once`, a client must not repeat it after a lost connection. With `daemon`, not a node answers it but the
+    daemon (`server.v1.daemon_view`), so there is no method either.
+    """
+
+    def register(kind: K) -> K:
+        kind.operation = Operation(kind, http, name, permission, once, daemon)
+        OPERATIONS.append(kind.operation)
+        for owner in (AsyncMethods, BlockingMethods) if method and not daemon else ():
+            setattr(owner, name, _Method(kind.operation, owner))
+        return kind
+
+    return register

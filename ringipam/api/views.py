@@ -1,0 +1,248 @@
+"""The requests that show a node, and their reports (docs/http.md)."""
+
+from collections.abc import Iterable, Sequence
+from datetime import datetime
+from typing import Annotated, Literal, Self, TypeVar
+
+from msgspec import UNSET, Meta, UnsetType
+
+from ringipam.address import Range, address_text
+from ringipam.api.fields import AddressField
+from ringipam.api.leases import LeaseReport
+from ringipam.api.request import Outer, Report, Request, about, served
+from ringipam.config import ROUTES
+from ringipam.lease import Lease, time_text
+
+R = TypeVar("R")
+
+RouteMode = Annotated[str, Meta(extra_json_schema={"enum": list(ROUTES)})]
+NodeState = Literal["ready", "idle", "electing", "no_space", "left", "fenced", "refusing"]
+
+
+class View(Request[R], frozen=True):
+    """A view of which earlier releases had one for each family. Its handler ignores that (ringipam.legacy)."""
+
+    family: Annotated[int | None, Outer("Old: only about ranges of this family.", int, Literal["4", "6"])] = None
+
+
+class NameReport(Report):
+    name: str
+    uid: str
+
+
+class ShareReport(Report):
+    """What a host has of a range."""
+
+    range: str
+    owned: int
+    free: int
+
+
+class RangeReport(ShareReport):
+    """What this host has of a range, and what is free on all reachable hosts."""
+
+    range_free: int
+
+
+class CopiesReport(Report):
+    wanted: int
+    hosts: Annotated[list[str], about("Hosts with a copy of these leases.")]
+
+
+class HealthReport(Report):
+    alive: int
+    suspect: int
+    dead: int
+
+
+class PendingReport(Report):
+    id: str
+    subnet: str
+    waiting_for: str
+
+
+class StatusReport(Report):
+    peer: NameReport
+    ranges: list[RangeReport]
+    owned: int
+    free: int
+    range_free: Annotated[int, about("On all reachable hosts, including this one.")]
+    subnet: Annotated[str, about("The default subnet of a request.")]
+    cluster: str | None
+    state: NodeState
+    reason: str | None
+    serving: Annotated[bool, about("Whether an allocation would succeed now.")]
+    leases: int
+    routes: RouteMode
+    copies: CopiesReport
+    peers: HealthReport
+    pending: list[PendingReport]
+    warnings: list[str]
+
+
+@served("GET /v1/status", "status", "read", method=False)
+class ShowStatus(View[StatusReport], frozen=True):
+    """Show the state of this node."""
+
+
+class TokenReport(Report):
+    first: str
+    last: str
+    size: int
+    owner: str
+    epoch: int
+    version: int
+    writer: str
+
+
+class RingReport(Report):
+    ranges: list[str]
+    cluster: str | None
+    tokens: list[TokenReport]
+
+
+@served("GET /v1/ring", "ring", "read", method=False)
+class ShowRing(View[RingReport], frozen=True):
+    """Show which host owns which addresses."""
+
+
+class PeerReport(NameReport):
+    address: str
+    state: str
+    owned: int
+    free: int
+    ranges: list[ShareReport]
+    last_seen_s: float | None
+    linked: bool
+    protocol: Annotated[int | None, about("Version of the protocol on the link; null if none.")]
+    ignored: Annotated[int, about("Its messages that this release does not know.")]
+
+
+class PeersReport(Report):
+    peers: list[PeerReport]
+
+
+@served("GET /v1/peers", "peers", "read", method=False)
+class ShowPeers(View[PeersReport], frozen=True):
+    """Show the other members."""
+
+
+class ConflictReport(Report, kw_only=True):
+    first: str
+    last: str
+    peers: list[str]
+    leases: list[LeaseReport]
+    since: str
+    used_by: Annotated[str, about("What uses the address without a lease.")] | UnsetType = UNSET
+    advice: str
+
+    @classmethod
+    def of(
+        cls,
+        span: Range,
+        leases: Iterable[Lease],
+        since: datetime,
+        advice: str,
+        peers: Sequence[str] = (),
+        used_by: str | UnsetType = UNSET,
+    ) -> Self:
+        return cls(
+            first=address_text(span.start),
+            last=address_text(span.end - 1),
+            peers=list(peers),
+            leases=list(map(LeaseReport.of, leases)),
+            since=time_text(since),
+            used_by=used_by,
+            advice=advice,
+        )
+
+
+class ConflictsReport(Report):
+    conflicts: list[ConflictReport]
+
+
+@served("GET /v1/conflicts", "conflicts", "read", method=False)
+class ShowConflicts(View[ConflictsReport], frozen=True):
+    """Show addresses that more than one host may use."""
+
+
+class PastLeaseReport(Report):
+    lease: str
+    id: str
+    host: str
+    since: str
+    until: str
+
+
+class ExplanationReport(Report):
+    address: str
+    range: Annotated[str | None, about("null outside the cluster's ranges.")]
+    pool: str | None
+    owner: Annotated[str | None, about("The host that owns it in the ring.")]
+    leases: Annotated[list[LeaseReport], about("Who has it. Several if it is in doubt.")]
+    free: Annotated[str | None, about("Without a lease: what becomes of the address.")]
+    past: list[PastLeaseReport]
+    missing: Annotated[list[str], about("Hosts that did not answer.")]
+    waits_for: Annotated[list[str], about("A lease is ending, and these hosts have not confirmed that yet.")]
+
+
+@served("GET /v1/why", "why", "read")
+class Why(Request[ExplanationReport], frozen=True):
+    """Return who has an address, who had it in the last 30 days, and its pool, as in `ringipam why --json`."""
+
+    address: AddressField
+    timeout_ms: int = 2_000
+
+
+class TransferReport(Report):
+    at_ms: Annotated[int, about("Milliseconds since 1970, by this host's clock.")]
+    first: str
+    last: str
+    before: Annotated[str, about("The previous owner; empty if none.")]
+    owner: str
+    epoch: int
+    version: int
+    writer: str
+    source: Annotated[str, about("The peer that reported the change, or this one.")]
+
+
+class HistoryReport(Report):
+    address: str
+    history: Annotated[list[TransferReport], about("Those that this host knows, oldest first.")]
+
+
+# The store answers it, not the core.
+@served("GET /v1/history", "history", "read")
+class History(Request[HistoryReport], frozen=True):
+    """Return the changes of ownership of an address, as in `ringipam history --json`."""
+
+    address: AddressField
+
+
+class HostUsageReport(Report):
+    host: str
+    reachable: bool
+    leased: int
+    resting: int
+    free: int
+
+
+class AreaReport(Report):
+    pool: Annotated[str, about("Empty for the part of a range that belongs to no pool.")]
+    cidr: str
+    managed: bool
+    leased: int
+    resting: int
+    free: int
+    leased_per_hour: float | None
+    full_in_hours: float | None
+    hosts: list[HostUsageReport]
+
+
+class UsageReport(Report):
+    usage: list[AreaReport]
+
+
+@served("GET /v1/usage", "usage", "read")
+class ShowUsage(Request[UsageReport], frozen=True):
+    """Return how full the ranges and pools are, as in `ringipam usage --json`."""

@@ -1,0 +1,32 @@
+"""The request that stores a lease which is unique by routes."""
+
+from collections.abc import Mapping
+
+from msgspec import Struct
+
+from ringipam.api.leases import Leased
+from ringipam.api.request import Request
+
+
+class LeaseChecked(Struct, frozen=True):
+    is_searching: bool
+    """The network is still being asked for strangers."""
+
+
+class RecordLease(Request[Leased | LeaseChecked], frozen=True):
+    """Store a lease of an address that this host has by its routes, not by the ring."""
+
+    lease: str
+    """Give new labels to this lease, if it still exists. "" for a new one."""
+
+    id: str
+    address: int
+    prefix_len: int
+    class_: str
+    labels: Mapping[str, str]
+    is_named: bool = False
+    """The holder asks for just this address."""
+    is_new: bool = True
+    """The holder does not use the address yet."""
+    dry_run: bool = False
+    """Only check a new lease. Answered with `LeaseChecked`."""

@@ -1,0 +1,80 @@
+"""The command `machine`: add, address, attach, detach, list and remove machines."""
+
+from __future__ import annotations
+
+from argparse import Namespace
+from functools import partial
+from typing import Any
+
+from ringipam.cli.arguments import (
+    DAEMON,
+    TIMEOUT,
+    Commands,
+    add_command,
+    add_group,
+    argument,
+    client,
+    view,
+)
+from ringipam.cli.output import (
+    print_answer,
+    print_rows,
+    warn,
+)
+
+
+def add_commands(commands: Commands) -> None:
+    about = "machines, which keep their addresses until they are removed"
+    actions = add_group(commands, "machine", about, "add|address|attach|detach|list|remove")
+    name, address = argument("machine", "NAME"), argument("address", "ADDRESS")
+    mac = argument("--mac", about="of the interface from which it boots", required=True)
+    about = "add a machine, or change its MAC address once the old hardware is off"
+    add_command(actions, "add", about, _add, name, mac, *DAEMON)
+    add_command(
+        actions,
+        "address",
+        "allocate an address for a machine; repeated, it is the same",
+        _address,
+        name,
+        argument("--mac", about="another interface, real or virtual; it need not be known"),
+        argument("--pool", "POOL", required=True),
+        TIMEOUT,
+        *DAEMON,
+    )
+    add_command(actions, "attach", "note that a machine uses the address of a user", _attach, name, address, *DAEMON)
+    add_command(actions, "detach", "end that", partial(_attach, on=False), name, address, *DAEMON)
+    add_command(actions, "list", "list all machines with their addresses", view("machines", _list), *DAEMON)
+    add_command(actions, "remove", "release the addresses of a machine, and forget it", _remove, name, *DAEMON)
+
+
+def _add(options: Namespace) -> None:
+    daemon = client(options)
+    former = {lease.mac for lease in daemon.lookup(f"machine:{options.machine}")}
+    daemon.add_machine(options.machine, options.mac)
+    print_answer(options, {})
+    for mac in filter(None, former - {options.mac.lower()}):
+        warn(f"the old hardware of {options.machine} ({mac}) must be off: the new one gets its addresses")
+
+
+def _address(options: Namespace) -> None:
+    lease, unreached = client(options).machine_address(options.machine, options.pool, options.mac, options.timeout)
+    print_answer(options, lease.as_json() | {"unreached": unreached}, lease.interface)
+    if unreached:
+        warn(f"{', '.join(unreached)} cannot be reached, and will offer the address by DHCP when it is back")
+
+
+def _attach(options: Namespace, on: bool = True) -> None:
+    client(options).attach(options.machine, options.address, on)
+    print_answer(options, {})
+
+
+def _remove(options: Namespace) -> None:
+    client(options).remove_machine(options.machine)
+    print_answer(options, {})
+
+
+def _list(found: dict[str, Any]) -> None:
+    rows = [
+        (one["machine"], one["mac"], " ".join(one["addresses"]), " ".join(one["floating"])) for one in found["machines"]
+    ]
+    print_rows(("MACHINE", "MAC", "ADDRESSES", "ALSO USES"), rows, "no machines: `ringipam machine add` adds one")

@@ -1,0 +1,67 @@
+"""The commands about spare addresses: `addresses`, `use` and `responder`."""
+
+from __future__ import annotations
+
+from argparse import Namespace
+
+from ringipam.cli.arguments import (
+    DAEMON,
+    Commands,
+    add_command,
+    argument,
+    client,
+    flag,
+)
+from ringipam.cli.output import (
+    print_answer,
+    print_json,
+    print_table,
+)
+from ringipam.errors import RequestError
+from ringipam.features.spares.requests import ShowSpares
+
+
+def add_commands(commands: Commands) -> None:
+    add_command(commands, "addresses", "show the spare addresses of this host, and who uses them", _addresses, *DAEMON)
+    about = "mark a spare address as used, so that this host keeps it"
+    add_command(commands, "use", about, _use, argument("address", "ADDRESS"), flag("--off", "end that"), *DAEMON)
+    add_command(
+        commands,
+        "responder",
+        "answer hosts that test their spare addresses",
+        _responder,
+        argument("--host", "ADDRESS", "answer only at this address (0.0.0.0)", default="0.0.0.0"),
+        argument("--port", about="of UDP (7018)", type=int, default=7018),
+    )
+
+
+def _addresses(options: Namespace) -> None:
+    found = client(options).perform(ShowSpares)
+    if options.json:
+        print_json(found)
+    elif not found["addresses"]:
+        print("no spare addresses: they come some seconds after `ringipam apply` of a pool with `standby`")
+    else:
+        rows = [
+            (one["address"], one["pool"], one["state"], one["since"], " ".join(one["used_by"]) or one["problem"])
+            for one in found["addresses"]
+        ]
+        print_table(("ADDRESS", "POOL", "STATE", "SINCE", "USED BY"), rows)
+
+
+def _use(options: Namespace) -> None:
+    client(options).use(options.address, not options.off)
+    kept = "is kept only while a process uses it" if options.off else "stays on this host"
+    print_answer(options, {}, f"{options.address} {kept}")
+
+
+def _responder(options: Namespace) -> None:
+    import trio
+
+    from ringipam.kernel.echo import answer_requests
+
+    print(f"answering at {options.host} port {options.port}", flush=True)
+    try:
+        trio.run(answer_requests, options.host, options.port)
+    except OSError as error:
+        raise RequestError(f"cannot answer at {options.host} port {options.port}: {error.strerror}") from None
