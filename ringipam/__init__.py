@@ -27,7 +27,8 @@ if TYPE_CHECKING:
     )
     from ringipam.lease import Lease
     from ringipam.legacy import Config, DualStack, open_dual_stack
-    from ringipam.runtime.node import Node, open_node
+    from ringipam.runtime.node import Node
+    from ringipam.library import open_node
 
 __all__ = [
     "AsyncClient",
@@ -60,7 +61,7 @@ _MODULES = {
     "Lease": "lease",
     "Node": "runtime.node",
     "open_dual_stack": "legacy",
-    "open_node": "runtime.node",
+    "open_node": "library",
 }
 
 

@@ -210,7 +210,7 @@ class DualStack(Interface):
 
 def open_dual_stack(config: BaseConfig) -> AbstractAsyncContextManager[Any]:
     """Old: the same as `open_node`."""
-    runtime = import_module("ringipam.runtime.node")  # it is built on this module
+    runtime = import_module("ringipam.library")  # it is built on this module
     opened: AbstractAsyncContextManager[Any] = runtime.open_node(config)
     return opened
 

@@ -11,7 +11,6 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from contextlib import asynccontextmanager
 from typing import Any
 
-from ringipam.calls import Call
 from ringipam.config import Config
 from ringipam.host.announcements import Announcements
 from ringipam.host.strangers import Surroundings
@@ -39,7 +38,7 @@ class Host:
         """Answers the API and the runtimes. A feature that answers requests in front of the node wraps it."""
         self.warn_by = node.warning_sources.append
         """Adds a function that returns warnings for `status`."""
-        self.views: dict[type[Call[Any]], Callable[[], Awaitable[Mapping[str, object]]]] = {}
+        self.views: dict[type[Verb], Callable[[], Awaitable[Report]]] = {}
         """The requests of the API that only a daemon answers."""
         self.published_routes: list[Callable[[], list[dict[str, object]]]] = []
         """Functions that return further entries for `ringipam routes`."""

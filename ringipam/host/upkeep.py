@@ -16,7 +16,11 @@ from msgspec import convert
 from ringipam.errors import RingIpamError
 from ringipam.plan import Plan
 from ringipam.server.routes import Asker
-from ringipam.verbs import Question, Show
+from ringipam.verbs import Question
+
+from ringipam.api.request import Request
+
+A = TypeVar("A")
 
 logger = logging.getLogger("ringipam")
 
@@ -63,10 +67,9 @@ class Problems(dict[str, str]):
                 logger.warning("%s", problem)
 
 
-async def answer_to(asker: Asker, verb: Question) -> Any:
-    """Return the answer to a request. The keys of a dictionary become attributes."""
-    answer = await asker.ask(verb)
-    return SimpleNamespace(**answer) if isinstance(answer, dict) else answer
+async def answer_to(asker: Asker, verb: Request[A]) -> A:
+    """Return the answer to a request, with its type."""
+    return cast("A", await asker.ask(verb))
 
 
 class PlanReader:
@@ -83,7 +86,7 @@ class PlanReader:
         """Return the plan. The node is not asked if it was within the last `age_s`."""
         if trio.current_time() >= self._read_s + age_s:
             self._read_s = trio.current_time()
-            answer: Any = await self._asker.ask(Show.PLAN)
+            answer: Any = await self._asker.ask(ShowPlan())
             if answer is not self._answer:
-                self._answer, self.version, self._plan = answer, answer["version"], convert(answer["plan"], Plan)
+                self._answer, self.version, self._plan = answer, answer.version, convert(answer.plan, Plan)
         return self._plan

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import AsyncIterator, Iterator
-from contextlib import asynccontextmanager, suppress
+from contextlib import AbstractAsyncContextManager, suppress
 from dataclasses import dataclass
 from datetime import datetime
 from http import HTTPStatus
@@ -48,14 +48,16 @@ class Network:
     """The name of its IPAM driver."""
     gateways: dict[Cidr, int | None]
     """The gateway of each subnet, or None if the IPAM driver chose it."""
+    addresses: set[int]
+    """Those of containers, of endpoints without a running container (listed as `ep-…`), and the reserved ones."""
 
 
 @dataclass(frozen=True, slots=True)
 class Snapshot:
-    networks: tuple[Network, ...]
-    addresses: frozenset[int]
+    networks: list[Network]
+    addresses: set[int]
     """Addresses of endpoints and containers, and those that networks reserve."""
-    unknown_addresses: frozenset[int]
+    unknown_addresses: set[int]
     """Addresses of running containers that the engine does not know."""
     engine: str
     """The engine's `root`."""
@@ -123,7 +125,7 @@ class Engine:
                 network = await self._find(f"/networks/{quote(_get(listed, 'Id', str), safe='')}")
                 if network is not None:  # otherwise it was removed meanwhile
                     networks.append(_network(network))
-                    addresses.update(_addresses_in(network))
+                    addresses |= networks[-1].addresses
             for container in await self._list("/containers/json"):
                 shown = _get(_get(container, "NetworkSettings", dict), "Networks", dict)
                 known = {name: set(_addresses(shown[name], "IPAddress", "GlobalIPv6Address")) for name in shown}
@@ -132,7 +134,7 @@ class Engine:
                     forgotten |= await self._real_addresses(_get(container, "Id", str))
         except RequestError as error:
             raise ApiError(error.message) from None
-        return Snapshot(tuple(networks), frozenset(addresses | forgotten), frozenset(forgotten), await self.root())
+        return Snapshot(networks, addresses | forgotten, forgotten, await self.root())
 
     async def _real_addresses(self, container: str) -> set[int]:
         """Return the addresses in the container's network namespace.
@@ -149,11 +151,9 @@ class Engine:
             return set()  # the container has ended
         return set(map(parse_address, listed_addresses("".join(texts))))
 
-    @asynccontextmanager
-    async def events(self) -> AsyncIterator[AsyncIterator[bytes]]:
+    def events(self) -> AbstractAsyncContextManager[AsyncIterator[bytes]]:
         """Yield the events of containers from now on. `read_event` decodes them."""
-        async with self._api.stream(EVENTS) as lines:
-            yield lines
+        return self._api.stream(EVENTS)
 
     async def _list(self, target: str) -> list[object]:
         return _parse(list, await self._api.get(target))
@@ -168,16 +168,16 @@ class Engine:
             raise
 
 
-def read_event(line: bytes) -> tuple[str, str] | None:
+def read_event(line: bytes) -> tuple[str, str]:
     """Return the container of an event and the engine's term for what happened to it.
 
-    Returns None if the event is about something else.
+    Both are empty if the event is about something else.
     """
     match _parse(dict, line):
         case {"Type": "container", "Action": str(action), "Actor": {"ID": str(container)}}:
-            return (container, action) if CONTAINER_ID.fullmatch(container) else None
+            return (container, action) if CONTAINER_ID.fullmatch(container) else ("", "")
         case _:
-            return None
+            return "", ""
 
 
 def _network(shown: object) -> Network:
@@ -185,23 +185,16 @@ def _network(shown: object) -> Network:
     if not ipam:
         raise _unexpected("IPAM")
     gateways = {}
+    addresses: set[int] = set()
     for config in _get(ipam, "Config", list):
         if subnet := _get(config, "Subnet", str):
             whole = enclosing(*parse_interface(subnet))  # users may set host bits
             gateways[whole] = next(_addresses(config, "Gateway"), None)
-    return Network(_get(shown, "Name", str), _get(ipam, "Driver", str), gateways)
-
-
-def _addresses_in(network: object) -> Iterator[int]:
-    """Yield the addresses of a network.
-
-    They are those of containers, of endpoints without a running container (listed as `ep-…`), and the reserved ones.
-    """
-    for endpoint in _get(network, "Containers", dict).values():
-        yield from _addresses(endpoint, "IPv4Address", "IPv6Address")
-    for config in _get(_get(network, "IPAM", dict), "Config", list):
         reserved = _get(config, "AuxiliaryAddresses", dict)
-        yield from _addresses(reserved, *reserved)
+        addresses.update(_addresses(reserved, *reserved))
+    for endpoint in _get(shown, "Containers", dict).values():
+        addresses.update(_addresses(endpoint, "IPv4Address", "IPv6Address"))
+    return Network(_get(shown, "Name", str), _get(ipam, "Driver", str), gateways, addresses)
 
 
 def _addresses(data: object, *names: str) -> Iterator[int]:

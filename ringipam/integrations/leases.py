@@ -1,4 +1,4 @@
-"""Finds leases that have seemed abandoned for some time."""
+"""What all runtimes do with their leases: list them, release them, and find those that seem abandoned."""
 
 from __future__ import annotations
 
@@ -6,7 +6,28 @@ from collections.abc import Iterable
 
 import trio
 
-from ringipam.lease import Lease
+from ringipam.lease import VIA, Lease
+from ringipam.server.questions import leases_of, release
+from ringipam.server.routes import Asker
+
+
+class RuntimeLeases:
+    """The leases on this host that were made through `via`, or through no driver if that is None.
+
+    A runtime sees only its own leases, so it cannot release those of another one.
+    """
+
+    def __init__(self, asker: Asker, via: str | None) -> None:
+        self.asker = asker
+        self._via = via
+
+    async def of(self, holder: str | None = None) -> list[Lease]:
+        """Return the leases of `holder`, or of all holders."""
+        return [lease for lease in await leases_of(self.asker, holder) if lease.via == self._via]
+
+    async def release(self, lease: Lease) -> bool:
+        """Release a lease by its number (safety.md S22). Returns False if it was released already."""
+        return await release(self.asker, lease.id, lease.lease)
 
 
 class AbandonedLeases:

@@ -43,20 +43,15 @@ logger = logging.getLogger("ringipam")
 
 @asynccontextmanager
 async def open_node(
-    config: Config, environment: Environment = DEFAULT_ENVIRONMENT, log: Log = logger
+    config: Config, environment: Environment = DEFAULT_ENVIRONMENT, log: Log = logger, features: Sequence[Feature] = ()
 ) -> AsyncIterator[Node]:
-    """Run a node during the `async with` block.
-
-    Raises RequestError if it cannot listen or its credentials cannot be used, and StoreError if the data directory
-    cannot be used or belongs to another peer. At the end of the block, all decisions are made durable, and pending
-    requests get NotReadyError.
-    """
+    """Run a node with these `features` during the `async with` block. `ringipam.open_node` has all of them."""
     async with open_disk(config.data_dir, environment) as disk:
         stored = await _identified(config, disk, environment)
         credentials = await environment.in_thread(Credentials, config, environment.wall_s)
         listeners = await open_listeners(config.listen_on)
         try:
-            async with _running(Node(config, disk, listeners, credentials, environment, log), stored) as node:
+            async with _running(Node(config, disk, listeners, credentials, environment, log, features), stored) as node:
                 yield node
         finally:
             for listener in listeners:
@@ -106,6 +101,7 @@ class Node(DualStack):
         credentials: Credentials,
         environment: Environment,
         log: Log,
+        features: Sequence[Feature],
     ) -> None:
         self.config = config
         self.warning_sources: list[Callable[[], list[str]]] = [credentials.warnings]
@@ -116,6 +112,7 @@ class Node(DualStack):
         self._environment = environment
         self._clock = Clock(environment.wall_s, environment.suspended_s)
         self._log = log
+        self._features = features
         self._limited = RateLimitedLog(log)
         self._numbers = count(1)
         self._past = PastLeases(config.data_dir)
@@ -193,7 +190,7 @@ class Node(DualStack):
     async def _run_peer(self, stored: Stored, task_status: trio.TaskStatus[None]) -> StoreError | None:
         """Run a peer until a commit fails. Returns the error, or None if this host became a new peer."""
         peer = Peer(
-            self._settings(stored), stored, Rng(self._environment.random_bits(64)), self._clock.now(), features.rules()
+            self._settings(stored), stored, Rng(self._environment.random_bits(64)), self._clock.now(), self._features
         )
         self._transport = transport = Transport(self._listeners, lambda: self._credentials.pair, self._limited)
         driver = Driver(peer, self._disk, self._clock, transport, self._numbers, self._past, self._log)
@@ -239,7 +236,7 @@ class Node(DualStack):
             durable, readable = await self._disk.last_committed(), True
         except StoreError:
             durable, readable = Stored({"peer": stored.meta["peer"]}), False
-        return ReadOnlyView(self._settings(durable), durable, self._clock.now(), failure, readable=readable)
+        return ReadOnlyView(self._settings(durable), durable, self._clock.now(), failure, self._features, readable=readable)
 
     async def _recovered(self, view: ReadOnlyView, pause_s: float) -> tuple[Stored, float]:
         """Wait until the disk works again. Returns its state, and how long to wait next time."""

@@ -23,11 +23,11 @@ def is_shown(verb: Verb) -> bool:
 class ReadOnlyView:
     """A peer that is never started. It shows the durable state and refuses everything else (safety.md S14, S15)."""
 
-    def __init__(self, settings: Settings, durable: Stored, now: int, failure: StoreError, *, readable: bool) -> None:
+    def __init__(self, settings: Settings, durable: Stored, now: int, failure: StoreError, features: Sequence[Feature], *, readable: bool) -> None:
         """Create the view. Unless the database is `readable`, `durable` contains only the peer id."""
         self.failure = failure
         """Why the disk cannot be used, as of the last attempt."""
-        self._peer = Peer(settings, durable, Rng(0), now, features.rules())
+        self._peer = Peer(settings, durable, Rng(0), now, features)
         self._now = now
         self._readable = readable
 

@@ -6,6 +6,7 @@ import json
 import subprocess
 from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager, suppress
+from copy import copy
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
@@ -14,7 +15,7 @@ import trio
 
 from ringipam import Config, Node, open_node
 from ringipam.client.answers import AnswerParser
-from ringipam.integrations.cni.keyedlock import KeyedLock
+from ringipam.integrations.cni.attachments import Attachments
 from ringipam.integrations.cni.netns import PROC, Machine
 from ringipam.integrations.cni.plugin import Plugin
 from ringipam.integrations.cni.reaper import Reaper
@@ -89,9 +90,7 @@ class Host:
     socket: Path
     directory: Path
     plugin: Plugin
-    locks: KeyedLock
-    machine: Machine
-    boot: str
+    attachments: Attachments
     env: dict[str, str] = field(default_factory=dict)
 
     async def __call__(
@@ -133,7 +132,8 @@ class Host:
         return sorted(str(lease.address) for lease in await self.leases())
 
     def reaper(self, after_s: float = 0.0, check_interval_s: float = 0.0) -> Reaper:
-        return Reaper(self.node, self.locks, self.machine, self.boot, after_s, check_interval_s)
+        """Return a reaper with the locks of the plugin, whose asker a test can replace alone."""
+        return Reaper(copy(self.attachments), after_s, check_interval_s)
 
 
 def machine_of(directory: Path, boot: str, proc: Path = PROC) -> Machine:
@@ -180,9 +180,10 @@ async def open_host(directory: Path, boot: str = "boot-1", **more: Any) -> Async
     settings.setdefault("socket", settings["data_dir"] / "socket")  # at the default path it would be this host's daemon
     config = Config(settings.pop("iprange", IPRANGE), **settings)
     directory.mkdir(exist_ok=True)
-    machine, locks = machine_of(directory, boot), KeyedLock()
+    machine = machine_of(directory, boot)
     async with open_node(config) as node:
-        plugin = Plugin(node, locks, config.cni_directory, machine, boot)
+        attachments = Attachments(node, machine)
+        plugin = Plugin(attachments, config.cni_directory)
         surface = serve_api(node, directory / "s", None, "0", more=[route(plugin)])
         async with surface:
-            yield Host(node, directory / "s", config.cni_directory, plugin, locks, machine, boot)
+            yield Host(node, directory / "s", config.cni_directory, plugin, attachments)

@@ -292,7 +292,7 @@ class Slow:
 
 async def test_a_runtime_that_hangs_up_leaves_no_address(cni: Host) -> None:
     slow = Slow(cni)
-    cni.plugin._asker = slow
+    cni.attachments.asker = slow
 
     async with trio.open_nursery() as nursery:
         nursery.start_soon(cni, "ADD", conf(ipam=ALL_OR_NONE))
@@ -300,7 +300,7 @@ async def test_a_runtime_that_hangs_up_leaves_no_address(cni: Host) -> None:
         assert await cni.addresses() == ["10.1.2.2", "10.1.4.1"]
         nursery.cancel_scope.cancel()
 
-    async with cni.locks.of("c1"):
+    async with cni.attachments.locks.of("c1"):
         assert await cni.leases() == []
 
 
@@ -621,7 +621,7 @@ NOTHING_YET = [{"range": IPRANGE, "owned": 0, "free": 0, "range_free": 0}]
     ],
 )
 async def test_status_says_why_no_address_can_be_had(cni: Host, status: dict[str, Any], number: int) -> None:
-    cni.plugin._asker = Saying(cni, **status)
+    cni.attachments.asker = Saying(cni, **status)
 
     said = await cni("STATUS", conf("1.1.0"))
 
@@ -687,7 +687,7 @@ async def test_all_addresses_of_an_add_are_asked_for_at_once(tmp_path: Path) -> 
                 asked.append(verb)
                 return await cni.node.ask(verb)
 
-        cni.plugin._asker = Listening()
+        cni.attachments.asker = Listening()
         assert (await cni("ADD", conf(ipam=DUAL), args="IP=fd00::b")).done
 
     [verb] = [verb for verb in asked if not isinstance(verb, Leases | ShowStatus | ShowPlan)]
@@ -799,7 +799,7 @@ class Failing:
 
 async def test_a_del_that_cannot_be_made_durable_is_503_so_that_it_is_left_for_later(cni: Host) -> None:
     await cni("ADD")
-    cni.plugin._asker = Failing()
+    cni.attachments.asker = Failing()
 
     said = await cni("DEL")
 
@@ -815,11 +815,11 @@ async def test_a_del_of_two_sets_says_so_if_one_is_not_released(cni: Host) -> No
     class OneFails:
         async def ask(self, verb: Verb) -> Answer:
             if isinstance(verb, Release):
-                cni.plugin._asker = cni.node  # the other release succeeds
+                cni.attachments.asker = cni.node  # the other release succeeds
                 raise StoreError("the disk is full")
             return await cni.node.ask(verb)
 
-    cni.plugin._asker = OneFails()
+    cni.attachments.asker = OneFails()
 
     assert (await cni("DEL", conf(ipam=TWO))).status == 503
     assert len(await cni.leases()) == 1
@@ -833,8 +833,8 @@ async def test_status_does_not_wait_for_a_disk_that_hangs(cni: Host, monkeypatch
             await trio.sleep_forever()
 
     assert (await cni("STATUS", conf("1.1.0"))).done
-    cni.plugin._asker = Hanging()
-    monkeypatch.setattr("ringipam.integrations.cni.plugin.STATUS_S", 0.01)
+    cni.attachments.asker = Hanging()
+    monkeypatch.setattr("ringipam.integrations.cni.status.STATUS_S", 0.01)
 
     assert (await cni("STATUS", conf("1.1.0"))).number == 50
 
@@ -844,7 +844,7 @@ async def test_a_defect_is_999_and_lets_a_del_be_left_for_later(cni: Host) -> No
         async def ask(self, verb: Verb) -> Answer:
             raise KeyError(verb)
 
-    cni.plugin._asker = Broken()
+    cni.attachments.asker = Broken()
 
     said = await cni("DEL")
 

@@ -12,6 +12,7 @@ import trio
 from calling import Host, Netns, conf, machine_of, open_host, started
 
 from ringipam.errors import StoreError
+from ringipam.integrations.cni.attachments import Attachments
 from ringipam.integrations.cni.netns import Machine
 from ringipam.integrations.cni.reaper import Reaper
 from ringipam.integrations.cni.service import open_cni
@@ -89,7 +90,7 @@ async def test_an_add_between_decision_and_release_keeps_the_lease(tmp_path: Pat
         await cni("ADD")
     async with open_host(tmp_path, boot="boot-2") as cni:
         reaper = cni.reaper()
-        reaper._asker = node = AddsBefore(cni, "/nowhere")
+        reaper._leases.asker = node = AddsBefore(cni, "/nowhere")
 
         assert await reaper.check() == []
         assert node.released == 0
@@ -210,7 +211,7 @@ async def test_an_add_between_look_and_release_keeps_the_lease_whose_namespace_w
     await reaper.check()
     process = started("unshare", "-n")
     try:
-        reaper._asker = node = AddsBefore(cni, f"/proc/{process.pid}/ns/net")
+        reaper._leases.asker = node = AddsBefore(cni, f"/proc/{process.pid}/ns/net")
 
         assert await reaper.check() == []
         assert node.released == 0
@@ -237,7 +238,7 @@ async def test_a_container_that_starts_in_a_namespace_just_before_its_release_ke
 
     with open(netns.path, "rb") as namespace:
         netns.remove()
-        reaper = Reaper(StartsBefore(), cni.locks, cni.machine, cni.boot, after_s=300.0, check_interval_s=0.0)
+        reaper = Reaper(Attachments(StartsBefore(), cni.attachments.machine), after_s=300.0, check_interval_s=0.0)
         try:
             assert [await reaper.check() for _ in range(3)] == [[]] * 3
             assert len(processes) == 1
@@ -334,7 +335,7 @@ async def test_a_daemon_that_starts_anew_where_it_sees_other_processes_releases_
             async with open_host(tmp_path) as cni:
                 reaper = cni.reaper()
 
-                assert cni.machine.in_use() is not None
+                assert cni.attachments.machine.in_use() is not None
                 assert [await reaper.check() for _ in range(3)] == [[]] * 3
                 assert len(await cni.leases()) == 1
         finally:
@@ -380,7 +381,7 @@ async def test_the_daemon_looks_by_itself(tmp_path: Path) -> None:
         await cni("ADD")
     async with open_host(tmp_path, boot="boot-2") as cni:
         config = replace(cni.node.config, reap_after_s=0.0)
-        async with open_cni(config, cni.node, cni.machine, check_interval_s=0.01):
+        async with open_cni(config, cni.node, cni.attachments.machine, check_interval_s=0.01):
             with trio.fail_after(20):
                 while await cni.leases():
                     await trio.sleep(0.01)
@@ -405,7 +406,7 @@ async def test_looking_goes_on_after_an_error_and_a_defect(tmp_path: Path, caplo
         await cni("ADD")
     async with open_host(tmp_path, boot="boot-2") as cni:
         reaper = cni.reaper(check_interval_s=0.01)
-        reaper._asker = Refusing(cni, KeyError("a defect"), StoreError("the disk is full"))
+        reaper._leases.asker = Refusing(cni, KeyError("a defect"), StoreError("the disk is full"))
 
         async with trio.open_nursery() as nursery:
             nursery.start_soon(reaper.run)

@@ -18,7 +18,7 @@ from calling import SUBNET, Host, body, conf
 
 from ringipam import Client, Config, DaemonUnreachableError, RequestError
 from ringipam.cli import main
-from ringipam.integrations.cni import plugin as plugin_module
+from ringipam.integrations.cni import results
 from ringipam.integrations.cni.service import route
 from ringipam.server.surface import serve_api
 
@@ -68,7 +68,7 @@ async def test_nobody_who_comes_over_tcp_calls_the_plugin(cni: Host) -> None:
 async def test_files_that_hang_keep_no_call_waiting_that_names_none(cni: Host, monkeypatch: pytest.MonkeyPatch) -> None:
     """A file that hangs delays only the calls that name a file."""
     mended = threading.Event()
-    monkeypatch.setattr(plugin_module, "read_dns", lambda path: mended.wait() and {})
+    monkeypatch.setattr(results, "read_dns", lambda path: mended.wait() and {})
     try:
         async with trio.open_nursery() as nursery:
             for number in range(50):

@@ -192,7 +192,7 @@ async def test_a_tombstone_blocks_every_add_until_its_release_is_on_disk(cni: Ho
     """A tombstone stays until its release is on disk, and every ADD fails until then."""
     await cni("ADD")
     path = leave(cni.directory)
-    cni.plugin._asker = node = NoRelease(cni)
+    cni.attachments.asker = node = NoRelease(cni)
 
     refused = await cni("ADD")
 

@@ -31,8 +31,8 @@ from ringipam.integrations.cni import plugin as cni_plugin
 from ringipam.integrations.cni import tombstones
 from ringipam.integrations.cni.service import open_cni
 from ringipam.integrations.docker.driver import Driver as DockerDriver
-from ringipam.integrations.docker.keeper import Reconciler
 from ringipam.integrations.docker.plugin import Plugin as DockerPlugin
+from ringipam.integrations.docker.reconciler import Reconciler
 from ringipam.integrations.docker.service import ENGINE_FILE
 from ringipam.integrations.watch.watcher import Watcher, open_watcher
 from ringipam.lease import Lease
@@ -232,12 +232,12 @@ class Daemon:
                     open_watcher(node, [host.engine_socket], config.data_dir) as self.api,
                     open_cni(config, node, host.kernel) as (self.cni,),
                 ):
-                    keeper = Reconciler(
-                        node, engine.Engine(host.engine_socket), "ringipam", config.data_dir / ENGINE_FILE
-                    )
-                    docker = DockerDriver(node, keeper.wake)
+                    docker = DockerDriver(node)
                     self.docker = DockerPlugin(docker)
-                    self._nursery.start_soon(keeper.run, docker)
+                    reconciler = Reconciler(
+                        docker, engine.Engine(host.engine_socket), "ringipam", config.data_dir / ENGINE_FILE
+                    )
+                    self._nursery.start_soon(reconciler.run)
                     task_status.started()
                     await trio.sleep_forever()
 

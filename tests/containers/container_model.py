@@ -17,7 +17,7 @@ from container_runtimes import Cni, Docker, Engine, Manual
 from trio.testing import MockClock
 
 from ringipam.core.rng import Rng
-from ringipam.integrations.cni.labels import NETNS_ID
+from ringipam.integrations.cni.attachments import NETNS_ID
 from ringipam.lease import VIA, Lease
 
 MEMORY_DISK = Path("/dev/shm")

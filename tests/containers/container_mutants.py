@@ -10,10 +10,11 @@ import sys
 from container_model import Violation, run
 
 from ringipam.core import releases
-from ringipam.integrations.cni import plugin, reaper
+from ringipam.integrations.cni import plugin
+from ringipam.integrations.cni.attachments import Attachments
 from ringipam.integrations.cni.plugin import Plugin
 from ringipam.integrations.cni.reaper import Reaper
-from ringipam.integrations.docker.keeper import Reconciler
+from ringipam.integrations.docker.reconciler import Reconciler
 from ringipam.integrations.watch.watcher import Watcher, _Watch
 from sim.mutants.mutant import Edit, Mutant, Shown, edited
 
@@ -27,11 +28,8 @@ MUTANTS = (
         "GC frees what is not listed, though its network namespace is there.",
         RULE,
         (
-            Edit(
-                Plugin._without_container,
-                "await trio.to_thread.run_sync(without_container, self._machine, leases)",
-                "list(leases)",
-            ),
+            Edit(Plugin._collect, "await self._leases.without_container(unlisted)", "unlisted"),
+            Edit(Plugin._collect, "await self._leases.without_container(unchanged)", "unchanged"),
         ),
         Shown(12),
     ),
@@ -64,7 +62,7 @@ MUTANTS = (
         "cni/reaper.py (b)",
         "A namespace that is not at its path counts as gone, whoever is in it.",
         RULE,
-        (Edit(reaper.without_container, "if namespace not in in_use - {own}", ""),),
+        (Edit(Attachments._without_container, "if namespace not in in_use - {own}", ""),),
         Shown(0),
     ),
     Mutant(
@@ -72,11 +70,11 @@ MUTANTS = (
         "cni/reaper.py (a)",
         "Leases of this boot are freed some minutes after a start of the daemon, like those of earlier boots.",
         RULE,
-        (Edit(Reaper._is_of_earlier_boot, 'self._boot not in ("", lease.labels[BOOT])', "True"),),
+        (Edit(Reaper._is_of_earlier_boot, 'self._leases.boot not in ("", lease.labels[BOOT])', "True"),),
         Shown(10),
     ),
     Mutant(
-        "keeper-without-grace",
+        "reconciler-without-grace",
         "docs/docker.md, reconciliation",
         "What Docker does not list is freed at once, so also what it is about to start.",
         RULE,
@@ -84,7 +82,7 @@ MUTANTS = (
         Shown(7),
     ),
     Mutant(
-        "keeper-trusts-any-engine",
+        "reconciler-trusts-any-engine",
         "docs/docker.md, options",
         "After Docker restarted, another engine that answers in its place frees what its containers run with.",
         RULE,

@@ -12,7 +12,6 @@ from dataclasses import replace
 import pytest
 import trio
 from holders import answer
-from ringipam.tickets import Ticket, new_ticket, read_record, read_ticket
 from test_replicas import leases_on, world_of
 from trio.testing import MockClock
 

@@ -32,8 +32,8 @@ from ringipam.kernel.netlink import Netlink
 _serial = itertools.count()
 
 QUICK = """
-import ringipam.integrations.docker.keeper as keeper
-keeper.CHECK_INTERVAL_S, keeper.RETRY_S, keeper.SOON_S, keeper.GRACE_S = 0.5, 0.2, 0.1, 5.0
+import ringipam.integrations.docker.reconciler as reconciler
+reconciler.CHECK_INTERVAL_S, reconciler.RETRY_S, reconciler.SOON_S, reconciler.GRACE_S = 0.5, 0.2, 0.1, 5.0
 """
 """Makes the daemon compare its leases with Docker within seconds, not minutes."""
 DIES_ON_CALL = """

@@ -24,11 +24,11 @@ from ringipam.address import address_text, parse_address
 from ringipam.errors import NoSpaceError
 from ringipam.integrations import engine as engine_module
 from ringipam.integrations.apiclient import ApiError
-from ringipam.integrations.docker import keeper as keeper_module
+from ringipam.integrations.docker import reconciler as reconciler_module
 from ringipam.integrations.docker.driver import UNUSED_BLOCKS_MAX, Driver
-from ringipam.integrations.docker.keeper import Reconciler
 from ringipam.integrations.docker.plugin import Plugin
 from ringipam.integrations.docker.pools import PoolRequest
+from ringipam.integrations.docker.reconciler import Reconciler
 from ringipam.integrations.engine import Engine, Snapshot
 from ringipam.server.http import Request
 
@@ -220,11 +220,10 @@ async def test_an_address_that_was_issued_again_stays_with_its_new_holder_and_th
 
 
 async def test_a_docker_that_starts_is_looked_at_soon(tmp_path: Path) -> None:
-    woken: list[bool] = []
     async with hosting(tmp_path) as host:
-        plugin = Plugin(Driver(host.node, lambda: woken.append(True)))
-        await plugin.handle(Request("POST", "/Plugin.Activate", "", {}, b"", keep_alive=False))
-    assert woken
+        assert not host.driver.changed.is_set()
+        await Plugin(host.driver).handle(Request("POST", "/Plugin.Activate", "", {}, b"", keep_alive=False))
+        assert host.driver.changed.is_set()
 
 
 async def test_a_network_that_goes_while_it_is_looked_at_is_not_there(tmp_path: Path) -> None:
@@ -292,7 +291,7 @@ class Host:
     node: Node
     api: Api
     driver: Driver
-    keeper: Reconciler
+    reconciler: Reconciler
 
     async def held(self) -> set[str]:
         """Return the ids of Docker's leases."""
@@ -305,21 +304,22 @@ class Host:
         await self.driver.request_address(pool_id, address, gateway=True)
 
     async def look(self) -> None:
-        await self.keeper.compare(self.driver)
+        await self.reconciler.compare()
 
 
 @asynccontextmanager
 async def hosting(directory: Path, **more: Any) -> AsyncIterator[Host]:
     directory.mkdir(exist_ok=True)
     async with open_node(config(directory, **more)) as node, playing(directory) as api:
-        keeper = Reconciler(node, Engine(api.path), "ringipam", directory / "docker-engine")
-        yield Host(node, api, Driver(node, keeper.wake), keeper)
+        driver = Driver(node)
+        reconciler = Reconciler(driver, Engine(api.path), "ringipam", directory / "docker-engine")
+        yield Host(node, api, driver, reconciler)
 
 
 @pytest.fixture
 def no_grace(monkeypatch: pytest.MonkeyPatch) -> None:
     """Release at once what Docker does not know."""
-    monkeypatch.setattr(keeper_module, "GRACE_S", -1.0)
+    monkeypatch.setattr(reconciler_module, "GRACE_S", -1.0)
 
 
 @pytest.mark.usefixtures("no_grace")
@@ -351,7 +351,7 @@ async def test_a_gateway_that_was_given_back_is_not_claimed_again_before_the_nex
         await host.driver.release_address(NET, str(gateway.address))
         await host.node.release(gateway.id)
 
-        await host.keeper._hold_again(host.driver)
+        await host.reconciler._hold_again()
 
         assert await host.held() == set()
 
@@ -363,7 +363,7 @@ async def test_a_gateway_that_another_host_leases_is_not_taken_over_for_a_networ
         await host.node.release("gateway:10.32.5.0/24")  # as if another host had leased it and released it now
 
         await host.driver.release_address(NET, "10.32.5.1")
-        await host.keeper._hold_again(host.driver)
+        await host.reconciler._hold_again()
 
         assert await host.held() == set()
 
@@ -373,7 +373,7 @@ async def test_a_gateway_that_is_given_back_during_a_look_is_not_claimed_again(
 ) -> None:
     async with hosting(tmp_path) as host:
         await host.gateway()
-        engine = host.keeper._engine
+        engine = host.reconciler._engine
         seen = await engine.snapshot()
 
         async def late() -> Snapshot:
@@ -393,7 +393,7 @@ async def test_a_gateway_is_claimed_again_between_two_looks_when_its_holder_has_
         await host.look()
         await host.node.release("gateway:10.32.5.0/24")
 
-        await host.keeper._hold_again(host.driver)
+        await host.reconciler._hold_again()
 
         assert await host.held() == {"gateway:10.32.5.0/24"}
 
@@ -410,10 +410,10 @@ async def test_what_another_engine_does_not_know_is_kept(tmp_path: Path) -> None
         await host.look()
 
         assert address in await host.held()
-        assert "another Docker engine answers" in host.keeper.other_engine_notice
+        assert "another Docker engine answers" in host.reconciler.other_engine_notice
         host.api.engine = ours
         await host.look()
-        assert host.keeper.other_engine_notice == ""
+        assert host.reconciler.other_engine_notice == ""
         assert address not in await host.held(), "its own engine has forgotten it"
 
 
@@ -460,7 +460,7 @@ async def test_another_engine_is_taken_for_docker_when_nothing_is_held_for_the_o
 
         await host.look()
 
-        assert host.keeper.other_engine_notice == ""
+        assert host.reconciler.other_engine_notice == ""
         assert lost not in await host.held()
 
 
@@ -650,15 +650,15 @@ async def test_the_log_tells_when_docker_is_away_and_when_it_is_back(
     tmp_path: Path, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     caplog.set_level(logging.INFO)
-    monkeypatch.setattr(keeper_module, "RETRY_S", 0.01)
+    monkeypatch.setattr(reconciler_module, "RETRY_S", 0.01)
 
     def told() -> list[str]:
-        return [record.message for record in caplog.records if record.name == keeper_module.__name__]
+        return [record.message for record in caplog.records if record.name == reconciler_module.__name__]
 
     async with hosting(tmp_path) as host, trio.open_nursery() as nursery:
         await host.give("10.32.5.7")
         host.api.spoil = lambda target, answer: http(b"", "500 Internal Server Error")
-        nursery.start_soon(host.keeper.run, host.driver)
+        nursery.start_soon(host.reconciler.run)
         with trio.fail_after(20):
             while not told():
                 await trio.sleep(0.01)
@@ -676,7 +676,7 @@ async def test_a_host_without_docker_has_nothing_to_say_of_it(
     tmp_path: Path, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     caplog.set_level(logging.INFO)
-    monkeypatch.setattr(keeper_module, "RETRY_S", 0.01)
+    monkeypatch.setattr(reconciler_module, "RETRY_S", 0.01)
     looks = 0
     async with hosting(tmp_path) as host, trio.open_nursery() as nursery:
 
@@ -686,20 +686,20 @@ async def test_a_host_without_docker_has_nothing_to_say_of_it(
             return b""
 
         host.api.spoil = refuse
-        nursery.start_soon(host.keeper.run, host.driver)
+        nursery.start_soon(host.reconciler.run)
         with trio.fail_after(20):
             while looks < 5:
                 await trio.sleep(0.01)
         nursery.cancel_scope.cancel()
-    assert not [record for record in caplog.records if record.name == keeper_module.__name__]
+    assert not [record for record in caplog.records if record.name == reconciler_module.__name__]
 
 
 async def test_a_gateway_given_back_is_looked_at_soon(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(keeper_module, "SOON_S", 0.0)
+    monkeypatch.setattr(reconciler_module, "SOON_S", 0.0)
     async with hosting(tmp_path) as host, trio.open_nursery() as nursery:
         await host.gateway()
         host.api.networks = [BUILT_IN]
-        nursery.start_soon(host.keeper.run, host.driver)
+        nursery.start_soon(host.reconciler.run)
         await host.driver.release_address(NET, "10.32.5.1")
         with trio.fail_after(20):  # not only after a minute
             while await host.held():

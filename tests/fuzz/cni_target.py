@@ -23,7 +23,7 @@ from http_target import Served
 
 from ringipam.integrations.cni import plugin as plugin_module
 from ringipam.integrations.cni import tombstones
-from ringipam.integrations.cni.keyedlock import KeyedLock
+from ringipam.integrations.cni.attachments import Attachments
 from ringipam.integrations.cni.netns import Machine
 from ringipam.integrations.cni.plugin import Plugin
 from ringipam.integrations.cni.service import route
@@ -47,7 +47,7 @@ def check(data: bytes) -> None:
 async def _check(data: bytes) -> None:
     served = Served()
     with tempfile.TemporaryDirectory(dir=_memory()) as name:
-        plugin = Plugin(served, KeyedLock(), Path(name), MACHINE, "boot")
+        plugin = Plugin(Attachments(served, MACHINE), Path(name))
         api = Api(served, "0", [route(plugin)])
         first = await api.handle(_request(_body(ENV, CONF)))
         assert first.status == 200, first

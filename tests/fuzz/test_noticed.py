@@ -24,7 +24,7 @@ from ringipam.core.durable import PutMeta
 from ringipam.core.spreading import Spreading
 from ringipam.core.wire import codec
 from ringipam.errors import PeerError, RequestError
-from ringipam.integrations.cni import plugin, requested, results
+from ringipam.integrations.cni import plugin, ranges, requested, results
 from ringipam.messages import Offer
 from ringipam.ring.ring import Ring
 from ringipam.server import v1
@@ -147,9 +147,9 @@ def test_a_cni_del_that_minds_the_rest_of_the_configuration(monkeypatch: Patch) 
     inputs = inputs_of(cni_target)
     delete = plugin.Plugin._delete
 
-    async def minding(self: plugin.Plugin, call: Any, network: Any) -> bytes:
-        await self._ipam(network)
-        return await delete(self, call, network)
+    async def minding(self: plugin.Plugin, call: Any, network: Any) -> None:
+        await ranges.read_ipam(network, self._leases.asker)
+        await delete(self, call, network)
 
     monkeypatch.setattr(plugin.Plugin, "_delete", minding)
 

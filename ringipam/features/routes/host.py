@@ -14,7 +14,6 @@ from typing import Any, NamedTuple
 import trio
 
 from ringipam.address import Cidr, address_text, enclosing, family_of, parse_address, parse_cidr
-from ringipam.calls import Routes
 from ringipam.codec.limits import NEXT_HOPS_MAX
 from ringipam.config import parse_endpoint
 from ringipam.errors import RequestError, RingIpamError
@@ -46,7 +45,7 @@ async def open_host(host: Host) -> AsyncIterator[None]:
     """Keep routes during the block. Then they stay, as containers go on while the daemon is down."""
     keeper = RouteKeeper(host)
     host.warn_by(keeper.warnings)
-    host.views[Routes] = keeper.show
+    host.views[ShowRoutes] = keeper.show
     # All but the first can take long: name servers that do not answer, and the lock of iptables.
     tasks = keeper.keep_routes, keeper.keep_names, keeper.firewalls.keep_iptables, keeper.firewalls.keep_nftables
     async with running(*tasks if keeper.mode != "off" else ()):

@@ -9,7 +9,6 @@ from typing import NamedTuple
 import trio
 
 from ringipam.address import Cidr, address_text
-from ringipam.calls import SpareAddresses
 from ringipam.errors import RingIpamError
 from ringipam.host import Host
 from ringipam.host.upkeep import answer_to, going_on, logger, running
@@ -58,7 +57,7 @@ async def open_host(host: Host) -> AsyncIterator[None]:
     async with running() as nursery:
         keeper = SpareKeeper(host, nursery)
         host.warn_by(keeper.warnings)
-        host.views[SpareAddresses] = keeper.show
+        host.views[ShowSpares] = keeper.show
         if host.takes_addresses and keeps_tags():
             nursery.start_soon(keeper.run)
         yield

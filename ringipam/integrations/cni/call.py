@@ -4,17 +4,15 @@ from __future__ import annotations
 
 import json
 import re
-from collections.abc import Mapping
+from collections import defaultdict
+from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass
+from difflib import get_close_matches
+from typing import Any, TypeVar
 
-from ringipam.integrations.cni.errors import (
-    BAD_CONFIG,
-    BAD_ENVIRONMENT,
-    INCOMPATIBLE_VERSION,
-    UNDECODABLE,
-    CniError,
-)
+from ringipam.errors import RequestError
+from ringipam.integrations.cni.errors import BAD_ENVIRONMENT, INCOMPATIBLE_VERSION, UNDECODABLE, CniError
 from ringipam.integrations.cni.netns import listed_addresses
 from ringipam.lease import ID_LENGTH_MAX, LABEL_LENGTH_MAX
 
@@ -35,6 +33,8 @@ NAME_LENGTH_MAX = LABEL_LENGTH_MAX - len("ringipam.network")
 INTERFACE_LENGTH_MAX = 15
 """The kernel's IFNAMSIZ, without the zero byte."""
 
+T = TypeVar("T")
+
 
 @dataclass(frozen=True, slots=True)
 class Call:
@@ -48,17 +48,8 @@ class Call:
     shares_netns: bool
     """CNI_NETNS_OVERRIDE: the container may have the plugin's own network namespace."""
     stdin: bytes
-    addresses: frozenset[str] = frozenset()
+    addresses: frozenset[str]
     """For an ADD, the addresses of the interfaces in CNI_NETNS. Empty if the program could not read them."""
-
-
-@dataclass(frozen=True, slots=True)
-class Network:
-    """A network configuration. Each verb reads what it needs from `data`."""
-
-    name: str
-    version: str
-    data: Mapping[str, object]
 
 
 def parse_call(body: bytes) -> Call:
@@ -66,29 +57,28 @@ def parse_call(body: bytes) -> Call:
     head, parted, stdin = (b"\0" + body).partition(b"\0\0")  # the leading zero byte is for requests without variables
     if not parted:
         raise CniError(UNDECODABLE, "the request ends before the environment does")
-    variables: dict[str, str] = {}
+    variables = defaultdict[str, str](str)
     for pair in head.split(b"\0"):
         name, _, value = pair.partition(b"=")
         try:
             variables[name.decode()] = value.decode()
         except UnicodeDecodeError:
             raise CniError(BAD_ENVIRONMENT, f"{name.decode(errors='replace')} is not UTF-8") from None
-    command = variables.get("CNI_COMMAND", "")
+    command = variables["CNI_COMMAND"]
     if command not in REQUIRED:
-        known = ", ".join(REQUIRED)
-        raise CniError(BAD_ENVIRONMENT, f"CNI_COMMAND is one of {known}, not {brief(command)}")
-    missing = [name for name in REQUIRED[command] if not variables.get(name)]
+        raise CniError(BAD_ENVIRONMENT, f"CNI_COMMAND is one of {', '.join(REQUIRED)}, not {brief(command)}")
+    missing = [name for name in REQUIRED[command] if not variables[name]]
     if missing:
         raise CniError(BAD_ENVIRONMENT, f"{command} needs {', '.join(missing)} in the environment")
     return Call(
         command,
-        variables.get("CNI_CONTAINERID", ""),
-        variables.get("CNI_NETNS", ""),
-        variables.get("CNI_IFNAME", ""),
-        variables.get("CNI_ARGS", ""),
-        variables.get("CNI_NETNS_OVERRIDE", "").lower() in ("1", "true"),
+        variables["CNI_CONTAINERID"],
+        variables["CNI_NETNS"],
+        variables["CNI_IFNAME"],
+        variables["CNI_ARGS"],
+        variables["CNI_NETNS_OVERRIDE"].lower() in ("1", "true"),
         stdin,
-        listed_addresses(variables.get("RINGIPAM_ADDRESSES", "")),
+        listed_addresses(variables["RINGIPAM_ADDRESSES"]),
     )
 
 
@@ -112,47 +102,91 @@ def check_names(call: Call) -> None:
         raise CniError(BAD_ENVIRONMENT, f"CNI_NETNS is a path of printable characters, not {brief(call.netns)}")
 
 
-def read_network(stdin: bytes, command: str) -> Network:
-    """Parse the configuration on standard input. Raises CniError 6 or 7, or 1 if its version lacks `command`."""
-    try:
-        data = _decode(stdin.decode())
-    except (ValueError, RecursionError):
-        raise CniError(UNDECODABLE, "the network configuration on standard input is not JSON") from None
-    if not isinstance(data, dict):
-        raise CniError(UNDECODABLE, "the network configuration on standard input is not a JSON object")
-    version = data.get("cniVersion")
-    if version in (None, ""):
-        version = VERSIONS[0]  # this version had no such key
-    if not isinstance(version, str):
-        raise CniError(UNDECODABLE, f"cniVersion is a string, not {brief(version)}")
-    try:
+class Section:
+    """An object in a network configuration, at `path`. Null counts as missing. A wrong type raises RequestError."""
+
+    def __init__(self, data: object, path: str = "") -> None:
+        if not isinstance(data, dict):
+            raise wrong(path, "an object", data)
+        self.data: dict[str, Any] = data
+        self.path = path
+
+    def path_of(self, key: str) -> str:
+        return f"{self.path}.{key}" if self.path else key
+
+    def get(self, key: str, kind: type[T], what: str) -> T | None:
+        """Return a member, or None. `what` describes `kind` to the user."""
+        value = self.data.get(key)
+        if value is None or type(value) is kind:
+            return value
+        raise wrong(self.path_of(key), what, value)
+
+    def text(self, key: str) -> str:
+        return self.get(key, str, "a string") or ""
+
+    def section(self, key: str) -> Section:
+        return Section(self.get(key, dict, "an object") or {}, self.path_of(key))
+
+    def items(self, key: str, what: str) -> list[tuple[object, str]]:
+        """Return the items of a list of `what`, each with its path."""
+        items = self.get(key, list, f"a list of {what}") or []
+        return [(item, f"{self.path_of(key)}[{index}]") for index, item in enumerate(items)]
+
+    def check_keys(self, known: Sequence[str]) -> None:
+        """Refuse an unknown key, which is probably misspelt."""
+        for key in self.data:
+            if key not in known:
+                by_lower = {one.lower(): one for one in known}
+                close = get_close_matches(key.lower(), by_lower, 1)
+                advice = f"did you mean {by_lower[close[0]]}?" if close else f"known are {', '.join(known)}"
+                raise RequestError(f"{self.path} has the unknown key {brief(key)}: {advice}")
+
+
+class NetworkConfig(Section):
+    """The configuration on standard input. Each verb reads only what it needs, so a DEL works with a wrong `ipam`."""
+
+    def __init__(self, stdin: bytes) -> None:
+        """Raises CniError 6. `version` and `name` are not valid before `check`."""
+        try:
+            data = _decode(stdin.decode())
+        except (ValueError, RecursionError):
+            raise CniError(UNDECODABLE, "the network configuration on standard input is not JSON") from None
+        if not isinstance(data, dict):
+            raise CniError(UNDECODABLE, "the network configuration on standard input is not a JSON object")
+        super().__init__(data)
+        version = data.get("cniVersion")
+        if not isinstance(version, str | None):
+            raise CniError(UNDECODABLE, f"cniVersion is a string, not {brief(version)}")
+        self.version = version or VERSIONS[0]  # this version had no such key
+        self.name: Any = data.get("name")
+
+    def check(self, command: str) -> None:
+        """Raise CniError 1 if the version is unknown or lacks `command`, and RequestError if the name is wrong."""
+        version, name = self.version, self.name
         if version not in VERSIONS:
             raise CniError(
                 INCOMPATIBLE_VERSION, f"cniVersion {brief(version)} is not supported, only {', '.join(VERSIONS)}"
             )
-        since = SINCE.get(command, VERSIONS[0])
+        since = SINCE.get(command, version)
         if VERSIONS.index(version) < VERSIONS.index(since):
             raise CniError(INCOMPATIBLE_VERSION, f"{command} needs cniVersion {since} or later, not {version}")
-        name = data.get("name")
         if not isinstance(name, str) or not NAME.fullmatch(name) or len(name) > NAME_LENGTH_MAX:
-            raise CniError(
-                BAD_CONFIG,
+            raise RequestError(
                 f"name must have at most {NAME_LENGTH_MAX} letters, digits, '_', '.' and '-', and begin with a letter"
-                f" or digit, not {brief(name)}",
+                f" or digit, not {brief(name)}"
             )
-    except CniError as error:
-        error.version = version if re.fullmatch(r"[0-9.]{1,16}", version) else ""
-        raise
-    return Network(name, version, data)
 
 
 def asked_version(stdin: bytes) -> str:
     """Return the version for the answer to VERSION: that of its input, even if the rest is wrong, or the newest."""
-    with suppress(ValueError, RecursionError, AttributeError):
-        version = _decode(stdin.decode()).get("cniVersion")
-        if version in VERSIONS:
-            return str(version)
+    with suppress(CniError):
+        if (version := NetworkConfig(stdin).text("cniVersion")) in VERSIONS:
+            return version
     return VERSIONS[-1]
+
+
+def wrong(path: str, what: str, value: object) -> RequestError:
+    return RequestError(f"{path} is {what}, not {brief(value)}")
 
 
 def brief(value: object) -> str:

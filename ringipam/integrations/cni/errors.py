@@ -1,10 +1,17 @@
-"""The error results of CNI (SPEC, section 5, "Error")."""
+"""The error results of CNI (SPEC, section 5, "Error").
+
+Code that reads a configuration raises RequestError. `cni_error` makes that error 7.
+"""
 
 from __future__ import annotations
 
+import re
+from collections.abc import Iterator
+from contextlib import contextmanager
+
 from msgspec.json import encode
 
-from ringipam.errors import RingIpamError
+from ringipam.errors import RequestError, RingIpamError
 
 INCOMPATIBLE_VERSION = 1
 UNKNOWN_CONTAINER = 3
@@ -46,14 +53,14 @@ class CniError(RingIpamError):
     """
 
     code = "cni"
+    version = ""
+    """The cniVersion of the configuration, if it could be read."""
 
     def __init__(self, number: int, message: str, *, code: str = "bad_request", later: bool = False) -> None:
         super().__init__(message)
         self.number = number
         self.code = code
         self.later = later
-        self.version = ""
-        """The cniVersion of the configuration, if it could be read."""
 
     def as_json(self) -> bytes:
         version = {"cniVersion": self.version} if self.version else {}
@@ -71,5 +78,15 @@ def cni_error(error: RingIpamError, version: str, *, later: bool = False) -> Cni
     if not isinstance(error, CniError):
         number = NUMBERS.get(error.code, BUG)
         error = CniError(number, error.message, code=error.code, later=later and number != BAD_CONFIG)
-    error.version = error.version or version
+    if re.fullmatch(r"[0-9.]{1,16}", version):
+        error.version = version
     return error
+
+
+@contextmanager
+def about(where: str, number: int = BAD_CONFIG) -> Iterator[None]:
+    """Raise a RequestError of the block as the CniError `number`, which says where the wrong value stands."""
+    try:
+        yield
+    except RequestError as error:
+        raise CniError(number, f"{where}: {error.message}") from None

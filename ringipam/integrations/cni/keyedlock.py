@@ -2,22 +2,16 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
+from weakref import WeakValueDictionary
 
 import trio
 
 
 class KeyedLock:
-    def __init__(self) -> None:
-        self._locks: dict[str, trio.Lock] = {}
+    """A lock exists only while somebody holds it or waits for it."""
 
-    @asynccontextmanager
-    async def of(self, container: str) -> AsyncIterator[None]:
-        lock = self._locks.setdefault(container, trio.Lock())
-        try:
-            async with lock:
-                yield
-        finally:
-            if not lock.locked():  # otherwise another request holds it now
-                self._locks.pop(container, None)
+    def __init__(self) -> None:
+        self._locks = WeakValueDictionary[str, trio.Lock]()
+
+    def of(self, container: str) -> trio.Lock:
+        return self._locks.setdefault(container, trio.Lock())

@@ -24,18 +24,13 @@ the lease by its number, requires that nothing in it has changed, and checks the
 from __future__ import annotations
 
 import logging
-from collections.abc import Iterable
 
 import trio
 
 from ringipam.errors import RingIpamError
-from ringipam.integrations.cni.keyedlock import KeyedLock
-from ringipam.integrations.cni.labels import BOOT, NETNS, NETNS_ID, SEEN_FROM, is_ours
-from ringipam.integrations.cni.netns import Machine
+from ringipam.integrations.cni.attachments import BOOT, NETNS, NETNS_ID, SEEN_FROM, Attachments
 from ringipam.integrations.leases import AbandonedLeases
 from ringipam.lease import Lease
-from ringipam.server.questions import leases_of, release
-from ringipam.server.routes import Asker
 
 CHECK_INTERVAL_S = 30.0
 
@@ -48,21 +43,8 @@ class Reaper:
     `after_s` is how long runtimes have after a start to add their containers again.
     """
 
-    def __init__(
-        self,
-        asker: Asker,
-        locks: KeyedLock,
-        machine: Machine,
-        boot: str,
-        after_s: float,
-        check_interval_s: float = CHECK_INTERVAL_S,
-    ) -> None:
-        self._asker = asker
-        self._locks = locks
-        self._machine = machine
-        self._boot = boot
-        self._processes = machine.processes()
-        self._silent = (None, "", machine.own())
+    def __init__(self, attachments: Attachments, after_s: float, check_interval_s: float) -> None:
+        self._leases = attachments
         self._after_s = trio.current_time() + after_s
         self._check_interval_s = check_interval_s
         self._abandoned = AbandonedLeases()
@@ -80,47 +62,31 @@ class Reaper:
 
     async def check(self) -> list[Lease]:
         """Check once and return the released leases. Raises RingIpamError if the node does not answer."""
-        leases = [lease for lease in await leases_of(self._asker) if is_ours(lease) and lease.labels.get(BOOT)]
+        leases = [lease for lease in await self._leases.of() if lease.labels.get(BOOT)]
         present = [lease for lease in leases if self._can_judge(lease)]
-        gone = await trio.to_thread.run_sync(without_container, self._machine, present) if present else []
+        gone = await self._leases.without_container(present) if present else []
         due = self._abandoned.update(gone, self._check_interval_s)
         if trio.current_time() >= self._after_s:
             due += [lease for lease in leases if self._is_of_earlier_boot(lease)]
         return [lease for lease in due if await self._release(lease)]
 
     def _is_of_earlier_boot(self, lease: Lease) -> bool:
-        return self._boot not in ("", lease.labels[BOOT])
+        return self._leases.boot not in ("", lease.labels[BOOT])
 
     def _can_judge(self, lease: Lease) -> bool:
         """Return whether the lease's namespace is known and of this boot, and the daemon sees the same processes."""
         labels = lease.labels
-        known = labels.get(NETNS_ID) not in self._silent and bool(labels.get(NETNS))
-        return labels[BOOT] == self._boot and known and labels.get(SEEN_FROM) == self._processes != ""
+        known = labels.get(NETNS_ID) not in (None, "", self._leases.host_netns) and bool(labels.get(NETNS))
+        return labels[BOOT] == self._leases.boot and known and labels.get(SEEN_FROM) == self._leases.processes != ""
 
     async def _release(self, lease: Lease) -> bool:
         """Release a lease. Returns False if it is in use again, or gone."""
         old = self._is_of_earlier_boot(lease)
-        async with self._locks.of(lease.id):
-            still = lease in await leases_of(self._asker, lease.id)
-            if still and not old:
-                still = bool(await trio.to_thread.run_sync(without_container, self._machine, [lease]))
-            if not still or not await release(self._asker, lease.id, lease.lease):
+        async with self._leases.locks.of(lease.id):
+            is_unchanged = lease in await self._leases.of(lease.id)
+            is_due = is_unchanged and (old or await self._leases.without_container([lease]))
+            if not is_due or not await self._leases.release(lease):
                 return False
         why = "its host has rebooted" if old else "its network namespace is gone, without a DEL"
         _log.warning("released %s of the container %s: %s", lease.address, lease.id, why)
         return True
-
-
-def without_container(machine: Machine, leases: Iterable[Lease]) -> list[Lease]:
-    """Return the leases whose network namespace is not at its path any more and has no thread. Blocks.
-
-    A namespace that is unknown or the host's own counts as gone. Returns an empty list if not every thread can be seen.
-    """
-    own = machine.own()
-    gone = []
-    for lease in leases:
-        path, namespace = lease.labels.get(NETNS, ""), lease.labels.get(NETNS_ID, "")
-        if namespace == own or machine.is_gone_from(path, namespace):
-            gone.append((lease, namespace))
-    in_use = machine.in_use() if gone else None
-    return [] if in_use is None else [lease for lease, namespace in gone if namespace not in in_use - {own}]

@@ -6,7 +6,7 @@ Nothing that it needs is lost by a restart.
 from __future__ import annotations
 
 import secrets
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from contextlib import suppress
 
 import trio
@@ -15,19 +15,12 @@ from msgspec.structs import replace
 from ringipam.address import Cidr, address_text, parse_address
 from ringipam.core.finder import ANONYMOUS
 from ringipam.errors import InUseError, NoSpaceError, RequestError
-from ringipam.integrations.docker.pools import (
-    Pool,
-    PoolRequest,
-    blocks_wanted,
-    named_pool,
-    parse_pool_id,
-    part_of,
-    planned,
-    without_subnet,
-)
+from ringipam.integrations.docker import pools
+from ringipam.integrations.docker.pools import DockerPool, PoolRequest, parse_pool_id
+from ringipam.integrations.leases import RuntimeLeases
 from ringipam.lease import NAMED, ROLE, VIA, Lease, is_own_gateway
 from ringipam.plan import pool_named
-from ringipam.server.questions import leases_of, planned_pools, ranges, release
+from ringipam.server.questions import planned_pools, ranges, release
 from ringipam.server.routes import Asker
 from ringipam.verbs import Allocate, AllocateBlock, ClaimAddress, Leased, LeaseList, Leases
 
@@ -52,29 +45,31 @@ class Driver:
     Each raises RingIpamError, which Docker shows to its user. Then nothing was leased or released.
     """
 
-    def __init__(self, asker: Asker, wake: Callable[[], None] = lambda: None) -> None:
+    def __init__(self, asker: Asker) -> None:
         self._asker = asker
-        self.wake = wake
-        """Makes the keeper check Docker soon."""
-        self._unused_blocks: set[str] = set()
+        self.leases = RuntimeLeases(asker, DOCKER)
+        self.changed = trio.Event()
+        """Set when Docker has started or released a gateway. Then the reconciler compares soon, and replaces it."""
+        self.unused_blocks: set[str] = set()
         """Ids of the blocks from which no address was requested yet."""
         self.gateways: dict[Gateway, float] = {}
         """Gateways of the networks on this host, and when each was last requested. Another host may hold the lease."""
         self.released_gateways: set[Gateway] = set()
-        """Gateways that Docker has released. The keeper releases their leases if no other network uses them."""
+        """Gateways that Docker has released. The reconciler releases their leases if no other network uses them."""
 
     # ── pools ────────────────────────────────────────────────────────────────────────────────────
 
-    async def request_pool(self, request: PoolRequest) -> Pool:
+    async def request_pool(self, request: PoolRequest) -> DockerPool:
         """Return the pool for a new network: the requested subnet, or a new block that no other network gets."""
+        pools.check_request(request)
         known = await ranges(self._asker)
-        if name := planned(request):
+        if name := pools.planned(request):
             request = replace(request, pool=pool_named(await planned_pools(self._asker), name).cidr)
-        request = without_subnet(request)
+        request = pools.without_subnet(request)
         if request.pool:
-            return named_pool(request, known)
-        wanted = blocks_wanted(request, known)
-        if len(self._unused_blocks) >= UNUSED_BLOCKS_MAX:
+            return pools.named_pool(request, known)
+        wanted = pools.blocks_wanted(request, known)
+        if len(self.unused_blocks) >= UNUSED_BLOCKS_MAX:
             places = " or ".join(str(whole) for whole, _ in wanted)
             raise NoSpaceError(
                 f"Docker took none of the last {UNUSED_BLOCKS_MAX} blocks of {places}: routes or networks of this host"
@@ -82,15 +77,15 @@ class Driver:
             )
         holder = f"docker-{secrets.token_hex(8)}"
         lease = await self._block(holder, wanted)
-        self._unused_blocks.add(holder)
-        return Pool(request.space, Cidr(lease.at, lease.prefix_len), block=(holder, lease.lease))
+        self.unused_blocks.add(holder)
+        return DockerPool(request.address_space, lease.block, block=(holder, lease.lease))
 
     async def _block(self, holder: str, wanted: Sequence[tuple[Cidr, int]]) -> Lease:
         """Lease a block from the first of these ranges that has one. If none has, raise the error of the last."""
         verbs = [
             AllocateBlock(holder, prefix_len, place, TIMEOUT_MS, {VIA: DOCKER, ROLE: BLOCK})
             for whole, prefix_len in wanted
-            for place in dict.fromkeys((part_of(whole, prefix_len, len(self._unused_blocks)), whole))
+            for place in dict.fromkeys((pools.part_of(whole, prefix_len, len(self.unused_blocks)), whole))
         ]
         for verb in verbs[:-1]:
             with suppress(NoSpaceError):
@@ -101,12 +96,8 @@ class Driver:
         """Release the lease of a block. A pool whose subnet was named by the user has no lease."""
         pool = parse_pool_id(pool_id)
         if pool.block is not None:
-            self._unused_blocks.discard(pool.block[0])
+            self.unused_blocks.discard(pool.block[0])
             await release(self._asker, *pool.block)
-
-    def blocks_in_use(self, blocks: Sequence[str]) -> None:
-        """Note that blocks belong to networks or were released. `blocks` are the ids of their leases."""
-        self._unused_blocks.difference_update(blocks)
 
     # ── addresses ────────────────────────────────────────────────────────────────────────────────
 
@@ -115,7 +106,7 @@ class Driver:
         pool = parse_pool_id(pool_id)
         address = _inside(pool, wanted) if wanted else None
         if pool.block is not None:
-            self._unused_blocks.discard(pool.block[0])
+            self.unused_blocks.discard(pool.block[0])
         if gateway:
             address = await self._planned_gateway(pool) if address is None else address
             if address is None:
@@ -128,20 +119,21 @@ class Driver:
             avoid = tuple(gateway for subnet, gateway in self.gateways if subnet == pool.subnet)
             verb = Allocate(ANONYMOUS, pool.subnet, TIMEOUT_MS, labels=labels, span=pool.issuable, avoid=avoid)
             return (await self._leased(verb)).interface
-        prefix_len = pool.subnet.prefix_len
-        labels |= {NAMED: "1"}
-        claim = ClaimAddress(ANONYMOUS, address, prefix_len, TIMEOUT_MS, labels=labels, class_="container", is_new=new)
+        labels[NAMED] = "1"
+        claim = ClaimAddress(
+            ANONYMOUS, address, pool.subnet.prefix_len, TIMEOUT_MS, labels=labels, class_="container", is_new=new
+        )
         try:
             return (await self._leased(claim)).interface
         except InUseError as error:
-            raise _in_use(address_text(address), address_text(address), error) from None
+            raise _in_use(address_text(address), address, error) from None
 
-    async def _planned_gateway(self, pool: Pool) -> int | None:
+    async def _planned_gateway(self, pool: DockerPool) -> int | None:
         """Return the gateway that the address plan names for this subnet."""
         named = [one.gateway for one in (await planned_pools(self._asker)).values() if one.subnet == pool.subnet]
         return next((parse_address(gateway) for gateway in named if gateway), None)
 
-    async def _own_gateway(self, pool: Pool) -> str:
+    async def _own_gateway(self, pool: DockerPool) -> str:
         """Lease a gateway that only this host uses. It is the same for every request."""
         labels = _labels(pool, GATEWAY)
         verb = Allocate(pool.gateway_holder, pool.subnet, TIMEOUT_MS, "static", labels, same=(VIA, ROLE))
@@ -154,28 +146,28 @@ class Driver:
     async def release_address(self, pool_id: str, text: str) -> None:
         """Release an address that Docker got from this pool. Other leases of the address stay.
 
-        A gateway is released at once only if the pool is a block. Otherwise the keeper decides: another network on this
-        host may use it, as Docker also releases the gateway of a network that it refuses because its subnet is taken.
-        Other hosts may use a shared gateway without a lease of their own.
+        A gateway is released at once only if the pool is a block. Otherwise the reconciler decides: another network on
+        this host may use it, as Docker also releases the gateway of a network that it refuses because its subnet is
+        taken. Other hosts may use a shared gateway without a lease of their own.
         """
         pool = parse_pool_id(pool_id)
         address = parse_address(text)
         key = (pool.subnet, address)
         if key in self.gateways:
             self.released_gateways.add(key)  # also if another host has the lease
-        for lease in await leases_of(self._asker, address_text(address)):
-            if lease.via == DOCKER and lease.labels.get(POOL) == str(pool):
-                await release(self._asker, lease.id, lease.lease)
-        for lease in await leases_of(self._asker, pool.gateway_holder):
-            if lease.at == address and lease.via == DOCKER:
+        for lease in await self.leases.of(address_text(address)):
+            if lease.labels.get(POOL) == str(pool):
+                await self.leases.release(lease)
+        for lease in await self.leases.of(pool.gateway_holder):
+            if lease.at == address:
                 self.released_gateways.add(key)  # after a restart it is not in `gateways` yet
                 if pool.block is None:
-                    self.wake()
+                    self.changed.set()
                 else:
                     self.gateways.pop(key, None)
-                    await release(self._asker, lease.id, lease.lease)
+                    await self.leases.release(lease)
 
-    async def hold_gateway(self, pool: Pool, address: int, timeout_ms: int) -> None:
+    async def hold_gateway(self, pool: DockerPool, address: int, timeout_ms: int) -> None:
         """Claim a shared gateway, so that it is issued to nobody else. Raises InUseError if somebody has it.
 
         The first host leases it. The others find it leased under the same id, and use it as well.
@@ -189,20 +181,16 @@ class Driver:
             )
         except InUseError as error:
             holder = error.details.get("holder")
-            if (
-                isinstance(holder, dict)
-                and holder["id"] == pool.gateway_holder
-                and await self._is_shared(pool, address)
-            ):
+            is_gateway = isinstance(holder, dict) and holder["id"] == pool.gateway_holder
+            if is_gateway and await self._is_shared(pool, address):
                 return
             self.gateways.pop(key, None)
-            shown = address_text(address)
-            refused = _in_use(f"the gateway {shown} of {pool.subnet}", shown, error)
+            refused = _in_use(f"the gateway {address_text(address)} of {pool.subnet}", address, error)
             raise InUseError(f"{refused.message}: name another with --gateway", **refused.details) from None
         if key in self.gateways:  # otherwise Docker has released it meanwhile
             self.gateways[key] = trio.current_time()
 
-    async def _is_shared(self, pool: Pool, address: int) -> bool:
+    async def _is_shared(self, pool: DockerPool, address: int) -> bool:
         """Return whether a gateway was named by a user. One that a host has chosen is only its own."""
         answer = await self._asker.ask(Leases(pool.gateway_holder, cluster=True))
         assert isinstance(answer, LeaseList)
@@ -214,11 +202,11 @@ class Driver:
         return answer.lease
 
 
-def _labels(pool: Pool, role: str) -> dict[str, str]:
+def _labels(pool: DockerPool, role: str) -> dict[str, str]:
     return {VIA: DOCKER, POOL: str(pool), ROLE: role}
 
 
-def _inside(pool: Pool, text: str) -> int:
+def _inside(pool: DockerPool, text: str) -> int:
     """Return the address in `text`. Raises RequestError if no host in this pool may have it.
 
     Addresses outside `--ip-range` are allowed, as Docker gives up a whole network if one auxiliary address is refused.
@@ -229,10 +217,10 @@ def _inside(pool: Pool, text: str) -> int:
     return address
 
 
-def _in_use(what: str, address: str, error: InUseError) -> InUseError:
+def _in_use(what: str, address: int, error: InUseError) -> InUseError:
     """Return `error` with a message about `what`. A lease whose id is its own address has no holder to name."""
     holder = error.details.get("holder")
     if not isinstance(holder, dict):
         return error
-    whom = "" if holder["id"] == address else f" by {holder['id']}"
+    whom = "" if holder["id"] == address_text(address) else f" by {holder['id']}"
     return InUseError(f"{what} is in use{whom} on {holder['host']}", **error.details)

@@ -7,9 +7,8 @@ from __future__ import annotations
 
 import json
 import logging
-from collections.abc import Awaitable, Callable, Mapping
 from http import HTTPStatus
-from typing import TypeVar
+from typing import Any
 
 from msgspec import DecodeError, Struct, ValidationError, field
 from msgspec.json import decode
@@ -20,11 +19,9 @@ from ringipam.integrations.docker.pools import GLOBAL, LOCAL, PoolRequest, Text
 from ringipam.server.http import Request, Response
 from ringipam.server.v1 import invalid
 
-T = TypeVar("T")
-
 CONTENT_TYPE = "application/vnd.docker.plugins.v1.2+json"
 ACTIVATE = "/Plugin.Activate"
-FIXED_ANSWERS: Mapping[str, Mapping[str, object]] = {
+FIXED_ANSWERS = {
     ACTIVATE: {"Implements": ["IpamDriver"]},
     # Docker need not replay its requests: when it starts, the leases are on this host's disk.
     "/IpamDriver.GetCapabilities": {"RequiresMACAddress": False, "RequiresRequestReplay": False},
@@ -34,7 +31,7 @@ TO_GATEWAY = ("RequestAddressType", "com.docker.network.gateway")
 _log = logging.getLogger(__name__)
 
 
-class ReleasePoolRequest(Struct, frozen=True):
+class ReleasePoolRequest(Struct, rename="pascal"):
     """The fields of ReleasePool. All fields are required, here and below.
 
     Docker may repeat a failed request without its body. Such a request must not count as one that leaves the choice to
@@ -44,20 +41,28 @@ class ReleasePoolRequest(Struct, frozen=True):
     pool_id: Text = field(name="PoolID")
 
 
-class ReleaseAddressRequest(ReleasePoolRequest, frozen=True):
-    address: Text = field(name="Address")
+class ReleaseAddressRequest(ReleasePoolRequest):
+    address: Text
 
 
-class AddressRequest(ReleaseAddressRequest, frozen=True):
-    options: dict[str, str] | None = field(name="Options")
+class AddressRequest(ReleaseAddressRequest):
+    options: dict[str, str] | None
 
 
-def _read(kind: type[T], body: bytes) -> T:
+REQUESTS = {
+    "/IpamDriver.RequestPool": PoolRequest,
+    "/IpamDriver.ReleasePool": ReleasePoolRequest,
+    "/IpamDriver.RequestAddress": AddressRequest,
+    "/IpamDriver.ReleaseAddress": ReleaseAddressRequest,
+}
+
+
+def _read(path: str, body: bytes) -> Any:
     """Decode a request. Raises RequestError."""
     if not body.strip():
         raise RequestError("the request came without its body: ask again")
     try:
-        return decode(body, type=kind)
+        return decode(body, type=REQUESTS[path])
     except ValidationError as error:
         raise invalid(error) from None
     except (DecodeError, RecursionError, UnicodeDecodeError):
@@ -69,23 +74,17 @@ class Plugin:
 
     def __init__(self, driver: Driver) -> None:
         self._driver = driver
-        self._calls: dict[str, Callable[[bytes], Awaitable[Mapping[str, object]]]] = {
-            "/IpamDriver.RequestPool": self._request_pool,
-            "/IpamDriver.ReleasePool": self._release_pool,
-            "/IpamDriver.RequestAddress": self._request_address,
-            "/IpamDriver.ReleaseAddress": self._release_address,
-        }
 
     async def handle(self, request: Request) -> Response:
         path = request.path
-        if path not in self._calls and path not in FIXED_ANSWERS:
+        if path not in REQUESTS and path not in FIXED_ANSWERS:
             return _refuse(HTTPStatus.NOT_FOUND, f"there is no {path[:80]}")
         if request.method != "POST":
             return _refuse(HTTPStatus.METHOD_NOT_ALLOWED, f"{request.method} is not allowed here, only POST", "POST")
         if path == ACTIVATE:  # the first request after Docker has started
-            self._driver.wake()
+            self._driver.changed.set()
         try:
-            return _render(HTTPStatus.OK, FIXED_ANSWERS.get(path) or await self._calls[path](request.body))
+            return _render(HTTPStatus.OK, FIXED_ANSWERS.get(path) or await self._call(_read(path, request.body)))
         except RingIpamError as error:
             # Docker shows the `Error` of a 200 unchanged, and adds words to all other errors.
             return _refuse(HTTPStatus.OK, error.message)
@@ -93,26 +92,22 @@ class Plugin:
             _log.exception("%s failed", path)
             return _refuse(HTTPStatus.OK, "a bug in ringipam; the daemon's log has the details")
 
-    async def _request_pool(self, body: bytes) -> Mapping[str, object]:
-        pool = await self._driver.request_pool(_read(PoolRequest, body))
-        return {"PoolID": str(pool), "Pool": str(pool.subnet), "Data": {}}
-
-    async def _release_pool(self, body: bytes) -> Mapping[str, object]:
-        await self._driver.release_pool(_read(ReleasePoolRequest, body).pool_id)
-        return {}
-
-    async def _request_address(self, body: bytes) -> Mapping[str, object]:
-        sent = _read(AddressRequest, body)
-        gateway = TO_GATEWAY in (sent.options or {}).items()
-        return {"Address": await self._driver.request_address(sent.pool_id, sent.address, gateway=gateway), "Data": {}}
-
-    async def _release_address(self, body: bytes) -> Mapping[str, object]:
-        sent = _read(ReleaseAddressRequest, body)
-        await self._driver.release_address(sent.pool_id, sent.address)
+    async def _call(self, sent: PoolRequest | ReleasePoolRequest) -> object:
+        match sent:  # subclasses first
+            case PoolRequest():
+                pool = await self._driver.request_pool(sent)
+                return {"PoolID": str(pool), "Pool": str(pool.subnet), "Data": {}}
+            case AddressRequest(pool_id, address, options):
+                gateway = TO_GATEWAY in (options or {}).items()
+                return {"Address": await self._driver.request_address(pool_id, address, gateway=gateway), "Data": {}}
+            case ReleaseAddressRequest(pool_id, address):
+                await self._driver.release_address(pool_id, address)
+            case ReleasePoolRequest(pool_id):
+                await self._driver.release_pool(pool_id)
         return {}
 
 
-def _render(status: int, answer: Mapping[str, object], allow: str = "") -> Response:
+def _render(status: int, answer: object, allow: str = "") -> Response:
     return Response(status, json.dumps(answer).encode(), CONTENT_TYPE, allow)
 
 

@@ -10,7 +10,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Annotated
 
-from msgspec import Meta, Struct, field
+from msgspec import Meta, Struct
 from msgspec.structs import replace
 
 from ringipam.address import Cidr, Range, parse_cidr, parse_subnet
@@ -37,26 +37,39 @@ POOL_ID = re.compile(
 )
 
 
-class PoolRequest(Struct, frozen=True):
+class PoolRequest(Struct, frozen=True, rename="pascal"):
     """The fields of Docker's request for the pool of a new network."""
 
-    space: Text = field(name="AddressSpace")
-    pool: Text = field(name="Pool")
+    address_space: Text
+    pool: Text
     """A CIDR, or empty for any subnet."""
-    subpool: Text = field(name="SubPool")
+    sub_pool: Text
     """The part of the pool for containers that name no address. Empty for the whole pool."""
-    options: dict[str, str] | None = field(name="Options")
-    v6: bool = field(name="V6")
+    options: dict[str, str] | None
+    v6: bool
+
+    @property
+    def family(self) -> int:
+        return 6 if self.v6 else 4
 
 
 @dataclass(frozen=True, slots=True)
-class Pool:
+class DockerPool:
+    """A subnet of a Docker network. `str` gives its id."""
+
     space: str
     subnet: Cidr
     part: Cidr | None = None
     """Containers that name no address get one from this part (`--ip-range`)."""
     block: tuple[str, str] | None = None
     """Id and number of the lease of the whole subnet, if this daemon chose the subnet."""
+
+    def __post_init__(self) -> None:
+        if self.part is not None:
+            if not self.subnet.range.covers(self.part.range):
+                raise RequestError(f"--ip-range {self.part} does not lie inside {self.subnet}")
+            if not self.issuable.size:
+                raise RequestError(f"--ip-range {self.part} has no address that may be issued in {self.subnet}")
 
     def __str__(self) -> str:
         part = f",{self.part}" if self.part else ""
@@ -73,37 +86,44 @@ class Pool:
         return gateway_id(self.subnet)
 
 
-def parse_pool_id(text: str) -> Pool:
+def parse_pool_id(text: str) -> DockerPool:
     """Parse the id of a pool. Raises RequestError."""
     match = POOL_ID.fullmatch(text)
     if match is None:
         raise RequestError(f"not a pool of ringipam: {text[:80]!r}")
     part = parse_cidr(match["part"]) if match["part"] else None
     block = (match["block"], match["lease"]) if match["block"] else None
-    return _checked(Pool(match["space"], parse_subnet(match["subnet"]), part, block))
+    return DockerPool(match["space"], parse_subnet(match["subnet"]), part, block)
+
+
+def check_request(request: PoolRequest) -> None:
+    """Raise RequestError if the address space or an option is unknown."""
+    if request.address_space not in SPACES:
+        raise RequestError(f"the address space is {' or '.join(SPACES)}, not {request.address_space[:40]!r}")
+    known = (*POOL_OPTIONS.values(), *PREFIX_OPTIONS.values())
+    for option in request.options or ():
+        if option not in known:
+            raise RequestError(f"unknown option {option[:60]!r}; known are: {', '.join(known)}")
 
 
 def planned(request: PoolRequest) -> str:
     """Return the name of the pool of the address plan that a network is for, or "". Raises RequestError."""
-    name = (request.options or {}).get(POOL_OPTIONS[6 if request.v6 else 4], "")
+    name = (request.options or {}).get(POOL_OPTIONS[request.family], "")
     if name and request.pool:
         raise RequestError("name a subnet or a pool of the address plan, not both")
     return name
 
 
-def named_pool(request: PoolRequest, ranges: Sequence[Cidr]) -> Pool:
+def named_pool(request: PoolRequest, ranges: Sequence[Cidr]) -> DockerPool:
     """Return the pool for `--subnet`. Raises RequestError if the subnet is not valid or not inside `ranges`."""
-    pool = Pool(_space(request), parse_subnet(request.pool), parse_cidr(request.subpool) if request.subpool else None)
-    subnet = pool.subnet
-    if (subnet.family == 6) != request.v6:
-        raise RequestError(f"{subnet} is not an IPv{6 if request.v6 else 4} subnet")
+    subnet = parse_subnet(request.pool)
+    if subnet.family != request.family:
+        raise RequestError(f"{subnet} is not an IPv{request.family} subnet")
     if not any(whole.range.covers(subnet.range) for whole in ranges):
         raise OutOfRangeError(f"the subnet {subnet} does not lie inside {' or '.join(map(str, ranges))}")
-    for option in request.options or ():
-        if option == PREFIX_OPTIONS[subnet.family]:
-            raise RequestError(f"{option} applies only to networks without --subnet")
-        _check_option(option)
-    return _checked(pool)
+    if (option := PREFIX_OPTIONS[subnet.family]) in (request.options or ()):
+        raise RequestError(f"{option} applies only to networks without --subnet")
+    return DockerPool(request.address_space, subnet, parse_cidr(request.sub_pool) if request.sub_pool else None)
 
 
 def without_subnet(request: PoolRequest) -> PoolRequest:
@@ -119,27 +139,24 @@ def blocks_wanted(request: PoolRequest, ranges: Sequence[Cidr]) -> list[tuple[Ci
 
     Raises RequestError.
     """
-    _space(request)
-    if request.subpool:
+    if request.sub_pool:
         raise RequestError("--ip-range needs --subnet")
-    family = 6 if request.v6 else 4
+    family = request.family
     found = [whole for whole in ranges if whole.family == family]
     if not found:
         raise RequestError(
             f"the cluster has no IPv{family} range; its ranges are {' and '.join(map(str, ranges)) or 'not known yet'}"
         )
-    options = request.options or {}
-    for option in options:
-        _check_option(option)
     usual, bits = PREFIX_LENS[family]
-    text = options.get(PREFIX_OPTIONS[family])
+    text = (request.options or {}).get(PREFIX_OPTIONS[family])
     if text is None:
         return [(whole, min(max(usual, whole.prefix_len + bits), whole.bits - 2)) for whole in found]
-    fitting = [whole for whole in found if _fits(text, whole)]
+    asked = int(text) if re.fullmatch(r"[0-9]{1,3}", text) else -1
+    fitting = [(whole, asked) for whole in found if whole.prefix_len <= asked <= whole.bits - 2]
     if not fitting:
         sizes = " or ".join(f"{whole.prefix_len} to {whole.bits - 2} in {whole}" for whole in found)
         raise RequestError(f"{PREFIX_OPTIONS[family]} is {sizes}, not {text[:20]!r}")
-    return [(whole, int(text)) for whole in fitting]
+    return fitting
 
 
 def part_of(whole: Cidr, prefix_len: int, number: int) -> Cidr:
@@ -153,29 +170,3 @@ def part_of(whole: Cidr, prefix_len: int, number: int) -> Cidr:
         return whole
     size = whole.size >> bits
     return Cidr(whole.start + (number % (1 << bits)) * size, whole.prefix_len + bits)
-
-
-def _fits(prefix_len: str, whole: Cidr) -> bool:
-    return bool(re.fullmatch(r"[0-9]{1,3}", prefix_len)) and whole.prefix_len <= int(prefix_len) <= whole.bits - 2
-
-
-def _space(request: PoolRequest) -> str:
-    if request.space not in SPACES:
-        raise RequestError(f"the address space is {' or '.join(SPACES)}, not {request.space[:40]!r}")
-    return request.space
-
-
-def _check_option(option: str) -> None:
-    known = (*POOL_OPTIONS.values(), *PREFIX_OPTIONS.values())
-    if option not in known:
-        raise RequestError(f"unknown option {option[:60]!r}; known are: {', '.join(known)}")
-
-
-def _checked(pool: Pool) -> Pool:
-    part = pool.part
-    if part is not None:
-        if not pool.subnet.range.covers(part.range):
-            raise RequestError(f"--ip-range {part} does not lie inside {pool.subnet}")
-        if not pool.issuable.size:
-            raise RequestError(f"--ip-range {part} has no address that may be issued in {pool.subnet}")
-    return pool

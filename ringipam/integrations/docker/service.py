@@ -1,4 +1,4 @@
-"""Runs the Docker plugin in the daemon: opens its socket and starts the keeper."""
+"""Runs the Docker plugin in the daemon: opens its socket and starts the reconciler."""
 
 from __future__ import annotations
 
@@ -13,8 +13,8 @@ import trio
 from ringipam.config import SYSTEM_SOCKET, Config
 from ringipam.errors import StoreError
 from ringipam.integrations.docker.driver import Driver
-from ringipam.integrations.docker.keeper import Reconciler
 from ringipam.integrations.docker.plugin import Plugin
+from ringipam.integrations.docker.reconciler import Reconciler
 from ringipam.integrations.engine import Engine
 from ringipam.server.connection import Endpoint, Server
 from ringipam.server.listener import unix_listener
@@ -41,23 +41,24 @@ async def open_docker(asker: Asker, config: Config) -> AsyncIterator[Notices]:
         # A second daemon on the host, for example a trial, must not serve Docker while the first one is down.
         is_usual = os.geteuid() == 0 and config.socket == SYSTEM_SOCKET
         path = config.docker_plugin or (SOCKET if is_usual else NONE)
+        listener = None
         try:
-            listeners = [] if path == NONE else [stack.enter_context(unix_listener(path, option="--docker-plugin"))]
+            if path != NONE:
+                listener = stack.enter_context(unix_listener(path, option="--docker-plugin"))
         except StoreError as error:
             if config.docker_plugin is not None:
                 raise
             _log.info("Docker is not served: %s", error.message)
-            listeners = []
-        if not listeners:
+        if listener is None:
             yield list
             return
-        keeper = Reconciler(asker, Engine(config.docker_api), path.stem, config.data_dir / ENGINE_FILE)
-        driver = Driver(asker, keeper.wake)
+        driver = Driver(asker)
+        reconciler = Reconciler(driver, Engine(config.docker_api), path.stem, config.data_dir / ENGINE_FILE)
         server = Server()
         async with trio.open_nursery() as nursery:
-            nursery.start_soon(server.serve, [Endpoint(listener, Plugin(driver).handle) for listener in listeners])
+            nursery.start_soon(server.serve, [Endpoint(listener, Plugin(driver).handle)])
             if config.docker_api != NONE:
-                nursery.start_soon(keeper.run, driver)
-            yield lambda: [keeper.other_engine_notice] if keeper.other_engine_notice else []
+                nursery.start_soon(reconciler.run)
+            yield lambda: [reconciler.other_engine_notice] if reconciler.other_engine_notice else []
             await server.drain(DRAIN_S)
             nursery.cancel_scope.cancel()

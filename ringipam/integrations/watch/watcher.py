@@ -15,7 +15,7 @@ from __future__ import annotations
 
 import logging
 import time
-from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager
 from itertools import chain, repeat
 from pathlib import Path
@@ -26,9 +26,9 @@ import trio
 from ringipam.errors import RingIpamError
 from ringipam.integrations.apiclient import ApiError, RefusedError
 from ringipam.integrations.engine import STOPPED, Engine, State, read_event
+from ringipam.integrations.leases import RuntimeLeases
 from ringipam.integrations.watch.sightings import FILE, SeenContainers
 from ringipam.lease import SHORT_ID_LENGTH, Lease
-from ringipam.server.questions import leases_of, release
 from ringipam.server.routes import Asker
 from ringipam.verbs import Allocate, AllocateAll, Answer, ClaimAddress, Question
 
@@ -52,12 +52,12 @@ async def open_watcher(asker: Asker, sockets: Sequence[Path], data_dir: Path) ->
     `data_dir` must exist.
     """
     sightings = await trio.to_thread.run_sync(SeenContainers, data_dir / FILE)
-    watcher = Watcher(asker, [_Watch(asker, Engine(path), sightings) for path in sockets])
+    watches = [_Watch(asker, Engine(path), sightings) for path in sockets]
     async with trio.open_nursery() as nursery:
         nursery.start_soon(sightings.keep)
-        for watch in watcher.watches:
+        for watch in watches:
             nursery.start_soon(watch.run)
-        yield watcher
+        yield Watcher(asker, watches)
         nursery.cancel_scope.cancel()
 
 
@@ -70,12 +70,12 @@ class Watcher:
 
     def __init__(self, asker: Asker, watches: Sequence[_Watch]) -> None:
         self._asker = asker
-        self.watches = watches
+        self._watches = watches
 
     async def ask(self, verb: Question) -> Answer:
         holders = _holders(verb)
         for holder in holders:
-            for watch in self.watches:
+            for watch in self._watches:
                 if holder in watch.releasing:
                     await watch.releasing[holder].wait()
             self._mark(holder)
@@ -87,22 +87,17 @@ class Watcher:
 
     def notices(self) -> list[str]:
         """Return which engines exist but cannot be watched, for the operator."""
-        return [watch.notice for watch in self.watches if watch.notice]
+        return [watch.notice for watch in self._watches if watch.notice]
 
     def _mark(self, holder: str) -> None:
-        for watch in self.watches:
+        for watch in self._watches:
             watch.asked(holder)
 
 
 def _holders(verb: Question) -> set[str]:
     """Return the ids for which a verb requests addresses."""
-    match verb:
-        case Allocate() | ClaimAddress():
-            return {verb.id}
-        case AllocateAll(requests):
-            return {request.id for request in requests}
-        case _:
-            return set()
+    requests = verb.requests if isinstance(verb, AllocateAll) else [verb]
+    return {request.id for request in requests if isinstance(request, (Allocate, ClaimAddress))}
 
 
 class _Watch:
@@ -113,10 +108,10 @@ class _Watch:
         """Why the containers are not watched although the engine's socket is there."""
         self.releasing: dict[str, trio.Event] = {}
         """An event for each holder whose lease is being released. New requests for the holder wait for it."""
-        self._asker = asker
+        self._leases = RuntimeLeases(asker, via=None)
         self._engine = engine
         self._sightings = sightings
-        self._place = ""
+        self._identity = ""
         """The engine's socket and data directory, which are the key of its sightings."""
         self._present: dict[str, str] = {}
         """Full ids of the existing containers, by full and by short id."""
@@ -128,7 +123,7 @@ class _Watch:
         """Note that an address is requested for `holder`."""
         container = self._present.get(holder)
         if container is not None:
-            self._sightings.add(self._place, [container])
+            self._sightings.add(self._identity, [container])
             if container in self._ends_s:
                 self._begin_grace(container)
 
@@ -140,13 +135,15 @@ class _Watch:
             try:
                 if self._engine.path.is_socket():
                     await self._follow()
-            except OSError as error:
-                why = error.strerror or str(error)
-            except (ApiError, RingIpamError) as error:
-                why = str(error)
-            except Exception as error:  # a bug here must not end the daemon
-                logger.exception("the watch over %s failed", self._engine.path)
-                why = f"internal error: {error!r}"
+            except* Exception as failed:
+                match error := failed.exceptions[0]:
+                    case OSError():
+                        why = error.strerror or str(error)
+                    case ApiError() | RingIpamError():
+                        why = str(error)
+                    case _:  # a bug here must not end the daemon
+                        logger.exception("the watch over %s failed", self._engine.path)
+                        why = f"internal error: {error!r}"
             notice = why and f"the containers of {self._engine.path} are not watched: {why}"
             if notice not in ("", self.notice):
                 logger.warning("%s", notice, extra={"kind": "not watched"})
@@ -155,29 +152,19 @@ class _Watch:
 
     async def _follow(self) -> None:
         """Watch until the engine is lost, then raise the reason."""
-        self._place = await self._where()
+        self._identity = await self._identify()
         self._ends_s.clear()  # grace periods start again, as the engine could not be asked
         self._present.clear()
-        failures: list[Exception] = []
-
-        async def run(task: Callable[[], Awaitable[None]]) -> None:
-            try:
-                await task()
-            except Exception as error:
-                failures.append(error)
-                nursery.cancel_scope.cancel()
-
         async with trio.open_nursery() as nursery:
             for task in (self._listen, self._look_regularly, self._wait_for_graces):
-                nursery.start_soon(run, task)
-        raise failures[0]
+                nursery.start_soon(task)
 
-    async def _where(self) -> str:
+    async def _identify(self) -> str:
         return f"{self._engine.path} {await self._engine.root()}"
 
     async def _check_engine(self) -> None:
         """Raise ApiError if another engine answers now. That can happen while the event stream is still open."""
-        if await self._where() != self._place:
+        if await self._identify() != self._identity:
             raise ApiError("another engine answers there now")
 
     async def _listen(self) -> None:
@@ -207,12 +194,12 @@ class _Watch:
     # ── containers ───────────────────────────────────────────────────────────────────────────────
 
     async def _handle_event(self, event: bytes) -> None:
-        container, action = read_event(event) or ("", "")
+        container, action = read_event(event)
         if action in ("create", "start"):
             self._ends_s.pop(container, None)
             self._present |= _names(container)
             if await self._leases_of(container):
-                self._sightings.add(self._place, [container])
+                self._sightings.add(self._identity, [container])
         elif action in ("die", "died"):  # Docker's term, and that of Podman's own API
             self._present |= _names(container)
             self._begin_grace(container)
@@ -227,17 +214,17 @@ class _Watch:
         states = await self._engine.containers()
         await self._check_engine()
         self._present = {name: container for container in states for name in _names(container)}
-        seen = self._sightings.of(self._place)
-        holders = {lease.id for lease in await leases_of(self._asker) if not lease.via}
+        seen = self._sightings.of(self._identity)
+        holders = {lease.id for lease in await self._leases.of()}
         held = {container for container in {*states, *seen} if not holders.isdisjoint(_names(container))}
-        self._sightings.add(self._place, held & states.keys())
+        self._sightings.add(self._identity, held & states.keys())
         for container in sorted(held):
             if container in states:
                 if states[container] in STOPPED and container not in self._ends_s:
                     self._begin_grace(container)
             elif await self._state(container) is None:  # otherwise it is newer than the list
                 await self._release_all(container)
-        self._sightings.discard(self._place, seen - held)
+        self._sightings.discard(self._identity, seen - held)
 
     def _begin_grace(self, container: str) -> None:
         self._ends_s.pop(container, None)  # to move it to the end
@@ -281,22 +268,20 @@ class _Watch:
         """Release the leases of a container that is gone. If any is left, the next check tries again."""
         leases = await self._leases_of(container)
         if leases:
-            self._sightings.add(self._place, [container])
+            self._sightings.add(self._identity, [container])
             if container in await self._engine.joined_networks():
                 return
         for lease in leases:
             await self._release(lease, "is gone")
-        self._sightings.discard(self._place, [container])
+        self._sightings.discard(self._identity, [container])
 
     async def _leases_of(self, container: str) -> list[Lease]:
-        """Return the container's leases, without those of other integrations."""
-        held = [lease for name in _names(container) for lease in await leases_of(self._asker, name)]
-        return [lease for lease in held if not lease.via]
+        return [lease for name in _names(container) for lease in await self._leases.of(name)]
 
     async def _release(self, lease: Lease, why: str) -> None:
         self.releasing[lease.id] = trio.Event()
         try:
-            released = await release(self._asker, lease.id, lease.lease)
+            released = await self._leases.release(lease)
         finally:
             self.releasing.pop(lease.id).set()
         if released:

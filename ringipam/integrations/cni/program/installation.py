@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 import os
 from collections.abc import Callable, Iterator, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
@@ -35,8 +35,8 @@ class File:
     path: Path
     content: bytes
     mode: int
-    done: str = "written"
-    """`same` if the file is already like this."""
+    done: str
+    """`written`, or `same` if the file is already like this."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -65,8 +65,8 @@ def plan(
     paths = _as_bytes("--socket", socket, SOCKET), _as_bytes("--cni-dir", cni_dir, DIRECTORY)
     if not NAME.fullmatch(name):
         raise RequestError(f"--name begins with a letter or digit; dots, dashes and underscores may follow: {name!r}")
-    program = _planned(File(bin_dir / TYPE, _program(*paths), 0o755))
-    if program.done == "written" and not force and not _is_replaceable(program.path, _is_program):
+    program = _planned(bin_dir / TYPE, _program(*paths), 0o755)
+    if not force and not _is_replaceable(program, _is_program):
         raise RequestError(f"{program.path} exists and is not ringipam's CNI program: --force replaces it")
     conflist = None
     if conf_dir is not None:
@@ -74,8 +74,8 @@ def plan(
         if not routed and sum(":" not in subnet for subnet in subnets) > 1:
             raise RequestError("a bridge has only one IPv4 gateway: choose --network routed, or one IPv4 subnet")
         written = network(name, subnets, routed=routed)
-        conflist = _planned(File(conf_dir / CONFLIST, f"{json.dumps(written, indent=2)}\n".encode(), 0o644))
-        if conflist.done == "written" and not force and not _is_replaceable(conflist.path, _is_network):
+        conflist = _planned(conf_dir / CONFLIST, f"{json.dumps(written, indent=2)}\n".encode(), 0o644)
+        if not force and not _is_replaceable(conflist, _is_network):
             raise RequestError(
                 f"{conflist.path} was changed by somebody: --force replaces it, --no-conflist installs only the plugin"
             )
@@ -116,7 +116,11 @@ def network(name: str, subnets: Sequence[str], *, routed: bool) -> dict[str, Any
         # forceAddress: the bridge outlives a change of the subnet, and would refuse the new gateway.
         options = dict.fromkeys(("isDefaultGateway", "forceAddress", "hairpinMode", "ipMasq"), True)
         main = {"type": "bridge", "bridge": BRIDGE, **options, "ipam": ipam}
-    return {"cniVersion": "1.0.0", "name": name, "plugins": [main | IPS, PORTS]}
+    return _conflist(name, main | IPS, PORTS)
+
+
+def _conflist(name: str, *plugins: object) -> dict[str, Any]:
+    return {"cniVersion": "1.0.0", "name": name, "plugins": list(plugins)}
 
 
 def _ipam(subnets: Sequence[str]) -> dict[str, Any]:
@@ -126,22 +130,15 @@ def _ipam(subnets: Sequence[str]) -> dict[str, Any]:
     return {"type": TYPE, **(ranges[0] if ranges else {})}
 
 
-def _earlier_networks(name: str, subnets: Sequence[str]) -> Iterator[dict[str, Any]]:
-    """The conflists that earlier releases wrote."""
+def _networks_ever_written(name: str, subnets: Sequence[str]) -> Iterator[dict[str, Any]]:
+    """Yield the conflists that this release and earlier ones write."""
     for routed in (True, False):
         written = network(name, subnets, routed=routed)
-        main = {key: value for key, value in written["plugins"][0].items() if key not in IPS}
-        yield written | {"plugins": [main, PORTS]}
-    yield _network_before_routes(name, subnets)
-
-
-def _network_before_routes(name: str, subnets: Sequence[str]) -> dict[str, Any]:
-    """Return the conflist that was written before there were routes."""
-    main = {"type": "bridge", "bridge": BRIDGE, "ipam": _ipam(subnets)}
-    if not subnets:
-        return {"cniVersion": "1.0.0", "name": name, "plugins": [main]}
+        yield written
+        yield _conflist(name, {key: value for key, value in written["plugins"][0].items() if key not in IPS}, PORTS)
+    main = {"type": "bridge", "bridge": BRIDGE, "ipam": _ipam(subnets)}  # before there were routes
     options = dict.fromkeys(("isGateway", "isDefaultGateway", "ipMasq"), True)
-    return {"cniVersion": "1.0.0", "name": name, "plugins": [main | options, PORTS]}
+    yield _conflist(name, main | options, PORTS) if subnets else _conflist(name, main)
 
 
 def _has_routes(socket: Path) -> bool:
@@ -180,25 +177,25 @@ def _program(*paths: bytes) -> bytes:
     return program
 
 
-def _planned(file: File) -> File:
-    """Return `file`, marked `same` if it is already there."""
+def _planned(path: Path, content: bytes, mode: int) -> File:
+    """Return a file, marked `same` if it is already there."""
     try:
-        with file.path.open("rb") as there:
-            executable = file.mode & 0o111 & ~os.fstat(there.fileno()).st_mode == 0
-            same = executable and not file.path.is_symlink() and there.read() == file.content
+        with path.open("rb") as there:
+            executable = mode & 0o111 & ~os.fstat(there.fileno()).st_mode == 0
+            same = executable and not path.is_symlink() and there.read() == content
     except (FileNotFoundError, NotADirectoryError):  # the latter if a file is where the directory should be
         same = False
     except OSError as error:
-        raise RequestError(f"cannot read {file.path}: {error.strerror}") from None
-    return replace(file, done="same") if same else file
+        raise RequestError(f"cannot read {path}: {error.strerror}") from None
+    return File(path, content, mode, "same" if same else "written")
 
 
-def _is_replaceable(path: Path, is_ours: Callable[[bytes], bool]) -> bool:
-    """Return whether `path` is free or holds a file that ringipam installed."""
+def _is_replaceable(file: File, is_ours: Callable[[bytes], bool]) -> bool:
+    """Return whether the file's path is free, or holds this file or another one that ringipam installed."""
     try:
-        return is_ours(path.read_bytes())
+        return file.done == "same" or is_ours(file.path.read_bytes())
     except OSError:
-        return not os.path.lexists(path)
+        return not os.path.lexists(file.path)
 
 
 def _is_program(content: bytes) -> bool:
@@ -212,8 +209,6 @@ def _is_network(content: bytes) -> bool:
         found = json.loads(content)
         name, ipam = found["name"], found["plugins"][0]["ipam"]
         sets = ipam.get("ranges", [[ipam]] if "subnet" in ipam else [])
-        subnets = [ranges[0]["subnet"] for ranges in sets]
-        ours = [network(name, subnets, routed=routed) for routed in (True, False)]
-        return found in (*ours, *_earlier_networks(name, subnets))
+        return found in _networks_ever_written(name, [ranges[0]["subnet"] for ranges in sets])
     except (ValueError, LookupError, TypeError, AttributeError, RequestError):
         return False

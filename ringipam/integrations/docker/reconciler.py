@@ -20,13 +20,11 @@ import trio
 from ringipam.address import Cidr, address_text
 from ringipam.errors import InUseError, RingIpamError
 from ringipam.integrations.apiclient import ApiError
-from ringipam.integrations.docker.driver import BLOCK, DOCKER, GATEWAY, GATEWAYS, POOL, Driver, Gateway
-from ringipam.integrations.docker.pools import LOCAL, Pool
+from ringipam.integrations.docker.driver import BLOCK, GATEWAY, GATEWAYS, POOL, Driver, Gateway
+from ringipam.integrations.docker.pools import LOCAL, DockerPool
 from ringipam.integrations.engine import Engine, Snapshot
 from ringipam.integrations.leases import AbandonedLeases
-from ringipam.lease import Lease
-from ringipam.server.questions import leases_of, release
-from ringipam.server.routes import Asker
+from ringipam.lease import ROLE, Lease
 from ringipam.store.files import replace_file
 from ringipam.verbs import ShowStatus
 
@@ -49,46 +47,42 @@ _log = logging.getLogger(__name__)
 
 
 class Reconciler:
-    """Compares every minute while `run` is running, and soon after `wake`."""
+    """Compares every minute while `run` is running, and soon after the driver has seen a change."""
 
-    def __init__(self, asker: Asker, engine: Engine, name: str, engine_file: Path) -> None:
-        self._asker = asker
+    def __init__(self, driver: Driver, engine: Engine, name: str, engine_file: Path) -> None:
+        self._driver = driver
+        self._leases = driver.leases
         self._engine = engine
         self._engine_file = engine_file
         self._names = (DRIVER, name)
-        self._woken = trio.Event()
         self._abandoned = AbandonedLeases()
         self._problem = ""
         self._concerned = False
         """Whether Docker has answered or has leases. On a host without Docker there is no problem to report."""
         self._disputed: set[str] = set()
-        self._held: dict[Gateway, Pool] = {}
+        self._held: dict[Gateway, DockerPool] = {}
         self.other_engine_notice = ""
         """Notice for the operator while another engine answers than the one whose containers have the leases."""
 
-    def wake(self) -> None:
-        """Compare soon, as a gateway was released or Docker has started."""
-        self._woken.set()
-
-    async def run(self, driver: Driver) -> None:
+    async def run(self) -> None:
         """Compare until cancelled. What fails is tried again."""
         while True:
             began = trio.current_time()
-            looked = await self._try_look(driver)
-            due = began + (CHECK_INTERVAL_S if looked else RETRY_S)
-            while trio.current_time() < due and not self._woken.is_set():
+            compared = await self._try_to_compare()
+            due = began + (CHECK_INTERVAL_S if compared else RETRY_S)
+            while trio.current_time() < due and not self._driver.changed.is_set():
                 with trio.move_on_at(min(due, trio.current_time() + HOLD_S)):
-                    await self._woken.wait()
+                    await self._driver.changed.wait()
                     await trio.sleep(SOON_S)
-                await self._hold_again(driver)
-            self._woken = trio.Event()
+                await self._hold_again()
+            self._driver.changed = trio.Event()
 
-    async def _try_look(self, driver: Driver) -> bool:
+    async def _try_to_compare(self) -> bool:
         """Compare once. Returns False if Docker did not answer or not everything could be done."""
-        looked, problem = False, ""
+        compared, problem = False, ""
         try:
-            await self.compare(driver)
-            looked = True
+            await self.compare()
+            compared = True
         except ApiError as error:
             if self._concerned:
                 problem = f"Docker's API does not answer: {error}; the addresses of its containers are kept"
@@ -97,23 +91,23 @@ class Reconciler:
         if problem != self._problem:
             _log.info("%s", problem or "Docker's API answers again")
         self._problem = problem
-        return looked
+        return compared
 
-    async def compare(self, driver: Driver) -> None:
+    async def compare(self) -> None:
         """Compare once. Raises ApiError or RingIpamError if not everything could be done."""
-        given_back = set(driver.released_gateways)
+        given_back = set(self._driver.released_gateways)
         # The leases are read before Docker is asked, so that newer ones are not judged.
-        leases = [lease for lease in await leases_of(self._asker) if lease.via == DOCKER]
+        leases = await self._leases.of()
         self._concerned |= bool(leases)
         snapshot = await self._engine.snapshot()
         self._concerned = True
         its_own = await self._recognise(snapshot, held=bool(leases))
         unknown = [lease for lease in leases if not _is_known(lease, snapshot)]
-        driver.blocks_in_use([lease.id for lease in leases if _role(lease) == BLOCK and lease not in unknown])
-        await self._release_given_back(driver, given_back, [] if self.other_engine_notice else unknown)
-        await self._release_forgotten(driver, unknown if its_own else [])
-        await self._claim_forgotten(driver, snapshot)
-        await self._hold_gateways(driver, snapshot, [lease for lease in leases if _role(lease) == BLOCK])
+        self._driver.unused_blocks -= {lease.id for lease in leases if _role(lease) == BLOCK and lease not in unknown}
+        await self._release_given_back(given_back, [] if self.other_engine_notice else unknown)
+        await self._release_forgotten(unknown if its_own else [])
+        await self._claim_forgotten(snapshot)
+        await self._hold_gateways(snapshot, leases)
 
     async def _recognise(self, snapshot: Snapshot, *, held: bool) -> bool:
         """Return whether this engine's containers have the leases. It is the first engine that had a network of this
@@ -145,26 +139,26 @@ class Reconciler:
 
     # ── releasing ────────────────────────────────────────────────────────────────────────────────
 
-    async def _release_given_back(self, driver: Driver, given_back: set[Gateway], unknown: Sequence[Lease]) -> None:
+    async def _release_given_back(self, given_back: set[Gateway], unknown: Sequence[Lease]) -> None:
         """Release the gateways that Docker has released and that none of its networks uses."""
         for lease in unknown:
             key = (lease.block, lease.at)
             if _role(lease) not in GATEWAYS or key not in given_back or not await self._is_unshared(lease):
                 continue
-            if key in driver.released_gateways:  # otherwise another network has requested it since
-                await release(self._asker, lease.id, lease.lease)
-        driver.released_gateways -= given_back
+            if key in self._driver.released_gateways:  # otherwise another network has requested it since
+                await self._leases.release(lease)
+        self._driver.released_gateways -= given_back
 
-    async def _release_forgotten(self, driver: Driver, unknown: Sequence[Lease]) -> None:
+    async def _release_forgotten(self, unknown: Sequence[Lease]) -> None:
         """Release what Docker has not known in any check of the last `GRACE_S` seconds."""
         for lease in self._abandoned.update(unknown, GRACE_S):
             if _role(lease) in GATEWAYS:
-                asked_s = driver.gateways.get((lease.block, lease.at), -GRACE_S)
+                asked_s = self._driver.gateways.get((lease.block, lease.at), -GRACE_S)
                 if trio.current_time() - asked_s < GRACE_S or not await self._is_unshared(lease):
                     continue
             _log.info("released %s: no container or network of Docker uses it any more", lease.interface)
-            await release(self._asker, lease.id, lease.lease)
-            driver.blocks_in_use([lease.id])
+            await self._leases.release(lease)
+            self._driver.unused_blocks.discard(lease.id)
 
     async def _is_unshared(self, gateway: Lease) -> bool:
         """Return whether no other host can use this gateway.
@@ -174,45 +168,41 @@ class Reconciler:
         """
         if _role(gateway) == GATEWAY or "#" in gateway.labels.get(POOL, ""):  # no other host uses a block
             return True
-        status: Any = await self._asker.ask(ShowStatus())
+        status: Any = await self._leases.asker.ask(ShowStatus())
         return not any(status["peers"].values())
 
     # ── claiming ─────────────────────────────────────────────────────────────────────────────────
 
-    async def _claim_forgotten(self, driver: Driver, snapshot: Snapshot) -> None:
+    async def _claim_forgotten(self, snapshot: Snapshot) -> None:
         """Lease addresses again that Docker has released although running containers have them."""
         if not snapshot.unknown_addresses:
             return
         # Read the leases again: Docker releases such addresses when it starts, before it answers.
-        leases = [lease for lease in await leases_of(self._asker) if lease.via == DOCKER]
-        blocks = {lease.block: (lease.id, lease.lease) for lease in leases if _role(lease) == BLOCK}
+        leases = await self._leases.of()
         for address in sorted(snapshot.unknown_addresses - {lease.at for lease in leases}):
             for subnet in {subnet for subnet, _ in self._subnets(snapshot) if address in subnet.range}:
-                pool = Pool(LOCAL, subnet, block=blocks.get(subnet))
+                text = address_text(address)
                 try:
-                    await driver.request_address(str(pool), address_text(address), new=False)
-                    _log.info(
-                        "leased %s again: a running container has it, but Docker released it", address_text(address)
-                    )
+                    await self._driver.request_address(str(_pool_of(subnet, leases)), text, new=False)
+                    _log.info("leased %s again: a running container has it, but Docker released it", text)
                 except RingIpamError as error:
                     _log.warning(
                         "Docker has forgotten a running container's address, restart the container: %s", error.message
                     )
 
-    async def _hold_gateways(self, driver: Driver, snapshot: Snapshot, blocks: Sequence[Lease]) -> None:
+    async def _hold_gateways(self, snapshot: Snapshot, leases: Sequence[Lease]) -> None:
         """Claim the gateways that Docker names for the networks on this host.
 
         This keeps shared ones reserved if the host that leased them leaves.
         """
-        held = [(subnet, gateway) for subnet, gateway in self._subnets(snapshot) if gateway is not None]
-        leased = {lease.block: (lease.id, lease.lease) for lease in blocks}
-        self._held = {key: Pool(LOCAL, key[0], block=leased.get(key[0])) for key in held}
+        named = [(subnet, gateway) for subnet, gateway in self._subnets(snapshot) if gateway is not None]
+        self._held = {key: _pool_of(key[0], leases) for key in named}
         disputed = set()
         for key, pool in self._held.items():
-            if key in driver.released_gateways:
+            if key in self._driver.released_gateways:
                 continue  # Docker has released it since it was asked
             try:
-                await driver.hold_gateway(pool, key[1], HOLD_TIMEOUT_MS)
+                await self._driver.hold_gateway(pool, key[1], HOLD_TIMEOUT_MS)
             except InUseError as error:
                 disputed.add(error.message)
                 if error.message not in self._disputed:
@@ -221,14 +211,14 @@ class Reconciler:
                 _log.info("a gateway of Docker is not held here yet: %s", error.message)
         self._disputed = disputed
         old = trio.current_time() - GRACE_S
-        driver.gateways = {key: asked for key, asked in driver.gateways.items() if key in held or asked >= old}
+        self._driver.gateways = {key: at for key, at in self._driver.gateways.items() if key in named or at >= old}
 
-    async def _hold_again(self, driver: Driver) -> None:
+    async def _hold_again(self) -> None:
         """Claim the gateways of the last comparison again, except those that Docker has released since."""
         for key, pool in self._held.items():
-            if key in driver.gateways and key not in driver.released_gateways:
+            if key in self._driver.gateways and key not in self._driver.released_gateways:
                 with suppress(RingIpamError):  # the next comparison reports it
-                    await driver.hold_gateway(pool, key[1], HOLD_TIMEOUT_MS)
+                    await self._driver.hold_gateway(pool, key[1], HOLD_TIMEOUT_MS)
 
     def _subnets(self, snapshot: Snapshot) -> set[tuple[Cidr, int | None]]:
         """Return the subnets of this driver's networks, each with its gateway if Docker names one."""
@@ -243,6 +233,12 @@ def _is_known(lease: Lease, snapshot: Snapshot) -> bool:
     if _role(lease) in (*GATEWAYS, BLOCK):
         return any(lease.block in network.gateways for network in snapshot.networks)
     return lease.at in snapshot.addresses
+
+
+def _pool_of(subnet: Cidr, leases: Sequence[Lease]) -> DockerPool:
+    """Return the pool of a network on this host, with the lease of its block if there is one."""
+    blocks = ((lease.id, lease.lease) for lease in leases if _role(lease) == BLOCK and lease.block == subnet)
+    return DockerPool(LOCAL, subnet, block=next(blocks, None))
 
 
 def _role(lease: Lease) -> str | None:

@@ -1,0 +1,19 @@
+"""Runs a node with all features in the process of a program."""
+
+from __future__ import annotations
+
+from ringipam import features
+from ringipam.config import Config
+from ringipam.runtime.ratelimit import Log
+from ringipam.runtime import node
+
+def open_node(
+    config: Config, environment: Environment = node.DEFAULT_ENVIRONMENT, log: Log = node.logger
+) -> AbstractAsyncContextManager[node.Node]:
+    """Run a node during the `async with` block.
+
+    Raises RequestError if it cannot listen or its credentials cannot be used, and StoreError if the data directory
+    cannot be used or belongs to another peer. At the end of the block, all decisions are made durable, and pending
+    requests get NotReadyError.
+    """
+    return node.open_node(config, environment, log, features.rules())
