@@ -27,8 +27,8 @@ if TYPE_CHECKING:
     )
     from ringipam.lease import Lease
     from ringipam.legacy import Config, DualStack, open_dual_stack
-    from ringipam.runtime.node import Node
     from ringipam.library import open_node
+    from ringipam.runtime.node import Node
 
 __all__ = [
     "AsyncClient",

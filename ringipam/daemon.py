@@ -23,9 +23,9 @@ from ringipam.integrations.docker.service import open_docker
 from ringipam.integrations.watch.watcher import open_watcher
 from ringipam.journal import WINDOW_S, Journal, open_journal
 from ringipam.kernel.routes import may_change_routes
+from ringipam.library import open_node
 from ringipam.runtime.environment import Environment
 from ringipam.runtime.node import Node
-from ringipam.library import open_node
 from ringipam.runtime.rotation import CHECK_INTERVAL_S, ReloadedFiles
 from ringipam.sdnotify import is_wanted, notify, watchdog_s
 from ringipam.server import access

@@ -2,10 +2,14 @@
 
 from __future__ import annotations
 
+from contextlib import AbstractAsyncContextManager
+
 from ringipam import features
 from ringipam.config import Config
-from ringipam.runtime.ratelimit import Log
 from ringipam.runtime import node
+from ringipam.runtime.environment import Environment
+from ringipam.runtime.ratelimit import Log
+
 
 def open_node(
     config: Config, environment: Environment = node.DEFAULT_ENVIRONMENT, log: Log = node.logger

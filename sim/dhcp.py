@@ -7,6 +7,7 @@ from typing import Any
 from ringipam.address import Cidr, address_text, parse_cidr
 from ringipam.core.rng import Rng
 from ringipam.errors import RingIpamError
+from ringipam.features.machines.requests import DhcpChanges
 from ringipam.lease import MAC_LABEL
 from ringipam.plan import Plan, Pool
 from ringipam.verbs import AddressMachine, Apply, Leased, Prime, PutMachine, RemoveMachine, RemovePeers, ServeDhcp
@@ -55,7 +56,7 @@ class Servers(Checker):
 
     def answered(self, request: Request) -> None:
         answer: Any = request.answer
-        if isinstance(request.verb, ServeDhcp) and isinstance(answer, dict):
+        if isinstance(request.verb, ServeDhcp) and isinstance(answer, DhcpChanges):
             life = self.world.hosts[request.host].life
             self.world.loop.after(self.rng.below(SLOWEST_MS), self._carry_out, request.host, life, answer)
         elif isinstance(request.verb, AddressMachine) and isinstance(answer, Leased):
@@ -72,16 +73,16 @@ class Servers(Checker):
     def _carry_out(self, name: str, life: int, answer: Any) -> None:
         if self.world.hosts[name].life != life or not self.world.hosts[name].up:
             return
-        offers = {} if answer["all"] else dict(self.offers[name])
-        offers |= answer["changes"]
-        if answer["pools"]:
+        offers = {} if answer.all else dict(self.offers[name])
+        offers |= answer.changes
+        if answer.pools:
             self._begun_ms.setdefault(name, self.world.loop.now)
         else:
             self._begun_ms.pop(name, None)
         before = self.offers[name]
         self.offers[name] = {address: mac for address, mac in offers.items() if mac}
         self.offered(name, dict(self.offers[name].items() - before.items()))
-        self.world.ask(name, ServeDhcp(self.networks[name], answer["number"]))
+        self.world.ask(name, ServeDhcp(self.networks[name], answer.number))
 
     def offered(self, name: str, new: dict[int, str]) -> None:
         """A server offers further addresses."""

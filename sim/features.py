@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any
 
 from ringipam.address import Range
 from ringipam.core.rng import Rng
+from ringipam.features.virtual.requests import GroupsToKeep
 from ringipam.lease import group_id, spare_id
 from ringipam.verbs import ClaimAddress, KeepGroups, Leased, Leave
 from sim.checkers.use import OFFER, EachAddressHasOneUser, Use
@@ -50,12 +51,12 @@ class GroupKernels(Kernels):
     def answered(self, request: Request) -> None:
         super().answered(request)
         answer: Any = request.answer
-        if not isinstance(request.verb, KeepGroups) or not isinstance(answer, dict):
+        if not isinstance(request.verb, KeepGroups) or not isinstance(answer, GroupsToKeep):
             return
         now = self.world.loop.now
-        if answer["unleased"] and now >= self._lease_ms.get(request.host, 0):
+        if answer.unleased and now >= self._lease_ms.get(request.host, 0):
             self._lease_ms[request.host] = now + LEASE_MS
-            self.world.loop.after(1, self._lease, request.host, answer["unleased"])
+            self.world.loop.after(1, self._lease, request.host, answer.unleased)
 
     def _lease(self, host: str, new: list[tuple[str, int, int]]) -> None:
         for holder, address, prefix_len in new:

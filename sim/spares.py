@@ -8,6 +8,7 @@ from ringipam.address import address_text, parse_cidr
 from ringipam.core.durable import Change, DropLease, PutLease
 from ringipam.core.rng import Rng
 from ringipam.errors import RingIpamError
+from ringipam.features.spares.requests import SparesToKeep
 from ringipam.lease import ACTIVE, RESERVED, STANDBY, STATE, UNALLOCATED, UNMANAGED, spare_pool
 from ringipam.plan import Plan, Pool
 from ringipam.verbs import Allocate, Apply, KeepSpares, Leave, Prime, RemovePeers
@@ -85,12 +86,12 @@ class Interfaces(Checker):
 
     def answered(self, request: Request) -> None:
         answer: Any = request.answer
-        if not isinstance(request.verb, KeepSpares) or not isinstance(answer, dict):
+        if not isinstance(request.verb, KeepSpares) or not isinstance(answer, SparesToKeep):
             return
         name, now = request.host, self.world.loop.now
         self._waiting.pop(name, None)
         self._looked[name] = self.world.hosts[name].life
-        places = {first: state for first, _, state, _ in answer["places"]}
+        places = {first: state for first, _, state, _ in answer.places}
         left = (self.on[name] - places.keys()) & self.used[name]
         self.lost(name, left)
         tried = self._tried[name]
@@ -98,8 +99,8 @@ class Interfaces(Checker):
         self._tried[name] = {first: tried.get(first, now + TEST_MS) for first in reserved}
         before = self.on[name]
         self.on[name] = left | {first for first in places if first not in reserved or first not in self.strangers}
-        if answer["wanted"]:
-            self.lease(name, answer["wanted"])
+        if answer.wanted:
+            self.lease(name, answer.wanted)
         self.configured(name, self.on[name] - before)
 
     def lease(self, name: str, wanted: list[tuple[str, str, int]]) -> None:

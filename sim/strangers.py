@@ -9,6 +9,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 from ringipam.address import Range, address_text, parse_cidr
+from ringipam.api.host import ToSearch
 from ringipam.verbs import AllocateBlock, ClaimAddress, LookAround
 from sim.checkers.base import Checker, answers
 
@@ -76,9 +77,9 @@ class NobodyGetsTheAddressOfADevice(Checker):
         answer: Any = request.answer
         if isinstance(request.verb, LookAround):
             life, search = self.world.hosts[request.host].life, []
-            if isinstance(answer, dict):  # otherwise the disk fails
+            if isinstance(answer, ToSearch):  # otherwise the disk fails
                 self._watched_ms.setdefault(request.host, self.world.loop.now)
-                search = answer["search"]
+                search = answer.search
             else:
                 self._watched_ms.pop(request.host, None)
             self.world.loop.after(SEARCH_MS, self._searched, request.host, life, search)

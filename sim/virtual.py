@@ -19,6 +19,7 @@ from ringipam.beats import SUPPORT_MS
 from ringipam.core.rng import Rng
 from ringipam.core.voters import LOST_MS
 from ringipam.errors import RingIpamError
+from ringipam.features.virtual.requests import GroupsToKeep
 from ringipam.plan import Group, Plan
 from ringipam.verbs import Apply, KeepGroups, Leave, Prime, RemovePeers
 from sim.checkers import Checker, Violation
@@ -96,14 +97,14 @@ class Kernels(Checker):
             return
         self._waiting.pop(host.name, None)
         answer: Any = request.answer
-        if not isinstance(answer, dict):
+        if not isinstance(answer, GroupsToKeep):
             return
         until, kept = self.until[host.name], set()
         if self._own.get(host.name, (-1,))[0] != life:
             self._own[host.name] = life, world.loop.now, set()
         _, began_ms, own = self._own[host.name]
         elapsed_ms = host.clock.now(world.loop.now) - host.clock.now(request.asked_ms)
-        for group, address, _, left_ms in answer["up"]:
+        for group, address, _, left_ms in answer.up:
             kept.add(address)
             seconds = (left_ms - elapsed_ms) // 1000
             if seconds > 0:

@@ -6,6 +6,7 @@ from dataclasses import dataclass
 from functools import partial
 
 from ringipam.address import to_address
+from ringipam.api.views import PendingReport
 from ringipam.core.demand import Demand
 from ringipam.core.election import Election
 from ringipam.core.finder import ANONYMOUS, Finder, Item, SingleRequest, Vacancy, claimed_by
@@ -259,9 +260,9 @@ class Allocator(Part):
         for item in pending.items:
             self._finder.stop_search(item)
 
-    def describe_requests(self) -> list[dict[str, object]]:
+    def describe_requests(self) -> list[PendingReport]:
         """The requests for addresses without an answer, and what they wait for, as `status` shows them."""
-        shown: list[dict[str, object]] = []
+        shown = []
         for pending in self.requests.open.values():
             for item in pending.items:
                 if item.waiter is not None:
@@ -269,7 +270,7 @@ class Allocator(Part):
                 else:
                     subnet = str(getattr(item.verb, "subnet", None) or self.ranges)
                     reason = self._election.explain()
-                shown.append({"id": item.verb.id, "subnet": subnet, "waiting_for": reason})
+                shown.append(PendingReport(item.verb.id, subnet, reason))
         return shown
 
 

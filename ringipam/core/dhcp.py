@@ -20,6 +20,7 @@ from ringipam.core.settings import name_of
 from ringipam.core.state import State
 from ringipam.core.users import Users
 from ringipam.core.waiting import Waiting
+from ringipam.features.machines.requests import DhcpChanges
 from ringipam.lease import Lease
 from ringipam.machine import DHCP
 from ringipam.messages import Standing
@@ -184,14 +185,14 @@ class Dhcp(Users):
         for wait in new:
             wait.number = self._number
         self._parked.answer_all(
-            {
-                "number": self._number,
-                "published": bool(told),
-                "all": self._is_new,
-                "pools": self._served,
-                "changes": changes,
-                "check": {address: self._offered.get(address, "") for wait in new for address in wait.addresses},
-            },
+            DhcpChanges(
+                number=self._number,
+                published=bool(told),
+                all=self._is_new,
+                pools=self._served,
+                changes=changes,
+                check={address: self._offered.get(address, "") for wait in new for address in wait.addresses},
+            ),
         )
         self._is_new = False
 

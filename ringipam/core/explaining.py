@@ -7,6 +7,9 @@ from functools import partial
 from itertools import chain
 
 from ringipam.address import address_text
+from ringipam.api.host import GatewayAllowed
+from ringipam.api.leases import LeaseReport
+from ringipam.api.views import ExplanationReport, PastLeaseReport
 from ringipam.core.events import FindPastLeases
 from ringipam.core.exchange import Exchange, Exchanges
 from ringipam.core.part import Messages, Part, Verbs
@@ -65,7 +68,7 @@ class Explaining(Part):
                 self.effects.reply(request, NotReadyError(text))
             else:
                 is_certain = owner not in silent if owner else self.possession.complete() and not silent
-                self.effects.reply(request, {"is_certain": is_certain})
+                self.effects.reply(request, GatewayAllowed(is_certain))
 
         self.find_leases(address, verb.timeout_ms, found)
 
@@ -127,18 +130,17 @@ class Explaining(Part):
         past = sorted(lines.values(), key=lambda one: (one.lease, one.since, one.until))
         self._requests.answer(
             request,
-            {
-                "address": address_text(address),
-                "range": str(within) if within is not None else None,
-                "pool": self.pools.of(address) or None,
-                "owner": name_of(owner) or None,
-                "leases": [lease.as_json() for lease in leases],
-                "free": None if leases else self._why_free(address, owner),
-                # Each member confirms that it does not use the address any more.
-                "waits_for": sorted(map(name_of, silent)) if ending else [],
-                "past": [one.as_json() for one in past],
-                "missing": sorted(map(self.members.title, {*inquiry.silent, *silent})),
-            },
+            ExplanationReport(
+                address=address_text(address),
+                range=str(within) if within is not None else None,
+                pool=self.pools.of(address) or None,
+                owner=name_of(owner) or None,
+                leases=list(map(LeaseReport.of, leases)),
+                free=None if leases else self._why_free(address, owner),
+                waits_for=sorted(map(name_of, silent)) if ending else [],
+                past=[PastLeaseReport(*one) for one in past],
+                missing=sorted(map(self.members.title, {*inquiry.silent, *silent})),
+            ),
         )
 
     def _why_free(self, address: int, owner: str) -> str:

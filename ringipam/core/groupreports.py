@@ -10,7 +10,7 @@ from ringipam.core.state import State
 from ringipam.core.virtual import VirtualAddresses
 from ringipam.core.voters import Voters
 from ringipam.errors import NotFoundError, RequestError
-from ringipam.features.virtual.requests import ShowGroups
+from ringipam.features.virtual.requests import DrainedReport, GroupReport, GroupsReport, ShowGroups, VoterReport
 from ringipam.lease import time_text
 from ringipam.plan import Group
 from ringipam.verbs import Drain, MoveGroup
@@ -41,7 +41,7 @@ class GroupReports(Part):
         self.shared.change({f"{DRAINED}{self.settings.name}": "1" if verb.on else ""})
         mine = filter(self._groups.has, self.shared.plan.group)
         alone = [name for name in mine if verb.on and not self._groups.best(name, self.shared.plan.group[name])]
-        self.effects.reply(request, {"nowhere": alone})
+        self.effects.reply(request, DrainedReport(alone))
 
     def _show(self, request: int, _: ShowGroups) -> None:
         """All groups, as in `ringipam groups --json`."""
@@ -49,33 +49,31 @@ class GroupReports(Part):
         voters = self._voters.current
         self.effects.reply(
             request,
-            {
-                "groups": [self._shown(name, group) for name, group in self.shared.plan.group.items()],
-                "voters": [
-                    {"host": self.members.title(voter), "reachable": voter == self.me or self.members.reachable(voter)}
+            GroupsReport(
+                [self._shown(name, group) for name, group in self.shared.plan.group.items()],
+                [
+                    VoterReport(self.members.title(voter), voter == self.me or self.members.reachable(voter))
                     for voter in voters.members
                 ],
-                "drained": sorted(
-                    name_of(peer) for peer in (self.me, *self.members.others()) if self._groups.drained(peer)
-                ),
-            },
+                sorted(name_of(peer) for peer in (self.me, *self.members.others()) if self._groups.drained(peer)),
+            ),
         )
 
-    def _shown(self, name: str, group: Group) -> dict[str, object]:
+    def _shown(self, name: str, group: Group) -> GroupReport:
         peer, since_ms = self._groups.seen.get(name, ("", 0))
         able = map(name_of, self._groups.able(name, group))
         host = name_of(peer)
         best = name_of(self._groups.best(name, group))
-        return {
-            "group": name,
-            "addresses": list(group.addresses),
-            "mode": group.mode,
-            "host": host,
-            "since": time_text(self.effects.date(since_ms)) if host else None,
-            "why": self._why(name, group, host, best),
-            "others": sorted(set(able) - {host}),
-            "problems": self._problems(name, group),
-        }
+        return GroupReport(
+            group=name,
+            addresses=list(group.addresses),
+            mode=group.mode,
+            host=host,
+            since=time_text(self.effects.date(since_ms)) if host else None,
+            why=self._why(name, group, host, best),
+            others=sorted(set(able) - {host}),
+            problems=self._problems(name, group),
+        )
 
     def _problems(self, name: str, group: Group) -> dict[str, str]:
         """Host → why it cannot have a group, or not all of its addresses."""

@@ -14,6 +14,7 @@ from ringipam.core.state import State
 from ringipam.core.support import Supporter
 from ringipam.core.virtual import VirtualAddresses
 from ringipam.core.voters import Voters
+from ringipam.features.virtual.requests import GroupsToKeep
 from ringipam.lease import group_id
 from ringipam.messages import Serving, Standing
 from ringipam.plan import AVAILABLE, TAKEOVER_S, Group
@@ -137,7 +138,7 @@ class Groups(Part):
         self._virtual.answer(frozenset(address for _, address, *_ in up))
         if self._settings and self._beating.due_ms == NEVER:
             self._beating.within()
-        self.effects.reply(request, {"up": up, "returned": self._returned, "unleased": self._unleased()})
+        self.effects.reply(request, GroupsToKeep(up, self._returned, self._unleased()))
 
     def _note_changes(self) -> None:
         for name, group in self._settings.items():

@@ -10,6 +10,7 @@ from dataclasses import dataclass, field
 from itertools import chain, islice
 
 from ringipam.address import Range
+from ringipam.api.cluster import HeirsReport
 from ringipam.claim import Segment
 from ringipam.core.donor import Donor
 from ringipam.core.exchange import REPEAT_MS
@@ -253,8 +254,8 @@ class Leaving(Part):
         self.effects.log("info", LEFT)
         for peer in self.members.others():
             self.effects.send(peer, LeaveNotice(departure.number, self.members.me, ()))
-        heirs: dict[str, object] = {name_of(peer): size for peer, size in sorted(departure.heirs.items())}
-        self._requests.answer_all({"heirs": heirs})
+        heirs = {name_of(peer): size for peer, size in sorted(departure.heirs.items())}
+        self._requests.answer_all(HeirsReport(heirs))
 
     # ── the others ───────────────────────────────────────────────────────────────────────────────
 

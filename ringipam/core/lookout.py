@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from contextlib import suppress
 
+from ringipam.api.host import ToSearch
 from ringipam.core.needs import FOUND, HAD, HAD_MS, NEEDS, TALKS, write_needs
 from ringipam.core.part import Part, Verbs
 from ringipam.core.state import State
@@ -121,5 +122,5 @@ class Lookout(Part):
         for request, verb in self._parked.items() if at_once or is_new or self.strangers.wanted else ():
             self._parked.answer(request, self._next(verb))
 
-    def _next(self, _: LookAround) -> dict[str, object]:
-        return {"search": self.strangers.next_search(), "named": self.shared.named}
+    def _next(self, _: LookAround) -> ToSearch:
+        return ToSearch(self.strangers.next_search(), self.shared.named)

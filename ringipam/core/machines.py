@@ -22,7 +22,7 @@ from ringipam.core.servers import Servers
 from ringipam.core.settings import name_of
 from ringipam.core.state import State
 from ringipam.errors import InUseError, NotFoundError, NotReadyError, RingIpamError
-from ringipam.features.machines.requests import ShowMachines
+from ringipam.features.machines.requests import MachineReport, MachinesReport, ShowMachines, Unseen
 from ringipam.lease import LAST_USE, USED_BY, Lease, lasting_class, machine_id
 from ringipam.machine import MACHINE, Machine
 from ringipam.verbs import AddressMachine, Allocate, AssociateMachine, NoteUse, PutMachine, RemoveMachine
@@ -171,28 +171,28 @@ class Machines(Part):
             for lease in self.register.held_within(*network.range)
             if lease.class_ != "group" and lease.last_use < today
         )
-        self.effects.reply(request, {"unseen": list(islice(self.rng.drawn(list(unseen)), LOOKED_MAX))})
+        self.effects.reply(request, Unseen(list(islice(self.rng.drawn(list(unseen)), LOOKED_MAX))))
 
     def _show(self, request: int, _: ShowMachines) -> None:
         """All machines, as in `ringipam machine list --json`."""
         self.effects.reply(
             request,
-            {
-                "machines": [
-                    {
-                        "machine": name,
-                        "mac": machine.mac,
-                        "addresses": [str(one.address) for one in self.register.of_all(machine_id(name), held=True)],
-                        "floating": list(map(address_text, machine.floating)),
-                    }
+            MachinesReport(
+                [
+                    MachineReport(
+                        machine=name,
+                        mac=machine.mac,
+                        addresses=[str(one.address) for one in self.register.of_all(machine_id(name), held=True)],
+                        floating=list(map(address_text, machine.floating)),
+                    )
                     for name, machine in sorted(self.shared.machines.items())
                 ],
-                "servers": {
+                {
                     name_of(peer): list(map(str, subnets))
                     for peer, subnets in self.shared.dhcp.items()
                     if subnets and not self.members.gone(peer)
                 },
-            },
+            ),
         )
 
     def warnings(self) -> list[str]:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from ringipam.beats import Neighbours
 from ringipam.core.part import Messages, Part, Verbs
 from ringipam.core.state import State
+from ringipam.features.virtual.requests import KnownNeighbours
 from ringipam.verbs import Neighbour, ShareNeighbours
 
 FORGET_MS = 600_000
@@ -36,4 +37,4 @@ class NeighbourExchange(Part):
                 self.effects.send(peer, Neighbours(verb.news))
         recent = self.effects.now - FORGET_MS
         self._known = {at: known for at, known in self._known.items() if known[1] > recent}
-        self.effects.reply(request, {"known": [one for one, _ in self._known.values()]})
+        self.effects.reply(request, KnownNeighbours([one for one, _ in self._known.values()]))

@@ -8,6 +8,7 @@ from hashlib import blake2b
 from msgspec import DecodeError, json
 
 from ringipam.address import address_text, enclosing, parse_address
+from ringipam.api.cluster import ChangeReport, ChangesReport, PlanReport
 from ringipam.core.explaining import Explaining
 from ringipam.core.part import Part, Verbs
 from ringipam.core.state import State
@@ -53,7 +54,7 @@ class Planner(Part):
         self._explaining = explaining
         self.groups = GroupPlans(state)
         """The feature of virtual addresses replaces it."""
-        self._shown: dict[str, object] = {}
+        self._shown = PlanReport({}, "")
         self._shown_for: object = None
         self._requests: Waiting[Apply] = Waiting(state)
 
@@ -139,7 +140,7 @@ class Planner(Part):
         for address in list(left):
             self._explaining.find_leases(address, ASK_MS, partial(found, address))
 
-    def _store(self, verb: Apply, plan: Plan) -> dict[str, object]:
+    def _store(self, verb: Apply, plan: Plan) -> ChangesReport:
         if verb.based_on not in ("", self._version()):
             raise RequestError("the address plan was changed meanwhile: apply yours again")
         before = {name: text for name, text in self.shared.contents.items() if name.startswith(PLANNED)}
@@ -150,10 +151,8 @@ class Planner(Part):
         ]
         if not verb.dry_run:
             self.shared.change({name: after.get(name, "") for name in changed} | self.groups.documents(verb.plan, plan))
-        shown = [
-            {"name": name, "before": _decoded(before.get(name)), "after": _decoded(after.get(name))} for name in changed
-        ]
-        return {"changes": shown, "notes": self.groups.notes(plan, changed), "version": self._version()}
+        shown = [ChangeReport(name, _decoded(before.get(name)), _decoded(after.get(name))) for name in changed]
+        return ChangesReport(shown, self.groups.notes(plan, changed), self._version())
 
     def _check_strangers(self, plan: Plan) -> None:
         """Refuse new virtual addresses that somebody else is known to use."""
@@ -172,11 +171,11 @@ class Planner(Part):
                 "If no container has it, withdraw that route first"
             )
 
-    def show(self) -> dict[str, object]:
+    def show(self) -> PlanReport:
         """The plan, as in the file of `ringipam apply`. It is the same object until something changes."""
         if self._shown_for is not self.shared.plan:
             plan = json.decode(json.encode(self.groups.as_written(read_documents(self.shared.contents))))
-            self._shown, self._shown_for = {"plan": plan, "version": self._version()}, self.shared.plan
+            self._shown, self._shown_for = PlanReport(plan, self._version()), self.shared.plan
         return self._shown
 
     def _version(self) -> str:
@@ -185,7 +184,7 @@ class Planner(Part):
         return blake2b(repr(known).encode(), digest_size=8).hexdigest()
 
 
-def _decoded(content: str | None) -> object:
+def _decoded(content: str | None) -> dict[str, object] | None:
     """The content of a document. One that no correct member writes is shown as text."""
     if content is None:
         return None

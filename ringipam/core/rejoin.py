@@ -6,6 +6,8 @@ from collections.abc import Iterable, Sequence
 
 from msgspec import json
 
+from ringipam.api.cluster import RejoinReport
+from ringipam.api.leases import LeaseReport
 from ringipam.core.durable import BeginAnew, Conflict, PutConflict, PutMeta
 from ringipam.core.election import Election
 from ringipam.core.events import Rebuild
@@ -140,22 +142,20 @@ class Rejoins(Part):
         elif self._restored is not None:
             self._finish_restoring(*self._restored)
 
-    def _plan(self, verb: Rejoin, successor: str | None) -> dict[str, object]:
+    def _plan(self, verb: Rejoin, successor: str | None) -> RejoinReport:
         # Without such a neighbour the host changes to another ring, fenced or not.
         owns_still = bool(self.history.fenced and self._witnesses()) and not self.members.gone(self.me)
-        return {
-            "from": self.me,
-            "to": successor,
-            "leases": [lease.as_json() for lease in (*self.leases, *([] if owns_still else self._shared_leases()))],
-            "becomes": "dropped"
+        return RejoinReport(
+            from_=self.me,
+            to=successor,
+            leases=[LeaseReport.of(one) for one in (*self.leases, *([] if owns_still else self._shared_leases()))],
+            becomes="dropped"
             if verb.drop_leases
             else "kept: each address is claimed from its current owner; `ringipam conflicts` lists those that another"
             " host uses now",
-            # Not after a change to another ring: hosts of the old one do not know the new peer, and after a removal
-            # they would issue the addresses of its containers.
-            "next": f"ringipam remove-peer {self.me} --off" if owns_still else "",
-            "once": AFTER_REJOIN if owns_still else "",
-        }
+            next=f"ringipam remove-peer {self.me} --off" if owns_still else "",
+            once=AFTER_REJOIN if owns_still else "",
+        )
 
     def _shared_leases(self) -> list[Lease]:
         """The leases of users, machines and devices, which all hosts of this ring know, or those of an earlier one."""

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from ringipam.address import Cidr
+from ringipam.api.cluster import RemovalReport, TargetReport
 from ringipam.config import RANGES_MAX
 from ringipam.core.listing import Found, Listings
 from ringipam.core.naming import matching, resolved
@@ -75,7 +76,7 @@ class RemovalPlans(Part):
         explain = self._plan if dry_run else self._off_required
         self._listings.find(lambda found: self.effects.reply(request, explain(targets, found)))
 
-    def _plan(self, targets: tuple[str, ...], found: Found) -> dict[str, object]:
+    def _plan(self, targets: tuple[str, ...], found: Found) -> RemovalReport:
         """What a removal would do, for a dry run. `found` are the replicas of the targets' leases."""
         electorate = self._pledges.electorate(targets)
         owned = sum(
@@ -83,23 +84,23 @@ class RemovalPlans(Part):
             for s in self.possession.ring.segments()
             if self._pledges.removed_or_target(s.claim.owner, targets)
         )
-        return {
-            "would_remove": list(targets),
-            "would_take": owned,
-            "in_use": self._in_use(targets, found),
-            "hosts": [self._known_of(peer, found) for peer in targets],
-            "must_answer": [name_of(peer) for peer in electorate],
-            "unreachable": [name_of(peer) for peer in electorate if not self.members.reachable(peer)],
-        }
+        return RemovalReport(
+            would_remove=list(targets),
+            would_take=owned,
+            in_use=self._in_use(targets, found),
+            hosts=[self._known_of(peer, found) for peer in targets],
+            must_answer=[name_of(peer) for peer in electorate],
+            unreachable=[name_of(peer) for peer in electorate if not self.members.reachable(peer)],
+        )
 
-    def _known_of(self, peer: str, found: Found) -> dict[str, object]:
+    def _known_of(self, peer: str, found: Found) -> TargetReport:
         """For how long a target has been silent, None if it is not; and its leases, None if nobody has a replica."""
         away = not self.members.reachable(peer)
-        return {
-            "peer": peer,
-            "last_heard_s": self.members.unreachable_s(peer, self.effects.now) if away else None,
-            "leases": found.replicas[peer][0].leases if peer in found.replicas else None,
-        }
+        return TargetReport(
+            peer,
+            self.members.unreachable_s(peer, self.effects.now) if away else None,
+            found.replicas[peer][0].leases if peer in found.replicas else None,
+        )
 
     def _in_use(self, targets: tuple[str, ...], found: Found) -> int:
         """How many addresses the targets have issued. Without a replica this is estimated from their free space."""

@@ -9,7 +9,10 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
+from msgspec import UNSET
+
 from ringipam.address import Range, address_text
+from ringipam.api.cluster import ResolvedReport
 from ringipam.claim import Claim, Segment
 from ringipam.core.disputes import REPEAT_MS, TELL_INTERVAL_MS, Disputes
 from ringipam.core.links import Links
@@ -66,7 +69,7 @@ class Resolutions(Part):
             if (piece := within.intersect(Range(*conflict[:2]))) is not None:
                 doubtful.add(*piece)
         if not doubtful.size and within.size == 1 and self.strangers.accept(verb.start):
-            self.effects.reply(request, {"resolved": [address_text(verb.start)] * 2})
+            self.effects.reply(request, ResolvedReport([address_text(verb.start)] * 2))
             return
         if not doubtful.size:
             raise NotFoundError("nothing is in doubt there: see `ringipam conflicts`")
@@ -85,10 +88,8 @@ class Resolutions(Part):
             self._check()
         start, end = min(start for start, _ in doubtful), max(end for _, end in doubtful)
         self.effects.log("warning", f"the conflict over {self.ranges.describe(start, end)} was resolved by hand")
-        answer: dict[str, object] = {"resolved": [address_text(start), address_text(end - 1)]}
-        if waits_for := self.waits_for(start, end):
-            answer["waits_for"] = waits_for
-        self.effects.reply(request, answer)
+        resolved = [address_text(start), address_text(end - 1)]
+        self.effects.reply(request, ResolvedReport(resolved, self.waits_for(start, end) or UNSET))
 
     def _check_holders(self, doubtful: Intervals) -> None:
         """Raise an error if this host itself knows two holders of an address."""

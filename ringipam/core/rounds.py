@@ -10,6 +10,8 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 
 from ringipam.address import ALL_ADDRESSES, Cidr, Range
+from ringipam.api.cluster import AddedReport, RemovalReport
+from ringipam.api.request import Answer
 from ringipam.claim import Claim, Segment
 from ringipam.core.durable import Pledge, Round
 from ringipam.core.exchange import REPEAT_MS
@@ -161,18 +163,18 @@ class Rounds(Part):
     def _satisfy(self) -> None:
         """Answer the requests that are fulfilled, by this peer's round or another one."""
         for _, request in self._requests.items():
-            answer: dict[str, object] | RequestError | None = None
+            answer: Answer = None
             if request.range is not None:
                 answer = self._plans.clash(request.range)
                 if answer is not None and request.added:
-                    answer = {"added": str(request.range), "ranges": list(map(str, self.ranges.all))}
+                    answer = AddedReport(str(request.range), list(map(str, self.ranges.all)))
             elif not request.needs_round and all(map(self.members.gone, request.targets)) and not self._left_over():
-                answer = {
-                    "removed": list(request.targets),
-                    "taken": request.taken,
-                    "without": [name_of(peer) for peer in request.without],
-                    "also": sorted(map(name_of, self._competing)),
-                }
+                answer = RemovalReport(
+                    removed=list(request.targets),
+                    taken=request.taken,
+                    without=[name_of(peer) for peer in request.without],
+                    also=sorted(map(name_of, self._competing)),
+                )
             if answer is not None:
                 self._requests.answer(request.number, answer)
         if not self._requests.open:

@@ -16,6 +16,7 @@ from ringipam.core.peer import Peer
 from ringipam.core.releases import Releases
 from ringipam.core.state import State
 from ringipam.errors import NotFoundError, RequestError
+from ringipam.features.spares.requests import SparesToKeep
 from ringipam.lease import (
     ACTIVE,
     BLOCK,
@@ -122,7 +123,7 @@ class Spares(Part):
         tests = {name: pool.tested for name, pool in self.pools.all.items() if pool.standby}
         claimed = sorted(filter(self._is_claimed, verb.configured))
         self.effects.reply(
-            request, {"places": places, "tests": tests, "wanted": self._wanted(by_pool), "claimed": claimed}
+            request, SparesToKeep(places=places, tests=tests, wanted=self._wanted(by_pool), claimed=claimed)
         )
 
     def _is_claimed(self, address: int) -> bool:

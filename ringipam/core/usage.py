@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Sequence
 from typing import NamedTuple
 
 from ringipam.address import Cidr, Range
+from ringipam.api.views import AreaReport, HostUsageReport, UsageReport
 from ringipam.core.part import Part
 from ringipam.core.settings import name_of
 from ringipam.core.state import State
@@ -110,28 +110,30 @@ class Usage(Part):
                     found[one.cidr][member.peer] = one
         return found
 
-    def show(self) -> dict[str, object]:
+    def show(self) -> UsageReport:
         """All ranges and pools with their hosts, as in `ringipam usage --json`."""
         shown, by_area = [], self._by_area()
         for area in self.areas():
             hosts = by_area[area.cidr]
-            totals = [sum(one) for one in zip(*(usage[1:] for usage in hosts.values()), strict=True)] or [0, 0, 0]
-            rate = self._rate(area)
+            each = [
+                HostUsageReport(name_of(peer), self.members.reachable(peer), one.leased, one.resting, one.free)
+                for peer, one in sorted(hosts.items())
+            ]
+            rate, free = self._rate(area), sum(one.free for one in each)
             shown.append(
-                {
-                    "pool": area.pool,
-                    "cidr": str(area.cidr),
-                    "managed": not area.pool or self.pools.all[area.pool].managed,
-                    **_named(totals),
-                    "leased_per_hour": None if rate is None else round(rate, 1),
-                    "full_in_hours": _full_in_h(rate, totals[2]),
-                    "hosts": [
-                        {"host": name_of(peer), "reachable": self.members.reachable(peer), **_named(usage[1:])}
-                        for peer, usage in sorted(hosts.items())
-                    ],
-                }
+                AreaReport(
+                    area.pool,
+                    str(area.cidr),
+                    managed=not area.pool or self.pools.all[area.pool].managed,
+                    leased=sum(one.leased for one in each),
+                    resting=sum(one.resting for one in each),
+                    free=free,
+                    leased_per_hour=None if rate is None else round(rate, 1),
+                    full_in_hours=_full_in_h(rate, free),
+                    hosts=each,
+                )
             )
-        return {"usage": shown}
+        return UsageReport(shown)
 
     def _rate(self, area: Area) -> float | None:
         """How many more addresses were leased in an hour, judging by the last one; None if that is not known yet."""
@@ -193,10 +195,6 @@ class Usage(Part):
 def _warning(area: Area) -> str:
     """The key of the warning about an area."""
     return f"space {area.cidr} {area.pool}"
-
-
-def _named(counts: Sequence[int]) -> dict[str, int]:
-    return dict(zip(("leased", "resting", "free"), counts, strict=True))
 
 
 def _full_in_h(rate: float | None, free: int) -> float | None:

@@ -5,8 +5,6 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Sequence
 from typing import TypeVar
 
-from msgspec import convert
-
 from ringipam.address import ALL_ADDRESSES, Cidr, Range, address_text
 from ringipam.api.cluster import ShowPlan
 from ringipam.api.request import Answer, Verb
@@ -19,7 +17,6 @@ from ringipam.api.views import (
     NodeState,
     PeerReport,
     PeersReport,
-    PendingReport,
     RangeReport,
     RingReport,
     ShareReport,
@@ -113,7 +110,7 @@ class Views(Part):
             routes=self.settings.routes,
             copies=CopiesReport(self.settings.copies, list(map(name_of, self._replication.holders))),
             peers=self._health(),
-            pending=convert(self._allocator.describe_requests(), list[PendingReport]),
+            pending=self._allocator.describe_requests(),
             warnings=[
                 *self.effects.warnings.values(),
                 *self._links.refusals(alone=True).values(),

@@ -7,10 +7,11 @@ API, and leaves them in the reverse order. A feature runs its tasks with `upkeep
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
+from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
 from typing import Any
 
+from ringipam.api.request import Report, Verb
 from ringipam.config import Config
 from ringipam.host.announcements import Announcements
 from ringipam.host.strangers import Surroundings
@@ -40,7 +41,7 @@ class Host:
         """Adds a function that returns warnings for `status`."""
         self.views: dict[type[Verb], Callable[[], Awaitable[Report]]] = {}
         """The requests of the API that only a daemon answers."""
-        self.published_routes: list[Callable[[], list[dict[str, object]]]] = []
+        self.published_routes: list[Callable[[], list[Any]]] = []
         """Functions that return further entries for `ringipam routes`."""
         self.on_reload: list[Callable[[Config], None]] = []
         """Called with the new configuration after SIGHUP."""

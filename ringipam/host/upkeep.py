@@ -7,18 +7,16 @@ import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from contextlib import asynccontextmanager, contextmanager
 from math import inf
-from types import SimpleNamespace
-from typing import Any
+from typing import TypeVar, cast
 
 import trio
 from msgspec import convert
 
+from ringipam.api.cluster import ShowPlan
+from ringipam.api.request import Request
 from ringipam.errors import RingIpamError
 from ringipam.plan import Plan
 from ringipam.server.routes import Asker
-from ringipam.verbs import Question
-
-from ringipam.api.request import Request
 
 A = TypeVar("A")
 
@@ -86,7 +84,7 @@ class PlanReader:
         """Return the plan. The node is not asked if it was within the last `age_s`."""
         if trio.current_time() >= self._read_s + age_s:
             self._read_s = trio.current_time()
-            answer: Any = await self._asker.ask(ShowPlan())
+            answer = await answer_to(self._asker, ShowPlan())
             if answer is not self._answer:
                 self._answer, self.version, self._plan = answer, answer.version, convert(answer.plan, Plan)
         return self._plan

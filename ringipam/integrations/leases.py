@@ -6,7 +6,7 @@ from collections.abc import Iterable
 
 import trio
 
-from ringipam.lease import VIA, Lease
+from ringipam.lease import Lease
 from ringipam.server.questions import leases_of, release
 from ringipam.server.routes import Asker
 

@@ -15,7 +15,7 @@ from ringipam.api.request import Answer, Verb
 from ringipam.api.views import History, StatusReport
 from ringipam.config import Config, format_endpoint
 from ringipam.core.durable import Stored
-from ringipam.core.peer import Peer
+from ringipam.core.peer import Feature, Peer
 from ringipam.core.rng import Rng
 from ringipam.core.settings import Settings
 from ringipam.errors import NotReadyError, RingIpamError, StoreError
@@ -236,7 +236,9 @@ class Node(DualStack):
             durable, readable = await self._disk.last_committed(), True
         except StoreError:
             durable, readable = Stored({"peer": stored.meta["peer"]}), False
-        return ReadOnlyView(self._settings(durable), durable, self._clock.now(), failure, self._features, readable=readable)
+        return ReadOnlyView(
+            self._settings(durable), durable, self._clock.now(), failure, self._features, readable=readable
+        )
 
     async def _recovered(self, view: ReadOnlyView, pause_s: float) -> tuple[Stored, float]:
         """Wait until the disk works again. Returns its state, and how long to wait next time."""

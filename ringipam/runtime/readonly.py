@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+
 import trio
 
 from ringipam.api.leases import Leases
@@ -9,7 +11,7 @@ from ringipam.api.request import Answer, Verb
 from ringipam.api.views import HealthReport, ShowConflicts, ShowRing, ShowStatus, StatusReport
 from ringipam.core.durable import Stored
 from ringipam.core.events import Asked, Reply
-from ringipam.core.peer import Peer
+from ringipam.core.peer import Feature, Peer
 from ringipam.core.rng import Rng
 from ringipam.core.settings import Settings
 from ringipam.errors import RingIpamError, StoreError
@@ -23,7 +25,16 @@ def is_shown(verb: Verb) -> bool:
 class ReadOnlyView:
     """A peer that is never started. It shows the durable state and refuses everything else (safety.md S14, S15)."""
 
-    def __init__(self, settings: Settings, durable: Stored, now: int, failure: StoreError, features: Sequence[Feature], *, readable: bool) -> None:
+    def __init__(
+        self,
+        settings: Settings,
+        durable: Stored,
+        now: int,
+        failure: StoreError,
+        features: Sequence[Feature],
+        *,
+        readable: bool,
+    ) -> None:
         """Create the view. Unless the database is `readable`, `durable` contains only the peer id."""
         self.failure = failure
         """Why the disk cannot be used, as of the last attempt."""

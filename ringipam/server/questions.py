@@ -10,7 +10,6 @@ from msgspec import convert
 from ringipam.address import Cidr, parse_cidr
 from ringipam.api.cluster import ShowPlan
 from ringipam.api.leases import LeaseList, Leases, Release
-from ringipam.api.request import as_json
 from ringipam.api.views import ShowStatus
 from ringipam.errors import NotFoundError, NotReadyError
 from ringipam.lease import Lease
@@ -36,8 +35,8 @@ async def release(asker: Asker, holder: str, number: str) -> bool:
 
 async def planned_pools(asker: Asker) -> Mapping[str, Pool]:
     """Return the pools of the address plan by name."""
-    answer = as_json(await asker.ask(ShowPlan()))
-    return convert(answer["plan"], Plan).pool
+    answer: Any = await asker.ask(ShowPlan())
+    return convert(answer.plan, Plan).pool
 
 
 async def ranges(asker: Asker) -> tuple[Cidr, ...]:

@@ -8,6 +8,7 @@ from pathlib import Path
 from socket import AF_INET6, inet_pton
 
 from ringipam.address import address_text
+from ringipam.api.views import HistoryReport, TransferReport
 from ringipam.config import DATABASE
 from ringipam.core.durable import Recorded
 from ringipam.errors import StoreError
@@ -16,8 +17,8 @@ from ringipam.store.connection import opened
 from ringipam.store.tables import read_recorded, row_sum
 
 
-def history(directory: Path, address: int) -> dict[str, object]:
-    """Return the log entries for ranges that contain `address`, oldest first, in the JSON format of docs/http.md.
+def history(directory: Path, address: int) -> HistoryReport:
+    """Return the log entries for ranges that contain `address`, oldest first.
 
     May be called from any thread. Raises StoreError if there is no database, or if an entry is damaged.
     """
@@ -28,23 +29,23 @@ def history(directory: Path, address: int) -> dict[str, object]:
         with opened(database) as db:
             if not schema.is_ours(db) or schema.version(db) != schema.VERSION:
                 raise StoreError(f"{database} is not a database of this version of ringipam")
-            return {"address": address_text(address), "history": [_as_json(line) for line in _lines(db, address)]}
+            return HistoryReport(address_text(address), [_report(line) for line in _lines(db, address)])
     except (sqlite3.Error, ValueError, TypeError, OSError) as error:
         raise StoreError(f"cannot read the audit log in {database}: {error}") from None
 
 
-def _as_json(line: Recorded) -> dict[str, object]:
-    return {
-        "at_ms": line.at_ms,
-        "first": address_text(line.start),
-        "last": address_text(line.end - 1),
-        "before": line.before,
-        "owner": line.claim.owner,
-        "epoch": line.claim.epoch,
-        "version": line.claim.version,
-        "writer": line.claim.writer,
-        "source": line.source,
-    }
+def _report(line: Recorded) -> TransferReport:
+    return TransferReport(
+        at_ms=line.at_ms,
+        first=address_text(line.start),
+        last=address_text(line.end - 1),
+        before=line.before,
+        owner=line.claim.owner,
+        epoch=line.claim.epoch,
+        version=line.claim.version,
+        writer=line.claim.writer,
+        source=line.source,
+    )
 
 
 def _lines(db: sqlite3.Connection, address: int) -> Iterator[Recorded]:

@@ -189,7 +189,7 @@ class Host:
                     self.stored.apply(change)
             elif isinstance(effect, Reply):
                 answer: Any = effect.answer
-                self.left_ms = max((left_ms for *_, left_ms in answer["up"]), default=0)
+                self.left_ms = max((left_ms for *_, left_ms in answer.up), default=0)
 
     def _tidy(self) -> None:
         """Forget what makes no difference any more, so that equivalent states are equal."""

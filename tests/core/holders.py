@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
+from ringipam.features.virtual.requests import GroupsToKeep
 from ringipam.lease import Lease
 from ringipam.plan import Group, Plan
 from ringipam.verbs import Allocate, Answer, Apply, ClaimAddress, KeepGroups, Leased, ShowConflicts, Verb
@@ -29,8 +30,8 @@ class Daemons(Kernels):
             self.world.loop.after(1, self._lease, request.host, request.answer)
 
     def _lease(self, host: str, answer: Any) -> None:
-        if isinstance(answer, dict):
-            for holder, address, prefix_len in answer["unleased"]:
+        if isinstance(answer, GroupsToKeep):
+            for holder, address, prefix_len in answer.unleased:
                 self.world.ask(host, ClaimAddress(holder, address, prefix_len, 10_000))
 
 

@@ -13,10 +13,12 @@ from test_replicas import world_of
 from test_weave_defects import B
 
 from ringipam.address import Cidr, parse_cidr
+from ringipam.api.host import GatewayAllowed
 from ringipam.core.needs import HAD_MS, OWN
 from ringipam.core.settings import name_of
 from ringipam.core.strangers import AGAIN_MS, AHEAD, SILENT_MS, VALID_MS
 from ringipam.errors import InUseError, NoSpaceError, NotFoundError, NotReadyError, RingIpamError
+from ringipam.features.by_routes.requests import LeaseChecked
 from ringipam.lease import FOREIGN, ROLE, VIA
 from ringipam.messages import DocumentVersion, Health, Member, Members, Standing
 from ringipam.plan import Group, Plan, Pool
@@ -64,8 +66,8 @@ class Network:
             answer: Any = self.solo.answers.get(self._request)
             if answer is None:
                 return
-            self.searched += answer["search"]
-            answers = {at: PRINTER if at in self.strangers else "" for at in answer["search"]}
+            self.searched += answer.search
+            answers = {at: PRINTER if at in self.strangers else "" for at in answer.search}
         pytest.fail("the core never stops searching")
 
     def answer(self, verb: Verb) -> Any:
@@ -94,12 +96,12 @@ def test_an_address_that_is_unique_by_routes_is_searched_first() -> None:
     taken, free = (
         RecordLease("", "c1", ip(one), 24, "container", {}, dry_run=True) for one in ("10.60.0.9", "10.60.0.8")
     )
-    assert network.answer(taken) == network.answer(free) == {"is_searching": True}
+    assert network.answer(taken) == network.answer(free) == LeaseChecked(is_searching=True)
 
     network.look(dict.fromkeys([taken.address], PRINTER) | {free.address: ""})
 
     assert isinstance(network.answer(taken), InUseError)
-    assert network.answer(free) == {"is_searching": False}
+    assert network.answer(free) == LeaseChecked(is_searching=False)
 
 
 def test_addresses_are_searched_ahead_of_time_so_that_a_request_does_not_wait() -> None:
@@ -271,9 +273,9 @@ def is_up(network: Network) -> bool:
     """Let the daemon keep groups for a while. Returns whether an address may be up."""
     for _ in range(30):
         answer: Any = network.solo.answer(KeepGroups(frozenset()))
-        if answer["up"]:
+        if answer.up:
             return True
-        for holder, at, length in answer["unleased"]:
+        for holder, at, length in answer.unleased:
             network.answer(ClaimAddress(holder, at, length, 5_000))
         network.solo.wait(500)
         network.look()
@@ -523,7 +525,7 @@ def test_a_gateway_whose_owner_is_silent_is_taken_only_if_a_host_has_it_already(
     address = answer_of(world, "h2", Allocate("db", None, 5_000)).lease.at  # type: ignore[union-attr]
     answer_of(world, "h2", Release("db"))
     world.run_for(5_000)
-    assert answer_of(world, "h1", CheckGateway(address)) == {"is_certain": True}
+    assert answer_of(world, "h1", CheckGateway(address)) == GatewayAllowed(is_certain=True)
 
     world.crash("h2")
     assert isinstance(answer_of(world, "h1", CheckGateway(address)), NotReadyError)
@@ -531,7 +533,7 @@ def test_a_gateway_whose_owner_is_silent_is_taken_only_if_a_host_has_it_already(
     world.ask("h1", LookAround((), (), {address: OWN}, {}))
     world.run_for(5_000)
     for host in "h1", "h3":
-        assert answer_of(world, host, CheckGateway(address)) == {"is_certain": False}
+        assert answer_of(world, host, CheckGateway(address)) == GatewayAllowed(is_certain=False)
 
 
 @pytest.mark.parametrize(
@@ -550,12 +552,12 @@ def test_a_host_takes_the_own_gateway_of_another_only_if_it_has_it_already(
     assert isinstance(leased, Leased)
     check = CheckGateway(leased.lease.at)
 
-    assert answer_of(world, "h2", check) == {"is_certain": True}
+    assert answer_of(world, "h2", check) == GatewayAllowed(is_certain=True)
     assert isinstance(answer_of(world, "h1", check), dict if is_shared else InUseError)
 
     world.ask("h1", LookAround((), (), {check.address: OWN}, {}))
     world.run_for(5_000)
-    assert answer_of(world, "h1", check) == {"is_certain": True}
+    assert answer_of(world, "h1", check) == GatewayAllowed(is_certain=True)
 
 
 def test_a_host_takes_the_address_of_a_claimed_router_only_if_it_had_that_gateway_before() -> None:
@@ -566,4 +568,4 @@ def test_a_host_takes_the_address_of_a_claimed_router_only_if_it_had_that_gatewa
     network.look(needs={ip("10.0.0.9"): OWN})
     network.solo.wait(5_000)
 
-    assert network.answer(CheckGateway(ip("10.0.0.9"))) == {"is_certain": True}
+    assert network.answer(CheckGateway(ip("10.0.0.9"))) == GatewayAllowed(is_certain=True)

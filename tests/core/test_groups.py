@@ -210,7 +210,7 @@ class Holder:
     def keep(self) -> int:
         """Do what the daemon does. Returns for how long the address may be up."""
         answer: Any = self.solo.answer(KeepGroups(self.present))
-        left = {address: left_ms for _, address, _, left_ms in answer["up"]}
+        left = {address: left_ms for _, address, _, left_ms in answer.up}
         self.present = frozenset(left)
         return left.get(WEB, 0)
 
@@ -309,7 +309,7 @@ def test_v2_an_answer_counts_only_for_the_addresses_of_its_beat() -> None:
     host.solo.receive(B, Support(first, 2, ()))
 
     answer: Any = host.solo.answer(KeepGroups(host.present))
-    assert WEB + 1 not in {address for _, address, *_ in answer["up"]}
+    assert WEB + 1 not in {address for _, address, *_ in answer.up}
 
 
 def test_v5_a_host_without_a_majority_lets_others_try() -> None:
@@ -442,4 +442,4 @@ def test_a_group_stays_up_if_its_check_fails_on_all_hosts() -> None:
 
     assert host.given_up() == []
     answer: Any = host.solo.answer(KeepGroups(host.present, ("web",)))
-    assert answer["up"]
+    assert answer.up

@@ -89,7 +89,7 @@ def test_a_spare_address_in_use_is_configured_again_after_a_lost_disk() -> None:
     lose_disk(world, "h2")
     rounds: list[Any] = [answer(world, "h2", KeepSpares(frozenset({second.at}))) for _ in range(3)]
 
-    assert second.at in [first for first, *_ in rounds[-1]["places"]]
+    assert second.at in [first for first, *_ in rounds[-1].places]
 
 
 @pytest.mark.parametrize(("name", "mode"), [("www", "majority"), ("web", "available")])

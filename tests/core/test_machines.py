@@ -124,9 +124,9 @@ class Served(Solo):
         answer: Any = self.answers.pop(self._waiting, None)
         if answer is None:
             return False
-        problems = dict.fromkeys(answer["check"], problem) if problem else {}
-        self.offers = {at: mac for at, mac in (self.offers | answer["changes"]).items() if mac}
-        self._waiting = self.ask(ServeDhcp(self.settings.ranges, answer["number"], problems))
+        problems = dict.fromkeys(answer.check, problem) if problem else {}
+        self.offers = {at: mac for at, mac in (self.offers | answer.changes).items() if mac}
+        self._waiting = self.ask(ServeDhcp(self.settings.ranges, answer.number, problems))
         return True
 
     def settle(self) -> None:
@@ -288,7 +288,7 @@ def test_m5_addresses_that_were_not_seen_for_long_stand_out() -> None:
 
     answer: Any = solo.answer(NoteUse(frozenset({ann.at}), solo.settings.ranges))
 
-    assert answer["unseen"] == [bob.at]
+    assert answer.unseen == [bob.at]
     rows = {row["user"]: row for row in overview(solo.peer.register.held_within(), "user")}
     assert rows["ann"]["last_use"] == "1970-01-01"
     assert (rows["bob"]["least_used"], rows["bob"]["last_use"]) == (str(bob.address), "")

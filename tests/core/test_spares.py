@@ -48,8 +48,8 @@ class Agent:
         """Report to the core once, and lease what it wants. Returns the state of each address."""
         answer: Any = self.solo.answer(KeepSpares(frozenset(self.on), **{"used": frozenset(), **seen}))
         self.history += [one.lease.id for one in self.solo.effects if isinstance(one, LeaseEnded)]
-        self.on = {first for first, *_ in answer["places"]}
-        for holder, pool, _ in answer["wanted"]:
+        self.on = {first for first, *_ in answer.places}
+        for holder, pool, _ in answer.wanted:
             self.solo.answer(Allocate(holder, None, 1_000, "spare", {STATE: RESERVED}, pool=pool))
         return self.states
 
@@ -237,7 +237,7 @@ def test_d1_a_pool_with_blocks_keeps_whole_blocks() -> None:
     agent = Agent(Pool("10.0.0.0/26", announce=("arp",), standby=1, test="10.0.0.254", block=29))
     answer: Any = agent.solo.answer(KeepSpares())
 
-    assert answer["wanted"] == [("spare:public:1", "public", 29)]
+    assert answer.wanted == [("spare:public:1", "public", 29)]
 
 
 def test_a_block_stays_leased_while_any_of_its_addresses_is_configured() -> None:
@@ -315,7 +315,7 @@ def test_an_address_that_a_service_has_claimed_stays_on_the_interface() -> None:
 
     answer: Any = solo.answer(KeepSpares(frozenset({leased.lease.at, leased.lease.at + 1})))
 
-    assert answer["claimed"] == [leased.lease.at]
+    assert answer.claimed == [leased.lease.at]
 
 
 def test_a_host_that_leaves_gives_a_used_address_away_only_once_it_is_off_the_interface() -> None:

@@ -104,9 +104,6 @@ class PastLease(NamedTuple):
     since: Word
     until: Word
 
-    def as_json(self) -> dict[str, object]:
-        return self._asdict()
-
 
 @message(52)
 class AddressQuery(Body):

@@ -24,6 +24,7 @@ from ringipam.errors import NotReadyError, RequestTimeoutError
 from ringipam.features.by_routes.choices import leftovers
 from ringipam.features.by_routes.table import Table, route_to
 from ringipam.features.by_routes.tickets import Record, Ticket, encoded, may_keep, new_ticket, read_record, read_ticket
+from ringipam.features.routes.requests import RouteReport
 from ringipam.host.upkeep import answer_to, going_on, logger
 from ringipam.kernel.netlink import Netlink
 from ringipam.kernel.routes import METRIC, RouteChanges, add_route, leads_elsewhere, put_route, routes
@@ -109,7 +110,8 @@ class Holdings:
                 self._withdraw(address)
                 return None
             labels = {**wanted.labels, TICKET: str(Record(ticket.held, self._boot, settle_s))}
-            answer: Leased = await answer_to(self._asker, replace(wanted, labels=labels))
+            answer = await answer_to(self._asker, replace(wanted, labels=labels))
+            assert isinstance(answer, Leased)
             self.leased[address] = answer.lease
             return answer
         except BaseException:
@@ -283,10 +285,10 @@ class Holdings:
             )
         return found
 
-    def shown(self) -> list[dict[str, object]]:
+    def shown(self) -> list[RouteReport]:
         """The addresses of this host, as in `ringipam routes --json`."""
         return [
-            {"prefix": str(route_to(at).destination), "host": lease.host, "via": "", "device": "", "problem": ""}
+            RouteReport(prefix=str(route_to(at).destination), host=lease.host, via="", device="", problem="")
             for at, lease in sorted(self.leased.items())
         ]
 

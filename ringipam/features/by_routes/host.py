@@ -25,6 +25,7 @@ from ringipam.errors import (
 )
 from ringipam.features.by_routes.choices import Single, Source, source_of
 from ringipam.features.by_routes.holdings import Holdings, recorded_again
+from ringipam.features.by_routes.requests import LeaseChecked
 from ringipam.features.by_routes.table import routed
 from ringipam.host import Host
 from ringipam.host.upkeep import PlanReader, answer_to, running
@@ -182,7 +183,8 @@ class ByRoutesAsker:
         if not verb.same or labels == lease.labels:
             return Leased(lease, new=False)
         try:
-            answer: Leased = await answer_to(self._asker, recorded_again(lease, labels))
+            answer = await answer_to(self._asker, recorded_again(lease, labels))
+            assert isinstance(answer, Leased)
         except NotFoundError:
             return None
         if self.holdings.leased.get(lease.at) is not lease:
@@ -229,8 +231,9 @@ class ByRoutesAsker:
         """Raise InUseError if something uses an address. That comes first, as our route would cut it off."""
         due_s = trio.current_time() + SEARCH_S
         while (
-            await answer_to(self._asker, replace(wanted, dry_run=True))
-        ).is_searching and trio.current_time() < due_s:
+            await self._asker.ask(replace(wanted, dry_run=True)) == LeaseChecked(is_searching=True)
+            and trio.current_time() < due_s
+        ):
             await trio.sleep(SEARCH_S / 100)
 
 

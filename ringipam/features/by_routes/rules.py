@@ -12,6 +12,7 @@ from ringipam.core.part import Part, Verbs
 from ringipam.core.peer import Peer
 from ringipam.core.state import State
 from ringipam.errors import InUseError, NotFoundError, NotReadyError, OutOfRangeError, RequestError
+from ringipam.features.by_routes.requests import LeaseChecked
 from ringipam.lease import lasting_class
 from ringipam.verbs import Allocate, Leased, RecordLease
 
@@ -46,7 +47,7 @@ class Records(Part):
             if user and not is_searching:
                 raise InUseError(f"{to_address(verb.address)} is used by {user}, which has no lease")
             if verb.dry_run:
-                self.effects.reply(request, {"is_searching": is_searching})
+                self.effects.reply(request, LeaseChecked(is_searching))
                 return
             claim = Allocate(verb.id, None, 0, verb.class_, verb.labels)
             leased = self._allocator.issue(claim, Vacancy(verb.address, enclosing(verb.address, verb.prefix_len)))

@@ -9,7 +9,7 @@ import socket
 from collections.abc import AsyncIterator, Iterable, Iterator
 from contextlib import asynccontextmanager, suppress
 from functools import cache
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 import trio
 
@@ -18,6 +18,7 @@ from ringipam.codec.limits import NEXT_HOPS_MAX
 from ringipam.config import parse_endpoint
 from ringipam.errors import RequestError, RingIpamError
 from ringipam.features.routes.firewalls import Firewalls, Opening
+from ringipam.features.routes.requests import RouteReport, RoutesReport, ShowRoutes
 from ringipam.host import Host
 from ringipam.host.strangers import foreign_next_hops, name_servers
 from ringipam.host.upkeep import Problems, answer_to, running
@@ -93,18 +94,14 @@ class RouteKeeper:
         self._problems = Problems()
         self.firewalls = Firewalls(self._problems)
 
-    async def show(self) -> dict[str, Any]:
+    async def show(self) -> RoutesReport:
         """The routes, and what is missing, as in `ringipam routes --json`."""
         if self.mode == "off":
             await self._ask(None)
             reason = "this host runs with --routes off, or may not change routes"
             self._others = tuple(Entry(one.prefix, one.host, None, reason) for one in self._found.others)
         published = (route for shown in self._host.published_routes for route in shown())
-        return {
-            "mode": self.mode,
-            "routes": [*map(self._as_json, self._shown), *published],
-            "problems": self._failures(),
-        }
+        return RoutesReport(self.mode, [*map(self._report, self._shown), *published], self._failures())
 
     def _failures(self) -> list[str]:
         return [*self._problems.values(), *self.firewalls.warnings()]
@@ -113,15 +110,15 @@ class RouteKeeper:
     def _shown(self) -> tuple[Entry, ...]:
         return self._own if self.mode == "export" else self._others
 
-    def _as_json(self, entry: Entry) -> dict[str, object]:
+    def _report(self, entry: Entry) -> RouteReport:
         prefix, host, route, reason = entry
-        return {
-            "prefix": str(prefix),
-            "host": host,
-            "via": address_text(route.gateway) if route and route.gateway is not None else "",
-            "device": _name_of(route.device) if route and route.device else "",
-            "problem": self._refused.get(prefix, reason),
-        }
+        return RouteReport(
+            prefix=str(prefix),
+            host=host,
+            via=address_text(route.gateway) if route and route.gateway is not None else "",
+            device=_name_of(route.device) if route and route.device else "",
+            problem=self._refused.get(prefix, reason),
+        )
 
     def warnings(self) -> list[str]:
         """Say which hosts have no route, unless all have none: then the hosts have no common network."""

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Iterable
+from collections.abc import AsyncIterator, Iterable, Mapping
 from contextlib import asynccontextmanager
 from typing import NamedTuple
 
@@ -10,6 +10,7 @@ import trio
 
 from ringipam.address import Cidr, address_text
 from ringipam.errors import RingIpamError
+from ringipam.features.spares.requests import AddressesReport, ShowSpares, SpareReport
 from ringipam.host import Host
 from ringipam.host.upkeep import answer_to, going_on, logger, running
 from ringipam.kernel import addresses as kernel
@@ -88,7 +89,7 @@ class SpareKeeper:
         """The places that have not passed their test yet."""
         self._first: dict[int, int] = {}
         """Each address → the first one of its place."""
-        self._tests: dict[str, tuple[int, int]] = {}
+        self._tests: Mapping[str, tuple[int, int]] = {}
         """Pool → the address and port that must answer."""
         self._confirmed: set[int] = set()
         self._foreign: dict[int, str] = {}
@@ -125,7 +126,7 @@ class SpareKeeper:
             f"the spare address {address_text(first)} is not ready: {why}" for first, why in self._problems.items()
         ]
 
-    async def show(self) -> dict[str, object]:
+    async def show(self) -> AddressesReport:
         """The spare addresses of this host, as in `ringipam addresses --json`."""
         first = self._first
         with Netlink(NETLINK_SOCK_DIAG) as sockets:
@@ -135,20 +136,20 @@ class SpareKeeper:
         for one in used:
             users.setdefault(first[one.address], set()).add(processes.get(one.inode, "a process"))
         answer = await answer_to(self._host.node, Leases(where=LeaseFilter(id=f"{SPARE}*")))
-        return {
-            "addresses": [
-                {
-                    "address": str(lease.subnet if lease.class_ == BLOCK else lease.address),
-                    "pool": spare_pool(lease.id),
-                    "state": lease.state,
-                    "since": time_text(lease.state_since),
-                    "used_by": [*sorted(users.get(lease.at, ())), *_marks(lease)],
-                    "problem": self._problems.get(lease.at, ""),
-                }
+        return AddressesReport(
+            [
+                SpareReport(
+                    address=str(lease.subnet if lease.class_ == BLOCK else lease.address),
+                    pool=spare_pool(lease.id),
+                    state=lease.state,
+                    since=time_text(lease.state_since),
+                    used_by=[*sorted(users.get(lease.at, ())), *_marks(lease)],
+                    problem=self._problems.get(lease.at, ""),
+                )
                 for lease in answer.leases
                 if lease.state
             ]
-        }
+        )
 
     async def run(self) -> None:
         """Keep the addresses until cancelled. They stay while the daemon is down, as services use them."""

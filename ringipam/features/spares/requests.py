@@ -1,18 +1,19 @@
 """The requests about spare addresses, and their answers."""
 
 from collections.abc import Mapping, Sequence
-from typing import Annotated, Literal
+from typing import Annotated
 
-from msgspec import Struct
+from msgspec import Meta, Struct
 
 from ringipam.api.fields import AddressField, Switch
 from ringipam.api.request import Report, Request, about, served
+from ringipam.lease import ACTIVE, RESERVED, STANDBY, UNMANAGED
 
 
 class SpareReport(Report):
     address: Annotated[str, about("An address, or a block as a CIDR.")]
     pool: str
-    state: Literal["reserved", "standby", "active", "unmanaged"]
+    state: Annotated[str, Meta(extra_json_schema={"enum": [RESERVED, STANDBY, ACTIVE, UNMANAGED]})]
     since: str
     used_by: Annotated[list[str], about("Processes, `by hand`, or the MAC address of another host.")]
     problem: Annotated[str, about("Why it is not ready; empty if it is.")]

@@ -1,9 +1,9 @@
 """The requests about groups of virtual addresses, and their answers."""
 
 from collections.abc import Mapping, Sequence
-from typing import Annotated, Literal, NamedTuple
+from typing import Annotated, NamedTuple
 
-from msgspec import Struct, field
+from msgspec import Meta, Struct, field
 
 from ringipam.api.fields import Switch, Text
 from ringipam.api.request import Outer, Report, Request, about, served
@@ -14,7 +14,7 @@ NEIGHBOURS_MAX = 256
 class GroupReport(Report):
     group: str
     addresses: list[str]
-    mode: Literal["majority", "available"]
+    mode: Annotated[str, Meta(extra_json_schema={"enum": ["majority", "available"]})]
     host: Annotated[str, about("Empty if it is on no host.")]
     since: str | None
     why: str
@@ -61,8 +61,8 @@ class Drain(Request[DrainedReport], frozen=True):
 
 
 class GroupsToKeep(Struct, frozen=True):
-    up: Sequence[tuple[str, int, int, str, int]]
-    """Group, address, prefix length, device and remaining milliseconds."""
+    up: Sequence[tuple[str, int, int, int]]
+    """Group, address, prefix length and remaining milliseconds."""
     returned: int
     """Changes when hosts have become reachable again, and the addresses should be announced."""
     unleased: Sequence[tuple[str, int, int]]

@@ -109,7 +109,7 @@ class Issuer:
                     answer: Any = await self._leases.asker.ask(CheckGateway(one.gateway))
                 except InUseError as error:
                     raise RequestError(error.message) from None
-                if answer["is_certain"]:
+                if answer.is_certain:
                     certain.add(one.gateway)
         return certain
 

@@ -24,7 +24,7 @@ from ringipam.integrations.docker.driver import BLOCK, GATEWAY, GATEWAYS, POOL, 
 from ringipam.integrations.docker.pools import LOCAL, DockerPool
 from ringipam.integrations.engine import Engine, Snapshot
 from ringipam.integrations.leases import AbandonedLeases
-from ringipam.lease import ROLE, Lease
+from ringipam.lease import Lease
 from ringipam.store.files import replace_file
 from ringipam.verbs import ShowStatus
 
