@@ -18,17 +18,11 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from statistics import median, quantiles
 
-from ringipam.codec import encode
-from ringipam.messages import (
-    CompareReplica,
-    CopyLeases,
-    DropReplica,
-    Envelope,
-    Message,
-    ReplicaDiffers,
-    ReplicaStored,
-)
-from ringipam.verbs import Allocate, Prime, Release
+from ringipam.api.cluster import Prime
+from ringipam.api.leases import Allocate, Release
+from ringipam.core.wire.codec import encode
+from ringipam.core.wire.leases import CompareReplica, CopyLeases, DropReplica, ReplicaDiffers, ReplicaStored
+from ringipam.core.wire.links import Envelope, Message
 from sim.cluster import World
 
 sys.path.insert(0, str(Path(__file__).parent.parent / "tests" / "hosts"))

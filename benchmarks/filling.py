@@ -19,10 +19,10 @@ import trio
 from benchmarks.load import filled_id
 from ringipam import Config, open_node
 from ringipam.address import parse_cidr
-from ringipam.claim import Claim
 from ringipam.core.durable import Change, PutLease, PutMember, PutTokens
+from ringipam.core.wire.claims import Claim
+from ringipam.core.wire.members import Standing
 from ringipam.lease import Lease
-from ringipam.messages import Standing
 from ringipam.store.store import Store
 
 RANGES = {4: "10.32.0.0/12", 6: "fd00:32::/64"}

@@ -20,8 +20,8 @@ from statistics import median
 from time import perf_counter
 
 from ringipam.address import ALL_ADDRESSES, Cidr, parse_cidr
-from ringipam.claim import NOBODY, Claim, Segment
-from ringipam.codec import decode, encode
+from ringipam.api.leases import Allocate, Leased
+from ringipam.api.request import Verb
 from ringipam.config import parse_init
 from ringipam.core.durable import Membered, Stored
 from ringipam.core.events import Asked, DeadlinePassed, Effect, Event, LinkDown, LinkUp, Received, Reply, Send
@@ -29,25 +29,15 @@ from ringipam.core.identity import ring_id_of
 from ringipam.core.peer import Peer
 from ringipam.core.rng import Rng
 from ringipam.core.settings import Settings
-from ringipam.messages import (
-    PROTOCOL_MAX,
-    PROTOCOL_MIN,
-    Body,
-    Envelope,
-    Grant,
-    Health,
-    Hello,
-    Member,
-    Members,
-    Offer,
-    Ranges,
-    Rumour,
-    SpaceRequest,
-    Standing,
-    Want,
-)
+from ringipam.core.wire.claims import NOBODY, Claim, Segment
+from ringipam.core.wire.codec import decode, encode
+from ringipam.core.wire.fields import Body
+from ringipam.core.wire.gossip import Members, Offer, Ranges, Rumour, Want
+from ringipam.core.wire.limits import PROTOCOL_MAX, PROTOCOL_MIN
+from ringipam.core.wire.links import Envelope, Hello
+from ringipam.core.wire.members import Health, Member, Standing
+from ringipam.core.wire.space import Grant, SpaceRequest
 from ringipam.ring.ring import Ring
-from ringipam.verbs import Allocate, Leased, Verb
 
 IPRANGE = parse_cidr("10.32.0.0/12")
 TOKENS = 10_000

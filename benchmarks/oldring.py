@@ -11,9 +11,9 @@ import trio
 from benchmarks.filling import BATCH
 from ringipam import Config, open_node
 from ringipam.address import parse_cidr
-from ringipam.claim import Claim
 from ringipam.core.durable import PutMember, PutMeta, PutTokens
-from ringipam.messages import Standing
+from ringipam.core.wire.claims import Claim
+from ringipam.core.wire.members import Standing
 from ringipam.store.store import Store
 
 

@@ -24,8 +24,8 @@ from collections.abc import Iterator, Sequence
 from dataclasses import asdict, dataclass, field
 from statistics import median
 
+from ringipam.api.leases import ClaimAddress, Leased
 from ringipam.core.durable import Change, PutTokens
-from ringipam.verbs import ClaimAddress, Leased
 from sim.checkers import Checker
 from sim.cluster import World
 from sim.host import Host

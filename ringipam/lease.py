@@ -49,6 +49,9 @@ Its id has no prefix. Release 65d34e1 knows no other class that would fit.
 """
 LASTING = ("user", "machine", "group")
 """The classes of leases that outlive their host."""
+ANONYMOUS = "_"
+"""Weave's id for a container without one. The id of its lease is then the address. No later request gets the same
+lease, as nobody can tell whether it is for the same container."""
 EXPOSED = "weave:expose"
 """The id under which Weave's clients claim an address for each host itself."""
 MAC = re.compile(r"[0-9a-f]{2}(:[0-9a-f]{2}){5}")

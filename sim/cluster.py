@@ -8,7 +8,7 @@ from hashlib import blake2b
 from typing import TYPE_CHECKING, Protocol
 
 from ringipam.address import ALL_ADDRESSES, Cidr, Range, parse_address, parse_cidr
-from ringipam.api.request import as_json
+from ringipam.api.request import Answer, Verb, as_json
 from ringipam.config import Init, parse_init
 from ringipam.core.durable import Change, Stored
 from ringipam.core.events import Asked, Cancelled, Effect, Event, Persist, Reply
@@ -16,7 +16,6 @@ from ringipam.core.rng import Rng
 from ringipam.core.settings import Settings
 from ringipam.lease import Lease
 from ringipam.ring.intervals import Intervals
-from ringipam.verbs import Answer, Verb
 from sim.checkers import Checker, all_checkers
 from sim.checkers.base import frees, parts, releases
 from sim.doubts import Doubts

@@ -30,8 +30,9 @@ from ringipam.core.outbox import Outbox, Visible
 from ringipam.core.peer import Peer
 from ringipam.core.rng import Rng
 from ringipam.core.settings import Settings
+from ringipam.core.wire.leases import PastLease
+from ringipam.core.wire.members import Standing
 from ringipam.errors import PeerError
-from ringipam.messages import PastLease, Standing
 from sim.disk import Disk
 
 if TYPE_CHECKING:

@@ -6,34 +6,16 @@ from collections.abc import Callable
 from dataclasses import replace
 
 from ringipam.address import Range
-from ringipam.claim import Claim, Segment
 from ringipam.core.events import Event, LinkDown, LinkUp, Received
 from ringipam.core.identity import ring_id_of
-from ringipam.messages import (
-    COUNTER_MAX,
-    PROTOCOL_MAX,
-    PROTOCOL_MIN,
-    AskRemoval,
-    Body,
-    Denial,
-    Denied,
-    Dispute,
-    Envelope,
-    Grant,
-    Health,
-    Hello,
-    LeaveConfirmed,
-    LeaveNotice,
-    Member,
-    Members,
-    PromiseRemoval,
-    Ranges,
-    Rest,
-    RoundOver,
-    Rumour,
-    SpaceRequest,
-    Standing,
-)
+from ringipam.core.wire.claims import Claim, Segment
+from ringipam.core.wire.fields import Body
+from ringipam.core.wire.gossip import Members, Ranges, Rumour
+from ringipam.core.wire.limits import COUNTER_MAX, PROTOCOL_MAX, PROTOCOL_MIN
+from ringipam.core.wire.links import Envelope, Hello
+from ringipam.core.wire.members import Health, Member, Standing
+from ringipam.core.wire.rounds import AskRemoval, LeaveConfirmed, LeaveNotice, PromiseRemoval, RoundOver
+from ringipam.core.wire.space import Denial, Denied, Dispute, Grant, Rest, SpaceRequest
 from sim.cluster import World
 from sim.host import Host
 

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field
 
+from ringipam.api.leases import Allocate, Leased, Release
 from ringipam.core.rng import Rng
-from ringipam.verbs import Allocate, Leased, Release
 from sim.checkers import Checker
 from sim.cluster import Request, World
 from sim.host import Host

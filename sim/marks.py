@@ -10,6 +10,19 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 
 from ringipam.address import ALL_ADDRESSES, Range
+from ringipam.api.cluster import AddRange
+from ringipam.api.leases import (
+    AllLeased,
+    Allocate,
+    AllocateAll,
+    AllocateBlock,
+    ClaimAddress,
+    Leased,
+    LeaseList,
+    Reconcile,
+    Release,
+)
+from ringipam.api.request import Answer, Verb
 from ringipam.core import donor, possession
 from ringipam.core.durable import (
     BeginAnew,
@@ -26,50 +39,18 @@ from ringipam.core.durable import (
     Suspensions,
 )
 from ringipam.core.events import Cancelled, Close, DeadlinePassed, Effect, Event, Persist, Received, Reply, Send
+from ringipam.core.wire.election import Accept, Promise, Rejected, StartElection
+from ringipam.core.wire.fields import Body
+from ringipam.core.wire.gossip import Compare, Ranges, Rumour
+from ringipam.core.wire.leases import LeasePage, LeaseQuery
+from ringipam.core.wire.links import Envelope, Hello, Refused
+from ringipam.core.wire.members import Health, Introduce, Introduced, PingRequest, Standing
+from ringipam.core.wire.rounds import AskRemoval
+from ringipam.core.wire.space import Denial, Denied, Dispute, Grant, SpaceRequest
 from ringipam.errors import InUseError, NoSpaceError, NotFoundError, NotReadyError, RequestError, RequestTimeoutError
 from ringipam.gossip import antientropy
 from ringipam.lease import BLOCK
-from ringipam.messages import (
-    Accept,
-    AskRemoval,
-    Body,
-    Compare,
-    Denial,
-    Denied,
-    Dispute,
-    Envelope,
-    Grant,
-    Health,
-    Hello,
-    Introduce,
-    Introduced,
-    LeasePage,
-    LeaseQuery,
-    PingRequest,
-    Promise,
-    Ranges,
-    Refused,
-    Rejected,
-    Rumour,
-    SpaceRequest,
-    Standing,
-    StartElection,
-)
-from ringipam.ring.space import Rows
-from ringipam.verbs import (
-    AddRange,
-    AllLeased,
-    Allocate,
-    AllocateAll,
-    AllocateBlock,
-    Answer,
-    ClaimAddress,
-    Leased,
-    LeaseList,
-    Reconcile,
-    Release,
-    Verb,
-)
+from ringipam.ring.quarantine import Rows
 from sim.checkers.base import Checker, frees
 from sim.checkers.idempotence import NETWORK
 from sim.checkers.offered import sources

@@ -9,11 +9,11 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
-from ringipam.codec import decode, encode
 from ringipam.core.events import DialFailed, Event, LinkDown, LinkUp, Received
 from ringipam.core.rng import Rng
+from ringipam.core.wire.codec import decode, encode
+from ringipam.core.wire.links import Envelope, Message
 from ringipam.errors import PeerError
-from ringipam.messages import Envelope, Message
 from sim.loop import Loop
 
 CUT_NOTICED_MS = (1_000, 3_000)

@@ -12,33 +12,21 @@ from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from ringipam.address import parse_address
+from ringipam.api.cluster import AddRange, Connect, Leave, Rejoin, RemovePeers, Resolve
+from ringipam.api.leases import ClaimAddress, LeaseList, Leases, Release
+from ringipam.api.request import Verb
+from ringipam.api.views import ShowConflicts, ShowPeers, ShowStatus
 from ringipam.core.settings import name_of
 from ringipam.errors import NotReadyError, RequestTimeoutError, RingIpamError
 from ringipam.lease import SPARE, VIA
-from ringipam.verbs import (
-    AddRange,
-    ClaimAddress,
-    Connect,
-    LeaseList,
-    Leases,
-    Leave,
-    Rejoin,
-    Release,
-    RemovePeers,
-    Resolve,
-    ShowConflicts,
-    ShowPeers,
-    ShowStatus,
-    Verb,
-)
 from sim.faults.fault import crash_for
 from sim.orders import DECIDED_MS, TIMEOUT_MS, Orders
 from sim.workload import UNLUCKY
 
 if TYPE_CHECKING:
+    from ringipam.api.request import Answer
     from ringipam.core.rng import Rng
     from ringipam.lease import Lease
-    from ringipam.verbs import Answer
     from sim.cluster import Request, World
     from sim.host import Host
 

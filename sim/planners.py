@@ -6,8 +6,8 @@ from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from ringipam.address import Cidr, address_text
+from ringipam.api.cluster import Apply
 from ringipam.plan import Plan, Pool
-from ringipam.verbs import Apply
 
 if TYPE_CHECKING:
     from ringipam.core.rng import Rng

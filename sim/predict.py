@@ -13,8 +13,8 @@ import time
 from collections.abc import Sequence
 from dataclasses import asdict, dataclass, field
 
+from ringipam.api.leases import ClaimAddress, Leased
 from ringipam.core.settings import Settings
-from ringipam.verbs import ClaimAddress, Leased
 from sim.checkers import Checker
 from sim.checkers.agreement import OneRingIsFormed
 from sim.checkers.answers import EveryRequestAnswered

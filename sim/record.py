@@ -11,11 +11,11 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Literal
 
 from ringipam.address import ALL_ADDRESSES
-from ringipam.claim import Claim
 from ringipam.core.durable import Change, DropLease, PutConflict, PutLease, PutMeta, PutTokens
 from ringipam.core.events import Effect, Event, LinkUp, Received
+from ringipam.core.wire.claims import Claim
+from ringipam.core.wire.links import Message
 from ringipam.lease import Lease
-from ringipam.messages import Message
 from ringipam.ring.intervals import Intervals
 from ringipam.ring.ring import Ring
 from sim.checkers.base import Checker

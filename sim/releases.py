@@ -24,11 +24,11 @@ from types import ModuleType
 from typing import Any
 
 from ringipam.address import ALL_ADDRESSES, Cidr, Range
-from ringipam.codec import decode, encode
 from ringipam.core.durable import Stored
 from ringipam.core.events import Asked, Effect, Event, Received, Reply, Send
 from ringipam.core.rng import Rng
 from ringipam.core.settings import Settings
+from ringipam.core.wire.codec import decode, encode
 from ringipam.errors import PeerError, RequestError
 from ringipam.lease import Lease
 from ringipam.ring.ring import Ring

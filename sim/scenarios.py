@@ -8,10 +8,12 @@ from collections.abc import Callable, Sequence
 from dataclasses import asdict, dataclass
 from functools import partial
 
+from ringipam.api.leases import Allocate, Leased
+from ringipam.api.request import Verb
+from ringipam.core.wire.links import Envelope, Message
+from ringipam.core.wire.space import Grant, SpaceRequest
 from ringipam.errors import NoSpaceError, RequestError, RequestTimeoutError
-from ringipam.messages import Envelope, Grant, Message, SpaceRequest
 from ringipam.ring.ring import Ring
-from ringipam.verbs import Allocate, Leased, Verb
 from sim.checkers import Violation
 from sim.cluster import Request, World
 from sim.faults import KINDS, Fault

@@ -10,8 +10,9 @@ from typing import Any, TypeVar
 
 from ringipam.address import Range
 from ringipam.core.events import DeadlinePassed
+from ringipam.core.wire.gossip import Rumour
+from ringipam.core.wire.links import Envelope, Message
 from ringipam.errors import RingIpamError
-from ringipam.messages import Envelope, Message, Rumour
 from sim.checkers.base import answers
 from sim.cluster import Request
 from sim.faults import KINDS, Fault

@@ -5,13 +5,14 @@ from __future__ import annotations
 from typing import Any
 
 from ringipam.address import address_text, parse_cidr
+from ringipam.api.cluster import Apply, Leave, Prime, RemovePeers
+from ringipam.api.leases import Allocate
 from ringipam.core.durable import Change, DropLease, PutLease
 from ringipam.core.rng import Rng
 from ringipam.errors import RingIpamError
-from ringipam.features.spares.requests import SparesToKeep
+from ringipam.features.spares.requests import KeepSpares, SparesToKeep
 from ringipam.lease import ACTIVE, RESERVED, STANDBY, STATE, UNALLOCATED, UNMANAGED, spare_pool
 from ringipam.plan import Plan, Pool
-from ringipam.verbs import Allocate, Apply, KeepSpares, Leave, Prime, RemovePeers
 from sim.checkers import Checker, Violation
 from sim.cluster import Request, World
 from sim.host import Host

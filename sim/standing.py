@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 
 from ringipam.address import ALL_ADDRESSES
-from ringipam.claim import NOBODY
 from ringipam.core.durable import Membered, Stored
 from ringipam.core.settings import Settings
-from ringipam.messages import Standing
+from ringipam.core.wire.claims import NOBODY
+from ringipam.core.wire.members import Standing
 from ringipam.ring.shares import split
 from sim.checkers import Checker, all_checkers
 from sim.cluster import World

@@ -6,11 +6,11 @@ import json
 from hashlib import blake2b
 from typing import TextIO
 
+from ringipam.api.leases import Leased, LeaseList
 from ringipam.core.durable import Change, DropLease, PutLease, PutTokens
 from ringipam.core.events import Asked, Effect, Event, Persist, Received, Reply, Send
+from ringipam.core.wire.links import Envelope, Message
 from ringipam.lease import Lease
-from ringipam.messages import Envelope, Message
-from ringipam.verbs import Leased, LeaseList
 
 LINES_MAX = 512
 

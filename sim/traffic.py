@@ -4,27 +4,11 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field
 
-from ringipam.codec import encode
-from ringipam.messages import (
-    Ack,
-    Compare,
-    CompareMembers,
-    Denied,
-    Digest,
-    Envelope,
-    Grant,
-    Introduce,
-    Introduced,
-    Members,
-    Message,
-    Offer,
-    Ping,
-    PingRequest,
-    Ranges,
-    Rumour,
-    SpaceRequest,
-    Want,
-)
+from ringipam.core.wire.codec import encode
+from ringipam.core.wire.gossip import Compare, CompareMembers, Digest, Members, Offer, Ranges, Rumour, Want
+from ringipam.core.wire.links import Envelope, Message
+from ringipam.core.wire.members import Ack, Introduce, Introduced, Ping, PingRequest
+from ringipam.core.wire.space import Denied, Grant, SpaceRequest
 from sim.cluster import World
 
 PURPOSE: dict[type, str] = {

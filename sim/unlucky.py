@@ -8,8 +8,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from ringipam.api.leases import ClaimAddress, Leased, Release
 from ringipam.lease import VIA
-from ringipam.verbs import ClaimAddress, Leased, Release
 from sim.workload import UNLUCKY
 
 if TYPE_CHECKING:

@@ -7,7 +7,19 @@ from dataclasses import fields, is_dataclass
 from enum import Enum
 
 from ringipam.address import address_text
-from ringipam.claim import Segment
+from ringipam.api.leases import (
+    AllLeased,
+    Allocate,
+    AllocateAll,
+    AllocateBlock,
+    ClaimAddress,
+    Leased,
+    LeaseList,
+    Leases,
+    Reconcile,
+    Release,
+)
+from ringipam.api.request import Answer, Verb
 from ringipam.core.durable import DropLease, PutLease, PutTokens
 from ringipam.core.events import (
     Asked,
@@ -31,23 +43,12 @@ from ringipam.core.events import (
     Reply,
     Send,
 )
+from ringipam.core.wire.claims import Segment
+from ringipam.core.wire.gossip import Ranges, Rumour
+from ringipam.core.wire.links import Envelope, Message
+from ringipam.core.wire.space import Denied, Grant, SpaceRequest
 from ringipam.errors import RingIpamError
 from ringipam.lease import EVERY_LEASE, LeaseFilter
-from ringipam.messages import Denied, Envelope, Grant, Message, Ranges, Rumour, SpaceRequest
-from ringipam.verbs import (
-    AllLeased,
-    Allocate,
-    AllocateAll,
-    AllocateBlock,
-    Answer,
-    ClaimAddress,
-    Leased,
-    LeaseList,
-    Leases,
-    Reconcile,
-    Release,
-    Verb,
-)
 
 PIECES_MAX = 12
 """The number of items that are written out from a list."""

@@ -12,10 +12,7 @@ from dataclasses import dataclass, field
 from msgspec import structs
 
 from ringipam.address import Cidr, Range
-from ringipam.core.rng import Rng
-from ringipam.errors import NoSpaceError
-from ringipam.lease import BLOCK, SPARE, VIA, Lease
-from ringipam.verbs import (
+from ringipam.api.leases import (
     AllLeased,
     Allocate,
     AllocateAll,
@@ -27,8 +24,11 @@ from ringipam.verbs import (
     Reconcile,
     Release,
     Source,
-    Verb,
 )
+from ringipam.api.request import Verb
+from ringipam.core.rng import Rng
+from ringipam.errors import NoSpaceError
+from ringipam.lease import BLOCK, SPARE, VIA, Lease
 from sim.checkers.base import answers, parts
 from sim.checkers.idempotence import NETWORK
 from sim.cluster import Request, World

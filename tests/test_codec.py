@@ -105,8 +105,8 @@ from ringipam.features.virtual.messages import (
     Vote,
     VoterSet,
 )
+from ringipam.features.virtual.requests import Neighbour
 from ringipam.lease import Lease
-from ringipam.verbs import Neighbour
 
 # ── messages of correct peers ─────────────────────────────────────────────────────────────────────
 

@@ -12,9 +12,10 @@ from dataclasses import dataclass, field
 from statistics import median
 
 from ringipam.address import parse_cidr
+from ringipam.api.leases import Allocate, Leased
 from ringipam.core.settings import name_of
-from ringipam.messages import Denied, Envelope, Grant, Message, SpaceRequest
-from ringipam.verbs import Allocate, Leased
+from ringipam.core.wire.links import Envelope, Message
+from ringipam.core.wire.space import Denied, Grant, SpaceRequest
 from sim.cluster import World
 from sim.predict import light_checkers, percentiles
 from sim.standing import standing

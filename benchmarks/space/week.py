@@ -11,8 +11,8 @@ from statistics import mean
 from time import process_time
 
 from ringipam.address import Cidr
+from ringipam.api.leases import Allocate, ClaimAddress, Leased, Release
 from ringipam.core.settings import Settings
-from ringipam.verbs import Allocate, ClaimAddress, Leased, Release
 from sim.checkers import Checker
 from sim.cluster import Request, World
 from sim.host import Host

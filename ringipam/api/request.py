@@ -71,7 +71,6 @@ class Request(Struct, Generic[A], frozen=True, gc=False):
 
 
 Verb = Request[Any]
-Question = Verb
 
 
 class Outer(Struct, frozen=True, eq=False):

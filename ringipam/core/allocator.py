@@ -6,10 +6,12 @@ from dataclasses import dataclass
 from functools import partial
 
 from ringipam.address import to_address
+from ringipam.api.cluster import Prime
+from ringipam.api.leases import AllLeased, Allocate, AllocateAll, AllocateBlock, ClaimAddress, Leased
 from ringipam.api.views import PendingReport
 from ringipam.core.demand import Demand
 from ringipam.core.election import Election
-from ringipam.core.finder import ANONYMOUS, Finder, Item, SingleRequest, Vacancy, claimed_by
+from ringipam.core.finder import Finder, Item, SingleRequest, Vacancy, claimed_by
 from ringipam.core.lasting import Lasting
 from ringipam.core.obstacles import Obstacles, holders_text
 from ringipam.core.part import Part, Verbs
@@ -25,6 +27,7 @@ from ringipam.errors import (
     RingIpamError,
 )
 from ringipam.lease import (
+    ANONYMOUS,
     DEVICE,
     ENDING,
     FOREIGN,
@@ -39,15 +42,6 @@ from ringipam.lease import (
     as_claimed,
     lasting_class,
     network,
-)
-from ringipam.verbs import (
-    AllLeased,
-    Allocate,
-    AllocateAll,
-    AllocateBlock,
-    ClaimAddress,
-    Leased,
-    Prime,
 )
 
 RETRY_MS = 250

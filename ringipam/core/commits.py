@@ -10,7 +10,7 @@ from collections.abc import Sequence
 from hashlib import blake2b
 
 from ringipam.core.durable import UNCOUNTED, Change, PutBoot, PutLease, PutMeta, PutPublished, Stored
-from ringipam.messages import Position
+from ringipam.core.wire.links import Position
 
 PUBLISHED_MAX = 256
 """How many published positions are kept with their hash. Of older ones, only the process can be checked."""

@@ -19,10 +19,11 @@ from ringipam.core.servers import Servers
 from ringipam.core.settings import name_of
 from ringipam.core.state import State
 from ringipam.core.users import Users
+from ringipam.core.wire.leases import ChangeLasting, LastingAnswer, Registration, StoreLasting
+from ringipam.core.wire.members import Standing
 from ringipam.errors import NotReadyError, PeerError, RingIpamError
 from ringipam.gossip.antientropy import compare_register
 from ringipam.lease import ENDING, MAC_LABEL, NO_LABELS, WITHHELD, Lease
-from ringipam.messages import ChangeLasting, LastingAnswer, Registration, Standing, StoreLasting
 
 RETRY_MS = 500
 COMPARE_MS = 1_000

@@ -20,12 +20,11 @@ from ringipam.core.settings import name_of
 from ringipam.core.state import State
 from ringipam.core.users import Users
 from ringipam.core.waiting import Waiting
-from ringipam.features.machines.requests import DhcpChanges
+from ringipam.core.wire.members import Standing
+from ringipam.features.machines.requests import DhcpChanges, ServeDhcp
 from ringipam.lease import Lease
 from ringipam.machine import DHCP
-from ringipam.messages import Standing
 from ringipam.plan import DHCP_POOLS_MAX, Pool
-from ringipam.verbs import ServeDhcp
 
 PARK_MS = 5_000
 """How long the daemon waits for changes before it looks at its networks again."""

@@ -5,14 +5,14 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
+from ringipam.api.cluster import Connect
 from ringipam.core.durable import Stored
 from ringipam.core.events import Dial
 from ringipam.core.part import Part
 from ringipam.core.settings import NEVER
 from ringipam.core.state import State
+from ringipam.core.wire.members import Member
 from ringipam.core.wishes import Wishes
-from ringipam.messages import Member
-from ringipam.verbs import Connect
 
 
 @dataclass(slots=True)

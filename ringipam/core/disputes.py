@@ -15,7 +15,7 @@ from ringipam.core.possession import check_ranges
 from ringipam.core.search import TEMPORARY, Searches, Waiter
 from ringipam.core.settings import name_of
 from ringipam.core.state import State
-from ringipam.messages import Denial, Dispute, Disputed
+from ringipam.core.wire.space import Denial, Dispute, Disputed
 
 TELL_INTERVAL_MS = 5_000
 CLAIM_INTERVAL_MS = 1_000

@@ -9,14 +9,15 @@ from dataclasses import dataclass
 from itertools import islice
 
 from ringipam.address import ALL_ADDRESSES, Range
-from ringipam.claim import Segment
 from ringipam.core.durable import PutAnswered, Stored
 from ringipam.core.links import Links
 from ringipam.core.part import Messages, Part
 from ringipam.core.search import range_fingerprint
 from ringipam.core.settings import name_of
 from ringipam.core.state import State
-from ringipam.messages import Denial, Denied, Grant, Introduce, Introduced, Rest, SpaceRequest, Standing
+from ringipam.core.wire.claims import Segment
+from ringipam.core.wire.members import Introduce, Introduced, Standing
+from ringipam.core.wire.space import Denial, Denied, Grant, Rest, SpaceRequest
 from ringipam.ring.intervals import difference, merged
 
 WITNESSES = 3

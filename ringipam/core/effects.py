@@ -7,11 +7,11 @@ from datetime import UTC, datetime
 from functools import lru_cache
 
 from ringipam.address import Range
+from ringipam.api.request import Answer
 from ringipam.core.durable import Change
 from ringipam.core.events import Effect, Log, Persist, Reply
-from ringipam.messages import Body
-from ringipam.ring.space import Rows
-from ringipam.verbs import Answer
+from ringipam.core.wire.fields import Body
+from ringipam.ring.quarantine import Rows
 
 CORRECTION_MS = 1_000
 """Smaller differences are due to the rate of the clock."""

@@ -9,25 +9,25 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 
 from ringipam.address import Cidr
-from ringipam.beats import Ballot
 from ringipam.config import Mode
 from ringipam.core.durable import PutAcceptor, Stored
 from ringipam.core.links import Links
 from ringipam.core.part import Messages, Part
 from ringipam.core.settings import NEVER, name_of
 from ringipam.core.state import State
-from ringipam.messages import (
-    COUNTER_MAX,
+from ringipam.core.wire.election import (
     Accept,
     Accepted,
+    Ballot,
     FirstRing,
-    Introduce,
     Prepare,
     Promise,
     Rejected,
     StartElection,
     Terms,
 )
+from ringipam.core.wire.limits import COUNTER_MAX
+from ringipam.core.wire.members import Introduce
 from ringipam.ring.shares import split
 
 NO_BALLOT = Ballot(0, "")

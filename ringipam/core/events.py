@@ -4,10 +4,11 @@ from __future__ import annotations
 
 from msgspec import Struct
 
+from ringipam.api.request import Answer, Verb
 from ringipam.core.durable import Change
+from ringipam.core.wire.leases import PastLease
+from ringipam.core.wire.links import Message
 from ringipam.lease import Lease
-from ringipam.messages import Message, PastLease
-from ringipam.verbs import Answer, Verb
 
 # ── events ────────────────────────────────────────────────────────────────────────────────────────
 

@@ -15,7 +15,7 @@ from typing import Generic, Protocol, TypeVar
 
 from ringipam.core.state import State
 from ringipam.core.timers import Timer
-from ringipam.messages import Body
+from ringipam.core.wire.fields import Body
 
 REPEAT_MS = 500
 """A message can be lost with its link."""

@@ -7,19 +7,18 @@ from functools import partial
 from itertools import chain
 
 from ringipam.address import address_text
-from ringipam.api.host import GatewayAllowed
+from ringipam.api.host import CheckGateway, GatewayAllowed
 from ringipam.api.leases import LeaseReport
-from ringipam.api.views import ExplanationReport, PastLeaseReport
+from ringipam.api.views import ExplanationReport, PastLeaseReport, Why
 from ringipam.core.events import FindPastLeases
 from ringipam.core.exchange import Exchange, Exchanges
 from ringipam.core.part import Messages, Part, Verbs
 from ringipam.core.settings import name_of
 from ringipam.core.state import State
 from ringipam.core.waiting import Waiting
+from ringipam.core.wire.leases import AddressFound, AddressQuery, PastLease
 from ringipam.errors import InUseError, NotReadyError
 from ringipam.lease import SPARE, Lease, age_text, as_claimed
-from ringipam.messages import AddressFound, AddressQuery, PastLease
-from ringipam.verbs import CheckGateway, Why
 
 READS_MAX = 100
 """Questions of other hosts that wait for the disk. A hostile member could otherwise send them without end."""

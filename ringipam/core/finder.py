@@ -9,6 +9,7 @@ from typing import NamedTuple
 from msgspec.structs import replace
 
 from ringipam.address import Cidr, Range, address_text, enclosing, parse_address, to_address
+from ringipam.api.leases import Allocate, AllocateBlock, ClaimAddress, Leased, Source
 from ringipam.core.confirmations import NO_COPIES
 from ringipam.core.demand import Demand
 from ringipam.core.lasting import Lasting
@@ -18,19 +19,28 @@ from ringipam.core.search import Searches, Waiter
 from ringipam.core.servers import Servers
 from ringipam.core.settings import name_of
 from ringipam.core.state import State
+from ringipam.core.wire.members import Standing
+from ringipam.core.wire.space import Denial
 from ringipam.errors import FencedError, InUseError, NoSpaceError, NotReadyError, OutOfRangeError, RequestError
-from ringipam.lease import BLOCK, DEVICE, GATEWAY, LASTING, VIA, Lease, is_device, lasting_class, machine_of, network
-from ringipam.messages import Denial, Standing
+from ringipam.lease import (
+    ANONYMOUS,
+    BLOCK,
+    DEVICE,
+    GATEWAY,
+    LASTING,
+    VIA,
+    Lease,
+    is_device,
+    lasting_class,
+    machine_of,
+    network,
+)
 from ringipam.plan import Pool, pool_named
 from ringipam.ring.intervals import difference
-from ringipam.verbs import Allocate, AllocateBlock, ClaimAddress, Leased, Source
 
 RELINK_MS = 3_000
 """How long a request waits for the link to an unreachable owner to return, before it fails for lack of space."""
 
-ANONYMOUS = "_"
-"""Weave's id for a container without one. The id of its lease is then the address. No later request gets the same
-lease, as nobody can tell whether it is for the same container."""
 
 SingleRequest = Allocate | AllocateBlock | ClaimAddress
 """A request for one address or block."""

@@ -7,7 +7,8 @@ from collections.abc import Iterable
 from ringipam.address import Cidr
 from ringipam.core.settings import name_of
 from ringipam.core.state import State
-from ringipam.messages import PROTOCOL_MAX, PROTOCOL_MIN, Hello
+from ringipam.core.wire.limits import PROTOCOL_MAX, PROTOCOL_MIN
+from ringipam.core.wire.links import Hello
 
 
 class Greetings:

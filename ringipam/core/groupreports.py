@@ -10,10 +10,17 @@ from ringipam.core.state import State
 from ringipam.core.virtual import VirtualAddresses
 from ringipam.core.voters import Voters
 from ringipam.errors import NotFoundError, RequestError
-from ringipam.features.virtual.requests import DrainedReport, GroupReport, GroupsReport, ShowGroups, VoterReport
+from ringipam.features.virtual.requests import (
+    Drain,
+    DrainedReport,
+    GroupReport,
+    GroupsReport,
+    MoveGroup,
+    ShowGroups,
+    VoterReport,
+)
 from ringipam.lease import time_text
 from ringipam.plan import Group
-from ringipam.verbs import Drain, MoveGroup
 
 
 class GroupReports(Part):

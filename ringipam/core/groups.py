@@ -7,18 +7,17 @@ from dataclasses import dataclass, field
 from functools import partial
 from hashlib import blake2b
 
-from ringipam.beats import SUPPORT_MS, Beat, GiveUp, HandOver, NewerVoters, Support, VoterSet
 from ringipam.core.part import Messages, Part, Verbs
 from ringipam.core.settings import NEVER, name_of
 from ringipam.core.state import State
 from ringipam.core.support import Supporter
 from ringipam.core.virtual import VirtualAddresses
 from ringipam.core.voters import Voters
-from ringipam.features.virtual.requests import GroupsToKeep
+from ringipam.core.wire.members import Serving, Standing
+from ringipam.features.virtual.messages import SUPPORT_MS, Beat, GiveUp, HandOver, NewerVoters, Support, VoterSet
+from ringipam.features.virtual.requests import GroupsToKeep, KeepGroups
 from ringipam.lease import group_id
-from ringipam.messages import Serving, Standing
 from ringipam.plan import AVAILABLE, TAKEOVER_S, Group
-from ringipam.verbs import KeepGroups
 
 BEAT_MS = 500
 HOLD_MS = 3_000

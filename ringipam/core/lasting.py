@@ -10,6 +10,7 @@ from collections.abc import Iterable, Mapping, Sequence
 
 from msgspec.structs import replace
 
+from ringipam.api.leases import ClaimAddress, LeaseList, Release
 from ringipam.core.confirmations import GONE_OR_BACK, NOT_COMPARED, Confirmations, OnResult
 from ringipam.core.leases import matches, no_such_lease
 from ringipam.core.part import Part
@@ -17,11 +18,10 @@ from ringipam.core.servers import Servers
 from ringipam.core.settings import name_of
 from ringipam.core.state import State
 from ringipam.core.waiting import Waiting
+from ringipam.core.wire.leases import Registration
 from ringipam.errors import NotFoundError, NotReadyError, RingIpamError
 from ringipam.lease import DEVICE, ENDING, EXPOSED, MAC_LABEL, PASSED, STATIC, VIA, WITHHELD, Lease, is_device
-from ringipam.messages import Registration
 from ringipam.plan import Pool
-from ringipam.verbs import ClaimAddress, LeaseList, Release
 
 RELEASE_MS = 4_000
 """How long the release of a lasting lease may take."""

@@ -8,11 +8,11 @@ from hashlib import blake2b
 from sortedcontainers import SortedDict
 
 from ringipam.address import Range, to_address
+from ringipam.api.leases import Release, Source
+from ringipam.core.wire.leases import LeaseSpan
 from ringipam.errors import NotFoundError
 from ringipam.lease import BLOCK, LASTING, Lease, LeaseFilter, spare_pool
-from ringipam.messages import LeaseSpan
 from ringipam.ring.intervals import Intervals
-from ringipam.verbs import Release, Source
 
 DIGEST_SIZE = 8
 SCANNED_MAX = 2_000

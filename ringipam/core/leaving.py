@@ -10,8 +10,7 @@ from dataclasses import dataclass, field
 from itertools import chain, islice
 
 from ringipam.address import Range
-from ringipam.api.cluster import HeirsReport
-from ringipam.claim import Segment
+from ringipam.api.cluster import HeirsReport, Leave
 from ringipam.core.donor import Donor
 from ringipam.core.exchange import REPEAT_MS
 from ringipam.core.part import Messages, Part, Verbs
@@ -21,12 +20,13 @@ from ringipam.core.rounds import Rounds
 from ringipam.core.settings import name_of
 from ringipam.core.state import State
 from ringipam.core.waiting import Waiting
+from ringipam.core.wire.claims import Segment
+from ringipam.core.wire.members import Standing
+from ringipam.core.wire.rounds import LeaveConfirmed, LeaveNotice
 from ringipam.errors import FencedError, NotReadyError, PeerError, RequestError, RequestTimeoutError
 from ringipam.gossip.antientropy import compare_register
 from ringipam.lease import ACTIVE, GATEWAY, Lease, is_configured_spare, spare_pool
-from ringipam.messages import LeaveConfirmed, LeaveNotice, Standing
 from ringipam.ring.shares import divide_among_heirs
-from ringipam.verbs import Leave
 
 SEGMENTS_MAX = 10_000
 GIFTS_MAX = 256

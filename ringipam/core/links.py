@@ -7,6 +7,7 @@ from dataclasses import dataclass
 
 from msgspec.structs import replace
 
+from ringipam.api.cluster import Connect, Forget
 from ringipam.config import PORT_DEFAULT, format_endpoint, parse_endpoint
 from ringipam.core.dialler import Dialler
 from ringipam.core.durable import Stored
@@ -16,22 +17,11 @@ from ringipam.core.naming import matching, only
 from ringipam.core.part import Part, Verbs
 from ringipam.core.settings import name_of
 from ringipam.core.state import State
+from ringipam.core.wire.fields import Body
+from ringipam.core.wire.limits import PROTOCOL_MAX, PROTOCOL_MIN
+from ringipam.core.wire.links import DuplicateIdentity, Envelope, Hello, Recall, Refused
+from ringipam.core.wire.members import Ack, Health, Member, Ping
 from ringipam.errors import NotFoundError, PeerError, RequestError
-from ringipam.messages import (
-    PROTOCOL_MAX,
-    PROTOCOL_MIN,
-    Ack,
-    Body,
-    DuplicateIdentity,
-    Envelope,
-    Health,
-    Hello,
-    Member,
-    Ping,
-    Recall,
-    Refused,
-)
-from ringipam.verbs import Connect, Forget
 
 REFUSALS_MAX = 100
 REFUSAL_VALID_MS = 60_000

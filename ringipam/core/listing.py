@@ -8,16 +8,16 @@ from functools import partial
 
 from sortedcontainers import SortedDict
 
+from ringipam.api.leases import Copied, LeaseList, Leases
 from ringipam.core.exchange import Exchange, Exchanges
 from ringipam.core.leases import scan
 from ringipam.core.part import Messages, Part, Verbs
 from ringipam.core.settings import name_of
 from ringipam.core.state import State
 from ringipam.core.waiting import Waiting
+from ringipam.core.wire.leases import FindReplicas, LeasePage, LeaseQuery, ReplicaInfo, ReplicaQuery, ReplicasFound
 from ringipam.lease import EVERY_LEASE, Lease, LeaseFilter, as_claimed
-from ringipam.messages import FindReplicas, LeasePage, LeaseQuery, ReplicaInfo, ReplicaQuery, ReplicasFound
 from ringipam.plan import pool_named
-from ringipam.verbs import Copied, LeaseList, Leases
 
 PAGE = 100
 """Leases in one message. With the longest ids and labels they still fit a frame."""

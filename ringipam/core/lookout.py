@@ -5,14 +5,13 @@ from __future__ import annotations
 from collections.abc import Iterable
 from contextlib import suppress
 
-from ringipam.api.host import ToSearch
+from ringipam.api.host import LookAround, ToSearch
 from ringipam.core.needs import FOUND, HAD, HAD_MS, NEEDS, TALKS, write_needs
 from ringipam.core.part import Part, Verbs
 from ringipam.core.state import State
 from ringipam.core.waiting import Waiting
 from ringipam.errors import RequestError
 from ringipam.lease import STATIC, Lease
-from ringipam.verbs import LookAround
 
 PARK_MS = TELL_MS = 5_000
 CHECK_MS = 1_000

@@ -11,6 +11,7 @@ from itertools import islice
 from msgspec import json
 
 from ringipam.address import address_text
+from ringipam.api.leases import Allocate
 from ringipam.core.allocator import Allocator
 from ringipam.core.confirmations import OnResult
 from ringipam.core.dhcp import Dhcp
@@ -22,10 +23,19 @@ from ringipam.core.servers import Servers
 from ringipam.core.settings import name_of
 from ringipam.core.state import State
 from ringipam.errors import InUseError, NotFoundError, NotReadyError, RingIpamError
-from ringipam.features.machines.requests import MachineReport, MachinesReport, ShowMachines, Unseen
+from ringipam.features.machines.requests import (
+    AddressMachine,
+    AssociateMachine,
+    MachineReport,
+    MachinesReport,
+    NoteUse,
+    PutMachine,
+    RemoveMachine,
+    ShowMachines,
+    Unseen,
+)
 from ringipam.lease import LAST_USE, USED_BY, Lease, lasting_class, machine_id
 from ringipam.machine import MACHINE, Machine
-from ringipam.verbs import AddressMachine, Allocate, AssociateMachine, NoteUse, PutMachine, RemoveMachine
 
 LOOKED_MAX = 256
 """How many addresses a host looks for on its networks at a time."""

@@ -4,15 +4,16 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
 
-from ringipam.claim import Segment
 from ringipam.core.durable import DropPledge, Pledge, PutAwaited, PutMember, PutMeta, PutPledge, Stored
 from ringipam.core.effects import Effects
 from ringipam.core.history import History
 from ringipam.core.settings import Settings, name_of
+from ringipam.core.wire.claims import Segment
+from ringipam.core.wire.gossip import Rumour
+from ringipam.core.wire.members import Health, Member, Standing
 from ringipam.errors import RequestError
 from ringipam.gossip.membership import Membership
 from ringipam.gossip.rumours import Rumours
-from ringipam.messages import Health, Member, Rumour, Standing
 
 RUMOUR_MEMBERS_MAX = 20
 """Larger news is left to anti-entropy, which sends only what the other side lacks."""

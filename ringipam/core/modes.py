@@ -13,9 +13,9 @@ from ringipam.core.settings import name_of
 from ringipam.core.state import State
 from ringipam.core.strangers import GONE, SEARCHED
 from ringipam.core.voters import Voters
+from ringipam.core.wire.members import Standing
 from ringipam.errors import NotReadyError
 from ringipam.lease import group_id
-from ringipam.messages import Standing
 from ringipam.plan import AVAILABLE, GROUP_PREFIX, MAJORITY, Plan
 
 GROWS = "grows/"

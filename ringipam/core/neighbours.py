@@ -2,11 +2,10 @@
 
 from __future__ import annotations
 
-from ringipam.beats import Neighbours
 from ringipam.core.part import Messages, Part, Verbs
 from ringipam.core.state import State
-from ringipam.features.virtual.requests import KnownNeighbours
-from ringipam.verbs import Neighbour, ShareNeighbours
+from ringipam.features.virtual.messages import Neighbours
+from ringipam.features.virtual.requests import KnownNeighbours, Neighbour, ShareNeighbours
 
 FORGET_MS = 600_000
 KNOWN_MAX = 4_096

@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Mapping
 
 from ringipam.address import Cidr, Range
-from ringipam.codec.limits import STRAYS_MAX
 from ringipam.core.disputes import Disputes
 from ringipam.core.durable import Stored
 from ringipam.core.needs import OWN
@@ -13,10 +12,11 @@ from ringipam.core.part import Part, Verbs
 from ringipam.core.peer import Peer
 from ringipam.core.settings import name_of
 from ringipam.core.state import State
-from ringipam.messages import Member
+from ringipam.core.wire.limits import STRAYS_MAX
+from ringipam.core.wire.members import Member
+from ringipam.features.routes.requests import FindRoutes, FoundRoutes, PrefixOwner
 from ringipam.ring.intervals import difference, merged, to_ranges
 from ringipam.ring.prefixes import Stretch, fewest_prefixes
-from ringipam.verbs import FindRoutes, FoundRoutes, PrefixOwner
 
 
 def parts(peer: Peer, stored: Stored) -> list[Part]:

@@ -10,10 +10,11 @@ from collections import deque
 from collections.abc import Iterable
 from itertools import dropwhile, takewhile
 
+from ringipam.api.leases import AllLeased, Leased
+from ringipam.api.request import Answer
 from ringipam.core.durable import Change, DropLease
 from ringipam.core.events import Close, Dial, Effect, FindPastLeases, LeaseEnded, Log, Persist, Rebuild, Reply, Send
 from ringipam.errors import NotReadyError
-from ringipam.verbs import AllLeased, Answer, Leased
 
 Visible = Send | Close | Dial | Reply | Log | LeaseEnded | FindPastLeases | Rebuild
 

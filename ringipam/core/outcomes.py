@@ -11,7 +11,7 @@ from ringipam.core.part import Messages, Part
 from ringipam.core.pledges import Pledges
 from ringipam.core.possession import RANGES_PER_MESSAGE_MAX
 from ringipam.core.state import State
-from ringipam.messages import QueryRound, RangeStored, RoundOver
+from ringipam.core.wire.rounds import QueryRound, RangeStored, RoundOver
 
 
 class Outcomes(Part):

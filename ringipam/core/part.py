@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Mapping
 from typing import Any
 
+from ringipam.api.request import Verb
 from ringipam.api.views import ConflictReport
 from ringipam.core.state import State
-from ringipam.messages import Body
-from ringipam.verbs import Verb
+from ringipam.core.wire.fields import Body
 
 Messages = Mapping[type[Body], Callable[[str, Any], None]]
 """Type of message → its handler, called with the sender and the message."""

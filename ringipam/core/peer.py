@@ -10,6 +10,7 @@ from collections.abc import Callable, Iterable, Mapping
 from typing import Any, assert_never
 
 from ringipam.address import Cidr, Range
+from ringipam.api.request import Verb
 from ringipam.core.allocator import Allocator
 from ringipam.core.brought import Brought
 from ringipam.core.confirmations import Confirmations
@@ -57,24 +58,13 @@ from ringipam.core.spreading import Spreading
 from ringipam.core.state import State
 from ringipam.core.usage import Usage
 from ringipam.core.views import Views
+from ringipam.core.wire.election import Accept, Accepted, Prepare, Promise, Rejected, StartElection
+from ringipam.core.wire.fields import Body
+from ringipam.core.wire.links import Envelope, Hello, Message, Refused
+from ringipam.core.wire.members import Introduce
 from ringipam.errors import RequestError, RingIpamError
 from ringipam.lease import Lease
-from ringipam.messages import (
-    Accept,
-    Accepted,
-    Body,
-    Envelope,
-    Hello,
-    Introduce,
-    Message,
-    Prepare,
-    Promise,
-    Refused,
-    Rejected,
-    StartElection,
-)
 from ringipam.ring.ring import Ring
-from ringipam.verbs import Verb
 
 BEFORE_THE_RING = frozenset((Prepare, Accept, StartElection, Promise, Accepted, Rejected, Introduce))
 """The messages that a host without a ring accepts."""

@@ -11,25 +11,16 @@ from hashlib import blake2b
 from itertools import chain
 
 from ringipam.address import Range
-from ringipam.claim import Segment
 from ringipam.core.durable import Pledge
 from ringipam.core.links import Links
 from ringipam.core.part import Messages, Part
 from ringipam.core.possession import EPOCH_JUMP_MAX, RANGES_PER_MESSAGE_MAX
 from ringipam.core.state import State
+from ringipam.core.wire.claims import Segment
+from ringipam.core.wire.leases import Registration
+from ringipam.core.wire.members import Health, Member, Standing
+from ringipam.core.wire.rounds import AskRemoval, DenyRemoval, PromiseRemoval, QueryRound, RangeStored, RoundOver
 from ringipam.errors import PeerError, RequestError
-from ringipam.messages import (
-    AskRemoval,
-    DenyRemoval,
-    Health,
-    Member,
-    PromiseRemoval,
-    QueryRound,
-    RangeStored,
-    Registration,
-    RoundOver,
-    Standing,
-)
 from ringipam.ring.intervals import Intervals, covering_ranges
 
 QUERY_INTERVAL_MS = 2_000

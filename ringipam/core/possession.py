@@ -10,7 +10,6 @@ from collections.abc import Iterable, Iterator
 from typing import Protocol
 
 from ringipam.address import ALL_ADDRESSES, Cidr, Range
-from ringipam.claim import Segment
 from ringipam.core.durable import (
     Conflict,
     DropConflict,
@@ -29,8 +28,11 @@ from ringipam.core.members import Members
 from ringipam.core.ranges import Ranges
 from ringipam.core.register import Register
 from ringipam.core.settings import Settings
+from ringipam.core.wire.claims import Segment
+from ringipam.core.wire.gossip import RangeFingerprint, Rumour
+from ringipam.core.wire.limits import COUNTER_MAX
+from ringipam.core.wire.space import Rest
 from ringipam.errors import PeerError
-from ringipam.messages import COUNTER_MAX, RangeFingerprint, Rest, Rumour
 from ringipam.ring.intervals import Intervals, difference
 from ringipam.ring.ring import Changed, Ring
 

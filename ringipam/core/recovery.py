@@ -15,8 +15,8 @@ from ringipam.core.part import Part
 from ringipam.core.rejoin import Rejoins
 from ringipam.core.settings import name_of
 from ringipam.core.state import State
+from ringipam.core.wire.members import Health, Standing
 from ringipam.lease import BLOCK, Lease
-from ringipam.messages import Health, Standing
 
 INTERVAL_MS = 1_000
 HOLD_MS = 5_000

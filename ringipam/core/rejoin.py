@@ -6,7 +6,7 @@ from collections.abc import Iterable, Sequence
 
 from msgspec import json
 
-from ringipam.api.cluster import RejoinReport
+from ringipam.api.cluster import Rejoin, RejoinReport
 from ringipam.api.leases import LeaseReport
 from ringipam.core.durable import BeginAnew, Conflict, PutConflict, PutMeta
 from ringipam.core.election import Election
@@ -16,10 +16,10 @@ from ringipam.core.links import Links
 from ringipam.core.part import Messages, Part, Verbs
 from ringipam.core.state import State
 from ringipam.core.waiting import Waiting
+from ringipam.core.wire.links import DuplicateIdentity
+from ringipam.core.wire.members import Health, Introduce, Introduced, Member, Standing
 from ringipam.errors import NotReadyError, RequestError
 from ringipam.lease import FIRST_MAC, Lease, machine_of
-from ringipam.messages import DuplicateIdentity, Health, Introduce, Introduced, Member, Standing
-from ringipam.verbs import Rejoin
 
 AFTER_REJOIN = "nothing here uses an address that `ringipam list` does not show (claim it again, or stop that)"
 """The condition for removing this host's old peer, which frees addresses that only the old peer knew to be leased."""

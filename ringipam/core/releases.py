@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
+from ringipam.api.leases import LeaseList, Reconcile, Release
 from ringipam.core.allocator import Allocator
 from ringipam.core.demand import Demand
 from ringipam.core.lasting import Lasting
@@ -12,7 +13,6 @@ from ringipam.core.part import Part, Verbs
 from ringipam.core.state import State
 from ringipam.errors import RequestError
 from ringipam.lease import ACTIVE, STANDBY, Lease, is_listed, lasting_class, spare_pool
-from ringipam.verbs import LeaseList, Reconcile, Release
 
 SINCE_MS = 999
 """`since` is in whole seconds, so a lease may be younger by this much."""

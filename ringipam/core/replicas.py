@@ -8,8 +8,8 @@ from sortedcontainers import SortedDict
 
 from ringipam.core.durable import PutReplica, Replica, Stored
 from ringipam.core.effects import Effects
+from ringipam.core.wire.leases import ReplicaInfo
 from ringipam.lease import Lease
-from ringipam.messages import ReplicaInfo
 
 DELETED_MAX = 2_000
 """At most this many copies are deleted in one commit, so that allocations do not wait for it."""

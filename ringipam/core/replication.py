@@ -10,6 +10,7 @@ from dataclasses import dataclass, field
 from functools import partial
 from hashlib import blake2b
 
+from ringipam.api.host import Farewell
 from ringipam.core.durable import PutMeta, Replica, Stored
 from ringipam.core.exchange import Exchange, Exchanges
 from ringipam.core.leases import digest, leases_after, leases_within
@@ -18,10 +19,8 @@ from ringipam.core.part import Messages, Part, Verbs
 from ringipam.core.settings import NEVER, name_of
 from ringipam.core.state import State
 from ringipam.core.waiting import Waiting
-from ringipam.errors import PeerError
-from ringipam.messages import (
-    Ack,
-    Body,
+from ringipam.core.wire.fields import Body
+from ringipam.core.wire.leases import (
     CompareReplica,
     CopyLeases,
     DropReplica,
@@ -30,9 +29,9 @@ from ringipam.messages import (
     ReplicaDiffers,
     ReplicasFound,
     ReplicaStored,
-    Standing,
 )
-from ringipam.verbs import Farewell
+from ringipam.core.wire.members import Ack, Standing
+from ringipam.errors import PeerError
 
 COPY_INTERVAL_MS = 900
 """How long changes are collected. A container that starts and stops within this time costs nothing."""

@@ -12,17 +12,17 @@ from typing import NamedTuple
 from msgspec import UNSET
 
 from ringipam.address import Range, address_text
-from ringipam.api.cluster import ResolvedReport
-from ringipam.claim import Claim, Segment
+from ringipam.api.cluster import Resolve, ResolvedReport
 from ringipam.core.disputes import REPEAT_MS, TELL_INTERVAL_MS, Disputes
 from ringipam.core.links import Links
 from ringipam.core.part import Messages, Part, Verbs
 from ringipam.core.settings import name_of
 from ringipam.core.state import State
+from ringipam.core.wire.claims import Claim, Segment
+from ringipam.core.wire.members import Ping, Standing
+from ringipam.core.wire.space import Dispute
 from ringipam.errors import FencedError, NotFoundError, NotReadyError, RequestError
-from ringipam.messages import Dispute, Ping, Standing
 from ringipam.ring.intervals import Intervals, difference
-from ringipam.verbs import Resolve
 
 SILENT_MS = REPEAT_MS + 2 * TELL_INTERVAL_MS
 """A host that has the address repeats its report within this time."""

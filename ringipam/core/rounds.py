@@ -10,9 +10,8 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 
 from ringipam.address import ALL_ADDRESSES, Cidr, Range
-from ringipam.api.cluster import AddedReport, RemovalReport
+from ringipam.api.cluster import AddedReport, AddRange, RemovalReport, RemovePeers
 from ringipam.api.request import Answer
-from ringipam.claim import Claim, Segment
 from ringipam.core.durable import Pledge, Round
 from ringipam.core.exchange import REPEAT_MS
 from ringipam.core.links import Links
@@ -26,13 +25,9 @@ from ringipam.core.scopes import MemberView, OpenRound, Scopes
 from ringipam.core.settings import NEVER, name_of
 from ringipam.core.state import State
 from ringipam.core.waiting import Waiting
+from ringipam.core.wire.claims import Claim, Segment
+from ringipam.core.wire.rounds import AskRemoval, DenyRemoval, PromiseRemoval
 from ringipam.errors import FencedError, PeerError, RequestError, RequestTimeoutError
-from ringipam.messages import (
-    AskRemoval,
-    DenyRemoval,
-    PromiseRemoval,
-)
-from ringipam.verbs import AddRange, RemovePeers
 
 GIVE_WAY_MS = 2_000
 """Minimum pause of a coordinator that gave way to another; a random part is added."""

@@ -14,7 +14,8 @@ from ringipam.core.events import Send
 from ringipam.core.links import Links
 from ringipam.core.part import Part
 from ringipam.core.state import State
-from ringipam.messages import Body, Envelope
+from ringipam.core.wire.fields import Body
+from ringipam.core.wire.links import Envelope
 
 HOPS_MAX = 16
 FLOOD_MAX = 16

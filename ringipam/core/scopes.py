@@ -5,10 +5,10 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 
 from ringipam.address import Cidr, Range
-from ringipam.claim import Segment
 from ringipam.core.part import Part
 from ringipam.core.pledges import Pledges
 from ringipam.core.state import State
+from ringipam.core.wire.claims import Segment
 from ringipam.ring.intervals import Intervals, difference
 
 

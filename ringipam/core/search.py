@@ -19,8 +19,8 @@ from ringipam.core.part import Messages, Part
 from ringipam.core.routing import Router
 from ringipam.core.settings import name_of
 from ringipam.core.state import State
+from ringipam.core.wire.space import Denial, Denied, Grant, SpaceRequest
 from ringipam.errors import PeerError
-from ringipam.messages import Denial, Denied, Grant, SpaceRequest
 from ringipam.ring.fingerprint import fingerprint
 from ringipam.ring.ring import Ring
 

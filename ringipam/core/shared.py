@@ -12,17 +12,17 @@ from collections.abc import Callable, Iterable, Mapping
 from msgspec.structs import replace
 
 from ringipam.address import Cidr, Range, enclosing
-from ringipam.codec.limits import REPLACED_MAX
 from ringipam.core.durable import PutDocument, Stored
 from ringipam.core.effects import Effects
 from ringipam.core.members import Members
 from ringipam.core.needs import NEEDS, read_needs
 from ringipam.core.pools import Pools
 from ringipam.core.settings import Settings, name_of
+from ringipam.core.wire.gossip import DocumentVersion, Rumour, Seen
+from ringipam.core.wire.limits import COUNTER_MAX, REPLACED_MAX
 from ringipam.errors import RequestError
 from ringipam.lease import MAC, Lease, machine_of
 from ringipam.machine import DHCP, MACHINE, Machine, read_machine, read_subnets
-from ringipam.messages import COUNTER_MAX, DocumentVersion, Rumour, Seen
 from ringipam.plan import Plan, overlaps, read_documents, without_contested
 
 BY_OPERATORS = "pool/", "group/", MACHINE

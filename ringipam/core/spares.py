@@ -15,8 +15,9 @@ from ringipam.core.part import Part, Verbs
 from ringipam.core.peer import Peer
 from ringipam.core.releases import Releases
 from ringipam.core.state import State
+from ringipam.core.wire.members import Standing
 from ringipam.errors import NotFoundError, RequestError
-from ringipam.features.spares.requests import SparesToKeep
+from ringipam.features.spares.requests import KeepSpares, SparesToKeep, UseSpare
 from ringipam.lease import (
     ACTIVE,
     BLOCK,
@@ -36,9 +37,7 @@ from ringipam.lease import (
     spare_pool,
     time_text,
 )
-from ringipam.messages import Standing
 from ringipam.plan import Pool
-from ringipam.verbs import KeepSpares, UseSpare
 
 STEPS = {
     (UNALLOCATED, RESERVED),

@@ -14,6 +14,20 @@ from ringipam.core.settings import NEVER, name_of
 from ringipam.core.shared import NAMESAKES
 from ringipam.core.state import State
 from ringipam.core.usage import Usage
+from ringipam.core.wire.gossip import (
+    Compare,
+    CompareMembers,
+    CompareRegister,
+    Digest,
+    Members,
+    Offer,
+    Ranges,
+    Rumour,
+    Want,
+)
+from ringipam.core.wire.leases import StoreLasting
+from ringipam.core.wire.links import Position, Recall, RecallQuery
+from ringipam.core.wire.members import Ack, Free, Ping, PingRequest
 from ringipam.gossip.antientropy import (
     compare_register,
     find_differences,
@@ -25,25 +39,6 @@ from ringipam.gossip.antientropy import (
 )
 from ringipam.gossip.ringparts import RingParts
 from ringipam.gossip.roster import POSITIONS
-from ringipam.messages import (
-    Ack,
-    Compare,
-    CompareMembers,
-    CompareRegister,
-    Digest,
-    Free,
-    Members,
-    Offer,
-    Ping,
-    PingRequest,
-    Position,
-    Ranges,
-    Recall,
-    RecallQuery,
-    Rumour,
-    StoreLasting,
-    Want,
-)
 
 T = TypeVar("T")
 

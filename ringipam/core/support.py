@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from ringipam.beats import Beat, GiveUp, NewerVoters, Support
 from ringipam.core.part import Messages, Part
 from ringipam.core.state import State
 from ringipam.core.voters import Voters
+from ringipam.features.virtual.messages import Beat, GiveUp, NewerVoters, Support
 
 ADDRESSES_MAX = 20_000
 """A hostile member could otherwise name addresses without end."""

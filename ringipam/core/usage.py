@@ -10,7 +10,7 @@ from ringipam.api.views import AreaReport, HostUsageReport, UsageReport
 from ringipam.core.part import Part
 from ringipam.core.settings import name_of
 from ringipam.core.state import State
-from ringipam.messages import AreaUsage
+from ringipam.core.wire.members import AreaUsage
 from ringipam.ring.intervals import difference
 
 INTERVAL_MS = 1_000

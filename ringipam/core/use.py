@@ -29,13 +29,16 @@ from ringipam.core.holders import Holders
 from ringipam.core.leases import exclude_each_other
 from ringipam.core.needs import OWN
 from ringipam.core.possession import EPOCH_JUMP_MAX
+from ringipam.core.wire.leases import Registration
+from ringipam.core.wire.limits import COUNTER_MAX
+from ringipam.core.wire.members import Free
+from ringipam.core.wire.space import Rest
 from ringipam.errors import PeerError
 from ringipam.lease import (
     LASTING,
     STATIC,
     Lease,
 )
-from ringipam.messages import COUNTER_MAX, Free, Registration, Rest
 from ringipam.ring.intervals import difference, merged
 from ringipam.ring.quarantine import Rows
 from ringipam.ring.space import Space

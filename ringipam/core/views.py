@@ -43,8 +43,8 @@ from ringipam.core.resolutions import Resolutions
 from ringipam.core.settings import name_of
 from ringipam.core.state import State
 from ringipam.core.usage import Usage
+from ringipam.core.wire.members import Health, Member, Standing
 from ringipam.lease import STATIC, is_device
-from ringipam.messages import Health, Member, Standing
 
 S = TypeVar("S", bound=ShareReport)
 

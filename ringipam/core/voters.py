@@ -10,13 +10,16 @@ from dataclasses import dataclass, field
 
 from msgspec import json
 
-from ringipam.beats import SUPPORT_MS, VOTERS, AskVote, Ballot, NewerVoters, Vote, VoterSet, read_voters
 from ringipam.core.durable import PutMeta, Stored
 from ringipam.core.election import Election
 from ringipam.core.part import Messages, Part
 from ringipam.core.settings import name_of
 from ringipam.core.state import State
-from ringipam.messages import COUNTER_MAX, DocumentVersion, Standing
+from ringipam.core.wire.election import Ballot
+from ringipam.core.wire.gossip import DocumentVersion
+from ringipam.core.wire.limits import COUNTER_MAX
+from ringipam.core.wire.members import Standing
+from ringipam.features.virtual.messages import SUPPORT_MS, VOTERS, AskVote, NewerVoters, Vote, VoterSet, read_voters
 
 LOST_MS = 60_000
 """A voter that cannot be reached for so long is replaced."""

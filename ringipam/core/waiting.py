@@ -6,9 +6,9 @@ from collections.abc import Callable
 from functools import partial
 from typing import Generic, TypeVar
 
+from ringipam.api.request import Answer
 from ringipam.core.state import State
 from ringipam.core.timers import Timer
-from ringipam.verbs import Answer
 
 T = TypeVar("T")
 

@@ -10,21 +10,11 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 
 from ringipam.address import Range
+from ringipam.core.wire.fields import Body
+from ringipam.core.wire.limits import COUNTER_MAX
+from ringipam.core.wire.links import Position
+from ringipam.core.wire.members import Ack, AreaUsage, Free, Health, Member, Ping, PingRequest, Serving, Standing
 from ringipam.gossip.roster import Roster
-from ringipam.messages import (
-    COUNTER_MAX,
-    Ack,
-    AreaUsage,
-    Body,
-    Free,
-    Health,
-    Member,
-    Ping,
-    PingRequest,
-    Position,
-    Serving,
-    Standing,
-)
 
 Sends = list[tuple[str, Body]]
 """Messages, each with its receiver."""

@@ -15,7 +15,7 @@ from itertools import islice
 from typing import NamedTuple
 
 from ringipam.address import Range
-from ringipam.claim import Claim
+from ringipam.core.wire.claims import Claim
 from ringipam.ring.fingerprint import encode_range, salted_hash, split_range
 from ringipam.ring.ring import Ring
 

@@ -11,7 +11,7 @@ from hashlib import blake2b
 from itertools import pairwise
 
 from ringipam.address import Range
-from ringipam.messages import Member
+from ringipam.core.wire.members import Member
 from ringipam.ring.fingerprint import FINGERPRINT_SIZE
 
 POSITIONS = Range(0, 1 << 32)

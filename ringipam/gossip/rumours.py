@@ -12,8 +12,9 @@ from collections.abc import Iterable
 from dataclasses import dataclass, field
 from hashlib import blake2b
 
-from ringipam.claim import Segment
-from ringipam.messages import DocumentVersion, Member, Offer, Rumour, Want
+from ringipam.core.wire.claims import Segment
+from ringipam.core.wire.gossip import DocumentVersion, Offer, Rumour, Want
+from ringipam.core.wire.members import Member
 
 HOT_MAX = 2_000
 SEEN_MAX = 20_000

@@ -13,6 +13,7 @@ from socket import if_indextoname, if_nameindex
 import trio
 
 from ringipam.address import Cidr, parse_address, to_address
+from ringipam.api.host import LookAround
 from ringipam.core.needs import OWN
 from ringipam.errors import RequestError
 from ringipam.host.announcements import Announcements
@@ -23,7 +24,6 @@ from ringipam.kernel.neighbours import neighbours
 from ringipam.kernel.netlink import INTERFACES, Changes, Netlink
 from ringipam.kernel.routes import PROTOCOL, routes
 from ringipam.server.routes import Asker
-from ringipam.verbs import LookAround
 
 ROUTES_S = 60.0
 """How often the next hops are read. A host can have thousands of routes."""

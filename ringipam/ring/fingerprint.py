@@ -10,7 +10,7 @@ from functools import lru_cache
 from hashlib import blake2b
 
 from ringipam.address import Range
-from ringipam.claim import Claim
+from ringipam.core.wire.claims import Claim
 from ringipam.ring.ring import Ring
 
 FINGERPRINT_SIZE = 8

@@ -15,7 +15,7 @@ from itertools import groupby, pairwise
 from typing import NamedTuple
 
 from ringipam.address import Range
-from ringipam.claim import NOBODY, Claim, Segment
+from ringipam.core.wire.claims import NOBODY, Claim, Segment
 from ringipam.ring.intervals import Intervals
 
 SWEEP_COST_TOKENS = 10

@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from math import gcd
 
 from ringipam.address import Range
-from ringipam.claim import Claim, Segment
+from ringipam.core.wire.claims import Claim, Segment
 
 BLOCKS_MIN = 5
 """Shares differ by at most one block. If each has at least this many, the largest is at most 6/5 of the smallest."""

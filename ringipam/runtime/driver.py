@@ -10,6 +10,7 @@ from typing import assert_never
 import trio
 from msgspec import Struct
 
+from ringipam.api.request import Answer, Verb
 from ringipam.core.events import (
     Asked,
     Cancelled,
@@ -33,7 +34,6 @@ from ringipam.runtime.disk import Disk
 from ringipam.runtime.past import PastLeases
 from ringipam.runtime.ratelimit import Log as LogTo
 from ringipam.runtime.transport import Transport
-from ringipam.verbs import Answer, Verb
 
 Outcome = Answer
 """An answer that is not an error."""

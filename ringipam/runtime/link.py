@@ -8,10 +8,10 @@ from collections.abc import Callable
 
 import trio
 
-from ringipam.codec import HEADER_BYTES, UnknownKindError, decode, frame, frame_length
 from ringipam.core.events import DialFailed, LinkDown, LinkUp, NotUnderstood, Received
+from ringipam.core.wire.codec import HEADER_BYTES, UnknownKindError, decode, frame, frame_length
+from ringipam.core.wire.links import Message
 from ringipam.errors import PeerError
-from ringipam.messages import Message
 from ringipam.runtime.ratelimit import TokenBucket
 from ringipam.runtime.tls import explain
 

@@ -16,8 +16,8 @@ from typing import BinaryIO
 import trio
 
 from ringipam.address import address_text
+from ringipam.core.wire.leases import PastLease
 from ringipam.lease import Lease, time_text
-from ringipam.messages import PastLease
 
 DIRECTORY = "past"
 KEPT_DAYS = 30

@@ -11,8 +11,8 @@ import trio
 
 from ringipam.config import parse_endpoint
 from ringipam.core.events import DialFailed
+from ringipam.core.wire.links import Message
 from ringipam.errors import PeerError, RequestError, RingIpamError
-from ringipam.messages import Message
 from ringipam.runtime.link import Deliver, Link
 from ringipam.runtime.pending import PendingConnections
 from ringipam.runtime.ratelimit import RateLimitedLog

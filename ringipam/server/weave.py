@@ -14,9 +14,8 @@ from ringipam.api.leases import Allocate, ClaimAddress, Leased, Release
 from ringipam.api.request import Permission, as_json
 from ringipam.api.views import ShowStatus
 from ringipam.config import TIMEOUT_S, TIMEOUT_S_MAX
-from ringipam.core.finder import ANONYMOUS
 from ringipam.errors import NotFoundError, RequestError, RequestTimeoutError, RingIpamError
-from ringipam.lease import BLOCK, EXPOSED, Lease, check_former_holder, check_id, check_new_holder
+from ringipam.lease import ANONYMOUS, BLOCK, EXPOSED, Lease, check_former_holder, check_id, check_new_holder
 from ringipam.server.http import TEXT, Response
 from ringipam.server.questions import default_subnet, leases_of
 from ringipam.server.routes import Arguments, Asker, Respond, Route

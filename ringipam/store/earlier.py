@@ -18,14 +18,14 @@ from dataclasses import replace
 from pathlib import Path
 
 from ringipam.address import ALL_ADDRESSES, Cidr, parse_subnet
-from ringipam.beats import Ballot
-from ringipam.claim import Claim, Segment
 from ringipam.config import DATABASE
 from ringipam.core.durable import Membered, PutAcceptor, Recorded, Stored
 from ringipam.core.members import NOT_UPGRADED
 from ringipam.core.ranges import NOT_ADDED
+from ringipam.core.wire.claims import Claim, Segment
+from ringipam.core.wire.election import Ballot
+from ringipam.core.wire.members import Standing
 from ringipam.errors import StoreError
-from ringipam.messages import Standing
 from ringipam.ring.intervals import difference
 from ringipam.ring.ring import Ring
 from ringipam.store import schema

@@ -22,12 +22,15 @@ from msgspec import DecodeError
 from msgspec.json import Decoder, encode
 
 from ringipam.address import ALL_ADDRESSES, Address, Range, address_text, number_of, parse_subnet
-from ringipam.beats import Ballot
-from ringipam.claim import NOBODY, Claim
 from ringipam.core.durable import Conflict, Membered, Pledge, PutAcceptor, Recorded, Replica, Round, Stored
+from ringipam.core.wire.claims import NOBODY, Claim
+from ringipam.core.wire.election import Ballot, FirstRing
+from ringipam.core.wire.gossip import DocumentVersion
+from ringipam.core.wire.leases import Registration
+from ringipam.core.wire.links import Position
+from ringipam.core.wire.members import Standing
 from ringipam.errors import RequestError
 from ringipam.lease import NO_LABELS, Lease, network_text, parse_network, parse_time, time_text
-from ringipam.messages import DocumentVersion, FirstRing, Position, Registration, Standing
 from ringipam.ring.quarantine import Resting
 
 Row = tuple[Any, ...]

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from ringipam.api.leases import Allocate, AllocateBlock, ClaimAddress
 from ringipam.core.durable import PutLease
 from ringipam.core.events import Asked, Cancelled, Effect, Event, Persist, Reply
-from ringipam.verbs import Allocate, AllocateBlock, ClaimAddress
 from sim.checkers.base import Checker, parts
 
 if TYPE_CHECKING:

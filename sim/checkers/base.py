@@ -4,11 +4,13 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, NoReturn
 
+from ringipam.api.cluster import Leave, Rejoin
+from ringipam.api.leases import AllLeased, AllocateAll, Leased, Reconcile, Release
+from ringipam.api.request import Verb
 from ringipam.core.durable import Change, DropLease, DropMeta, PutLease, PutMeta
 from ringipam.core.events import Effect, Event
 from ringipam.core.history import RIVAL
 from ringipam.lease import LASTING
-from ringipam.verbs import AllLeased, AllocateAll, Leased, Leave, Reconcile, Rejoin, Release, Verb
 
 if TYPE_CHECKING:
     from ringipam.lease import Lease

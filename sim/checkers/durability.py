@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from ringipam.api.leases import LeaseList, Leases
 from ringipam.core.durable import Change, PutLease, PutRegistration
-from ringipam.verbs import LeaseList, Leases
 from sim.checkers.base import Checker, containers, frees, releases
 
 if TYPE_CHECKING:

@@ -10,7 +10,9 @@ from typing import TYPE_CHECKING
 from ringipam.core.durable import Change, PutLease, PutMeta, PutTokens
 from ringipam.core.events import Asked, DeadlinePassed, Effect, Event, Received, Send
 from ringipam.core.peer import Peer
-from ringipam.messages import Envelope, Grant, LeaveConfirmed, PromiseRemoval, Recall
+from ringipam.core.wire.links import Envelope, Recall
+from ringipam.core.wire.rounds import LeaveConfirmed, PromiseRemoval
+from ringipam.core.wire.space import Grant
 from sim.checkers.base import Checker, restored
 
 if TYPE_CHECKING:

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from ringipam.api.leases import Allocate, AllocateBlock, ClaimAddress, Leased
 from ringipam.lease import BLOCK, LASTING, network
-from ringipam.verbs import Allocate, AllocateBlock, ClaimAddress, Leased
 from sim.checkers.base import Checker, answers
 from sim.checkers.offered import sources
 

@@ -5,9 +5,9 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, NamedTuple
 
 from ringipam.address import address_text
+from ringipam.api.leases import LeaseList, Leases
 from ringipam.core.durable import Change, PutRound
 from ringipam.core.events import Effect, Event
-from ringipam.verbs import LeaseList, Leases
 from sim.checkers.base import Checker, containers, frees, releases
 from sim.network import TAIL_MS
 

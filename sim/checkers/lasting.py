@@ -8,9 +8,11 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from ringipam.address import address_text
+from ringipam.api.leases import Release
+from ringipam.api.request import Verb
+from ringipam.core.wire.members import Standing
+from ringipam.features.machines.requests import RemoveMachine
 from ringipam.lease import LASTING, machine_of
-from ringipam.messages import Standing
-from ringipam.verbs import Release, RemoveMachine, Verb
 from sim.checkers.base import Checker, answers
 
 if TYPE_CHECKING:

@@ -6,10 +6,10 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
 from ringipam.address import Cidr, Range
+from ringipam.api.leases import Allocate, Source
 from ringipam.lease import BLOCK
 from ringipam.plan import Plan, read_documents
 from ringipam.ring.intervals import difference
-from ringipam.verbs import Allocate, Source
 from sim.planners import pool_subnet
 
 if TYPE_CHECKING:

@@ -6,7 +6,8 @@ from typing import TYPE_CHECKING
 
 from ringipam.core.durable import Change
 from ringipam.core.events import Effect, Event, Received, Send
-from ringipam.messages import Envelope, Grant, SpaceRequest
+from ringipam.core.wire.links import Envelope
+from ringipam.core.wire.space import Grant, SpaceRequest
 from sim.checkers.base import Checker
 
 if TYPE_CHECKING:

@@ -5,11 +5,11 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from ringipam.address import address_text
+from ringipam.api.leases import Allocate
 from ringipam.core.durable import Change, DropLease, PutLease, PutRegistration
 from ringipam.core.events import Effect, Event
 from ringipam.lease import Lease, network
-from ringipam.ring.space import Resting, Rows
-from ringipam.verbs import Allocate
+from ringipam.ring.quarantine import Resting, Rows
 from sim.checkers.base import Checker, restored
 from sim.checkers.offered import offered, sources
 

@@ -5,10 +5,10 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from ringipam.address import Cidr
+from ringipam.api.cluster import AddRange
 from ringipam.core.durable import Change, PutLease, PutRange
 from ringipam.core.events import Effect, Event
 from ringipam.errors import RequestTimeoutError
-from ringipam.verbs import AddRange
 from sim.checkers.base import Checker
 
 if TYPE_CHECKING:

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Any
 
 from ringipam.core.events import Asked, Reply
 from ringipam.core.settings import name_of
-from ringipam.verbs import FindRoutes
+from ringipam.features.routes.requests import FindRoutes
 from sim.checkers.base import Checker
 
 if TYPE_CHECKING:

@@ -4,10 +4,12 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from ringipam.api.cluster import Rejoin
+from ringipam.api.leases import Reconcile
+from ringipam.api.request import Verb
 from ringipam.core.durable import Change, DropLease, PutLease, PutRegistration
 from ringipam.core.events import Asked, Effect, Event, Reply
 from ringipam.lease import Lease
-from ringipam.verbs import Reconcile, Rejoin, Verb
 from sim.checkers.base import Checker, frees, restores
 
 if TYPE_CHECKING:

@@ -6,7 +6,8 @@ from typing import TYPE_CHECKING
 
 from ringipam.core.durable import Change, PutAnswered
 from ringipam.core.events import Effect, Event, Received, Send
-from ringipam.messages import Denied, Envelope, Grant, Hello
+from ringipam.core.wire.links import Envelope, Hello
+from ringipam.core.wire.space import Denied, Grant
 from sim.checkers.base import Checker
 
 if TYPE_CHECKING:

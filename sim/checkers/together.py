@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from ringipam.api.leases import AllLeased, AllocateAll
 from ringipam.core.durable import Change, PutLease
 from ringipam.core.events import Effect, Event, Reply
-from ringipam.verbs import AllLeased, AllocateAll
 from sim.checkers.base import Checker
 
 if TYPE_CHECKING:

@@ -8,11 +8,11 @@ from __future__ import annotations
 from itertools import chain
 from typing import TYPE_CHECKING, NamedTuple
 
+from ringipam.api.leases import Allocate, AllocateAll
 from ringipam.core.durable import Change
 from ringipam.core.events import Effect, Event
+from ringipam.core.wire.members import Standing
 from ringipam.errors import NoSpaceError, RequestTimeoutError
-from ringipam.messages import Standing
-from ringipam.verbs import Allocate, AllocateAll
 from sim.checkers.base import Checker, parts
 from sim.checkers.offered import offered
 

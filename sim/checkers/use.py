@@ -21,15 +21,18 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, NamedTuple
 
 from ringipam.address import Range, address_text
+from ringipam.api.cluster import RemovePeers, Resolve
+from ringipam.api.leases import ClaimAddress, Release
 from ringipam.core.durable import BeginAnew, Change, Conflict, PutConflict, PutMeta, PutRound
 from ringipam.core.events import Asked, Effect, Event, Received, Reply
 from ringipam.core.settings import name_of
 from ringipam.core.virtual import CHANGING
+from ringipam.core.wire.links import Envelope
+from ringipam.core.wire.space import Dispute
+from ringipam.features.machines.requests import RemoveMachine
 from ringipam.lease import BLOCK, MODE, SPARE, STATIC, lasting_class, machine_of
-from ringipam.messages import Dispute, Envelope
 from ringipam.plan import AVAILABLE
 from ringipam.ring.intervals import Intervals
-from ringipam.verbs import ClaimAddress, Release, RemoveMachine, RemovePeers, Resolve
 from sim.checkers.base import Checker, answers, frees, releases
 from sim.checkers.lasting import ends
 from sim.workload import PRINTER

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from ringipam.claim import Claim
 from ringipam.core.durable import Change, PutMember, PutTokens
 from ringipam.core.events import Effect, Event
+from ringipam.core.wire.claims import Claim
 from sim.checkers.base import Checker
 
 if TYPE_CHECKING:

@@ -12,7 +12,6 @@ from typing import Any
 from msgspec import json
 from msgspec.structs import replace
 
-from ringipam.beats import SUPPORT_MS, VOTERS, Beat, GiveUp, Support, VoterSet
 from ringipam.config import parse_init
 from ringipam.core.durable import Stored
 from ringipam.core.events import Persist, Reply
@@ -24,9 +23,11 @@ from ringipam.core.support import Supporter
 from ringipam.core.timers import Timer
 from ringipam.core.virtual import VirtualAddresses
 from ringipam.core.voters import NO_VOTE, Voters
-from ringipam.messages import Body, DocumentVersion, Seen
+from ringipam.core.wire.fields import Body
+from ringipam.core.wire.gossip import DocumentVersion, Seen
+from ringipam.features.virtual.messages import SUPPORT_MS, VOTERS, Beat, GiveUp, Support, VoterSet
+from ringipam.features.virtual.requests import KeepGroups
 from ringipam.plan import Group
-from ringipam.verbs import KeepGroups
 from sim.cluster import START_MS
 from sim.disk import copied
 from sim.explore.canonical import digest

@@ -13,8 +13,9 @@ import time
 from collections.abc import Callable, Iterator, Sequence
 from typing import NamedTuple
 
-from ringipam.beats import AskVote, Ballot, GiveUp, NewerVoters, Support, VoterSet
-from ringipam.messages import Body
+from ringipam.core.wire.election import Ballot
+from ringipam.core.wire.fields import Body
+from ringipam.features.virtual.messages import AskVote, GiveUp, NewerVoters, Support, VoterSet
 from sim.explore.lease_host import NEW, TICK_MS, Host
 from sim.explore.lease_worlds import LeaseWorld
 from sim.explore.search import PROGRESS_S, Result

@@ -13,7 +13,8 @@ from types import FunctionType, MethodType
 from typing import Any, NamedTuple
 
 from ringipam.address import Cidr, Range
-from ringipam.claim import Claim, Segment
+from ringipam.api.cluster import RemovePeers
+from ringipam.api.leases import Leased, Release
 from ringipam.core.durable import Change, PutLease, Stored
 from ringipam.core.events import (
     Asked,
@@ -32,10 +33,13 @@ from ringipam.core.outbox import Outbox
 from ringipam.core.peer import Peer
 from ringipam.core.settings import Settings
 from ringipam.core.state import State
+from ringipam.core.wire.claims import Claim, Segment
+from ringipam.core.wire.gossip import Rumour
+from ringipam.core.wire.links import Envelope, Hello, Message
+from ringipam.core.wire.members import Health, Member
+from ringipam.core.wire.space import Grant
 from ringipam.errors import RingIpamError
 from ringipam.lease import LASTING, Lease, lasting_class
-from ringipam.messages import Envelope, Grant, Health, Hello, Member, Message, Rumour
-from ringipam.verbs import Leased, Release, RemovePeers
 from sim.cluster import START_MS
 from sim.disk import copied
 from sim.explore.canonical import digest

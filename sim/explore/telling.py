@@ -6,10 +6,12 @@ from enum import Enum
 from typing import NamedTuple
 
 from ringipam.address import address_text
-from ringipam.claim import Segment
+from ringipam.api.cluster import AddRange, Leave
+from ringipam.api.leases import Allocate, ClaimAddress
 from ringipam.core.settings import name_of
-from ringipam.messages import Envelope, Message, Rest
-from ringipam.verbs import AddRange, Allocate, ClaimAddress, Leave
+from ringipam.core.wire.claims import Segment
+from ringipam.core.wire.links import Envelope, Message
+from ringipam.core.wire.space import Rest
 from sim.explore.node import Commit, Crash, Deliver, Die, Happening, PeerDied, Relink, UserRequest, Wait
 from sim.explore.worlds import Ask, CancelRequest, ReleaseLease, RemoveDead, World
 

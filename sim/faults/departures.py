@@ -7,7 +7,8 @@ from dataclasses import dataclass
 
 from ringipam.core.durable import PutRound
 from ringipam.core.events import Send
-from ringipam.messages import AskRemoval, Envelope, PromiseRemoval, RoundOver
+from ringipam.core.wire.links import Envelope
+from ringipam.core.wire.rounds import AskRemoval, PromiseRemoval, RoundOver
 from sim.cluster import World
 from sim.faults.fault import Fault, Kind, crash_for, ring_everywhere
 from sim.host import Host

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from dataclasses import replace
 
+from ringipam.api.leases import Allocate
 from ringipam.core.durable import Stored
-from ringipam.verbs import Allocate
 from sim.cluster import World
 from sim.faults.departures import STAY, others, spare
 from sim.faults.fault import Fault, Kind, crash_for, cut_for

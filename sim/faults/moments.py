@@ -7,7 +7,11 @@ from dataclasses import dataclass
 
 from ringipam.core.durable import DropLease, PutLease, PutMeta, PutTokens
 from ringipam.core.events import Send
-from ringipam.messages import Accepted, Body, Denied, Envelope, Grant, Introduced, Promise
+from ringipam.core.wire.election import Accepted, Promise
+from ringipam.core.wire.fields import Body
+from ringipam.core.wire.links import Envelope
+from ringipam.core.wire.members import Introduced
+from ringipam.core.wire.space import Denied, Grant
 from sim.cluster import World
 from sim.faults.fault import Fault, Kind, crash_for
 from sim.faults.network import isolate

@@ -13,7 +13,7 @@ from benchmarks import bars, report
 from benchmarks.filling import RANGES, Filled, fragmented, fresh, make
 from benchmarks.results import Point, Results, RowResult
 from benchmarks.scale import SMOKE
-from ringipam.claim import NOBODY
+from ringipam.core.wire.claims import NOBODY
 from ringipam.store.invariants import breaches
 from ringipam.store.store import Store
 

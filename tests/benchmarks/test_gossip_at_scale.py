@@ -15,7 +15,7 @@ from benchmarks import copies, hosts, spread
 from benchmarks.hosts import Change, Measured, Newcomer, Rest
 from benchmarks.oldring import Place, create_shared_ring
 from benchmarks.spread import Found, Spread, SpreadTimes
-from ringipam.claim import NOBODY
+from ringipam.core.wire.claims import NOBODY
 from ringipam.store.invariants import breaches
 from ringipam.store.store import Store
 from sim.mesh import mesh

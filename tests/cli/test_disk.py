@@ -14,8 +14,8 @@ from asking import FakeNode
 from running import Run
 
 from ringipam.address import ALL_ADDRESSES, parse_cidr
-from ringipam.claim import NOBODY, Claim
 from ringipam.core.durable import PutLease, PutMeta, PutRange, PutTokens, Record, Recorded
+from ringipam.core.wire.claims import NOBODY, Claim
 from ringipam.lease import Lease
 from ringipam.store import schema
 from ringipam.store.store import Store

@@ -12,8 +12,8 @@ import pytest
 from asking import FakeNode
 from running import Run
 
+from ringipam.api.cluster import AddRange, Leave, Rejoin, RemovePeers, Resolve
 from ringipam.errors import RequestError, RequestTimeoutError
-from ringipam.verbs import AddRange, Leave, Rejoin, RemovePeers, Resolve
 
 DANGEROUS = (
     ["leave"],

@@ -12,8 +12,11 @@ import trio
 from calling import IPRANGE, SUBNET, Host, Netns, conf, open_host
 from calling import Answer as Said
 
+from ringipam.api.cluster import ShowPlan
+from ringipam.api.leases import AllocateAll, Leases, Release
+from ringipam.api.request import Answer, Verb
+from ringipam.api.views import ShowStatus
 from ringipam.errors import StoreError
-from ringipam.verbs import AllocateAll, Answer, Leases, Release, ShowPlan, ShowStatus, Verb
 
 TWO = {"ranges": [[{"subnet": "10.1.2.0/24"}], [{"subnet": "10.1.3.0/24"}]]}
 BOTH = (IPRANGE, "fd00::/48")

@@ -11,12 +11,13 @@ import pytest
 import trio
 from calling import Host, Netns, conf, machine_of, open_host, started
 
+from ringipam.api.leases import Leases, Release
+from ringipam.api.request import Answer, Verb
 from ringipam.errors import StoreError
 from ringipam.integrations.cni.attachments import Attachments
 from ringipam.integrations.cni.netns import Machine
 from ringipam.integrations.cni.reaper import Reaper
 from ringipam.integrations.cni.service import open_cni
-from ringipam.verbs import Answer, Leases, Release, Verb
 
 TWO = {"ranges": [[{"subnet": "10.1.2.0/24"}], [{"subnet": "10.1.3.0/24"}]]}
 

@@ -14,10 +14,11 @@ import pytest
 import trio
 from calling import Host, body, conf, open_host
 
+from ringipam.api.leases import Release
+from ringipam.api.request import Answer, Verb
 from ringipam.errors import StoreError
 from ringipam.integrations.cni import tombstones
 from ringipam.integrations.cni.service import open_cni
-from ringipam.verbs import Answer, Release, Verb
 
 
 def leave(

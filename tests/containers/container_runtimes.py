@@ -15,11 +15,11 @@ import trio
 from container_host import Host
 
 from ringipam.address import parse_subnet
+from ringipam.api.leases import Allocate, Leased, Reconcile
 from ringipam.errors import RingIpamError
 from ringipam.integrations.apiclient import ApiError, RefusedError
 from ringipam.server.http import Request, Response
 from ringipam.server.routes import Arguments
-from ringipam.verbs import Allocate, Leased, Reconcile
 
 POOL = "local:10.0.2.0/24"
 CONF = {"cniVersion": "1.1.0", "name": "net", "type": "ptp", "ipam": {"type": "ringipam", "subnet": "10.0.1.0/27"}}

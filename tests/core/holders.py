@@ -4,10 +4,13 @@ from __future__ import annotations
 
 from typing import Any
 
-from ringipam.features.virtual.requests import GroupsToKeep
+from ringipam.api.cluster import Apply
+from ringipam.api.leases import Allocate, ClaimAddress, Leased
+from ringipam.api.request import Answer, Verb
+from ringipam.api.views import ShowConflicts
+from ringipam.features.virtual.requests import GroupsToKeep, KeepGroups
 from ringipam.lease import Lease
 from ringipam.plan import Group, Plan
-from ringipam.verbs import Allocate, Answer, Apply, ClaimAddress, KeepGroups, Leased, ShowConflicts, Verb
 from sim.cluster import Request, World
 from sim.virtual import Kernels
 

@@ -7,7 +7,8 @@ from dataclasses import replace
 
 from ringipam import features
 from ringipam.address import parse_address, parse_cidr
-from ringipam.api.request import as_json
+from ringipam.api.leases import Allocate, ClaimAddress, Leased
+from ringipam.api.request import Answer, Verb, as_json
 from ringipam.config import parse_init
 from ringipam.core.durable import Stored
 from ringipam.core.events import (
@@ -28,20 +29,12 @@ from ringipam.core.peer import Peer
 from ringipam.core.resolutions import SILENT_MS
 from ringipam.core.rng import Rng
 from ringipam.core.settings import Settings
+from ringipam.core.wire.fields import Body
+from ringipam.core.wire.limits import PROTOCOL_MAX, PROTOCOL_MIN
+from ringipam.core.wire.links import Envelope, Hello, Position
+from ringipam.core.wire.members import Ack, Ping
+from ringipam.core.wire.space import Grant, SpaceRequest
 from ringipam.lease import Lease
-from ringipam.messages import (
-    PROTOCOL_MAX,
-    PROTOCOL_MIN,
-    Ack,
-    Body,
-    Envelope,
-    Grant,
-    Hello,
-    Ping,
-    Position,
-    SpaceRequest,
-)
-from ringipam.verbs import Allocate, Answer, ClaimAddress, Leased, Verb
 
 ME = "me.00000000aaaa"
 

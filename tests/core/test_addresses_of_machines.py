@@ -6,17 +6,10 @@ import pytest
 from holders import answer, leased
 from solo import ip
 
+from ringipam.api.cluster import RemovePeers
+from ringipam.api.leases import Allocate, ClaimAddress, Leased, Release
+from ringipam.features.machines.requests import AddressMachine, PutMachine, RemoveMachine
 from ringipam.lease import Lease
-from ringipam.verbs import (
-    AddressMachine,
-    Allocate,
-    ClaimAddress,
-    Leased,
-    PutMachine,
-    Release,
-    RemoveMachine,
-    RemovePeers,
-)
 from sim.cluster import World
 from sim.dhcp import POOL, SPAN, begin
 

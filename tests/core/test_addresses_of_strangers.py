@@ -13,31 +13,21 @@ from test_replicas import world_of
 from test_weave_defects import B
 
 from ringipam.address import Cidr, parse_cidr
-from ringipam.api.host import GatewayAllowed
+from ringipam.api.cluster import Apply, Resolve
+from ringipam.api.host import CheckGateway, GatewayAllowed, LookAround
+from ringipam.api.leases import Allocate, AllocateBlock, ClaimAddress, Leased, Release
+from ringipam.api.request import Verb
+from ringipam.api.views import ShowConflicts, ShowStatus
 from ringipam.core.needs import HAD_MS, OWN
 from ringipam.core.settings import name_of
 from ringipam.core.strangers import AGAIN_MS, AHEAD, SILENT_MS, VALID_MS
+from ringipam.core.wire.gossip import DocumentVersion, Members
+from ringipam.core.wire.members import Health, Member, Standing
 from ringipam.errors import InUseError, NoSpaceError, NotFoundError, NotReadyError, RingIpamError
-from ringipam.features.by_routes.requests import LeaseChecked
+from ringipam.features.by_routes.requests import LeaseChecked, RecordLease
+from ringipam.features.virtual.requests import KeepGroups
 from ringipam.lease import FOREIGN, ROLE, VIA
-from ringipam.messages import DocumentVersion, Health, Member, Members, Standing
 from ringipam.plan import Group, Plan, Pool
-from ringipam.verbs import (
-    Allocate,
-    AllocateBlock,
-    Apply,
-    CheckGateway,
-    ClaimAddress,
-    KeepGroups,
-    Leased,
-    LookAround,
-    RecordLease,
-    Release,
-    Resolve,
-    ShowConflicts,
-    ShowStatus,
-    Verb,
-)
 
 NEAR = parse_cidr("10.0.0.0/24")
 PRINTER = "02:00:5e:00:00:01 on eth0"

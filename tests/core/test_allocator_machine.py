@@ -8,10 +8,10 @@ from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, rule
 from solo import ME, Solo, claim
 
+from ringipam.api.leases import Allocate, Leased, LeaseList, Release
+from ringipam.core.wire.space import Grant, SpaceRequest
 from ringipam.errors import InUseError, NoSpaceError, NotFoundError, RequestTimeoutError
 from ringipam.lease import Lease
-from ringipam.messages import Grant, SpaceRequest
-from ringipam.verbs import Allocate, Leased, LeaseList, Release
 
 B = "b.00000000bbbb"
 ADDRESS_RANGE = "10.0.0.0/28"

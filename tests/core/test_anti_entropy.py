@@ -9,7 +9,8 @@ from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
 from ringipam.address import Range
-from ringipam.claim import Claim, Segment
+from ringipam.core.wire.claims import Claim, Segment
+from ringipam.core.wire.members import Health, Member
 from ringipam.gossip.antientropy import (
     Comparable,
     find_differences,
@@ -19,7 +20,6 @@ from ringipam.gossip.antientropy import (
 )
 from ringipam.gossip.ringparts import BLOCK_TOKENS, RingParts
 from ringipam.gossip.roster import MEMBERS_SENT_MAX, POSITIONS, Roster, position
-from ringipam.messages import Health, Member
 from ringipam.ring.ring import Ring
 
 SALT = b"8 bytes!"

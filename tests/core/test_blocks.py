@@ -8,16 +8,18 @@ from solo import Solo, claim, granted, ip, request
 from test_weave_defects import B
 
 from ringipam.address import Range, address_text, parse_cidr
-from ringipam.claim import Claim
+from ringipam.api.cluster import Apply
+from ringipam.api.leases import Allocate, AllocateBlock, Leased, LeaseList, Leases, Release
+from ringipam.api.request import Answer
 from ringipam.core.demand import FRAGMENTS_COUNTED
 from ringipam.core.durable import PutTokens
 from ringipam.core.leases import LeaseBook
+from ringipam.core.wire.claims import Claim
+from ringipam.core.wire.space import Denial, Denied, Grant, SpaceRequest
 from ringipam.errors import InUseError, NoSpaceError, OutOfRangeError
 from ringipam.lease import Lease
-from ringipam.messages import Denial, Denied, Grant, SpaceRequest
 from ringipam.plan import Plan, Pool
 from ringipam.ring.space import Space
-from ringipam.verbs import Allocate, AllocateBlock, Answer, Apply, Leased, LeaseList, Leases, Release
 
 
 def block(solo: Solo, holder: str, prefix_len: int, subnet: str | None = None, timeout_ms: int = 1_000) -> Answer:

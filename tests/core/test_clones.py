@@ -7,8 +7,9 @@ from dataclasses import replace
 import pytest
 from holders import answer
 
+from ringipam.api.cluster import Prime
+from ringipam.api.leases import Allocate, Leased
 from ringipam.core.settings import name_of
-from ringipam.verbs import Allocate, Leased, Prime
 from sim.cluster import World
 
 CLONES = "h1", "h2", "h3"

@@ -7,26 +7,18 @@ from test_hostile_and_rare import C
 from test_weave_defects import B, conflicts, segment
 
 from ringipam.address import Range
-from ringipam.claim import Claim, Segment
+from ringipam.api.cluster import Resolve
+from ringipam.api.leases import Allocate, Leased
+from ringipam.api.request import Answer
+from ringipam.api.views import ShowRing
 from ringipam.core.durable import PutTokens
+from ringipam.core.wire.claims import Claim, Segment
+from ringipam.core.wire.gossip import Members, Rumour
+from ringipam.core.wire.links import Position
+from ringipam.core.wire.members import Ack, Health, Member, Ping, Standing
+from ringipam.core.wire.space import Denial, Denied, Dispute, Disputed, SpaceRequest
 from ringipam.errors import FencedError, NoSpaceError, NotFoundError, NotReadyError
 from ringipam.lease import Lease
-from ringipam.messages import (
-    Ack,
-    Denial,
-    Denied,
-    Dispute,
-    Disputed,
-    Health,
-    Member,
-    Members,
-    Ping,
-    Position,
-    Rumour,
-    SpaceRequest,
-    Standing,
-)
-from ringipam.verbs import Allocate, Answer, Leased, Resolve, ShowRing
 
 
 def told(solo: Solo) -> list[Dispute]:

@@ -12,16 +12,12 @@ from ringipam.address import ALL_ADDRESSES, Range
 from ringipam.core.durable import BeginAnew, PutTokens
 from ringipam.core.events import Persist, Rebuild
 from ringipam.core.outbox import Outbox
+from ringipam.core.wire.gossip import Members
+from ringipam.core.wire.links import Recall
+from ringipam.core.wire.members import Standing
+from ringipam.core.wire.rounds import PromiseRemoval, QueryRound, RoundOver
+from ringipam.core.wire.space import Dispute
 from ringipam.errors import PeerError
-from ringipam.messages import (
-    Dispute,
-    Members,
-    PromiseRemoval,
-    QueryRound,
-    Recall,
-    RoundOver,
-    Standing,
-)
 
 
 def test_s9_a_promise_is_given_up_for_a_later_round_only_when_it_is_known_what_became_of_its_own() -> None:

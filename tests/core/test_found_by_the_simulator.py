@@ -10,27 +10,21 @@ from msgspec.structs import replace
 from solo import ME, Solo, ip
 
 from ringipam.address import parse_cidr
-from ringipam.claim import Claim, Segment
+from ringipam.api.cluster import Forget, Leave, RemovePeers
+from ringipam.api.leases import Allocate, AllocateAll, Leased, LeaseList, Leases, Release
+from ringipam.api.request import Verb
 from ringipam.core.events import Asked, Close, DeadlinePassed, LinkUp, Received, Reply
 from ringipam.core.outbox import Outbox
+from ringipam.core.wire.claims import Claim, Segment
+from ringipam.core.wire.election import Prepare
+from ringipam.core.wire.gossip import Rumour
+from ringipam.core.wire.leases import LeasePage, LeaseQuery
+from ringipam.core.wire.limits import PROTOCOL_MAX, PROTOCOL_MIN
+from ringipam.core.wire.links import Envelope, Hello
+from ringipam.core.wire.members import Ping
+from ringipam.core.wire.rounds import AskRemoval
+from ringipam.core.wire.space import Denial, Denied, Grant, SpaceRequest
 from ringipam.errors import NotReadyError, RequestTimeoutError
-from ringipam.messages import (
-    PROTOCOL_MAX,
-    PROTOCOL_MIN,
-    AskRemoval,
-    Denial,
-    Denied,
-    Envelope,
-    Grant,
-    Hello,
-    LeasePage,
-    LeaseQuery,
-    Ping,
-    Prepare,
-    Rumour,
-    SpaceRequest,
-)
-from ringipam.verbs import Allocate, AllocateAll, Forget, Leased, LeaseList, Leases, Leave, Release, RemovePeers, Verb
 from sim.cluster import World
 
 B = "b.00000000bbbb"

@@ -11,13 +11,26 @@ from solo import ME, Solo, ip
 from test_hostile_and_rare import C
 from test_weave_defects import B
 
-from ringipam.beats import VOTERS, AskVote, Ballot, Beat, GiveUp, Neighbours, NewerVoters, Support, Vote, VoterSet
+from ringipam.api.cluster import Apply, Leave, Prime, RemovePeers
 from ringipam.core.groups import HELD, HOLD_MS, KEPT_MS, LATE_MS
-from ringipam.core.voters import SUPPORT_MS
+from ringipam.core.wire.election import Ballot
+from ringipam.core.wire.gossip import DocumentVersion, Members, Seen
+from ringipam.core.wire.members import Health, Member, Serving
 from ringipam.errors import RingIpamError
-from ringipam.messages import DocumentVersion, Health, Member, Members, Seen, Serving
+from ringipam.features.virtual.messages import (
+    SUPPORT_MS,
+    VOTERS,
+    AskVote,
+    Beat,
+    GiveUp,
+    Neighbours,
+    NewerVoters,
+    Support,
+    Vote,
+    VoterSet,
+)
+from ringipam.features.virtual.requests import Drain, KeepGroups, MoveGroup, Neighbour, ShareNeighbours
 from ringipam.plan import Group, Plan, Pool, without_contested
-from ringipam.verbs import Apply, Drain, KeepGroups, Leave, MoveGroup, Neighbour, Prime, RemovePeers, ShareNeighbours
 from sim.cluster import World
 from sim.virtual import Kernels
 

@@ -6,25 +6,11 @@ from holders import allocate_all, answer, leased
 from solo import ip
 from test_replicas import allocate, world_of
 
+from ringipam.api.cluster import Apply, Leave, RemovePeers
+from ringipam.api.leases import AllLeased, Allocate, AllocateAll, ClaimAddress, Leased, LeaseList, Leases, Release
 from ringipam.errors import InUseError, NotFoundError, NotReadyError
+from ringipam.features.machines.requests import AddressMachine, AssociateMachine, PutMachine, RemoveMachine
 from ringipam.plan import Plan, Pool
-from ringipam.verbs import (
-    AddressMachine,
-    AllLeased,
-    Allocate,
-    AllocateAll,
-    Apply,
-    AssociateMachine,
-    ClaimAddress,
-    Leased,
-    LeaseList,
-    Leases,
-    Leave,
-    PutMachine,
-    Release,
-    RemoveMachine,
-    RemovePeers,
-)
 
 MAC = "02:00:5e:10:00:01"
 

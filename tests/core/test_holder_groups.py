@@ -10,22 +10,14 @@ from holders import Daemons, allocate_all, answer, apply, in_doubt, leased
 from solo import ip
 
 from ringipam.address import parse_cidr
+from ringipam.api.cluster import AddRange, Apply, RemovePeers
+from ringipam.api.leases import Allocate, AllocateBlock, ClaimAddress, Leased
+from ringipam.api.views import ShowStatus
 from ringipam.errors import InUseError
+from ringipam.features.by_routes.requests import RecordLease
+from ringipam.features.virtual.requests import MoveGroup, ShowGroups
 from ringipam.lease import spare_id
 from ringipam.plan import Group, Plan
-from ringipam.verbs import (
-    AddRange,
-    Allocate,
-    AllocateBlock,
-    Apply,
-    ClaimAddress,
-    Leased,
-    MoveGroup,
-    RecordLease,
-    RemovePeers,
-    ShowGroups,
-    ShowStatus,
-)
 from sim.cluster import World
 
 Mode = Literal["majority", "available"]

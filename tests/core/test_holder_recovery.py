@@ -9,23 +9,11 @@ from holders import allocate_all, answer, in_doubt, leased
 from test_replicas import SOON_MS, allocate, copies_of, leases_on, world_of
 
 from ringipam.address import parse_address, to_address
+from ringipam.api.cluster import Connect, Rejoin, RemovePeers, Resolve
+from ringipam.api.leases import Allocate, AllocateBlock, ClaimAddress, Leased, LeaseList, Leases, Release
+from ringipam.api.views import ShowConflicts, ShowStatus
 from ringipam.config import parse_init
 from ringipam.lease import Lease
-from ringipam.verbs import (
-    Allocate,
-    AllocateBlock,
-    ClaimAddress,
-    Connect,
-    Leased,
-    LeaseList,
-    Leases,
-    Rejoin,
-    Release,
-    RemovePeers,
-    Resolve,
-    ShowConflicts,
-    ShowStatus,
-)
 from sim.cluster import World
 
 HOUR_MS = 3_600_000

@@ -11,9 +11,11 @@ from solo import granted, request
 from test_lost_memory import B, restarted_with_verify
 from test_replicas import world_of
 
+from ringipam.api.cluster import RemovePeers
+from ringipam.api.leases import Allocate, Leased
+from ringipam.api.views import ShowStatus
 from ringipam.core.history import TRUST_MS
-from ringipam.messages import Recall
-from ringipam.verbs import Allocate, Leased, RemovePeers, ShowStatus
+from ringipam.core.wire.links import Recall
 from sim.cluster import World
 
 

@@ -10,33 +10,15 @@ from solo import ip
 from test_replicas import leases_on
 
 from ringipam.address import parse_address, parse_cidr
+from ringipam.api.cluster import AddRange, Apply, Connect, Leave, Rejoin, RemovePeers, Resolve, ShowPlan
+from ringipam.api.leases import Allocate, AllocateBlock, ClaimAddress, Leased, LeaseList, Leases, Release
+from ringipam.api.request import Verb
+from ringipam.api.views import ShowConflicts, ShowStatus
 from ringipam.config import parse_init
 from ringipam.errors import RequestError
+from ringipam.features.machines.requests import AddressMachine, PutMachine, ShowMachines
 from ringipam.lease import Lease
 from ringipam.plan import Group, Plan, Pool
-from ringipam.verbs import (
-    AddRange,
-    AddressMachine,
-    Allocate,
-    AllocateBlock,
-    Apply,
-    ClaimAddress,
-    Connect,
-    Leased,
-    LeaseList,
-    Leases,
-    Leave,
-    PutMachine,
-    Rejoin,
-    Release,
-    RemovePeers,
-    Resolve,
-    ShowConflicts,
-    ShowMachines,
-    ShowPlan,
-    ShowStatus,
-    Verb,
-)
 from sim.cluster import World
 
 STAYS, GIVEN_UP = ("h1", "h2", "h3"), ("h4", "h5", "h6")

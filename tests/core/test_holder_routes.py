@@ -16,9 +16,14 @@ from test_replicas import leases_on, world_of
 from trio.testing import MockClock
 
 from ringipam.address import Cidr, parse_address, parse_cidr
+from ringipam.api.cluster import Apply
+from ringipam.api.host import LookAround
+from ringipam.api.leases import Allocate, ClaimAddress, Leased, Release
+from ringipam.api.request import Answer, Verb
 from ringipam.config import parse_init
 from ringipam.core.durable import PutDocument
 from ringipam.core.needs import OWN
+from ringipam.core.wire.gossip import DocumentVersion
 from ringipam.errors import InUseError, NoSpaceError, RequestError, RingIpamError, StoreError
 from ringipam.features.by_routes.holdings import Holdings
 from ringipam.features.by_routes.host import ByRoutesAsker
@@ -26,10 +31,8 @@ from ringipam.features.by_routes.tickets import Ticket, new_ticket, read_record,
 from ringipam.kernel.netlink import Netlink
 from ringipam.kernel.routes import PROTOCOL, Route, put_route, routes
 from ringipam.lease import TICKET, Lease
-from ringipam.messages import DocumentVersion
 from ringipam.plan import Group, Plan, Pool
 from ringipam.server.questions import leases_of
-from ringipam.verbs import Allocate, Answer, Apply, ClaimAddress, Leased, LookAround, Question, Release
 from sim.cluster import World
 
 CLONE_NEWNET = 0x40000000
@@ -47,7 +50,7 @@ class Node:
         self._host = host
         self.fails = False
 
-    async def ask(self, verb: Question) -> Answer:
+    async def ask(self, verb: Verb) -> Answer:
         if self.fails:
             raise StoreError("the disk is full")
         while (found := answer(self._world, self._host, verb)) is None:

@@ -9,34 +9,18 @@ from msgspec import structs
 from solo import ME, Solo, ip, request
 
 from ringipam.address import Range
-from ringipam.beats import Ballot
-from ringipam.claim import Claim, Segment
+from ringipam.api.cluster import Connect, Forget, Prime
+from ringipam.api.leases import Allocate, LeaseList, Leases, Release
+from ringipam.api.views import ShowStatus
 from ringipam.core.events import DialFailed, LinkDown, Received
+from ringipam.core.wire.claims import Claim, Segment
+from ringipam.core.wire.election import Ballot, Prepare, Terms
+from ringipam.core.wire.gossip import Compare, Members, RangeFingerprint, Ranges, Rumour
+from ringipam.core.wire.leases import LeasePage, LeaseQuery
+from ringipam.core.wire.links import Envelope, Hello
+from ringipam.core.wire.members import Ack, Health, Introduce, Introduced, Member, Ping
+from ringipam.core.wire.space import Denial, Denied, Grant, SpaceRequest
 from ringipam.errors import NoSpaceError, PeerError
-from ringipam.messages import (
-    Ack,
-    Compare,
-    Denial,
-    Denied,
-    Envelope,
-    Grant,
-    Health,
-    Hello,
-    Introduce,
-    Introduced,
-    LeasePage,
-    LeaseQuery,
-    Member,
-    Members,
-    Ping,
-    Prepare,
-    RangeFingerprint,
-    Ranges,
-    Rumour,
-    SpaceRequest,
-    Terms,
-)
-from ringipam.verbs import Allocate, Connect, Forget, LeaseList, Leases, Prime, Release, ShowStatus
 
 B = "b.00000000bbbb"
 C = "c.00000000cccc"

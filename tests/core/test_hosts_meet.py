@@ -5,7 +5,8 @@ from __future__ import annotations
 from holders import answer
 from solo import Solo
 
-from ringipam.verbs import Allocate, Connect, Forget, Leased, Prime
+from ringipam.api.cluster import Connect, Forget, Prime
+from ringipam.api.leases import Allocate, Leased
 from sim.cluster import World
 
 

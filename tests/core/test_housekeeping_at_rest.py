@@ -7,8 +7,8 @@ from typing import Any
 import pytest
 from solo import Solo, ip
 
-from ringipam.claim import Claim, Segment
-from ringipam.messages import Ranges
+from ringipam.core.wire.claims import Claim, Segment
+from ringipam.core.wire.gossip import Ranges
 from ringipam.ring.ring import Ring
 
 B = "b.00000000bbbb"

@@ -12,11 +12,16 @@ from solo import ip, keeping_copies
 from test_replicas import answer, lease_of, world_of
 
 from ringipam.address import IPV4, Address
-from ringipam.claim import Claim
+from ringipam.api.cluster import Leave, RemovePeers, Resolve
+from ringipam.api.leases import Allocate, ClaimAddress, Leased, LeaseList, Leases, Release
+from ringipam.api.views import ShowConflicts, Why
 from ringipam.config import parse_init
 from ringipam.core.durable import Stored
 from ringipam.core.effects import Effects
 from ringipam.core.register import Register
+from ringipam.core.wire.claims import Claim
+from ringipam.core.wire.gossip import CompareRegister
+from ringipam.core.wire.leases import ChangeLasting, Registration
 from ringipam.errors import (
     InUseError,
     NoSpaceError,
@@ -26,20 +31,6 @@ from ringipam.errors import (
     RequestTimeoutError,
 )
 from ringipam.lease import Lease
-from ringipam.messages import ChangeLasting, CompareRegister, Registration
-from ringipam.verbs import (
-    Allocate,
-    ClaimAddress,
-    Leased,
-    LeaseList,
-    Leases,
-    Leave,
-    Release,
-    RemovePeers,
-    Resolve,
-    ShowConflicts,
-    Why,
-)
 from sim.cluster import World
 
 BOB = "user:bob"

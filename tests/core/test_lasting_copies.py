@@ -8,23 +8,13 @@ from test_removal import ALL, HALF, A, B, X, answered, asking, coordinator, entr
 from test_replicas import lease_of
 
 from ringipam.address import Range
-from ringipam.claim import Claim
-from ringipam.messages import (
-    AskRemoval,
-    CompareRegister,
-    Health,
-    Introduce,
-    Introduced,
-    LastingAnswer,
-    LeaveConfirmed,
-    LeaveNotice,
-    Member,
-    PromiseRemoval,
-    Registration,
-    RoundOver,
-    StoreLasting,
-)
-from ringipam.verbs import Allocate, ClaimAddress, Leased, Leave
+from ringipam.api.cluster import Leave
+from ringipam.api.leases import Allocate, ClaimAddress, Leased
+from ringipam.core.wire.claims import Claim
+from ringipam.core.wire.gossip import CompareRegister
+from ringipam.core.wire.leases import LastingAnswer, Registration, StoreLasting
+from ringipam.core.wire.members import Health, Introduce, Introduced, Member
+from ringipam.core.wire.rounds import AskRemoval, LeaveConfirmed, LeaveNotice, PromiseRemoval, RoundOver
 
 AT = ip("10.0.0.3")
 ONE = Range(AT, AT + 1)

@@ -8,26 +8,20 @@ import pytest
 from solo import ME, Solo, claim, ip, request
 
 from ringipam.address import Range
-from ringipam.claim import Claim, Segment
+from ringipam.api.cluster import Leave, Prime, RemovePeers
+from ringipam.api.leases import Allocate, Leases
+from ringipam.api.views import ShowStatus
 from ringipam.core.durable import PutMember, PutTokens
 from ringipam.core.events import Cancelled, Persist
+from ringipam.core.wire.claims import Claim, Segment
+from ringipam.core.wire.fields import Body
+from ringipam.core.wire.gossip import Members, Rumour
+from ringipam.core.wire.links import Recall
+from ringipam.core.wire.members import Health, Member, Standing
+from ringipam.core.wire.rounds import AskRemoval, LeaveConfirmed, LeaveNotice, RoundOver
+from ringipam.core.wire.space import Denied
 from ringipam.errors import FencedError, NotReadyError, RequestError, RequestTimeoutError
 from ringipam.lease import gateway_id
-from ringipam.messages import (
-    AskRemoval,
-    Body,
-    Denied,
-    Health,
-    LeaveConfirmed,
-    LeaveNotice,
-    Member,
-    Members,
-    Recall,
-    RoundOver,
-    Rumour,
-    Standing,
-)
-from ringipam.verbs import Allocate, Leases, Leave, Prime, RemovePeers, ShowStatus
 from sim.cluster import World
 
 A = "a.00000000aaaa"

@@ -11,56 +11,25 @@ from msgspec import structs
 from solo import ME, Solo, claim, ip, request
 
 from ringipam.address import ALL_ADDRESSES, Range
-from ringipam.claim import Claim, Segment
+from ringipam.api.cluster import Rejoin, RemovePeers, Resolve
+from ringipam.api.leases import Allocate, Leased, LeaseList, Leases, Release
+from ringipam.api.request import Answer, Verb
+from ringipam.api.views import ShowConflicts, ShowStatus
 from ringipam.core.commits import PUBLISHED_MAX
 from ringipam.core.disputes import REPEAT_MS, TELL_INTERVAL_MS
 from ringipam.core.durable import PutBoot
 from ringipam.core.events import Close, Effect, LinkDown, LinkUp, Persist, Rebuild, Received, Send
 from ringipam.core.history import TRUST_MS
 from ringipam.core.links import GREETING_TIMEOUT_MS
+from ringipam.core.wire.claims import Claim, Segment
+from ringipam.core.wire.fields import Body
+from ringipam.core.wire.gossip import Members, Rumour
+from ringipam.core.wire.limits import PROTOCOL_MAX, PROTOCOL_MIN
+from ringipam.core.wire.links import DuplicateIdentity, Envelope, Hello, Position, Recall, RecallQuery
+from ringipam.core.wire.members import Ack, Health, Introduce, Introduced, Member, Ping, Standing
+from ringipam.core.wire.rounds import AskRemoval, PromiseRemoval
+from ringipam.core.wire.space import Denial, Denied, Dispute, Disputed, Grant, SpaceRequest
 from ringipam.errors import FencedError, NotFoundError, NotReadyError, RequestError, RequestTimeoutError
-from ringipam.messages import (
-    PROTOCOL_MAX,
-    PROTOCOL_MIN,
-    Ack,
-    AskRemoval,
-    Body,
-    Denial,
-    Denied,
-    Dispute,
-    Disputed,
-    DuplicateIdentity,
-    Envelope,
-    Grant,
-    Health,
-    Hello,
-    Introduce,
-    Introduced,
-    Member,
-    Members,
-    Ping,
-    Position,
-    PromiseRemoval,
-    Recall,
-    RecallQuery,
-    Rumour,
-    SpaceRequest,
-    Standing,
-)
-from ringipam.verbs import (
-    Allocate,
-    Answer,
-    Leased,
-    LeaseList,
-    Leases,
-    Rejoin,
-    Release,
-    RemovePeers,
-    Resolve,
-    ShowConflicts,
-    ShowStatus,
-    Verb,
-)
 from sim.cluster import World
 
 B = "b.00000000bbbb"

@@ -9,24 +9,20 @@ import pytest
 from solo import Solo, claim, ip, keeping_copies
 from test_nexthops import ask
 
+from ringipam.api.cluster import Apply, RemovePeers
+from ringipam.api.leases import Allocate, Leased, LeaseList, Release
 from ringipam.errors import InUseError, NotFoundError, NotReadyError, RequestError
-from ringipam.overview import overview
-from ringipam.plan import Plan, Pool
-from ringipam.verbs import (
+from ringipam.features.machines.requests import (
     AddressMachine,
-    Allocate,
-    Apply,
     AssociateMachine,
-    Leased,
-    LeaseList,
     NoteUse,
     PutMachine,
-    Release,
     RemoveMachine,
-    RemovePeers,
     ServeDhcp,
     ShowMachines,
 )
+from ringipam.overview import overview
+from ringipam.plan import Plan, Pool
 from sim.dhcp import POOL, begin, run
 
 MAC, OTHER, THIRD = "02:00:5e:10:00:01", "02:00:5e:10:00:02", "02:00:5e:10:00:03"

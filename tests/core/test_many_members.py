@@ -4,10 +4,13 @@ from __future__ import annotations
 
 from solo import Solo
 
+from ringipam.api.leases import Leases
 from ringipam.core.events import Asked, LinkDown, Received, Send
 from ringipam.core.routing import FLOOD_MAX, HOPS_MAX
-from ringipam.messages import Envelope, Health, LeaseQuery, Member, Members, Ping
-from ringipam.verbs import Leases
+from ringipam.core.wire.gossip import Members
+from ringipam.core.wire.leases import LeaseQuery
+from ringipam.core.wire.links import Envelope
+from ringipam.core.wire.members import Health, Member, Ping
 
 B = "b.00000000bbbb"
 C = "c.00000000cccc"

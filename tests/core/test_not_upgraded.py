@@ -6,11 +6,14 @@ import pytest
 from solo import Solo
 from test_removal import A, B, X, asking
 
+from ringipam.api.cluster import RemovePeers
+from ringipam.api.views import ShowStatus
 from ringipam.core.durable import PutMember
 from ringipam.core.members import NOT_UPGRADED
+from ringipam.core.wire.gossip import Members
+from ringipam.core.wire.members import Health, Member
+from ringipam.core.wire.rounds import AskRemoval, DenyRemoval, PromiseRemoval
 from ringipam.errors import RequestError
-from ringipam.messages import AskRemoval, DenyRemoval, Health, Member, Members, PromiseRemoval
-from ringipam.verbs import RemovePeers, ShowStatus
 
 OTHER_RING = "x.0000000000ff"
 

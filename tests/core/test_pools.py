@@ -7,10 +7,12 @@ from dataclasses import replace
 from test_replicas import answer, world_of
 
 from ringipam.address import parse_address
+from ringipam.api.cluster import Apply
+from ringipam.api.leases import Allocate, AllocateBlock, ClaimAddress, Leased, Release
+from ringipam.api.request import Answer
 from ringipam.errors import NoSpaceError, NotFoundError, OutOfRangeError
 from ringipam.lease import Lease
 from ringipam.plan import Plan, Pool
-from ringipam.verbs import Allocate, AllocateBlock, Answer, Apply, ClaimAddress, Leased, Release
 from sim.cluster import World
 
 RETURNED_MS = 35_000

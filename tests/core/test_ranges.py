@@ -10,24 +10,15 @@ import pytest
 from solo import ME, Solo
 
 from ringipam.address import Cidr, parse_cidr
-from ringipam.claim import Claim, Segment
+from ringipam.api.cluster import AddRange, Connect, Leave, Rejoin, RemovePeers
+from ringipam.api.leases import AllLeased, Allocate, AllocateAll, ClaimAddress, Leased, Release
+from ringipam.api.request import Verb
+from ringipam.api.views import ShowStatus
+from ringipam.core.wire.claims import Claim, Segment
+from ringipam.core.wire.gossip import Rumour
+from ringipam.core.wire.rounds import AskRemoval, DenyRemoval, PromiseRemoval
+from ringipam.core.wire.space import Grant, Rest, SpaceRequest
 from ringipam.errors import NoSpaceError, RequestError, RequestTimeoutError
-from ringipam.messages import AskRemoval, DenyRemoval, Grant, PromiseRemoval, Rest, Rumour, SpaceRequest
-from ringipam.verbs import (
-    AddRange,
-    AllLeased,
-    Allocate,
-    AllocateAll,
-    ClaimAddress,
-    Connect,
-    Leased,
-    Leave,
-    Rejoin,
-    Release,
-    RemovePeers,
-    ShowStatus,
-    Verb,
-)
 from sim.cluster import Request, World
 
 NEW = parse_cidr("10.1.0.0/24")

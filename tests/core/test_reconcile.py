@@ -7,8 +7,8 @@ from collections.abc import Mapping
 from solo import Solo
 
 from ringipam.address import parse_address
+from ringipam.api.leases import Allocate, AllocateBlock, ClaimAddress, LeaseList, Leases, Reconcile
 from ringipam.lease import Lease
-from ringipam.verbs import Allocate, AllocateBlock, ClaimAddress, LeaseList, Leases, Reconcile
 
 CONTAINER = "4f" * 32
 

@@ -11,32 +11,27 @@ import pytest
 from solo import ME, Solo, granted, ip, request
 
 from ringipam.address import Range
-from ringipam.claim import Claim, Segment
+from ringipam.api.cluster import Forget, RemovePeers
+from ringipam.api.leases import Allocate, Leased, Leases
+from ringipam.api.views import ShowPeers, ShowStatus
 from ringipam.core.durable import DropPledge, DropRound, PutRound, PutTokens, Round, Suspensions
 from ringipam.core.events import Cancelled, Effect, Persist, Send
-from ringipam.errors import FencedError, RequestError, RequestTimeoutError
-from ringipam.messages import (
+from ringipam.core.wire.claims import Claim, Segment
+from ringipam.core.wire.fields import Body
+from ringipam.core.wire.gossip import Members, Rumour
+from ringipam.core.wire.links import Position, Recall
+from ringipam.core.wire.members import Health, Member, Standing
+from ringipam.core.wire.rounds import (
     AskRemoval,
-    Body,
-    Denial,
-    Denied,
     DenyRemoval,
-    Grant,
-    Health,
     LeaveConfirmed,
     LeaveNotice,
-    Member,
-    Members,
-    Position,
     PromiseRemoval,
     QueryRound,
-    Recall,
-    Rest,
     RoundOver,
-    Rumour,
-    Standing,
 )
-from ringipam.verbs import Allocate, Forget, Leased, Leases, RemovePeers, ShowPeers, ShowStatus
+from ringipam.core.wire.space import Denial, Denied, Grant, Rest
+from ringipam.errors import FencedError, RequestError, RequestTimeoutError
 
 A = "a.00000000aaaa"
 B = "b.00000000bbbb"

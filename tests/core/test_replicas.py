@@ -10,29 +10,22 @@ from ipaddress import IPv4Address, IPv4Network
 import pytest
 from solo import Solo
 
-from ringipam.claim import Claim, Segment
+from ringipam.api.cluster import Rejoin, RemovePeers
+from ringipam.api.host import Farewell
+from ringipam.api.leases import Allocate, ClaimAddress, Leased, LeaseList, Leases, Release
+from ringipam.api.request import Answer, Verb
+from ringipam.api.views import ShowConflicts, ShowStatus
 from ringipam.config import parse_init
 from ringipam.core.peer import Peer
 from ringipam.core.replication import COPY_INTERVAL_MS
 from ringipam.core.rng import Rng
+from ringipam.core.wire.claims import Claim, Segment
+from ringipam.core.wire.gossip import Members, Rumour
+from ringipam.core.wire.leases import CopyLeases
+from ringipam.core.wire.links import Envelope
+from ringipam.core.wire.members import Health, Member
 from ringipam.errors import RequestTimeoutError
 from ringipam.lease import Lease
-from ringipam.messages import CopyLeases, Envelope, Health, Member, Members, Rumour
-from ringipam.verbs import (
-    Allocate,
-    Answer,
-    ClaimAddress,
-    Farewell,
-    Leased,
-    LeaseList,
-    Leases,
-    Rejoin,
-    Release,
-    RemovePeers,
-    ShowConflicts,
-    ShowStatus,
-    Verb,
-)
 from sim.cluster import World
 
 SOON_MS = COPY_INTERVAL_MS + 600

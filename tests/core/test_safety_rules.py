@@ -9,37 +9,22 @@ from msgspec import structs
 from solo import ME, Solo, claim, granted, ip, request
 
 from ringipam.address import Range, parse_cidr
-from ringipam.beats import Ballot
-from ringipam.claim import Claim, Segment
+from ringipam.api.cluster import Forget, Prime
+from ringipam.api.leases import Allocate, Leased, LeaseList, Leases, Release
+from ringipam.api.views import ShowStatus
 from ringipam.core.events import Asked, Cancelled, Persist, Received, Reply, Send
 from ringipam.core.outbox import Outbox
 from ringipam.core.peer import BEFORE_THE_RING
 from ringipam.core.search import range_fingerprint
+from ringipam.core.wire.claims import Claim, Segment
+from ringipam.core.wire.election import Accept, Accepted, Ballot, FirstRing, Prepare, Promise, Rejected, Terms
+from ringipam.core.wire.fields import Body
+from ringipam.core.wire.gossip import Digest, Rumour
+from ringipam.core.wire.leases import LeaseQuery
+from ringipam.core.wire.links import Envelope
+from ringipam.core.wire.members import Health, Introduce, Introduced, Member
+from ringipam.core.wire.space import Denial, Denied, Grant, Rest, SpaceRequest
 from ringipam.errors import InUseError, NoSpaceError, NotFoundError, NotReadyError, RequestTimeoutError
-from ringipam.messages import (
-    Accept,
-    Accepted,
-    Body,
-    Denial,
-    Denied,
-    Digest,
-    Envelope,
-    FirstRing,
-    Grant,
-    Health,
-    Introduce,
-    Introduced,
-    LeaseQuery,
-    Member,
-    Prepare,
-    Promise,
-    Rejected,
-    Rest,
-    Rumour,
-    SpaceRequest,
-    Terms,
-)
-from ringipam.verbs import Allocate, Forget, Leased, LeaseList, Leases, Prime, Release, ShowStatus
 from sim.cluster import World
 
 B = "b.00000000bbbb"

@@ -11,19 +11,22 @@ from solo import ME, Solo
 from test_replicas import answer, world_of
 
 from ringipam.address import parse_address
-from ringipam.codec import decode, encode
+from ringipam.api.cluster import Apply, ShowPlan
+from ringipam.api.views import ShowStatus
 from ringipam.core.durable import Stored
 from ringipam.core.effects import Effects
 from ringipam.core.history import History
 from ringipam.core.members import Members
 from ringipam.core.shared import DOCUMENTS_MAX, SharedDocuments
-from ringipam.core.voters import VOTERS
+from ringipam.core.wire.codec import decode, encode
+from ringipam.core.wire.gossip import DocumentVersion, Rumour
+from ringipam.core.wire.gossip import Members as MemberPage
+from ringipam.core.wire.limits import COUNTER_MAX
+from ringipam.core.wire.links import Envelope
 from ringipam.errors import OutOfRangeError, RequestError
+from ringipam.features.virtual.messages import VOTERS
 from ringipam.gossip.roster import POSITIONS
-from ringipam.messages import COUNTER_MAX, DocumentVersion, Envelope, Rumour
-from ringipam.messages import Members as MemberPage
 from ringipam.plan import DOCUMENT_LENGTH_MAX, Plan, Pool
-from ringipam.verbs import Apply, ShowPlan, ShowStatus
 from sim.cluster import World
 
 B = "b.00000000000b"

@@ -7,10 +7,11 @@ from collections.abc import Sequence
 import pytest
 from solo import Solo
 
+from ringipam.api.views import ShowPeers, ShowStatus
 from ringipam.core.events import Close, Effect, LinkUp, Log, NotUnderstood, Received, Send
+from ringipam.core.wire.limits import PROTOCOL_MAX, PROTOCOL_MIN
+from ringipam.core.wire.links import Hello, Refused
 from ringipam.errors import PeerError
-from ringipam.messages import PROTOCOL_MAX, PROTOCOL_MIN, Hello, Refused
-from ringipam.verbs import ShowPeers, ShowStatus
 
 PEER = "h2.00000000bbbb"
 NEW = PROTOCOL_MAX + 1

@@ -4,9 +4,11 @@ from __future__ import annotations
 
 from solo import Solo
 
+from ringipam.api.cluster import Prime
+from ringipam.api.views import ShowStatus
 from ringipam.core.events import DeadlinePassed, DialFailed, LinkDown, LinkUp, Log
-from ringipam.messages import Health, Member, Rumour
-from ringipam.verbs import Prime, ShowStatus
+from ringipam.core.wire.gossip import Rumour
+from ringipam.core.wire.members import Health, Member
 
 B = "b.00000000bbbb"
 C = "c.00000000cccc"

@@ -10,12 +10,16 @@ import pytest
 from solo import ME, Solo, claim, ip
 
 from ringipam.address import Range, address_text
-from ringipam.claim import Claim, Segment
+from ringipam.api.cluster import Prime, RemovePeers
+from ringipam.api.leases import Allocate, Leased, LeaseList, Leases
+from ringipam.api.views import ShowConflicts, ShowPeers, ShowStatus
 from ringipam.core.durable import DropLease, PutTokens
+from ringipam.core.wire.claims import Claim, Segment
+from ringipam.core.wire.gossip import Rumour
+from ringipam.core.wire.members import Health, Member
+from ringipam.core.wire.space import Grant, SpaceRequest
 from ringipam.errors import FencedError, RequestError
-from ringipam.messages import Grant, Health, Member, Rumour, SpaceRequest
 from ringipam.ring.intervals import Intervals
-from ringipam.verbs import Allocate, Leased, LeaseList, Leases, Prime, RemovePeers, ShowConflicts, ShowPeers, ShowStatus
 from sim.cluster import Request, World
 
 B = "b.00000000bbbb"

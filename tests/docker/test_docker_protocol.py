@@ -15,9 +15,9 @@ from hypothesis import strategies as st
 
 from ringipam import Config, RequestError, StoreError
 from ringipam.address import address_text, number_of, parse_address, parse_cidr
+from ringipam.api.leases import Allocate, ClaimAddress, Leased
 from ringipam.integrations.docker.pools import parse_pool_id
 from ringipam.integrations.docker.service import open_docker
-from ringipam.verbs import Allocate, ClaimAddress, Leased
 
 POOL = {"AddressSpace": "local", "Pool": "10.32.5.0/24", "SubPool": "", "Options": None, "V6": False}
 NET = "local:10.32.5.0/24"

@@ -21,6 +21,7 @@ import trio
 from config_target import _memory
 from http_target import Served
 
+from ringipam.api.leases import LeaseList, Leases
 from ringipam.integrations.cni import plugin as plugin_module
 from ringipam.integrations.cni import tombstones
 from ringipam.integrations.cni.attachments import Attachments
@@ -29,7 +30,6 @@ from ringipam.integrations.cni.plugin import Plugin
 from ringipam.integrations.cni.service import route
 from ringipam.server.api import Api
 from ringipam.server.http import Request, Response
-from ringipam.verbs import LeaseList, Leases
 
 SUBNET = "10.32.0.0/26"
 TOLD = {"cniVersion", "ips", "ip4", "ip6", "routes", "dns", "supportedVersions"}

@@ -9,7 +9,7 @@ from forge import KINDS, MessageGenerator
 from spoil import damaged
 
 from ringipam.address import parse_cidr
-from ringipam.codec import decode, encode
+from ringipam.core.wire.codec import decode, encode
 from ringipam.errors import PeerError
 
 MARK = bytes(8)

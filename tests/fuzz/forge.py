@@ -15,12 +15,12 @@ from typing import Any, Union, get_args, get_origin, get_type_hints
 
 from ringipam import features
 from ringipam.address import ALL_ADDRESSES, Cidr, Range, enclosing, family_of
-from ringipam.claim import NOBODY, Claim
-from ringipam.codec import decode, encode
+from ringipam.core.wire.claims import NOBODY, Claim
+from ringipam.core.wire.codec import decode, encode
 from ringipam.core.wire.fields import MESSAGES, Body
 from ringipam.core.wire.limits import ADDRESS_MAX, COUNT_MAX, COUNTER_MAX
+from ringipam.core.wire.links import Envelope, Message
 from ringipam.errors import PeerError
-from ringipam.messages import Envelope, Message
 
 TRIES = 400
 PEER_FIELDS = frozenset(("peer", "owner", "writer", "proposer", "origin", "target", "members", "acceptors"))

@@ -22,6 +22,8 @@ import trio
 from solo import Solo
 
 from ringipam.address import address_text
+from ringipam.api.request import Answer, Verb
+from ringipam.api.views import History
 from ringipam.core.durable import Stored
 from ringipam.core.events import Cancelled, DialFailed, FindPastLeases, PastLeasesFound
 from ringipam.errors import RequestTimeoutError, RingIpamError
@@ -30,7 +32,6 @@ from ringipam.server.api import Api
 from ringipam.server.http import Request, RequestParser, Response, render
 from ringipam.server.routes import Route
 from ringipam.server.surface import OPEN
-from ringipam.verbs import Answer, History, Question
 
 ADDRESS_RANGE = "10.32.0.0/24"
 CHUNK = 1_000
@@ -45,7 +46,7 @@ class Served:
         self.solo.allocate("c1")
         self.solo.allocate("c2")
 
-    async def ask(self, verb: Question) -> Answer:
+    async def ask(self, verb: Verb) -> Answer:
         if isinstance(verb, History):
             return {"address": address_text(verb.address), "history": []}
         solo = self.solo

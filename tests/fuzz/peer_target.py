@@ -19,14 +19,16 @@ from solo import ME, Solo, request
 from spoil import damaged
 
 from ringipam.address import ALL_ADDRESSES, Range
-from ringipam.claim import Claim
-from ringipam.codec import decode, encode
+from ringipam.api.leases import Allocate, ClaimAddress, Leases
+from ringipam.api.views import ShowStatus
 from ringipam.core.events import Asked, LinkDown, Persist, Received
 from ringipam.core.peer import Peer
 from ringipam.core.rng import Rng
+from ringipam.core.wire.claims import Claim
+from ringipam.core.wire.codec import decode, encode
+from ringipam.core.wire.links import Message
+from ringipam.core.wire.members import Introduced
 from ringipam.errors import PeerError
-from ringipam.messages import Introduced, Message
-from ringipam.verbs import Allocate, ClaimAddress, Leases, ShowStatus
 
 STRANGER = "b.00000000bbbb"
 HONEST = "c.00000000cccc"

@@ -18,18 +18,18 @@ import peer_target
 import pytest
 
 from ringipam.address import ALL_ADDRESSES
+from ringipam.api.leases import Allocate
 from ringipam.cli import launch
 from ringipam.core.donor import Donor
 from ringipam.core.durable import PutMeta
 from ringipam.core.spreading import Spreading
 from ringipam.core.wire import codec
+from ringipam.core.wire.gossip import Offer
 from ringipam.errors import PeerError, RequestError
 from ringipam.integrations.cni import plugin, ranges, requested, results
-from ringipam.messages import Offer
 from ringipam.ring.ring import Ring
 from ringipam.server import v1
 from ringipam.server.routes import Route
-from ringipam.verbs import Allocate
 
 Patch = pytest.MonkeyPatch
 

@@ -18,8 +18,8 @@ from release import Release
 
 from ringipam.address import number_of, parse_address
 from ringipam.core.durable import Stored
+from ringipam.core.wire.members import Standing
 from ringipam.errors import StoreError
-from ringipam.messages import Standing
 from ringipam.store.earlier import KEPT
 from ringipam.store.inspection import inspect
 from ringipam.store.store import Store

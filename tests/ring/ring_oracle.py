@@ -7,7 +7,7 @@ from random import Random
 from hypothesis import strategies as st
 
 from ringipam.address import Range
-from ringipam.claim import NOBODY, Claim, Segment
+from ringipam.core.wire.claims import NOBODY, Claim, Segment
 from ringipam.ring.ring import Changed, Joined, Ring
 
 SIZE = 24

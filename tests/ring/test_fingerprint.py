@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 from ring_oracle import BASES, address_ranges, copy, ranges, rings
 
 from ringipam.address import Range
-from ringipam.claim import Claim, Segment
+from ringipam.core.wire.claims import Claim, Segment
 from ringipam.ring.fingerprint import FINGERPRINT_SIZE, fingerprint, split_range
 from ringipam.ring.ring import Ring
 

@@ -6,7 +6,7 @@ import pytest
 from ring_oracle import BASES, joined
 
 from ringipam.address import Range
-from ringipam.claim import NOBODY, Claim, Segment
+from ringipam.core.wire.claims import NOBODY, Claim, Segment
 from ringipam.ring.ring import Changed, Ring
 
 ADDRESS_RANGE = Range(0, 256)

@@ -26,7 +26,7 @@ from ring_oracle import (
 )
 
 from ringipam.address import Range
-from ringipam.claim import NOBODY, Claim, Segment
+from ringipam.core.wire.claims import NOBODY, Claim, Segment
 from ringipam.ring.ring import Changed, Joined, Ring
 
 # Joins

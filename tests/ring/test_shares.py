@@ -9,7 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from ringipam.address import Range, parse_cidr
-from ringipam.claim import Claim
+from ringipam.core.wire.claims import Claim
 from ringipam.ring.ring import Ring
 from ringipam.ring.shares import split
 

@@ -11,8 +11,8 @@ from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, ru
 from ring_oracle import BASES, SIZE
 
 from ringipam.address import Range
-from ringipam.ring.quarantine import Quarantine, Resting
-from ringipam.ring.space import Rows, Space
+from ringipam.ring.quarantine import Quarantine, Resting, Rows
+from ringipam.ring.space import Space
 
 offsets = st.integers(0, SIZE)
 times = st.integers(0, 9)

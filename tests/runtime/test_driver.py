@@ -13,6 +13,7 @@ import pytest
 import trio
 from trio.testing import MockClock, wait_all_tasks_blocked
 
+from ringipam.api.views import ShowStatus
 from ringipam.core.durable import Change, PutMeta
 from ringipam.core.events import (
     Asked,
@@ -29,12 +30,11 @@ from ringipam.core.events import (
     Send,
 )
 from ringipam.core.peer import Peer
+from ringipam.core.wire.links import Message, Refused
 from ringipam.errors import NoSpaceError, NotReadyError, PeerError, RingIpamError, StoreError
-from ringipam.messages import Message, Refused
 from ringipam.runtime.clock import Clock
 from ringipam.runtime.driver import Driver
 from ringipam.runtime.past import PastLeases
-from ringipam.verbs import ShowStatus
 
 STATUS: dict[str, object] = {"state": "ready"}
 FACT = Persist((PutMeta("boots", "1"),))

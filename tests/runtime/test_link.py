@@ -11,10 +11,12 @@ import trio
 from trio.testing import MockClock, lockstep_stream_pair, memory_stream_pair
 
 from ringipam.address import parse_cidr
-from ringipam.codec import FRAME_BYTES_MAX, frame
 from ringipam.core.events import LinkDown, LinkUp, NotUnderstood, Received
+from ringipam.core.wire.codec import frame
+from ringipam.core.wire.gossip import Offer
+from ringipam.core.wire.limits import FRAME_BYTES_MAX
+from ringipam.core.wire.links import Envelope, Hello, Refused
 from ringipam.errors import PeerError
-from ringipam.messages import Envelope, Hello, Offer, Refused
 from ringipam.runtime.link import (
     BYTES_BURST,
     FRAMES_BURST,

@@ -13,7 +13,7 @@ import trio
 
 import ringipam
 from ringipam import Config, Node, open_node
-from ringipam.verbs import AllocateBlock, Leased
+from ringipam.api.leases import AllocateBlock, Leased
 
 FOUR, SIX = "10.32.0.0/12", "fd00:32::/48"
 BOTH = (FOUR, SIX)

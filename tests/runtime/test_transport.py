@@ -13,11 +13,12 @@ import pytest
 import trio
 
 from ringipam.address import parse_cidr
-from ringipam.codec import frame
 from ringipam.config import Config, format_endpoint
 from ringipam.core.events import DialFailed, LinkDown, LinkUp, Received
+from ringipam.core.wire.codec import frame
+from ringipam.core.wire.gossip import Offer
+from ringipam.core.wire.links import Envelope, Hello, Refused
 from ringipam.errors import RequestError
-from ringipam.messages import Envelope, Hello, Offer, Refused
 from ringipam.runtime import link as link_module
 from ringipam.runtime import pending as pending_module
 from ringipam.runtime import tls, transport

@@ -12,39 +12,25 @@ from pathlib import Path
 import trio
 
 from ringipam.address import Cidr, address_text, enclosing, parse_subnet, to_address
+from ringipam.api.cluster import AddRange, Connect, Forget, Leave, Prime, Rejoin, RemovePeers, Resolve, ShowPlan
+from ringipam.api.leases import (
+    AllLeased,
+    Allocate,
+    AllocateAll,
+    ClaimAddress,
+    Copied,
+    Leased,
+    LeaseList,
+    Leases,
+    Reconcile,
+    Release,
+)
+from ringipam.api.request import Answer, Verb
+from ringipam.api.views import History, ShowConflicts, ShowPeers, ShowRing, ShowStatus, ShowUsage
 from ringipam.core.releases import orphaned
 from ringipam.errors import InUseError, NotFoundError, RequestError, RingIpamError
 from ringipam.lease import NO_LABELS, Lease, network
 from ringipam.server.surface import serve_api
-from ringipam.verbs import (
-    AddRange,
-    AllLeased,
-    Allocate,
-    AllocateAll,
-    Answer,
-    ClaimAddress,
-    Connect,
-    Copied,
-    Forget,
-    History,
-    Leased,
-    LeaseList,
-    Leases,
-    Leave,
-    Prime,
-    Question,
-    Reconcile,
-    Rejoin,
-    Release,
-    RemovePeers,
-    Resolve,
-    ShowConflicts,
-    ShowPeers,
-    ShowPlan,
-    ShowRing,
-    ShowStatus,
-    ShowUsage,
-)
 
 SINCE = datetime(2026, 11, 21, 9, tzinfo=UTC)
 RANGE = parse_subnet("10.32.0.0/12")
@@ -56,8 +42,8 @@ class FakeNode:
     def __init__(self) -> None:
         self.leases: dict[str, Lease] = {}
         self._numbers = count(1)
-        self.asked: list[Question] = []
-        self.withdrawn: list[Question] = []
+        self.asked: list[Verb] = []
+        self.withdrawn: list[Verb] = []
         self.refusal: Exception | None = None
         """Raised instead of every answer."""
         self.holding: trio.Event | None = None
@@ -68,7 +54,7 @@ class FakeNode:
         self.state = "ready"
         self.serving = True
 
-    async def ask(self, verb: Question) -> Answer:
+    async def ask(self, verb: Verb) -> Answer:
         self.asked.append(verb)
         if self.holding is not None:
             self.waiting.set()
@@ -82,7 +68,7 @@ class FakeNode:
             raise self.refusal
         return self._answer(verb)
 
-    def _answer(self, verb: Question) -> Answer:  # noqa: C901  # a line or two for each verb
+    def _answer(self, verb: Verb) -> Answer:  # noqa: C901  # a line or two for each verb
         match verb:
             case Allocate():
                 return self._allocate(verb)

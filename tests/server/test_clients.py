@@ -18,10 +18,11 @@ import trio
 from asking import FakeNode, daemon_at
 
 from ringipam import AsyncClient, Client, Lease, errors
+from ringipam.api.cluster import Connect, Forget, Prime
+from ringipam.api.leases import Allocate, AllocateAll, Release
 from ringipam.errors import DaemonUnreachableError, InUseError, RequestError, RingIpamError
 from ringipam.interface import Interface
 from ringipam.server.surface import serve_api
-from ringipam.verbs import Allocate, AllocateAll, Connect, Forget, Prime, Release
 
 Verb = Callable[..., Awaitable[Any]]
 

@@ -11,11 +11,11 @@ import trio.testing
 from asking import FakeNode
 from speaking import Speaker
 
+from ringipam.api.views import ShowStatus
 from ringipam.server.connection import CONNECTIONS_MAX, IDLE_S, SEND_S, Endpoint, Server
 from ringipam.server.http import TEXT, Request, Response
 from ringipam.server.listener import tcp_listener, unix_listener
 from ringipam.server.surface import serve_api
-from ringipam.verbs import ShowStatus
 
 POST = b"POST /ip/%b HTTP/1.1\r\nHost: localhost\r\n\r\n"
 

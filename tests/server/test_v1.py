@@ -10,27 +10,10 @@ from speaking import Speaker
 
 from ringipam import errors
 from ringipam.address import parse_address, parse_cidr
-from ringipam.api.views import View
+from ringipam.api.cluster import AddRange, Connect, Forget, Leave, Prime, Rejoin, RemovePeers, Resolve
+from ringipam.api.leases import Allocate, AllocateAll, Leases, Reconcile, Release
+from ringipam.api.views import ShowConflicts, ShowPeers, ShowRing, ShowStatus, View
 from ringipam.errors import RingIpamError
-from ringipam.verbs import (
-    AddRange,
-    Allocate,
-    AllocateAll,
-    Connect,
-    Forget,
-    Leases,
-    Leave,
-    Prime,
-    Reconcile,
-    Rejoin,
-    Release,
-    RemovePeers,
-    Resolve,
-    ShowConflicts,
-    ShowPeers,
-    ShowRing,
-    ShowStatus,
-)
 
 FOUR = parse_address("10.32.0.4")
 LEASE_KEYS = {"lease", "id", "address", "prefix_len", "subnet", "class", "host", "since", "labels"}

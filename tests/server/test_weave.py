@@ -9,8 +9,9 @@ import trio
 from asking import FakeNode
 from speaking import Speaker
 
+from ringipam.api.cluster import Prime, RemovePeers
+from ringipam.api.leases import ClaimAddress, Leases
 from ringipam.errors import NoSpaceError, RequestTimeoutError
-from ringipam.verbs import ClaimAddress, Leases, Prime, RemovePeers
 
 
 async def test_an_allocation_is_200_and_plain_text_and_the_same_when_repeated(http: Speaker) -> None:

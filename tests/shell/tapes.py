@@ -36,7 +36,7 @@ from ringipam.core.peer import Peer
 from ringipam.core.rng import Rng
 from ringipam.core.settings import Settings
 from ringipam.errors import PeerError
-from ringipam.ring.space import Rows
+from ringipam.ring.quarantine import Rows
 
 
 @dataclass(frozen=True)

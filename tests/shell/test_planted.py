@@ -14,11 +14,11 @@ from watchers import NothingLeasedTwice, NothingPossessedTwice
 from world import Host, Violation, World, simulated
 
 from ringipam.address import ALL_ADDRESSES, parse_cidr
-from ringipam.claim import NOBODY, Claim
 from ringipam.core.durable import Change, PutLease, PutMeta, PutTokens
 from ringipam.core.events import Effect, Reply
 from ringipam.core.outbox import Outbox, Visible
 from ringipam.core.rng import Rng
+from ringipam.core.wire.claims import NOBODY, Claim
 from ringipam.errors import StoreError
 from ringipam.lease import Lease
 from ringipam.runtime import driver, link

@@ -7,7 +7,7 @@ from collections import Counter
 import pytest
 from scripts import Ask, Crash, Cut, draw, in_the_shell, in_the_simulator
 
-from ringipam.verbs import Release
+from ringipam.api.leases import Release
 
 SCRIPTS = 48
 SCRIPTS_A_TEST = 12

@@ -34,17 +34,16 @@ from tapes import (
 from trio.testing import MockClock, wait_all_tasks_blocked
 
 import sim.host
-from ringipam.api.request import as_json
+from ringipam.api.request import Answer, as_json
 from ringipam.core.durable import Change, Stored
 from ringipam.core.events import Asked, Cancelled, Close, Dial, Reply, Send
+from ringipam.core.wire.links import Message
 from ringipam.errors import PeerError, RingIpamError, StoreError
-from ringipam.messages import Message
 from ringipam.runtime import driver as driver_module
 from ringipam.runtime.clock import Clock
 from ringipam.runtime.driver import Driver
 from ringipam.runtime.past import PastLeases
 from ringipam.store.store import Store
-from ringipam.verbs import Answer
 from sim.cluster import Request, World
 from sim.run import Plan
 from sim.run import run as run_in_the_simulator

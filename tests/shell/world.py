@@ -23,21 +23,22 @@ import trio
 from memory_sockets import Network
 from trio.testing import MockClock
 
+from ringipam.api.request import Verb
 from ringipam.config import Config, format_endpoint
 from ringipam.core.durable import Change, Stored
 from ringipam.core.events import Effect, Event, LinkDown, Send
 from ringipam.core.peer import Peer
 from ringipam.core.rng import Rng
 from ringipam.core.settings import Settings
+from ringipam.core.wire.links import Envelope
+from ringipam.core.wire.space import Grant
 from ringipam.errors import PeerError, RingIpamError, StoreError
-from ringipam.messages import Envelope, Grant
 from ringipam.runtime import node as node_module
 from ringipam.runtime.driver import Outcome
 from ringipam.runtime.environment import Environment
 from ringipam.runtime.node import Node, open_node
 from ringipam.store.store import Store
 from ringipam.store.writer import Writer, result_of
-from ringipam.verbs import Verb
 
 T = TypeVar("T")
 Ts = TypeVarTuple("Ts")

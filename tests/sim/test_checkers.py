@@ -17,7 +17,7 @@ from ringipam.core.durable import Change, Conflict, DropConflict, PutConflict, P
 from ringipam.core.history import History
 from ringipam.core.pledges import Pledges
 from ringipam.core.possession import Possession
-from ringipam.messages import Dispute, Disputed
+from ringipam.core.wire.space import Dispute, Disputed
 from sim.checkers import Checker, all_checkers
 from sim.checkers.agreement import OneRingIsFormed
 from sim.checkers.answers import EveryRequestAnswered

@@ -12,30 +12,21 @@ import pytest
 from msgspec import structs
 
 from ringipam.address import Range, enclosing
-from ringipam.claim import Claim, Segment
+from ringipam.api.leases import Allocate, ClaimAddress, Release
 from ringipam.core import allocator, donor, effects, election, outbox, possession
 from ringipam.core.durable import Change, PutAcceptor, PutMember, PutTokens
 from ringipam.core.events import Persist, Send
 from ringipam.core.settings import Settings
-from ringipam.messages import (
-    Body,
-    Denial,
-    Denied,
-    DenyRemoval,
-    Envelope,
-    Grant,
-    Introduced,
-    LeaveConfirmed,
-    LeaveNotice,
-    Promise,
-    Ranges,
-    Rejected,
-    RoundOver,
-    SpaceRequest,
-)
+from ringipam.core.wire.claims import Claim, Segment
+from ringipam.core.wire.election import Promise, Rejected
+from ringipam.core.wire.fields import Body
+from ringipam.core.wire.gossip import Ranges
+from ringipam.core.wire.links import Envelope
+from ringipam.core.wire.members import Introduced
+from ringipam.core.wire.rounds import DenyRemoval, LeaveConfirmed, LeaveNotice, RoundOver
+from ringipam.core.wire.space import Denial, Denied, Grant, SpaceRequest
 from ringipam.ring import ring
 from ringipam.ring.ring import Ring
-from ringipam.verbs import Allocate, ClaimAddress, Release
 from sim.__main__ import main
 from sim.explore.node import Hosts, Node, Wait
 from sim.explore.search import Result, Search, explore

@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import pytest
 
+from ringipam.api.cluster import RemovePeers
+from ringipam.api.leases import Allocate, Leased
+from ringipam.api.views import ShowConflicts
 from ringipam.ring.intervals import Intervals
-from ringipam.verbs import Allocate, Leased, RemovePeers, ShowConflicts
 from sim.checkers import Checker
 from sim.checkers.leases import NoAddressLeasedTwice
 from sim.checkers.possession import NoAddressPossessedTwice

@@ -13,11 +13,13 @@ import pytest
 import sim.releases
 from ringipam import plan
 from ringipam.address import parse_cidr
-from ringipam.codec import encode
-from ringipam.messages import Envelope, Hello, Message, Offer
+from ringipam.api.cluster import Apply, Prime
+from ringipam.api.leases import Allocate
+from ringipam.core.wire.codec import encode
+from ringipam.core.wire.gossip import Offer
+from ringipam.core.wire.links import Envelope, Hello, Message
 from ringipam.plan import Group, Plan, Pool
 from ringipam.store import schema
-from ringipam.verbs import Allocate, Apply, Prime
 from sim.__main__ import main
 from sim.checkers import Violation
 from sim.cluster import World

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from ringipam.core.events import Event, LinkDown, LinkUp, Received
 from ringipam.core.rng import Rng
-from ringipam.messages import Message, Refused
+from ringipam.core.wire.links import Message, Refused
 from sim.host import HostClock
 from sim.loop import Loop
 from sim.network import Network

@@ -12,9 +12,9 @@ from typing import Any, TextIO
 import pytest
 
 import sim.run
+from ringipam.api.leases import Allocate, Leased
 from ringipam.core import donor
-from ringipam.messages import Grant
-from ringipam.verbs import Allocate, Leased
+from ringipam.core.wire.space import Grant
 from sim.__main__ import main
 from sim.checkers import Violation
 from sim.cluster import World

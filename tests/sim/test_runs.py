@@ -9,7 +9,7 @@ import pytest
 from effort import times
 
 from ringipam.address import address_text
-from ringipam.verbs import ClaimAddress, Leased
+from ringipam.api.leases import ClaimAddress, Leased
 from sim.__main__ import main
 from sim.run import REST_MS, Plan, Run
 

@@ -12,8 +12,8 @@ from pathlib import Path
 import pytest
 
 import sim.shrink
+from ringipam.api.leases import Allocate
 from ringipam.core import allocator
-from ringipam.verbs import Allocate
 from sim.__main__ import main
 from sim.faults import KINDS, Fault
 from sim.mutants import applied

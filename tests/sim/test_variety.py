@@ -6,9 +6,9 @@ from contextlib import suppress
 
 import pytest
 
+from ringipam.api.leases import Allocate, Leased
 from ringipam.core import listing
 from ringipam.core.rng import Rng
-from ringipam.verbs import Allocate, Leased
 from sim.cluster import World
 from sim.limits import SMALL, small_limits
 from sim.marks import SEVERAL_RANGES, VARIOUS

@@ -4,11 +4,14 @@ from __future__ import annotations
 
 import pytest
 
+from ringipam.api.cluster import Rejoin
+from ringipam.api.leases import Allocate, Leased
+from ringipam.api.views import ShowPeers
 from ringipam.core.durable import PutMeta
 from ringipam.core.rng import Rng
+from ringipam.core.wire.members import Introduced
+from ringipam.core.wire.space import Grant
 from ringipam.errors import NoSpaceError, RequestTimeoutError
-from ringipam.messages import Grant, Introduced
-from ringipam.verbs import Allocate, Leased, Rejoin, ShowPeers
 from sim.cluster import Request, World
 from sim.disk import Disk
 from sim.loop import Loop

@@ -16,8 +16,6 @@ from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
 from ringipam.address import ALL_ADDRESSES, IPV4, IPV4_END, Range, parse_address, parse_cidr, to_address
-from ringipam.beats import Ballot
-from ringipam.claim import NOBODY, Claim
 from ringipam.core import durable
 from ringipam.core.durable import (
     BeginAnew,
@@ -53,9 +51,14 @@ from ringipam.core.durable import (
     Stored,
     Suspensions,
 )
+from ringipam.core.wire.claims import NOBODY, Claim
+from ringipam.core.wire.election import Ballot, FirstRing
+from ringipam.core.wire.gossip import DocumentVersion, Seen
+from ringipam.core.wire.leases import Registration
+from ringipam.core.wire.links import Position
+from ringipam.core.wire.members import Standing
 from ringipam.lease import Lease
-from ringipam.messages import DocumentVersion, FirstRing, Position, Registration, Seen, Standing
-from ringipam.ring.space import Resting, Rows
+from ringipam.ring.quarantine import Resting, Rows
 from ringipam.store.store import Store
 
 

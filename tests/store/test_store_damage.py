@@ -13,8 +13,6 @@ from pathlib import Path
 import pytest
 
 from ringipam.address import Range, parse_cidr
-from ringipam.beats import Ballot
-from ringipam.claim import NOBODY, Claim
 from ringipam.core.durable import (
     Change,
     Conflict,
@@ -43,10 +41,14 @@ from ringipam.core.durable import (
     Stored,
     Suspensions,
 )
+from ringipam.core.wire.claims import NOBODY, Claim
+from ringipam.core.wire.election import Ballot, FirstRing
+from ringipam.core.wire.gossip import DocumentVersion
+from ringipam.core.wire.leases import Registration
+from ringipam.core.wire.links import Position
 from ringipam.errors import StoreError
 from ringipam.lease import Lease
-from ringipam.messages import DocumentVersion, FirstRing, Position, Registration
-from ringipam.ring.space import Resting, Rows
+from ringipam.ring.quarantine import Resting, Rows
 from ringipam.store import schema
 from ringipam.store.connection import prepare_to_write
 from ringipam.store.store import Store

@@ -14,7 +14,6 @@ import pytest
 from test_store_damage import CLAIM, DEFINITIONS, ME, START, directory, fill, forge, lease, loaded, spoil
 
 from ringipam.address import Range, address_text, parse_cidr
-from ringipam.claim import Claim
 from ringipam.core.commits import CommitHistory
 from ringipam.core.durable import (
     BeginAnew,
@@ -34,8 +33,9 @@ from ringipam.core.durable import (
     Stored,
     Suspensions,
 )
+from ringipam.core.wire.claims import Claim
 from ringipam.errors import StoreError
-from ringipam.ring.space import Resting, Rows
+from ringipam.ring.quarantine import Resting, Rows
 from ringipam.store import schema
 from ringipam.store.backup import back_up
 from ringipam.store.history import history

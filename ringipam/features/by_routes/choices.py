@@ -6,10 +6,10 @@ from collections.abc import Collection, Mapping, Sequence
 from typing import NamedTuple
 
 from ringipam.address import Cidr, Range, enclosing
+from ringipam.api.leases import Allocate, ClaimAddress
 from ringipam.features.by_routes.tickets import TICKETS, Ticket, encoded, read_ticket
 from ringipam.plan import Pool
 from ringipam.ring.intervals import difference
-from ringipam.verbs import Allocate, ClaimAddress
 
 Single = Allocate | ClaimAddress
 

@@ -20,8 +20,10 @@ import trio
 from msgspec.structs import replace
 
 from ringipam.address import address_text
+from ringipam.api.leases import Leased, Leases, Release
 from ringipam.errors import NotReadyError, RequestTimeoutError
 from ringipam.features.by_routes.choices import leftovers
+from ringipam.features.by_routes.requests import RecordLease
 from ringipam.features.by_routes.table import Table, route_to
 from ringipam.features.by_routes.tickets import Record, Ticket, encoded, may_keep, new_ticket, read_record, read_ticket
 from ringipam.features.routes.requests import RouteReport
@@ -30,7 +32,6 @@ from ringipam.kernel.netlink import Netlink
 from ringipam.kernel.routes import METRIC, RouteChanges, add_route, leads_elsewhere, put_route, routes
 from ringipam.lease import TICKET, Lease
 from ringipam.server.routes import Asker
-from ringipam.verbs import Leased, Leases, RecordLease, Release
 
 CHECK_S = 1.0
 COMPARE_S = 10.0

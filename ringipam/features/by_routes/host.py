@@ -14,6 +14,19 @@ import trio
 from msgspec.structs import replace
 
 from ringipam.address import Range, address_text
+from ringipam.api.cluster import Apply, Leave, Rejoin
+from ringipam.api.leases import (
+    AllLeased,
+    Allocate,
+    AllocateAll,
+    AllocateBlock,
+    ClaimAddress,
+    Leased,
+    LeaseList,
+    Reconcile,
+    Release,
+)
+from ringipam.api.request import Answer, Verb
 from ringipam.errors import (
     InUseError,
     NoSpaceError,
@@ -25,7 +38,7 @@ from ringipam.errors import (
 )
 from ringipam.features.by_routes.choices import Single, Source, source_of
 from ringipam.features.by_routes.holdings import Holdings, recorded_again
-from ringipam.features.by_routes.requests import LeaseChecked
+from ringipam.features.by_routes.requests import LeaseChecked, RecordLease
 from ringipam.features.by_routes.table import routed
 from ringipam.host import Host
 from ringipam.host.upkeep import PlanReader, answer_to, running
@@ -36,23 +49,6 @@ from ringipam.plan import Plan, Pool
 from ringipam.ring.intervals import difference
 from ringipam.server.questions import leases_of, ranges
 from ringipam.server.routes import Asker
-from ringipam.verbs import (
-    AllLeased,
-    Allocate,
-    AllocateAll,
-    AllocateBlock,
-    Answer,
-    Apply,
-    ClaimAddress,
-    Leased,
-    LeaseList,
-    Leave,
-    Question,
-    Reconcile,
-    RecordLease,
-    Rejoin,
-    Release,
-)
 
 BOOT_ID = Path("/proc/sys/kernel/random/boot_id")
 SEARCH_S = 3.0
@@ -83,7 +79,7 @@ class ByRoutesAsker:
         self._pools: dict[str, Pool] = {}
         self._virtual: dict[int, str] = {}
 
-    async def ask(self, verb: Question) -> Answer:
+    async def ask(self, verb: Verb) -> Answer:
         match verb:
             case Allocate() | ClaimAddress():
                 source = await self._source(verb)

@@ -5,6 +5,7 @@ from __future__ import annotations
 from msgspec.structs import replace
 
 from ringipam.address import enclosing, to_address
+from ringipam.api.leases import Allocate, Leased
 from ringipam.core.allocator import Allocator
 from ringipam.core.durable import Stored
 from ringipam.core.finder import Vacancy, in_use, is_address
@@ -12,9 +13,8 @@ from ringipam.core.part import Part, Verbs
 from ringipam.core.peer import Peer
 from ringipam.core.state import State
 from ringipam.errors import InUseError, NotFoundError, NotReadyError, OutOfRangeError, RequestError
-from ringipam.features.by_routes.requests import LeaseChecked
+from ringipam.features.by_routes.requests import LeaseChecked, RecordLease
 from ringipam.lease import lasting_class
-from ringipam.verbs import Allocate, Leased, RecordLease
 
 
 def parts(peer: Peer, stored: Stored) -> list[Part]:

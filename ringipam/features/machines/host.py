@@ -19,13 +19,13 @@ from ringipam.config import DHCP_OWN
 from ringipam.errors import RequestError, RingIpamError
 from ringipam.features.machines.dnsmasq import ANSWER_S, READ_S, Hosts, find_readers
 from ringipam.features.machines.relay import Relay
+from ringipam.features.machines.requests import ServeDhcp
 from ringipam.features.machines.sightings import watch_use
 from ringipam.host import Host
 from ringipam.host.upkeep import answer_to, logger, running
 from ringipam.kernel.addresses import present_addresses
 from ringipam.lease import network as network_of
 from ringipam.plan import DHCP_LEASE_S, Pool
-from ringipam.verbs import ServeDhcp
 
 RETRY_S = 1.0
 LOOK_S = 3.0

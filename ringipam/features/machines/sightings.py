@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import trio
 
+from ringipam.features.machines.requests import NoteUse
 from ringipam.host import Host
 from ringipam.host.upkeep import answer_to, going_on
 from ringipam.kernel.addresses import networks
-from ringipam.verbs import NoteUse
 
 BEGIN_S = 10.0
 """By then, the hosts have found each other, and can store what was seen."""

@@ -9,8 +9,9 @@ from typing import NamedTuple
 import trio
 
 from ringipam.address import Cidr, address_text
+from ringipam.api.leases import Allocate, AllocateBlock, Leases
 from ringipam.errors import RingIpamError
-from ringipam.features.spares.requests import AddressesReport, ShowSpares, SpareReport
+from ringipam.features.spares.requests import AddressesReport, KeepSpares, ShowSpares, SpareReport
 from ringipam.host import Host
 from ringipam.host.upkeep import answer_to, going_on, logger, running
 from ringipam.kernel import addresses as kernel
@@ -35,7 +36,6 @@ from ringipam.lease import (
     spare_pool,
     time_text,
 )
-from ringipam.verbs import Allocate, AllocateBlock, KeepSpares, Leases
 
 KEEP_S = 0.5
 """How soon a server on a spare address is noticed."""

@@ -7,12 +7,12 @@ from contextlib import suppress
 import trio
 
 from ringipam.errors import RingIpamError
+from ringipam.features.virtual.requests import NEIGHBOURS_MAX, Neighbour, ShareNeighbours
 from ringipam.host import Host
 from ringipam.host.announcements import ANNOUNCED_S
 from ringipam.host.upkeep import answer_to, now_s
 from ringipam.kernel.addresses import networks
 from ringipam.kernel.neighbours import neighbours
-from ringipam.verbs import NEIGHBOURS_MAX, Neighbour, ShareNeighbours
 
 COLLECT_S = 15.0
 """How often the neighbours of this host are read."""

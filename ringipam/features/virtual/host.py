@@ -13,10 +13,12 @@ from functools import cache, partial
 import trio
 
 from ringipam.address import address_text
+from ringipam.api.leases import ClaimAddress
 from ringipam.config import Config
 from ringipam.errors import RingIpamError
 from ringipam.features.virtual.checks import Commands, Health, HookRunner
 from ringipam.features.virtual.collector import collect_neighbours
+from ringipam.features.virtual.requests import KeepGroups
 from ringipam.health import Event
 from ringipam.host import Host
 from ringipam.host.upkeep import answer_to, going_on, logger, now_s, running
@@ -32,7 +34,6 @@ from ringipam.kernel.addresses import (
 )
 from ringipam.kernel.links import is_running
 from ringipam.plan import Group
-from ringipam.verbs import ClaimAddress, KeepGroups
 
 KEEP_S = 0.1
 """How often the core is asked while there are groups."""

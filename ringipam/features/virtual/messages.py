@@ -14,7 +14,7 @@ from ringipam.core.wire.fields import Added, Body, Count, PeerId, Wide, message,
 from ringipam.core.wire.kinds import Kind, PeerTable, Reader, wide
 from ringipam.core.wire.members import Groups
 from ringipam.errors import PeerError
-from ringipam.verbs import NEIGHBOURS_MAX, Neighbour
+from ringipam.features.virtual.requests import NEIGHBOURS_MAX, Neighbour
 
 SUPPORT_MS = 5_000
 """How long a voter supports a host after its latest beat, unless that asks for less. Other waits of voters are as

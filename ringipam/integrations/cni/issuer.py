@@ -9,12 +9,13 @@ from typing import Any
 import trio
 
 from ringipam.address import Cidr
+from ringipam.api.host import CheckGateway
+from ringipam.api.leases import AllLeased, Allocate, AllocateAll, ClaimAddress, Leased, Source
 from ringipam.errors import InUseError, RequestError
 from ringipam.integrations.cni.attachments import SAME, SET, Attachments
 from ringipam.integrations.cni.ranges import AddressRange, Ipam, RangeSet, range_with
 from ringipam.integrations.cni.results import Issued
 from ringipam.lease import NAMED, VIA, Lease, gateway_id, network
-from ringipam.verbs import AllLeased, Allocate, AllocateAll, CheckGateway, ClaimAddress, Leased, Source
 
 ADD_MS = 10_000
 """Timeout for space from other hosts. Runtimes give a plugin a minute or more."""

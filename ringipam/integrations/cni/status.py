@@ -7,13 +7,13 @@ from typing import Any
 import trio
 
 from ringipam.address import Cidr, parse_cidr
+from ringipam.api.views import ShowStatus
 from ringipam.errors import OutOfRangeError, RingIpamError
 from ringipam.integrations.cni.call import NetworkConfig
 from ringipam.integrations.cni.errors import LIMITED_CONNECTIVITY, UNAVAILABLE, CniError
 from ringipam.integrations.cni.ranges import Ipam, RangeSet, read_sets
 from ringipam.server.questions import subnets_in
 from ringipam.server.routes import Asker
-from ringipam.verbs import ShowStatus
 
 STATUS_S = 2.0
 NO_DEFAULT = ("electing", "no_space")

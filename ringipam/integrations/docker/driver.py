@@ -13,16 +13,15 @@ import trio
 from msgspec.structs import replace
 
 from ringipam.address import Cidr, address_text, parse_address
-from ringipam.core.finder import ANONYMOUS
+from ringipam.api.leases import Allocate, AllocateBlock, ClaimAddress, Leased, LeaseList, Leases
 from ringipam.errors import InUseError, NoSpaceError, RequestError
 from ringipam.integrations.docker import pools
 from ringipam.integrations.docker.pools import DockerPool, PoolRequest, parse_pool_id
 from ringipam.integrations.leases import RuntimeLeases
-from ringipam.lease import NAMED, ROLE, VIA, Lease, is_own_gateway
+from ringipam.lease import ANONYMOUS, NAMED, ROLE, VIA, Lease, is_own_gateway
 from ringipam.plan import pool_named
 from ringipam.server.questions import planned_pools, ranges, release
 from ringipam.server.routes import Asker
-from ringipam.verbs import Allocate, AllocateBlock, ClaimAddress, Leased, LeaseList, Leases
 
 TIMEOUT_MS = 30_000
 """Docker itself has no timeout."""

@@ -18,6 +18,7 @@ from typing import Any
 import trio
 
 from ringipam.address import Cidr, address_text
+from ringipam.api.views import ShowStatus
 from ringipam.errors import InUseError, RingIpamError
 from ringipam.integrations.apiclient import ApiError
 from ringipam.integrations.docker.driver import BLOCK, GATEWAY, GATEWAYS, POOL, Driver, Gateway
@@ -26,7 +27,6 @@ from ringipam.integrations.engine import Engine, Snapshot
 from ringipam.integrations.leases import AbandonedLeases
 from ringipam.lease import Lease
 from ringipam.store.files import replace_file
-from ringipam.verbs import ShowStatus
 
 DRIVER = "ringipam"
 """The name of this driver in Docker's networks, unless the plugin's socket has another name."""

@@ -23,6 +23,8 @@ from typing import NoReturn
 
 import trio
 
+from ringipam.api.leases import Allocate, AllocateAll, ClaimAddress
+from ringipam.api.request import Answer, Verb
 from ringipam.errors import RingIpamError
 from ringipam.integrations.apiclient import ApiError, RefusedError
 from ringipam.integrations.engine import STOPPED, Engine, State, read_event
@@ -30,7 +32,6 @@ from ringipam.integrations.leases import RuntimeLeases
 from ringipam.integrations.watch.sightings import FILE, SeenContainers
 from ringipam.lease import SHORT_ID_LENGTH, Lease
 from ringipam.server.routes import Asker
-from ringipam.verbs import Allocate, AllocateAll, Answer, ClaimAddress, Question
 
 GRACE_S = 30.0
 """How long a container may be stopped before its addresses are released. A restart takes less."""
@@ -72,7 +73,7 @@ class Watcher:
         self._asker = asker
         self._watches = watches
 
-    async def ask(self, verb: Question) -> Answer:
+    async def ask(self, verb: Verb) -> Answer:
         holders = _holders(verb)
         for holder in holders:
             for watch in self._watches:
@@ -94,7 +95,7 @@ class Watcher:
             watch.asked(holder)
 
 
-def _holders(verb: Question) -> set[str]:
+def _holders(verb: Verb) -> set[str]:
     """Return the ids for which a verb requests addresses."""
     requests = verb.requests if isinstance(verb, AllocateAll) else [verb]
     return {request.id for request in requests if isinstance(request, (Allocate, ClaimAddress))}
