@@ -13,7 +13,7 @@ help:            ## list the targets
 	@grep -E '^[a-z-]+: .*##' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | sort
 
 # What a node needs. The install is editable, but it also compiles the CNI program, hence the C files.
-$(VENV)/.installed: pyproject.toml hatch_build.py $(wildcard ringipam/integrations/cni/program/*.c)
+$(VENV)/.installed: pyproject.toml hatch_build.py $(wildcard ringipam/runtimes/cni/program/*.c)
 	@echo "creating a virtual environment in $(VENV)"
 	@python3 -m venv $(VENV)
 	@echo "installing ringipam and its dependencies (once, less than a minute)"

@@ -16,8 +16,8 @@ from typing import Any
 
 from hatchling.builders.hooks.plugin.interface import BuildHookInterface
 
-SOURCE = "ringipam/integrations/cni/program/ringipam.c"
-PROGRAM = "ringipam/integrations/cni/program/ringipam"
+SOURCE = "ringipam/runtimes/cni/program/ringipam.c"
+PROGRAM = "ringipam/runtimes/cni/program/ringipam"
 COMPILE_S_MAX = 120
 COMPILERS = ("musl-gcc -static", "cc -static", "cc")
 """The first that works is used. Linked with musl, the program starts in less than half the time that glibc takes."""

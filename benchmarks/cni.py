@@ -22,7 +22,7 @@ from typing import Any
 from benchmarks.daemons import daemon, fill, listening
 from benchmarks.figures import percentiles
 from benchmarks.rivals import hostlocal
-from ringipam.integrations.cni.program.installation import carry_out, plan
+from ringipam.runtimes.cni.program.installation import carry_out, plan
 
 SIZES = (0, 1_000, 10_000)
 CALLERS = (1, 8)

@@ -28,10 +28,10 @@ sys.path.insert(0, str(Path(__file__).parent.parent / "tests" / "hosts"))
 from lab import Host, Lab, until
 from routingdaemons import Daemons
 
-from ringipam.address import Cidr, parse_address
 from ringipam.kernel.namespaces import inside
 from ringipam.kernel.netlink import Netlink
 from ringipam.kernel.routes import Route, put_route
+from ringipam.model.address import Cidr, parse_address
 
 HOSTS, EACH = 3, 50
 ROUTES = 10_000

@@ -35,7 +35,7 @@ sys.path.insert(0, str(Path(__file__).parent.parent / "tests" / "hosts"))
 from clients import Clients
 from lab import Host, Lab, entering, run, until
 
-from ringipam.plan import TAKEOVER_S
+from ringipam.model.plan import TAKEOVER_S
 
 REPETITIONS = 20
 LABS = 4

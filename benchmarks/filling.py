@@ -18,12 +18,12 @@ import trio
 
 from benchmarks.load import filled_id
 from ringipam import Config, open_node
-from ringipam.address import parse_cidr
 from ringipam.core.durable import Change, PutLease, PutMember, PutTokens
 from ringipam.core.wire.claims import Claim
 from ringipam.core.wire.members import Standing
-from ringipam.lease import Lease
-from ringipam.store.store import Store
+from ringipam.model.address import parse_cidr
+from ringipam.model.lease import Lease
+from ringipam.node.store.store import Store
 
 RANGES = {4: "10.32.0.0/12", 6: "fd00:32::/64"}
 SINCE = datetime(2026, 1, 1, tzinfo=UTC)

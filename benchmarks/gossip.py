@@ -19,10 +19,8 @@ from itertools import pairwise
 from statistics import median
 from time import perf_counter
 
-from ringipam.address import ALL_ADDRESSES, Cidr, parse_cidr
 from ringipam.api.leases import Allocate, Leased
 from ringipam.api.request import Verb
-from ringipam.config import parse_init
 from ringipam.core.durable import Membered, Stored
 from ringipam.core.events import Asked, DeadlinePassed, Effect, Event, LinkDown, LinkUp, Received, Reply, Send
 from ringipam.core.identity import ring_id_of
@@ -37,6 +35,8 @@ from ringipam.core.wire.limits import PROTOCOL_MAX, PROTOCOL_MIN
 from ringipam.core.wire.links import Envelope, Hello
 from ringipam.core.wire.members import Health, Member, Standing
 from ringipam.core.wire.space import Grant, SpaceRequest
+from ringipam.model.address import ALL_ADDRESSES, Cidr, parse_cidr
+from ringipam.model.config import parse_init
 from ringipam.ring.ring import Ring
 
 IPRANGE = parse_cidr("10.32.0.0/12")

@@ -17,7 +17,7 @@ from benchmarks.load import Load
 from benchmarks.verbs import phase
 from benchmarks.worker import say
 from ringipam import Config, open_node
-from ringipam.address import parse_cidr
+from ringipam.model.address import parse_cidr
 
 
 async def main(directory: str, iprange: str, filled: str) -> None:

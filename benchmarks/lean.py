@@ -21,7 +21,7 @@ from typing import Any
 
 from benchmarks.load import Load, Step
 from benchmarks.worker import serve
-from ringipam.address import parse_cidr
+from ringipam.model.address import parse_cidr
 
 RECEIVE_SIZE = 64 * 1024
 HEAD_END = b"\r\n\r\n"

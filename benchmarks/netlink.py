@@ -20,10 +20,10 @@ from timeit import timeit
 from pyroute2 import IPRoute
 
 from benchmarks.results import machine
-from ringipam.address import Cidr, parse_address
 from ringipam.kernel.namespaces import add_namespace, inside, remove_namespace
 from ringipam.kernel.netlink import Netlink
 from ringipam.kernel.routes import METRIC, PROTOCOL, Route, put_route, routes
+from ringipam.model.address import Cidr, parse_address
 
 CONTENDERS = ("pyroute2", "own")
 FIRST = Cidr(parse_address("10.70.0.0"), 32)
@@ -39,7 +39,7 @@ def in_turns(rounds: int, times: int, *actions: Callable[[], object]) -> dict[st
 
 def import_ms(module: str) -> float:
     """Return how long a new process takes to import a module, after the package `ringipam`."""
-    program = f"import ringipam.address, timeit; print(timeit.timeit('import {module}', number=1) * 1000)"
+    program = f"import ringipam.model.address, timeit; print(timeit.timeit('import {module}', number=1) * 1000)"
     return float(subprocess.check_output([sys.executable, "-c", program]))
 
 

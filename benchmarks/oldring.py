@@ -10,11 +10,11 @@ import trio
 
 from benchmarks.filling import BATCH
 from ringipam import Config, open_node
-from ringipam.address import parse_cidr
 from ringipam.core.durable import PutMember, PutMeta, PutTokens
 from ringipam.core.wire.claims import Claim
 from ringipam.core.wire.members import Standing
-from ringipam.store.store import Store
+from ringipam.model.address import parse_cidr
+from ringipam.node.store.store import Store
 
 
 @dataclass(frozen=True, slots=True)

@@ -33,20 +33,20 @@ PARTS = {
     "ringipam/ring/": "core",
     "ringipam/gossip/": "core",
     "sortedcontainers/": "core",
-    "ringipam/lease.py": "core",
-    "ringipam/address.py": "core",
-    "ringipam/store/": "store: SQLite, sync",
-    "ringipam/runtime/": "runtime: driver, disk",
+    "ringipam/model/lease.py": "core",
+    "ringipam/model/address.py": "core",
+    "ringipam/node/store/": "store: SQLite, sync",
+    "ringipam/node/": "runtime: driver, disk",
     "ringipam/server/": "server: HTTP, JSON",
     "json/": "server: HTTP, JSON",
-    "ringipam/integrations/": "integrations",
+    "ringipam/runtimes/": "integrations",
     "ringipam/features/": "features",
     "ringipam/host/": "features",
     "trio/": "trio",
     "outcome/": "trio",
 }
 """Parts by a piece of the file name in a stack frame. The first match counts."""
-WAITING = ("get_events (", "Writer._work (", "_work (ringipam/store", "WorkerThread._work (")
+WAITING = ("get_events (", "Writer._work (", "_work (ringipam/node/store", "WorkerThread._work (")
 """Frames of idle threads."""
 
 

@@ -27,10 +27,10 @@ sys.path.insert(0, str(Path(__file__).parent.parent / "tests" / "hosts"))
 
 from lab import Lab, entering, run, until
 
-from ringipam.address import address_text, parse_subnet
 from ringipam.kernel.addresses import add_address
 from ringipam.kernel.namespaces import inside
 from ringipam.kernel.netlink import Netlink
+from ringipam.model.address import address_text, parse_subnet
 
 NETWORKS = {"IPv4": ("10.50.0.0/20", "10.50.15.1", "10.50.15.2"), "IPv6": ("fd50::/116", "fd50::f01", "fd50::f02")}
 """The network, and the addresses of the host and the client."""

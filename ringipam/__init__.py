@@ -9,6 +9,7 @@ from importlib import import_module
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
+    from ringipam.api.legacy import Config, DualStack, open_dual_stack
     from ringipam.client.blocking import Client
     from ringipam.client.concurrent import AsyncClient
     from ringipam.errors import (
@@ -25,10 +26,9 @@ if TYPE_CHECKING:
         RingIpamError,
         StoreError,
     )
-    from ringipam.lease import Lease
-    from ringipam.legacy import Config, DualStack, open_dual_stack
     from ringipam.library import open_node
-    from ringipam.runtime.node import Node
+    from ringipam.model.lease import Lease
+    from ringipam.node.node import Node
 
 __all__ = [
     "AsyncClient",

@@ -13,25 +13,25 @@ from itertools import starmap
 import trio
 
 from ringipam import features
-from ringipam.config import Config
 from ringipam.core.durable import Stored
 from ringipam.errors import RequestError, RingIpamError
 from ringipam.host import Host, open_network
+from ringipam.host.journal import WINDOW_S, Journal, open_journal
+from ringipam.host.sdnotify import is_wanted, notify, watchdog_s
 from ringipam.host.upkeep import logger, running
-from ringipam.integrations.cni.service import open_cni
-from ringipam.integrations.docker.service import open_docker
-from ringipam.integrations.watch.watcher import open_watcher
-from ringipam.journal import WINDOW_S, Journal, open_journal
 from ringipam.kernel.routes import may_change_routes
 from ringipam.library import open_node
-from ringipam.runtime.environment import Environment
-from ringipam.runtime.node import Node
-from ringipam.runtime.rotation import CHECK_INTERVAL_S, ReloadedFiles
-from ringipam.sdnotify import is_wanted, notify, watchdog_s
+from ringipam.model.config import Config
+from ringipam.node.environment import Environment
+from ringipam.node.node import Node
+from ringipam.node.rotation import CHECK_INTERVAL_S, ReloadedFiles
+from ringipam.node.store.store import Store
+from ringipam.runtimes.cni.service import open_cni
+from ringipam.runtimes.docker.service import open_docker
+from ringipam.runtimes.watch.watcher import open_watcher
 from ringipam.server import access
 from ringipam.server.surface import serve_api
 from ringipam.server.v1 import daemon_view
-from ringipam.store.store import Store
 from ringipam.version import release
 
 CHANGEABLE = ("subnet", "advertise", "exclude", "tags", "peers", "on_restart", "copies", "quarantine_s", "commands")

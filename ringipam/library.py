@@ -5,10 +5,10 @@ from __future__ import annotations
 from contextlib import AbstractAsyncContextManager
 
 from ringipam import features
-from ringipam.config import Config
-from ringipam.runtime import node
-from ringipam.runtime.environment import Environment
-from ringipam.runtime.ratelimit import Log
+from ringipam.model.config import Config
+from ringipam.node import node
+from ringipam.node.environment import Environment
+from ringipam.node.ratelimit import Log
 
 
 def open_node(

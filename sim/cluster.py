@@ -7,14 +7,14 @@ from dataclasses import dataclass, replace
 from hashlib import blake2b
 from typing import TYPE_CHECKING, Protocol
 
-from ringipam.address import ALL_ADDRESSES, Cidr, Range, parse_address, parse_cidr
 from ringipam.api.request import Answer, Verb, as_json
-from ringipam.config import Init, parse_init
 from ringipam.core.durable import Change, Stored
 from ringipam.core.events import Asked, Cancelled, Effect, Event, Persist, Reply
 from ringipam.core.rng import Rng
 from ringipam.core.settings import Settings
-from ringipam.lease import Lease
+from ringipam.model.address import ALL_ADDRESSES, Cidr, Range, parse_address, parse_cidr
+from ringipam.model.config import Init, parse_init
+from ringipam.model.lease import Lease
 from ringipam.ring.intervals import Intervals
 from sim.checkers import Checker, all_checkers
 from sim.checkers.base import frees, parts, releases

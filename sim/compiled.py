@@ -13,7 +13,7 @@ from pathlib import Path
 from ringipam.errors import RequestError
 
 ROOT = Path(__file__).parents[1]
-SINGLE = ("ringipam/address.py", "ringipam/lease.py", "ringipam/core/wire/kinds.py")
+SINGLE = ("ringipam/model/address.py", "ringipam/model/lease.py", "ringipam/core/wire/kinds.py")
 """Modules with messages are left out: their encoding follows from annotations, which mypyc erases."""
 PACKAGES = (
     "ringipam/ring",

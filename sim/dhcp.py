@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from typing import Any
 
-from ringipam.address import Cidr, address_text, parse_cidr
 from ringipam.api.cluster import Apply, Prime, RemovePeers
 from ringipam.api.leases import Leased
 from ringipam.core.rng import Rng
 from ringipam.errors import RingIpamError
 from ringipam.features.machines.requests import AddressMachine, DhcpChanges, PutMachine, RemoveMachine, ServeDhcp
-from ringipam.lease import MAC_LABEL
-from ringipam.plan import Plan, Pool
+from ringipam.model.address import Cidr, address_text, parse_cidr
+from ringipam.model.lease import MAC_LABEL
+from ringipam.model.plan import Plan, Pool
 from sim.checkers import Checker, Violation
 from sim.cluster import Request, World
 

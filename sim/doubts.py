@@ -10,8 +10,8 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
-from ringipam.address import Range
 from ringipam.core.durable import Change, PutLease, PutRound
+from ringipam.model.address import Range
 from ringipam.ring.intervals import Intervals, to_ranges
 
 if TYPE_CHECKING:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from ringipam.address import Cidr, parse_cidr
 from ringipam.core.identity import ring_id_of
 from ringipam.core.rng import Rng
 from ringipam.core.wire.claims import Claim
@@ -13,6 +12,7 @@ from ringipam.core.wire.links import Envelope
 from ringipam.gossip.antientropy import find_differences, first_message, newer_segments, part_fingerprints, segments_in
 from ringipam.gossip.ringparts import RingParts
 from ringipam.gossip.roster import Roster
+from ringipam.model.address import Cidr, parse_cidr
 from ringipam.ring.ring import Ring
 from sim.standing import CLUSTER
 

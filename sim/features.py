@@ -10,12 +10,12 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Any
 
-from ringipam.address import Range
 from ringipam.api.cluster import Leave
 from ringipam.api.leases import ClaimAddress, Leased
 from ringipam.core.rng import Rng
 from ringipam.features.virtual.requests import GroupsToKeep, KeepGroups
-from ringipam.lease import group_id, spare_id
+from ringipam.model.address import Range
+from ringipam.model.lease import group_id, spare_id
 from sim.checkers.use import OFFER, EachAddressHasOneUser, Use
 from sim.dhcp import Servers
 from sim.operators import Operators

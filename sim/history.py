@@ -6,10 +6,10 @@ import ipaddress
 import re
 from collections.abc import Iterator, Sequence
 
-from ringipam.address import Cidr, Range, number_of
 from ringipam.core.durable import PutMeta
 from ringipam.core.wire.links import Envelope
 from ringipam.core.wire.space import Grant
+from ringipam.model.address import Cidr, Range, number_of
 from sim.host import persisted
 from sim.record import Double, Recorder
 from sim.words import Words, name_of

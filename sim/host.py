@@ -8,7 +8,6 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from ringipam import features
-from ringipam.config import Init
 from ringipam.core.durable import Change, Stored
 from ringipam.core.events import (
     Close,
@@ -33,6 +32,7 @@ from ringipam.core.settings import Settings
 from ringipam.core.wire.leases import PastLease
 from ringipam.core.wire.members import Standing
 from ringipam.errors import PeerError
+from ringipam.model.config import Init
 from sim.disk import Disk
 
 if TYPE_CHECKING:

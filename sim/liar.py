@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import replace
 
-from ringipam.address import Range
 from ringipam.core.events import Event, LinkDown, LinkUp, Received
 from ringipam.core.identity import ring_id_of
 from ringipam.core.wire.claims import Claim, Segment
@@ -16,6 +15,7 @@ from ringipam.core.wire.links import Envelope, Hello
 from ringipam.core.wire.members import Health, Member, Standing
 from ringipam.core.wire.rounds import AskRemoval, LeaveConfirmed, LeaveNotice, PromiseRemoval, RoundOver
 from ringipam.core.wire.space import Denial, Denied, Dispute, Grant, Rest, SpaceRequest
+from ringipam.model.address import Range
 from sim.cluster import World
 from sim.host import Host
 

@@ -9,7 +9,6 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 
-from ringipam.address import ALL_ADDRESSES, Range
 from ringipam.api.cluster import AddRange
 from ringipam.api.leases import (
     AllLeased,
@@ -49,7 +48,8 @@ from ringipam.core.wire.rounds import AskRemoval
 from ringipam.core.wire.space import Denial, Denied, Dispute, Grant, SpaceRequest
 from ringipam.errors import InUseError, NoSpaceError, NotFoundError, NotReadyError, RequestError, RequestTimeoutError
 from ringipam.gossip import antientropy
-from ringipam.lease import BLOCK
+from ringipam.model.address import ALL_ADDRESSES, Range
+from ringipam.model.lease import BLOCK
 from ringipam.ring.quarantine import Rows
 from sim.checkers.base import Checker, frees
 from sim.checkers.idempotence import NETWORK

@@ -9,12 +9,12 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from ringipam.address import ALL_ADDRESSES, parse_cidr
 from ringipam.core.durable import Membered, Stored
 from ringipam.core.rng import Rng
 from ringipam.core.wire.claims import NOBODY, Claim
 from ringipam.core.wire.gossip import CompareMembers
 from ringipam.core.wire.members import Standing
+from ringipam.model.address import ALL_ADDRESSES, parse_cidr
 from sim.cluster import World
 from sim.standing import CLUSTER
 

@@ -11,14 +11,14 @@ from collections.abc import Callable
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
-from ringipam.address import parse_address
 from ringipam.api.cluster import AddRange, Connect, Leave, Rejoin, RemovePeers, Resolve
 from ringipam.api.leases import ClaimAddress, LeaseList, Leases, Release
 from ringipam.api.request import Verb
 from ringipam.api.views import ShowConflicts, ShowPeers, ShowStatus
 from ringipam.core.settings import name_of
 from ringipam.errors import NotReadyError, RequestTimeoutError, RingIpamError
-from ringipam.lease import SPARE, VIA
+from ringipam.model.address import parse_address
+from ringipam.model.lease import SPARE, VIA
 from sim.faults.fault import crash_for
 from sim.orders import DECIDED_MS, TIMEOUT_MS, Orders
 from sim.workload import UNLUCKY
@@ -26,7 +26,7 @@ from sim.workload import UNLUCKY
 if TYPE_CHECKING:
     from ringipam.api.request import Answer
     from ringipam.core.rng import Rng
-    from ringipam.lease import Lease
+    from ringipam.model.lease import Lease
     from sim.cluster import Request, World
     from sim.host import Host
 

@@ -8,11 +8,11 @@ from __future__ import annotations
 from types import UnionType
 from typing import TYPE_CHECKING
 
-from ringipam.address import Cidr
 from ringipam.api.cluster import AddRange, Leave, Rejoin, RemovePeers, Resolve
 from ringipam.core.settings import name_of
 from ringipam.core.wire.members import Standing
 from ringipam.errors import RingIpamError
+from ringipam.model.address import Cidr
 
 if TYPE_CHECKING:
     from ringipam.core.rng import Rng

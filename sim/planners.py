@@ -5,9 +5,9 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
-from ringipam.address import Cidr, address_text
 from ringipam.api.cluster import Apply
-from ringipam.plan import Plan, Pool
+from ringipam.model.address import Cidr, address_text
+from ringipam.model.plan import Plan, Pool
 
 if TYPE_CHECKING:
     from ringipam.core.rng import Rng

@@ -10,12 +10,12 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Literal
 
-from ringipam.address import ALL_ADDRESSES
 from ringipam.core.durable import Change, DropLease, PutConflict, PutLease, PutMeta, PutTokens
 from ringipam.core.events import Effect, Event, LinkUp, Received
 from ringipam.core.wire.claims import Claim
 from ringipam.core.wire.links import Message
-from ringipam.lease import Lease
+from ringipam.model.address import ALL_ADDRESSES
+from ringipam.model.lease import Lease
 from ringipam.ring.intervals import Intervals
 from ringipam.ring.ring import Ring
 from sim.checkers.base import Checker

@@ -23,14 +23,14 @@ from pathlib import Path
 from types import ModuleType
 from typing import Any
 
-from ringipam.address import ALL_ADDRESSES, Cidr, Range
 from ringipam.core.durable import Stored
 from ringipam.core.events import Asked, Effect, Event, Received, Reply, Send
 from ringipam.core.rng import Rng
 from ringipam.core.settings import Settings
 from ringipam.core.wire.codec import decode, encode
 from ringipam.errors import PeerError, RequestError
-from ringipam.lease import Lease
+from ringipam.model.address import ALL_ADDRESSES, Cidr, Range
+from ringipam.model.lease import Lease
 from ringipam.ring.ring import Ring
 
 DOWNGRADES = True
@@ -98,7 +98,7 @@ class ReleasedPeer:
             return [Reply(event.request, RequestError(str(error)))]
 
     def _event(self, event: Event) -> Any:
-        """The event in the classes of the release. A message arrives as bytes, as in `ringipam.runtime.link`."""
+        """The event in the classes of the release. A message arrives as bytes, as in `ringipam.node.link`."""
         if not isinstance(event, Received):
             return self._core.theirs(event)
         codec, events = self._core.codec, self._core.events

@@ -6,9 +6,9 @@ import traceback
 from dataclasses import replace
 from typing import TextIO
 
-from ringipam.address import Cidr, Range, address_text, parse_cidr
 from ringipam.api.cluster import Prime
 from ringipam.core.rng import Rng
+from ringipam.model.address import Cidr, Range, address_text, parse_cidr
 from sim.checkers import Violation
 from sim.checkers.base import Checker
 from sim.checkers.healing import ConvergesInTime

@@ -7,10 +7,10 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any, TypeVar
 
-from ringipam.address import Cidr, Range, family_of, parse_address, parse_cidr, to_address
 from ringipam.api.leases import Allocate, AllocateAll, AllocateBlock, ClaimAddress, Leases, Reconcile, Release, Source
 from ringipam.api.request import Verb
 from ringipam.errors import RequestError
+from ringipam.model.address import Cidr, Range, family_of, parse_address, parse_cidr, to_address
 from sim.faults import KINDS, Fault
 from sim.run import Plan, Result, Run
 from sim.workload import Ask

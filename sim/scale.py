@@ -6,7 +6,7 @@ from bisect import bisect_left, bisect_right
 from collections.abc import Iterable, Sequence
 from itertools import accumulate, pairwise
 
-from ringipam.address import Range
+from ringipam.model.address import Range
 
 HEIGHT = 10_000
 """Relative to the whole address range."""

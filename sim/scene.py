@@ -8,11 +8,11 @@ from collections import deque
 from collections.abc import Sequence
 from typing import Any, TypeVar
 
-from ringipam.address import Range
 from ringipam.core.events import DeadlinePassed
 from ringipam.core.wire.gossip import Rumour
 from ringipam.core.wire.links import Envelope, Message
 from ringipam.errors import RingIpamError
+from ringipam.model.address import Range
 from sim.checkers.base import answers
 from sim.cluster import Request
 from sim.faults import KINDS, Fault

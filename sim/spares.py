@@ -4,15 +4,15 @@ from __future__ import annotations
 
 from typing import Any
 
-from ringipam.address import address_text, parse_cidr
 from ringipam.api.cluster import Apply, Leave, Prime, RemovePeers
 from ringipam.api.leases import Allocate
 from ringipam.core.durable import Change, DropLease, PutLease
 from ringipam.core.rng import Rng
 from ringipam.errors import RingIpamError
 from ringipam.features.spares.requests import KeepSpares, SparesToKeep
-from ringipam.lease import ACTIVE, RESERVED, STANDBY, STATE, UNALLOCATED, UNMANAGED, spare_pool
-from ringipam.plan import Plan, Pool
+from ringipam.model.address import address_text, parse_cidr
+from ringipam.model.lease import ACTIVE, RESERVED, STANDBY, STATE, UNALLOCATED, UNMANAGED, spare_pool
+from ringipam.model.plan import Plan, Pool
 from sim.checkers import Checker, Violation
 from sim.cluster import Request, World
 from sim.host import Host

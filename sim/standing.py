@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 
-from ringipam.address import ALL_ADDRESSES
 from ringipam.core.durable import Membered, Stored
 from ringipam.core.settings import Settings
 from ringipam.core.wire.claims import NOBODY
 from ringipam.core.wire.members import Standing
+from ringipam.model.address import ALL_ADDRESSES
 from ringipam.ring.shares import split
 from sim.checkers import Checker, all_checkers
 from sim.cluster import World

@@ -8,9 +8,9 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
-from ringipam.address import Range, address_text, parse_cidr
 from ringipam.api.host import LookAround, ToSearch
 from ringipam.api.leases import AllocateBlock, ClaimAddress
+from ringipam.model.address import Range, address_text, parse_cidr
 from sim.checkers.base import Checker, answers
 
 if TYPE_CHECKING:

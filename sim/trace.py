@@ -10,7 +10,7 @@ from ringipam.api.leases import Leased, LeaseList
 from ringipam.core.durable import Change, DropLease, PutLease, PutTokens
 from ringipam.core.events import Asked, Effect, Event, Persist, Received, Reply, Send
 from ringipam.core.wire.links import Envelope, Message
-from ringipam.lease import Lease
+from ringipam.model.lease import Lease
 
 LINES_MAX = 512
 

@@ -9,7 +9,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from ringipam.api.leases import ClaimAddress, Leased, Release
-from ringipam.lease import VIA
+from ringipam.model.lease import VIA
 from sim.workload import UNLUCKY
 
 if TYPE_CHECKING:

@@ -14,14 +14,14 @@ from concurrent.futures import ProcessPoolExecutor
 from dataclasses import dataclass
 from typing import Any
 
-from ringipam.address import address_text
 from ringipam.api.cluster import Apply, Leave, Prime, RemovePeers
 from ringipam.core.rng import Rng
 from ringipam.core.voters import LOST_MS
 from ringipam.errors import RingIpamError
 from ringipam.features.virtual.messages import SUPPORT_MS
 from ringipam.features.virtual.requests import GroupsToKeep, KeepGroups
-from ringipam.plan import Group, Plan
+from ringipam.model.address import address_text
+from ringipam.model.plan import Group, Plan
 from sim.checkers import Checker, Violation
 from sim.cluster import Request, World
 from sim.plan import seeds

@@ -6,7 +6,6 @@ from collections.abc import Mapping
 from dataclasses import fields, is_dataclass
 from enum import Enum
 
-from ringipam.address import address_text
 from ringipam.api.leases import (
     AllLeased,
     Allocate,
@@ -48,7 +47,8 @@ from ringipam.core.wire.gossip import Ranges, Rumour
 from ringipam.core.wire.links import Envelope, Message
 from ringipam.core.wire.space import Denied, Grant, SpaceRequest
 from ringipam.errors import RingIpamError
-from ringipam.lease import EVERY_LEASE, LeaseFilter
+from ringipam.model.address import address_text
+from ringipam.model.lease import EVERY_LEASE, LeaseFilter
 
 PIECES_MAX = 12
 """The number of items that are written out from a list."""

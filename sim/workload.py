@@ -11,7 +11,6 @@ from dataclasses import dataclass, field
 
 from msgspec import structs
 
-from ringipam.address import Cidr, Range
 from ringipam.api.leases import (
     AllLeased,
     Allocate,
@@ -28,7 +27,8 @@ from ringipam.api.leases import (
 from ringipam.api.request import Verb
 from ringipam.core.rng import Rng
 from ringipam.errors import NoSpaceError
-from ringipam.lease import BLOCK, SPARE, VIA, Lease
+from ringipam.model.address import Cidr, Range
+from ringipam.model.lease import BLOCK, SPARE, VIA, Lease
 from sim.checkers.base import answers, parts
 from sim.checkers.idempotence import NETWORK
 from sim.cluster import Request, World

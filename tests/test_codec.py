@@ -16,7 +16,6 @@ from hypothesis import given
 from hypothesis import strategies as st
 from msgspec import Struct
 
-from ringipam.address import IPV4, IPV4_END, Cidr, Range, enclosing, parse_address
 from ringipam.core.wire import fields, limits
 from ringipam.core.wire.claims import NOBODY, Claim, Segment
 from ringipam.core.wire.codec import decode, encode, frame, frame_length
@@ -106,7 +105,8 @@ from ringipam.features.virtual.messages import (
     VoterSet,
 )
 from ringipam.features.virtual.requests import Neighbour
-from ringipam.lease import Lease
+from ringipam.model.address import IPV4, IPV4_END, Cidr, Range, enclosing, parse_address
+from ringipam.model.lease import Lease
 
 # ── messages of correct peers ─────────────────────────────────────────────────────────────────────
 

@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from ringipam.journal import KINDS_MAX, LINES_MAX, WINDOW_S, Journal, Limit, is_systemd_journal
+from ringipam.host.journal import KINDS_MAX, LINES_MAX, WINDOW_S, Journal, Limit, is_systemd_journal
 
 
 @pytest.fixture

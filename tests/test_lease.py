@@ -5,8 +5,8 @@ from __future__ import annotations
 from datetime import UTC, datetime
 from ipaddress import ip_address, ip_network
 
-from ringipam.address import parse_address, parse_cidr
-from ringipam.lease import Lease
+from ringipam.model.address import parse_address, parse_cidr
+from ringipam.model.lease import Lease
 
 VALUES = (
     *("l1", "c1", ip_address("10.0.0.1"), 24, ip_network("10.0.0.0/24")),

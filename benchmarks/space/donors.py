@@ -11,11 +11,11 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 from statistics import median
 
-from ringipam.address import parse_cidr
 from ringipam.api.leases import Allocate, Leased
 from ringipam.core.settings import name_of
 from ringipam.core.wire.links import Envelope, Message
 from ringipam.core.wire.space import Denied, Grant, SpaceRequest
+from ringipam.model.address import parse_cidr
 from sim.cluster import World
 from sim.predict import light_checkers, percentiles
 from sim.standing import standing

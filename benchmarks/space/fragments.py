@@ -21,10 +21,8 @@ import trio
 
 from benchmarks.filling import Filled, make
 from ringipam import Config, open_node
-from ringipam.address import ALL_ADDRESSES, Cidr, Range, parse_cidr, to_address
 from ringipam.api.leases import Allocate, AllocateBlock, ClaimAddress, Leased, LeaseList, Release
 from ringipam.api.request import Verb
-from ringipam.config import parse_init
 from ringipam.core.durable import Stored
 from ringipam.core.events import Asked, DeadlinePassed, Event, LinkUp, Received, Reply, Send
 from ringipam.core.identity import ring_id_of
@@ -35,7 +33,9 @@ from ringipam.core.wire.claims import NOBODY, Claim
 from ringipam.core.wire.limits import PROTOCOL_MAX, PROTOCOL_MIN
 from ringipam.core.wire.links import Envelope, Hello
 from ringipam.core.wire.space import Grant, SpaceRequest
-from ringipam.lease import Lease, network
+from ringipam.model.address import ALL_ADDRESSES, Cidr, Range, parse_cidr, to_address
+from ringipam.model.config import parse_init
+from ringipam.model.lease import Lease, network
 
 RANGES = ("10.0.0.0/8", "fd00:32::/48")
 SIZES = (0, 10_000, 100_000, 1_000_000)

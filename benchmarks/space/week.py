@@ -10,9 +10,9 @@ from dataclasses import dataclass, field, replace
 from statistics import mean
 from time import process_time
 
-from ringipam.address import Cidr
 from ringipam.api.leases import Allocate, ClaimAddress, Leased, Release
 from ringipam.core.settings import Settings
+from ringipam.model.address import Cidr
 from sim.checkers import Checker
 from sim.cluster import Request, World
 from sim.host import Host

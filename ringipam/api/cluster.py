@@ -4,12 +4,12 @@ from typing import Annotated, Self
 
 from msgspec import UNSET, UnsetType, field
 
-from ringipam.address import Cidr, Network, parse_range, parse_span
 from ringipam.api.fields import DryRun, Text, Timeout
 from ringipam.api.leases import LeaseReport
 from ringipam.api.request import Json, Outer, Report, Request, about, served
-from ringipam.config import peer_endpoint
-from ringipam.plan import Plan, read_plan
+from ringipam.model.address import Cidr, Network, parse_range, parse_span
+from ringipam.model.config import peer_endpoint
+from ringipam.model.plan import Plan, read_plan
 
 DropLeases = Annotated[bool, Outer("Release all leases of this host, as their containers are gone.")]
 Documents = Annotated[Json, about("The documents of the file, as JSON.")]

@@ -5,11 +5,11 @@ from typing import Annotated
 
 from msgspec import Meta
 
-from ringipam.address import Address, parse_address
 from ringipam.api.request import Outer
-from ringipam.config import TIMEOUT_S, TIMEOUT_S_MAX, check_timeout
 from ringipam.errors import RequestError
-from ringipam.lease import TICKET, check_labels
+from ringipam.model.address import Address, parse_address
+from ringipam.model.config import TIMEOUT_S, TIMEOUT_S_MAX, check_timeout
+from ringipam.model.lease import TICKET, check_labels
 
 
 def own_labels(labels: object) -> dict[str, str]:

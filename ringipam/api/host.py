@@ -4,8 +4,8 @@ from collections.abc import Mapping, Sequence
 
 from msgspec import Struct
 
-from ringipam.address import Cidr
 from ringipam.api.request import Request
+from ringipam.model.address import Cidr
 
 
 class ToSearch(Struct, frozen=True):

@@ -1,16 +1,17 @@
-"""The requests about leases, and their answers. Their methods are written out in ringipam.interface."""
+"""The requests about leases, and their answers. Their methods are written out in ringipam.api.interface."""
 
 from collections.abc import Awaitable, Callable, Mapping
 from typing import Annotated, Literal, NamedTuple, Self
 
 from msgspec import UNSET, DecodeError, Meta, Struct, UnsetType, convert, field, json
 
-from ringipam.address import Address, Cidr, Network, Range, parse_address, parse_interface, parse_subnet
 from ringipam.api.fields import DryRun, Labels, PoolName, Text, Time, Timeout, own_labels
+from ringipam.api.overview import overview
 from ringipam.api.request import Answer, Json, Outer, Report, Request, Verb, about, served
-from ringipam.config import OLDER_THAN_S, OLDER_THAN_S_MAX, check_age
 from ringipam.errors import RequestError
-from ringipam.lease import (
+from ringipam.model.address import Address, Cidr, Network, Range, parse_address, parse_interface, parse_subnet
+from ringipam.model.config import OLDER_THAN_S, OLDER_THAN_S_MAX, check_age
+from ringipam.model.lease import (
     EVERY_LEASE,
     Lease,
     LeaseFilter,
@@ -22,7 +23,6 @@ from ringipam.lease import (
     check_new_holder,
     lasting_class,
 )
-from ringipam.overview import overview
 
 SUBNETS_MAX = 64
 

@@ -6,12 +6,12 @@ from typing import Annotated, Literal, Self, TypeVar
 
 from msgspec import UNSET, Meta, UnsetType
 
-from ringipam.address import Range, address_text
 from ringipam.api.fields import AddressField
 from ringipam.api.leases import LeaseReport
 from ringipam.api.request import Outer, Report, Request, about, served
-from ringipam.config import ROUTES
-from ringipam.lease import Lease, time_text
+from ringipam.model.address import Range, address_text
+from ringipam.model.config import ROUTES
+from ringipam.model.lease import Lease, time_text
 
 R = TypeVar("R")
 
@@ -20,7 +20,7 @@ NodeState = Literal["ready", "idle", "electing", "no_space", "left", "fenced", "
 
 
 class View(Request[R], frozen=True):
-    """A view of which earlier releases had one for each family. Its handler ignores that (ringipam.legacy)."""
+    """A view of which earlier releases had one for each family. Its handler ignores that (ringipam.api.legacy)."""
 
     family: Annotated[int | None, Outer("Old: only about ranges of this family.", int, Literal["4", "6"])] = None
 

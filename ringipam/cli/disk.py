@@ -7,7 +7,6 @@ from argparse import Namespace
 from datetime import UTC, datetime
 from pathlib import Path
 
-from ringipam.address import parse_address
 from ringipam.cli.arguments import (
     DAEMON,
     JSON,
@@ -23,7 +22,8 @@ from ringipam.cli.output import (
     print_json,
     print_table,
 )
-from ringipam.config import default_data_dir
+from ringipam.model.address import parse_address
+from ringipam.model.config import default_data_dir
 
 
 def add_commands(commands: Commands) -> None:
@@ -46,13 +46,13 @@ def add_commands(commands: Commands) -> None:
 
 
 def _backup(options: Namespace) -> None:
-    from ringipam.store.backup import back_up
+    from ringipam.node.store.backup import back_up
 
     back_up(options.data_dir, options.file)
 
 
 def _check(options: Namespace) -> int:
-    from ringipam.store.inspection import inspect
+    from ringipam.node.store.inspection import inspect
 
     found = inspect(options.data_dir)
     shown = {"sound": found.sound, "faults": found.faults, "notes": found.notes}
@@ -61,7 +61,7 @@ def _check(options: Namespace) -> int:
 
 
 def _repair(options: Namespace) -> int:
-    from ringipam.store.repair import repair
+    from ringipam.node.store.repair import repair
 
     def ask(what: str) -> bool:
         if options.yes:
@@ -79,7 +79,7 @@ def _repair(options: Namespace) -> int:
 def _history(options: Namespace) -> None:
     if options.data_dir:
         from ringipam.api.request import as_json
-        from ringipam.store.history import history
+        from ringipam.node.store.history import history
 
         data = as_json(history(options.data_dir, parse_address(options.address)))
     else:

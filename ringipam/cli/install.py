@@ -8,7 +8,6 @@ import sys
 from argparse import Namespace
 from pathlib import Path
 
-from ringipam.address import parse_subnet
 from ringipam.cli.arguments import (
     JSON,
     Commands,
@@ -22,7 +21,8 @@ from ringipam.cli.output import (
     print_answer,
     warn,
 )
-from ringipam.config import default_data_dir, default_socket
+from ringipam.model.address import parse_subnet
+from ringipam.model.config import default_data_dir, default_socket
 
 BIN_DIR, CONF_DIR = Path("/opt/cni/bin"), Path("/etc/cni/net.d")
 NAME = "ringipam"
@@ -69,7 +69,7 @@ def add_commands(commands: Commands) -> None:
 
 
 def _install(options: Namespace) -> None:
-    from ringipam.integrations.cni.program.installation import carry_out, plan
+    from ringipam.runtimes.cni.program.installation import carry_out, plan
 
     socket = Path(options.socket) if options.socket is not None else default_socket()
     conf_dir = None if options.no_conflist else options.conf_dir.absolute()

@@ -8,7 +8,7 @@ from argparse import Namespace
 from collections.abc import Iterator
 from pathlib import Path
 
-from ringipam import legacy
+from ringipam.api import legacy
 from ringipam.cli.arguments import (
     Argument,
     Commands,
@@ -19,8 +19,8 @@ from ringipam.cli.arguments import (
 from ringipam.cli.output import (
     warn,
 )
-from ringipam.config import Config, load_config
 from ringipam.errors import RequestError
+from ringipam.model.config import Config, load_config
 
 
 def add_commands(commands: Commands) -> None:

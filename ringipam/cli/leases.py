@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterable
 from datetime import UTC, datetime
 from pathlib import Path
 
-from ringipam.address import parse_address, parse_interface, parse_subnet
+from ringipam.api.overview import GROUPED
 from ringipam.cli.arguments import (
     DAEMON,
     TIMEOUT,
@@ -31,10 +31,10 @@ from ringipam.cli.output import (
     print_table,
     warn,
 )
-from ringipam.config import OLDER_THAN_S, check_age
 from ringipam.errors import NotFoundError, RequestError
-from ringipam.lease import SHORT_ID_LENGTH, Lease, age_text, check_id, lasting_class, machine_id, user_id
-from ringipam.overview import GROUPED
+from ringipam.model.address import parse_address, parse_interface, parse_subnet
+from ringipam.model.config import OLDER_THAN_S, check_age
+from ringipam.model.lease import SHORT_ID_LENGTH, Lease, age_text, check_id, lasting_class, machine_id, user_id
 
 CLASSES = ("container", "static", "block", "user", "machine", "group", "spare")
 CONTAINER_ID = re.compile(r"[0-9a-f]{64}")

@@ -6,7 +6,6 @@ import sys
 from argparse import Namespace
 from typing import Any
 
-from ringipam.address import parse_range
 from ringipam.cli.arguments import (
     DAEMON,
     SOCKET,
@@ -29,7 +28,8 @@ from ringipam.cli.output import (
     print_table,
     size_text,
 )
-from ringipam.lease import age_text
+from ringipam.model.address import parse_range
+from ringipam.model.lease import age_text
 
 
 def add_commands(commands: Commands) -> None:

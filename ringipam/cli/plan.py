@@ -10,7 +10,6 @@ from functools import cache, partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from ringipam.address import Range, parse_cidr
 from ringipam.cli.arguments import (
     DAEMON,
     YES,
@@ -31,6 +30,7 @@ from ringipam.cli.output import (
     warn,
 )
 from ringipam.errors import RequestError
+from ringipam.model.address import Range, parse_cidr
 
 if TYPE_CHECKING:
     from ringipam import Client

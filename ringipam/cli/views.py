@@ -6,7 +6,6 @@ import argparse
 from argparse import Namespace
 from typing import Any
 
-from ringipam.address import parse_address, parse_span
 from ringipam.cli.arguments import (
     DAEMON,
     YES,
@@ -28,7 +27,8 @@ from ringipam.cli.output import (
     size_text,
 )
 from ringipam.errors import RequestError
-from ringipam.lease import age_text
+from ringipam.model.address import parse_address, parse_span
+from ringipam.model.lease import age_text
 
 View = dict[str, Any]
 """The daemon's JSON (docs/http.md)."""

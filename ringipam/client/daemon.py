@@ -17,13 +17,13 @@ from urllib.parse import quote, urlencode
 
 from msgspec.json import encode as encode_json
 
+from ringipam.api.legacy import Interface
 from ringipam.api.request import Json, Operation, Report, Verb, in_path
 from ringipam.client.answers import AnswerParser, is_stale
 from ringipam.client.door import daemon_address
-from ringipam.config import OLDER_THAN_S, TIMEOUT_S
 from ringipam.errors import DaemonUnreachableError, NotFoundError, RequestError, RingIpamError, error_from_code
-from ringipam.lease import Lease, check_ids, is_listed
-from ringipam.legacy import Interface
+from ringipam.model.config import OLDER_THAN_S, TIMEOUT_S
+from ringipam.model.lease import Lease, check_ids, is_listed
 
 REQUEST_SIZE_MAX = 128 * 1024
 """Daemons of earlier releases refuse larger bodies."""

@@ -8,8 +8,8 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 from urllib.parse import urlsplit
 
-from ringipam.config import SOCKET_VARIABLE, default_socket
 from ringipam.errors import RequestError
+from ringipam.model.config import SOCKET_VARIABLE, default_socket
 
 if TYPE_CHECKING:
     import ssl

@@ -5,7 +5,6 @@ from __future__ import annotations
 from dataclasses import dataclass
 from functools import partial
 
-from ringipam.address import to_address
 from ringipam.api.cluster import Prime
 from ringipam.api.leases import AllLeased, Allocate, AllocateAll, AllocateBlock, ClaimAddress, Leased
 from ringipam.api.views import PendingReport
@@ -26,7 +25,8 @@ from ringipam.errors import (
     RequestTimeoutError,
     RingIpamError,
 )
-from ringipam.lease import (
+from ringipam.model.address import to_address
+from ringipam.model.lease import (
     ANONYMOUS,
     DEVICE,
     ENDING,

@@ -17,7 +17,6 @@ from itertools import chain
 from msgspec import json
 from msgspec.structs import replace
 
-from ringipam.address import Range
 from ringipam.core.durable import Stored
 from ringipam.core.lasting import Lasting
 from ringipam.core.part import Part
@@ -26,7 +25,8 @@ from ringipam.core.search import Searches, Waiter
 from ringipam.core.shared import KEPT
 from ringipam.core.state import State
 from ringipam.errors import RequestError
-from ringipam.lease import DEVICE, FIRST_MAC, Lease, is_device, machine_of
+from ringipam.model.address import Range
+from ringipam.model.lease import DEVICE, FIRST_MAC, Lease, is_device, machine_of
 
 CHECK_MS = 1_000
 CONFIRM_MS = 10_000

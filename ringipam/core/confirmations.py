@@ -23,7 +23,7 @@ from ringipam.core.wire.leases import ChangeLasting, LastingAnswer, Registration
 from ringipam.core.wire.members import Standing
 from ringipam.errors import NotReadyError, PeerError, RingIpamError
 from ringipam.gossip.antientropy import compare_register
-from ringipam.lease import ENDING, MAC_LABEL, NO_LABELS, WITHHELD, Lease
+from ringipam.model.lease import ENDING, MAC_LABEL, NO_LABELS, WITHHELD, Lease
 
 RETRY_MS = 500
 COMPARE_MS = 1_000

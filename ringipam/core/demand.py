@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from ringipam.address import Range
 from ringipam.core.obstacles import Obstacles
 from ringipam.core.part import Part
 from ringipam.core.search import Searches
 from ringipam.core.settings import NEVER
 from ringipam.core.state import State
+from ringipam.model.address import Range
 
 PREFETCH_BELOW = 8
 """A host asks for more space in the background when a subnet has fewer free addresses than this."""

@@ -13,7 +13,6 @@ from itertools import islice
 from msgspec import json
 from msgspec.structs import replace
 
-from ringipam.address import Cidr, address_text
 from ringipam.core.part import Verbs
 from ringipam.core.servers import offered_mac
 from ringipam.core.settings import name_of
@@ -22,9 +21,10 @@ from ringipam.core.users import Users
 from ringipam.core.waiting import Waiting
 from ringipam.core.wire.members import Standing
 from ringipam.features.machines.requests import DhcpChanges, ServeDhcp
-from ringipam.lease import Lease
-from ringipam.machine import DHCP
-from ringipam.plan import DHCP_POOLS_MAX, Pool
+from ringipam.model.address import Cidr, address_text
+from ringipam.model.lease import Lease
+from ringipam.model.machine import DHCP
+from ringipam.model.plan import DHCP_POOLS_MAX, Pool
 
 PARK_MS = 5_000
 """How long the daemon waits for changes before it looks at its networks again."""

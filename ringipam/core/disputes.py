@@ -7,7 +7,6 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from ringipam.address import ALL_ADDRESSES, Cidr, Range
 from ringipam.core.durable import Conflict
 from ringipam.core.links import Links
 from ringipam.core.part import Messages, Part
@@ -16,6 +15,7 @@ from ringipam.core.search import TEMPORARY, Searches, Waiter
 from ringipam.core.settings import name_of
 from ringipam.core.state import State
 from ringipam.core.wire.space import Denial, Dispute, Disputed
+from ringipam.model.address import ALL_ADDRESSES, Cidr, Range
 
 TELL_INTERVAL_MS = 5_000
 CLAIM_INTERVAL_MS = 1_000

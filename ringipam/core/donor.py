@@ -8,7 +8,6 @@ from __future__ import annotations
 from dataclasses import dataclass
 from itertools import islice
 
-from ringipam.address import ALL_ADDRESSES, Range
 from ringipam.core.durable import PutAnswered, Stored
 from ringipam.core.links import Links
 from ringipam.core.part import Messages, Part
@@ -18,6 +17,7 @@ from ringipam.core.state import State
 from ringipam.core.wire.claims import Segment
 from ringipam.core.wire.members import Introduce, Introduced, Standing
 from ringipam.core.wire.space import Denial, Denied, Grant, Rest, SpaceRequest
+from ringipam.model.address import ALL_ADDRESSES, Range
 from ringipam.ring.intervals import difference, merged
 
 WITNESSES = 3

@@ -10,14 +10,14 @@ from typing import NamedTuple, assert_never, dataclass_transform
 
 from msgspec import Struct
 
-from ringipam.address import Cidr, Range
 from ringipam.core.wire.claims import Claim
 from ringipam.core.wire.election import Ballot, FirstRing
 from ringipam.core.wire.gossip import DocumentVersion
 from ringipam.core.wire.leases import Registration
 from ringipam.core.wire.links import Position
 from ringipam.core.wire.members import Standing
-from ringipam.lease import Lease
+from ringipam.model.address import Cidr, Range
+from ringipam.model.lease import Lease
 from ringipam.ring.quarantine import Resting, Rows
 
 

@@ -6,11 +6,11 @@ from collections.abc import Callable, Sequence
 from datetime import UTC, datetime
 from functools import lru_cache
 
-from ringipam.address import Range
 from ringipam.api.request import Answer
 from ringipam.core.durable import Change
 from ringipam.core.events import Effect, Log, Persist, Reply
 from ringipam.core.wire.fields import Body
+from ringipam.model.address import Range
 from ringipam.ring.quarantine import Rows
 
 CORRECTION_MS = 1_000

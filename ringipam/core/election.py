@@ -8,8 +8,6 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field
 
-from ringipam.address import Cidr
-from ringipam.config import Mode
 from ringipam.core.durable import PutAcceptor, Stored
 from ringipam.core.links import Links
 from ringipam.core.part import Messages, Part
@@ -28,6 +26,8 @@ from ringipam.core.wire.election import (
 )
 from ringipam.core.wire.limits import COUNTER_MAX
 from ringipam.core.wire.members import Introduce
+from ringipam.model.address import Cidr
+from ringipam.model.config import Mode
 from ringipam.ring.shares import split
 
 NO_BALLOT = Ballot(0, "")

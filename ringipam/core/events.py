@@ -8,7 +8,7 @@ from ringipam.api.request import Answer, Verb
 from ringipam.core.durable import Change
 from ringipam.core.wire.leases import PastLease
 from ringipam.core.wire.links import Message
-from ringipam.lease import Lease
+from ringipam.model.lease import Lease
 
 # ── events ────────────────────────────────────────────────────────────────────────────────────────
 

@@ -6,7 +6,6 @@ from collections.abc import Callable, Iterable
 from functools import partial
 from itertools import chain
 
-from ringipam.address import address_text
 from ringipam.api.host import CheckGateway, GatewayAllowed
 from ringipam.api.leases import LeaseReport
 from ringipam.api.views import ExplanationReport, PastLeaseReport, Why
@@ -18,7 +17,8 @@ from ringipam.core.state import State
 from ringipam.core.waiting import Waiting
 from ringipam.core.wire.leases import AddressFound, AddressQuery, PastLease
 from ringipam.errors import InUseError, NotReadyError
-from ringipam.lease import SPARE, Lease, age_text, as_claimed
+from ringipam.model.address import address_text
+from ringipam.model.lease import SPARE, Lease, age_text, as_claimed
 
 READS_MAX = 100
 """Questions of other hosts that wait for the disk. A hostile member could otherwise send them without end."""

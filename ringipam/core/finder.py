@@ -8,7 +8,6 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from ringipam.address import Cidr, Range, address_text, enclosing, parse_address, to_address
 from ringipam.api.leases import Allocate, AllocateBlock, ClaimAddress, Leased, Source
 from ringipam.core.confirmations import NO_COPIES
 from ringipam.core.demand import Demand
@@ -22,7 +21,8 @@ from ringipam.core.state import State
 from ringipam.core.wire.members import Standing
 from ringipam.core.wire.space import Denial
 from ringipam.errors import FencedError, InUseError, NoSpaceError, NotReadyError, OutOfRangeError, RequestError
-from ringipam.lease import (
+from ringipam.model.address import Cidr, Range, address_text, enclosing, parse_address, to_address
+from ringipam.model.lease import (
     ANONYMOUS,
     BLOCK,
     DEVICE,
@@ -35,7 +35,7 @@ from ringipam.lease import (
     machine_of,
     network,
 )
-from ringipam.plan import Pool, pool_named
+from ringipam.model.plan import Pool, pool_named
 from ringipam.ring.intervals import difference
 
 RELINK_MS = 3_000

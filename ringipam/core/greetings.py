@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from ringipam.address import Cidr
 from ringipam.core.settings import name_of
 from ringipam.core.state import State
 from ringipam.core.wire.limits import PROTOCOL_MAX, PROTOCOL_MIN
 from ringipam.core.wire.links import Hello
+from ringipam.model.address import Cidr
 
 
 class Greetings:

@@ -8,8 +8,8 @@ from ringipam.core.lasting import Lasting
 from ringipam.core.part import Part
 from ringipam.core.state import State
 from ringipam.errors import RingIpamError
-from ringipam.lease import group_id
-from ringipam.plan import AVAILABLE, MAJORITY
+from ringipam.model.lease import group_id
+from ringipam.model.plan import AVAILABLE, MAJORITY
 
 UNUSED_MS = 60_000
 """A group that was just created may not be known here yet, although another host has leased its addresses."""

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from ringipam.address import address_text
 from ringipam.core.groups import DRAINED, PINNED, Groups
 from ringipam.core.part import Part, Verbs
 from ringipam.core.settings import name_of
@@ -19,8 +18,9 @@ from ringipam.features.virtual.requests import (
     ShowGroups,
     VoterReport,
 )
-from ringipam.lease import time_text
-from ringipam.plan import Group
+from ringipam.model.address import address_text
+from ringipam.model.lease import time_text
+from ringipam.model.plan import Group
 
 
 class GroupReports(Part):

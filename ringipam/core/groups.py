@@ -16,8 +16,8 @@ from ringipam.core.voters import Voters
 from ringipam.core.wire.members import Serving, Standing
 from ringipam.features.virtual.messages import SUPPORT_MS, Beat, GiveUp, HandOver, NewerVoters, Support, VoterSet
 from ringipam.features.virtual.requests import GroupsToKeep, KeepGroups
-from ringipam.lease import group_id
-from ringipam.plan import AVAILABLE, TAKEOVER_S, Group
+from ringipam.model.lease import group_id
+from ringipam.model.plan import AVAILABLE, TAKEOVER_S, Group
 
 BEAT_MS = 500
 HOLD_MS = 3_000

@@ -17,7 +17,7 @@ from ringipam.core.durable import DropMeta, PutMeta, PutPosition, Stored
 from ringipam.core.effects import Effects
 from ringipam.core.settings import name_of
 from ringipam.core.wire.links import Position
-from ringipam.lease import Lease
+from ringipam.model.lease import Lease
 
 TRUST_MS = 2_000
 """How long a host waits for the others to confirm its data, without `--on-restart verify`."""

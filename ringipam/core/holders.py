@@ -8,9 +8,9 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from sortedcontainers import SortedDict
 
-from ringipam.address import ALL_ADDRESSES, Range
 from ringipam.core.possession import RANGES_PER_MESSAGE_MAX
-from ringipam.lease import BLOCK, GATEWAY, STATIC, Lease, as_claimed, group_id, is_own_gateway
+from ringipam.model.address import ALL_ADDRESSES, Range
+from ringipam.model.lease import BLOCK, GATEWAY, STATIC, Lease, as_claimed, group_id, is_own_gateway
 from ringipam.ring.intervals import Intervals, covering_ranges, difference, merged, to_ranges
 
 if TYPE_CHECKING:

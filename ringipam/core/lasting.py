@@ -20,8 +20,8 @@ from ringipam.core.state import State
 from ringipam.core.waiting import Waiting
 from ringipam.core.wire.leases import Registration
 from ringipam.errors import NotFoundError, NotReadyError, RingIpamError
-from ringipam.lease import DEVICE, ENDING, EXPOSED, MAC_LABEL, PASSED, STATIC, VIA, WITHHELD, Lease, is_device
-from ringipam.plan import Pool
+from ringipam.model.lease import DEVICE, ENDING, EXPOSED, MAC_LABEL, PASSED, STATIC, VIA, WITHHELD, Lease, is_device
+from ringipam.model.plan import Pool
 
 RELEASE_MS = 4_000
 """How long the release of a lasting lease may take."""

@@ -7,11 +7,11 @@ from hashlib import blake2b
 
 from sortedcontainers import SortedDict
 
-from ringipam.address import Range, to_address
 from ringipam.api.leases import Release, Source
 from ringipam.core.wire.leases import LeaseSpan
 from ringipam.errors import NotFoundError
-from ringipam.lease import BLOCK, LASTING, Lease, LeaseFilter, spare_pool
+from ringipam.model.address import Range, to_address
+from ringipam.model.lease import BLOCK, LASTING, Lease, LeaseFilter, spare_pool
 from ringipam.ring.intervals import Intervals
 
 DIGEST_SIZE = 8

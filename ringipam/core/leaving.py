@@ -9,7 +9,6 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field
 from itertools import chain, islice
 
-from ringipam.address import Range
 from ringipam.api.cluster import HeirsReport, Leave
 from ringipam.core.donor import Donor
 from ringipam.core.exchange import REPEAT_MS
@@ -25,7 +24,8 @@ from ringipam.core.wire.members import Standing
 from ringipam.core.wire.rounds import LeaveConfirmed, LeaveNotice
 from ringipam.errors import FencedError, NotReadyError, PeerError, RequestError, RequestTimeoutError
 from ringipam.gossip.antientropy import compare_register
-from ringipam.lease import ACTIVE, GATEWAY, Lease, is_configured_spare, spare_pool
+from ringipam.model.address import Range
+from ringipam.model.lease import ACTIVE, GATEWAY, Lease, is_configured_spare, spare_pool
 from ringipam.ring.shares import divide_among_heirs
 
 SEGMENTS_MAX = 10_000

@@ -8,7 +8,6 @@ from dataclasses import dataclass
 from msgspec.structs import replace
 
 from ringipam.api.cluster import Connect, Forget
-from ringipam.config import PORT_DEFAULT, format_endpoint, parse_endpoint
 from ringipam.core.dialler import Dialler
 from ringipam.core.durable import Stored
 from ringipam.core.events import Close, LinkUp, Send
@@ -22,6 +21,7 @@ from ringipam.core.wire.limits import PROTOCOL_MAX, PROTOCOL_MIN
 from ringipam.core.wire.links import DuplicateIdentity, Envelope, Hello, Recall, Refused
 from ringipam.core.wire.members import Ack, Health, Member, Ping
 from ringipam.errors import NotFoundError, PeerError, RequestError
+from ringipam.model.config import PORT_DEFAULT, format_endpoint, parse_endpoint
 
 REFUSALS_MAX = 100
 REFUSAL_VALID_MS = 60_000

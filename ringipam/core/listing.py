@@ -16,8 +16,8 @@ from ringipam.core.settings import name_of
 from ringipam.core.state import State
 from ringipam.core.waiting import Waiting
 from ringipam.core.wire.leases import FindReplicas, LeasePage, LeaseQuery, ReplicaInfo, ReplicaQuery, ReplicasFound
-from ringipam.lease import EVERY_LEASE, Lease, LeaseFilter, as_claimed
-from ringipam.plan import pool_named
+from ringipam.model.lease import EVERY_LEASE, Lease, LeaseFilter, as_claimed
+from ringipam.model.plan import pool_named
 
 PAGE = 100
 """Leases in one message. With the longest ids and labels they still fit a frame."""

@@ -11,7 +11,7 @@ from ringipam.core.part import Part, Verbs
 from ringipam.core.state import State
 from ringipam.core.waiting import Waiting
 from ringipam.errors import RequestError
-from ringipam.lease import STATIC, Lease
+from ringipam.model.lease import STATIC, Lease
 
 PARK_MS = TELL_MS = 5_000
 CHECK_MS = 1_000

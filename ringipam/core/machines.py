@@ -10,7 +10,6 @@ from itertools import islice
 
 from msgspec import json
 
-from ringipam.address import address_text
 from ringipam.api.leases import Allocate
 from ringipam.core.allocator import Allocator
 from ringipam.core.confirmations import OnResult
@@ -34,8 +33,9 @@ from ringipam.features.machines.requests import (
     ShowMachines,
     Unseen,
 )
-from ringipam.lease import LAST_USE, USED_BY, Lease, lasting_class, machine_id
-from ringipam.machine import MACHINE, Machine
+from ringipam.model.address import address_text
+from ringipam.model.lease import LAST_USE, USED_BY, Lease, lasting_class, machine_id
+from ringipam.model.machine import MACHINE, Machine
 
 LOOKED_MAX = 256
 """How many addresses a host looks for on its networks at a time."""

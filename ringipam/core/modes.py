@@ -6,7 +6,6 @@ from typing import Literal
 
 from msgspec.structs import replace
 
-from ringipam.address import address_text
 from ringipam.core.groups import PINNED
 from ringipam.core.planner import GroupPlans
 from ringipam.core.settings import name_of
@@ -15,8 +14,9 @@ from ringipam.core.strangers import GONE, SEARCHED
 from ringipam.core.voters import Voters
 from ringipam.core.wire.members import Standing
 from ringipam.errors import NotReadyError
-from ringipam.lease import group_id
-from ringipam.plan import AVAILABLE, GROUP_PREFIX, MAJORITY, Plan
+from ringipam.model.address import address_text
+from ringipam.model.lease import group_id
+from ringipam.model.plan import AVAILABLE, GROUP_PREFIX, MAJORITY, Plan
 
 GROWS = "grows/"
 """The documents about groups that got mode `available` only because there were fewer than three hosts."""

@@ -6,8 +6,8 @@ from collections.abc import Iterable, Mapping
 
 from msgspec import DecodeError, ValidationError, json
 
-from ringipam.address import address_text, parse_address
 from ringipam.errors import RequestError
+from ringipam.model.address import address_text, parse_address
 from ringipam.ring.intervals import to_ranges
 
 NEEDS = "needs/"

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping
 
-from ringipam.address import Cidr, Range
 from ringipam.core.disputes import Disputes
 from ringipam.core.durable import Stored
 from ringipam.core.needs import OWN
@@ -15,6 +14,7 @@ from ringipam.core.state import State
 from ringipam.core.wire.limits import STRAYS_MAX
 from ringipam.core.wire.members import Member
 from ringipam.features.routes.requests import FindRoutes, FoundRoutes, PrefixOwner
+from ringipam.model.address import Cidr, Range
 from ringipam.ring.intervals import difference, merged, to_ranges
 from ringipam.ring.prefixes import Stretch, fewest_prefixes
 

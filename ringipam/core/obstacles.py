@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from ringipam.address import Range
 from ringipam.core.election import Election
 from ringipam.core.search import TEMPORARY, Searches, Waiter
 from ringipam.core.settings import name_of
 from ringipam.core.state import State
 from ringipam.core.wire.members import Standing
 from ringipam.core.wire.space import Denial
+from ringipam.model.address import Range
 from ringipam.ring.intervals import difference
 
 LEAVING = "this host is leaving the ring: allocate on another"

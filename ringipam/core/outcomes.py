@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from ringipam.address import Range
 from ringipam.core.durable import DropRound, PutRound, Round, Stored
 from ringipam.core.exchange import REPEAT_MS
 from ringipam.core.part import Messages, Part
@@ -12,6 +11,7 @@ from ringipam.core.pledges import Pledges
 from ringipam.core.possession import RANGES_PER_MESSAGE_MAX
 from ringipam.core.state import State
 from ringipam.core.wire.rounds import QueryRound, RangeStored, RoundOver
+from ringipam.model.address import Range
 
 
 class Outcomes(Part):

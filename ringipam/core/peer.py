@@ -9,7 +9,6 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Mapping
 from typing import Any, assert_never
 
-from ringipam.address import Cidr, Range
 from ringipam.api.request import Verb
 from ringipam.core.allocator import Allocator
 from ringipam.core.brought import Brought
@@ -63,7 +62,8 @@ from ringipam.core.wire.fields import Body
 from ringipam.core.wire.links import Envelope, Hello, Message, Refused
 from ringipam.core.wire.members import Introduce
 from ringipam.errors import RequestError, RingIpamError
-from ringipam.lease import Lease
+from ringipam.model.address import Cidr, Range
+from ringipam.model.lease import Lease
 from ringipam.ring.ring import Ring
 
 BEFORE_THE_RING = frozenset((Prepare, Accept, StartElection, Promise, Accepted, Rejected, Introduce))

@@ -7,15 +7,15 @@ from hashlib import blake2b
 
 from msgspec import DecodeError, json
 
-from ringipam.address import address_text, enclosing, parse_address
 from ringipam.api.cluster import Apply, ChangeReport, ChangesReport, PlanReport
 from ringipam.core.explaining import Explaining
 from ringipam.core.part import Part, Verbs
 from ringipam.core.state import State
 from ringipam.core.waiting import Waiting
 from ringipam.errors import FencedError, InUseError, NotReadyError, OutOfRangeError, RequestError, RingIpamError
-from ringipam.lease import Lease, lasting_class
-from ringipam.plan import GROUP_PREFIX, POOL_PREFIX, Plan, check_groups_elsewhere, read_documents
+from ringipam.model.address import address_text, enclosing, parse_address
+from ringipam.model.lease import Lease, lasting_class
+from ringipam.model.plan import GROUP_PREFIX, POOL_PREFIX, Plan, check_groups_elsewhere, read_documents
 
 SEARCH_MS, CHECK_MS = 3_000, 100
 """How long to search for strangers at most, and how often to look whether that is over."""

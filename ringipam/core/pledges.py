@@ -10,7 +10,6 @@ from collections.abc import Sequence
 from hashlib import blake2b
 from itertools import chain
 
-from ringipam.address import Range
 from ringipam.core.durable import Pledge
 from ringipam.core.links import Links
 from ringipam.core.part import Messages, Part
@@ -21,6 +20,7 @@ from ringipam.core.wire.leases import Registration
 from ringipam.core.wire.members import Health, Member, Standing
 from ringipam.core.wire.rounds import AskRemoval, DenyRemoval, PromiseRemoval, QueryRound, RangeStored, RoundOver
 from ringipam.errors import PeerError, RequestError
+from ringipam.model.address import Range
 from ringipam.ring.intervals import Intervals, covering_ranges
 
 QUERY_INTERVAL_MS = 2_000

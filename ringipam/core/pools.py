@@ -7,8 +7,8 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 
-from ringipam.address import Cidr, Range
-from ringipam.plan import Pool
+from ringipam.model.address import Cidr, Range
+from ringipam.model.plan import Pool
 from ringipam.ring.intervals import Intervals, difference, merged, to_ranges
 
 CACHED_MAX = 1_000

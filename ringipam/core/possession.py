@@ -9,7 +9,6 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from typing import Protocol
 
-from ringipam.address import ALL_ADDRESSES, Cidr, Range
 from ringipam.core.durable import (
     Conflict,
     DropConflict,
@@ -33,6 +32,7 @@ from ringipam.core.wire.gossip import RangeFingerprint, Rumour
 from ringipam.core.wire.limits import COUNTER_MAX
 from ringipam.core.wire.space import Rest
 from ringipam.errors import PeerError
+from ringipam.model.address import ALL_ADDRESSES, Cidr, Range
 from ringipam.ring.intervals import Intervals, difference
 from ringipam.ring.ring import Changed, Ring
 

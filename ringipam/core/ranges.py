@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from ringipam.address import ALL_ADDRESSES, Cidr, Range, to_address
 from ringipam.api.leases import Allocate, Source
-from ringipam.config import RANGES_MAX
 from ringipam.core.durable import PutMeta, PutRange, Stored
 from ringipam.core.effects import Effects
 from ringipam.core.settings import Settings
 from ringipam.core.wire.claims import Segment
-from ringipam.lease import lasting_class
+from ringipam.model.address import ALL_ADDRESSES, Cidr, Range, to_address
+from ringipam.model.config import RANGES_MAX
+from ringipam.model.lease import lasting_class
 from ringipam.ring.intervals import Intervals, difference
 
 PROMISED = "promised range"

@@ -16,7 +16,7 @@ from ringipam.core.rejoin import Rejoins
 from ringipam.core.settings import name_of
 from ringipam.core.state import State
 from ringipam.core.wire.members import Health, Standing
-from ringipam.lease import BLOCK, Lease
+from ringipam.model.lease import BLOCK, Lease
 
 INTERVAL_MS = 1_000
 HOLD_MS = 5_000

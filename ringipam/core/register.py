@@ -8,11 +8,11 @@ from itertools import pairwise
 
 from sortedcontainers import SortedDict
 
-from ringipam.address import ALL_ADDRESSES, Range
 from ringipam.core.durable import PutRegistration, Stored
 from ringipam.core.effects import Effects
 from ringipam.core.wire.leases import Registration
-from ringipam.lease import Lease, machine_of
+from ringipam.model.address import ALL_ADDRESSES, Range
+from ringipam.model.lease import Lease, machine_of
 
 FINGERPRINT_SIZE = 8
 SENT_MAX = 8

@@ -19,7 +19,7 @@ from ringipam.core.waiting import Waiting
 from ringipam.core.wire.links import DuplicateIdentity
 from ringipam.core.wire.members import Health, Introduce, Introduced, Member, Standing
 from ringipam.errors import NotReadyError, RequestError
-from ringipam.lease import FIRST_MAC, Lease, machine_of
+from ringipam.model.lease import FIRST_MAC, Lease, machine_of
 
 AFTER_REJOIN = "nothing here uses an address that `ringipam list` does not show (claim it again, or stop that)"
 """The condition for removing this host's old peer, which frees addresses that only the old peer knew to be leased."""

@@ -12,7 +12,7 @@ from ringipam.core.leases import matches, no_such_lease
 from ringipam.core.part import Part, Verbs
 from ringipam.core.state import State
 from ringipam.errors import RequestError
-from ringipam.lease import ACTIVE, STANDBY, Lease, is_listed, lasting_class, spare_pool
+from ringipam.model.lease import ACTIVE, STANDBY, Lease, is_listed, lasting_class, spare_pool
 
 SINCE_MS = 999
 """`since` is in whole seconds, so a lease may be younger by this much."""

@@ -4,9 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from ringipam.address import Cidr
 from ringipam.api.cluster import RemovalReport, RemovePeers, TargetReport
-from ringipam.config import RANGES_MAX
 from ringipam.core.listing import Found, Listings
 from ringipam.core.naming import matching, resolved
 from ringipam.core.part import Part
@@ -15,6 +13,8 @@ from ringipam.core.settings import name_of
 from ringipam.core.state import State
 from ringipam.core.wire.members import Standing
 from ringipam.errors import FencedError, NotReadyError, RequestError
+from ringipam.model.address import Cidr
+from ringipam.model.config import RANGES_MAX
 
 
 class RemovalPlans(Part):

@@ -9,7 +9,7 @@ from sortedcontainers import SortedDict
 from ringipam.core.durable import PutReplica, Replica, Stored
 from ringipam.core.effects import Effects
 from ringipam.core.wire.leases import ReplicaInfo
-from ringipam.lease import Lease
+from ringipam.model.lease import Lease
 
 DELETED_MAX = 2_000
 """At most this many copies are deleted in one commit, so that allocations do not wait for it."""

@@ -11,7 +11,6 @@ from typing import NamedTuple
 
 from msgspec import UNSET
 
-from ringipam.address import Range, address_text
 from ringipam.api.cluster import Resolve, ResolvedReport
 from ringipam.core.disputes import REPEAT_MS, TELL_INTERVAL_MS, Disputes
 from ringipam.core.links import Links
@@ -22,6 +21,7 @@ from ringipam.core.wire.claims import Claim, Segment
 from ringipam.core.wire.members import Ping, Standing
 from ringipam.core.wire.space import Dispute
 from ringipam.errors import FencedError, NotFoundError, NotReadyError, RequestError
+from ringipam.model.address import Range, address_text
 from ringipam.ring.intervals import Intervals, difference
 
 SILENT_MS = REPEAT_MS + 2 * TELL_INTERVAL_MS

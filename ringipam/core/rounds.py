@@ -9,7 +9,6 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from ringipam.address import ALL_ADDRESSES, Cidr, Range
 from ringipam.api.cluster import AddedReport, AddRange, RemovalReport, RemovePeers
 from ringipam.api.request import Answer
 from ringipam.core.durable import Pledge, Round
@@ -28,6 +27,7 @@ from ringipam.core.waiting import Waiting
 from ringipam.core.wire.claims import Claim, Segment
 from ringipam.core.wire.rounds import AskRemoval, DenyRemoval, PromiseRemoval
 from ringipam.errors import FencedError, PeerError, RequestError, RequestTimeoutError
+from ringipam.model.address import ALL_ADDRESSES, Cidr, Range
 
 GIVE_WAY_MS = 2_000
 """Minimum pause of a coordinator that gave way to another; a random part is added."""

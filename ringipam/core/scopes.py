@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field
 
-from ringipam.address import Cidr, Range
 from ringipam.core.part import Part
 from ringipam.core.pledges import Pledges
 from ringipam.core.state import State
 from ringipam.core.wire.claims import Segment
+from ringipam.model.address import Cidr, Range
 from ringipam.ring.intervals import Intervals, difference
 
 

@@ -13,7 +13,6 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from ringipam.address import Range
 from ringipam.core.exchange import Exchange, Exchanges
 from ringipam.core.part import Messages, Part
 from ringipam.core.routing import Router
@@ -21,6 +20,7 @@ from ringipam.core.settings import name_of
 from ringipam.core.state import State
 from ringipam.core.wire.space import Denial, Denied, Grant, SpaceRequest
 from ringipam.errors import PeerError
+from ringipam.model.address import Range
 from ringipam.ring.fingerprint import fingerprint
 from ringipam.ring.ring import Ring
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from ringipam.core.part import Part
 from ringipam.errors import InUseError
-from ringipam.lease import MAC, Lease, machine_id, machine_of
+from ringipam.model.lease import MAC, Lease, machine_id, machine_of
 
 
 class Servers(Part):

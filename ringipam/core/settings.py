@@ -5,8 +5,8 @@ from __future__ import annotations
 from dataclasses import dataclass
 from functools import lru_cache
 
-from ringipam.address import Cidr, Range
-from ringipam.config import Init, Mode
+from ringipam.model.address import Cidr, Range
+from ringipam.model.config import Init, Mode
 
 NEVER = 1 << 62
 """A deadline later than any other, in ms."""

@@ -11,7 +11,6 @@ from collections.abc import Callable, Iterable, Mapping
 
 from msgspec.structs import replace
 
-from ringipam.address import Cidr, Range, enclosing
 from ringipam.core.durable import PutDocument, Stored
 from ringipam.core.effects import Effects
 from ringipam.core.members import Members
@@ -21,9 +20,10 @@ from ringipam.core.settings import Settings, name_of
 from ringipam.core.wire.gossip import DocumentVersion, Rumour, Seen
 from ringipam.core.wire.limits import COUNTER_MAX, REPLACED_MAX
 from ringipam.errors import RequestError
-from ringipam.lease import MAC, Lease, machine_of
-from ringipam.machine import DHCP, MACHINE, Machine, read_machine, read_subnets
-from ringipam.plan import Plan, overlaps, read_documents, without_contested
+from ringipam.model.address import Cidr, Range, enclosing
+from ringipam.model.lease import MAC, Lease, machine_of
+from ringipam.model.machine import DHCP, MACHINE, Machine, read_machine, read_subnets
+from ringipam.model.plan import Plan, overlaps, read_documents, without_contested
 
 BY_OPERATORS = "pool/", "group/", MACHINE
 """The documents that operators change begin with one of these. The hosts write the others."""

@@ -7,7 +7,6 @@ from datetime import UTC, datetime
 
 from msgspec.structs import replace
 
-from ringipam.address import Range, address_text
 from ringipam.api.views import ConflictReport
 from ringipam.core.durable import Stored
 from ringipam.core.events import LeaseEnded
@@ -18,7 +17,8 @@ from ringipam.core.state import State
 from ringipam.core.wire.members import Standing
 from ringipam.errors import NotFoundError, RequestError
 from ringipam.features.spares.requests import KeepSpares, SparesToKeep, UseSpare
-from ringipam.lease import (
+from ringipam.model.address import Range, address_text
+from ringipam.model.lease import (
     ACTIVE,
     BLOCK,
     FOREIGN,
@@ -37,7 +37,7 @@ from ringipam.lease import (
     spare_pool,
     time_text,
 )
-from ringipam.plan import Pool
+from ringipam.model.plan import Pool
 
 STEPS = {
     (UNALLOCATED, RESERVED),

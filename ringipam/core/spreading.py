@@ -6,7 +6,6 @@ from collections.abc import Iterator, Sequence
 from itertools import islice
 from typing import TypeVar
 
-from ringipam.address import ALL_ADDRESSES
 from ringipam.core.links import Links
 from ringipam.core.part import Messages, Part
 from ringipam.core.possession import check_ranges
@@ -39,6 +38,7 @@ from ringipam.gossip.antientropy import (
 )
 from ringipam.gossip.ringparts import RingParts
 from ringipam.gossip.roster import POSITIONS
+from ringipam.model.address import ALL_ADDRESSES
 
 T = TypeVar("T")
 

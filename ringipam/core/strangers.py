@@ -22,14 +22,14 @@ from typing import NamedTuple
 
 from sortedcontainers import SortedDict
 
-from ringipam.address import Cidr, Range, address_text, parse_address
-from ringipam.config import parse_endpoint
 from ringipam.core.effects import Effects
 from ringipam.core.members import Members
 from ringipam.core.needs import FOUND, HAD, HAD_MS, OWN
 from ringipam.core.settings import Settings, name_of
 from ringipam.core.shared import SharedDocuments
 from ringipam.errors import RequestError
+from ringipam.model.address import Cidr, Range, address_text, parse_address
+from ringipam.model.config import parse_endpoint
 from ringipam.ring.intervals import difference, to_ranges
 from ringipam.ring.space import Space
 

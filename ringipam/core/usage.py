@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections import deque
 from typing import NamedTuple
 
-from ringipam.address import Cidr, Range
 from ringipam.api.views import AreaReport, HostUsageReport, UsageReport
 from ringipam.core.part import Part
 from ringipam.core.settings import name_of
 from ringipam.core.state import State
 from ringipam.core.wire.members import AreaUsage
+from ringipam.model.address import Cidr, Range
 from ringipam.ring.intervals import difference
 
 INTERVAL_MS = 1_000

@@ -22,7 +22,6 @@ from collections.abc import Iterable, Iterator, Sequence
 from functools import partial
 from typing import TYPE_CHECKING
 
-from ringipam.address import Cidr, Range, address_text, parse_address
 from ringipam.core.durable import DropLease, DropMeta, PutLease, PutMeta, Stored
 from ringipam.core.events import LeaseEnded
 from ringipam.core.holders import Holders
@@ -34,7 +33,8 @@ from ringipam.core.wire.limits import COUNTER_MAX
 from ringipam.core.wire.members import Free
 from ringipam.core.wire.space import Rest
 from ringipam.errors import PeerError
-from ringipam.lease import (
+from ringipam.model.address import Cidr, Range, address_text, parse_address
+from ringipam.model.lease import (
     LASTING,
     STATIC,
     Lease,

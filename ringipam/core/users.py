@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 
 from ringipam.core.part import Part
-from ringipam.lease import Lease
+from ringipam.model.lease import Lease
 
 
 class Users(Part):

@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Sequence
 from typing import TypeVar
 
-from ringipam.address import ALL_ADDRESSES, Cidr, Range, address_text
 from ringipam.api.cluster import ShowPlan
 from ringipam.api.request import Answer, Verb
 from ringipam.api.views import (
@@ -44,7 +43,8 @@ from ringipam.core.settings import name_of
 from ringipam.core.state import State
 from ringipam.core.usage import Usage
 from ringipam.core.wire.members import Health, Member, Standing
-from ringipam.lease import STATIC, is_device
+from ringipam.model.address import ALL_ADDRESSES, Cidr, Range, address_text
+from ringipam.model.lease import STATIC, is_device
 
 S = TypeVar("S", bound=ShareReport)
 

@@ -19,12 +19,12 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from functools import partial
 
-from ringipam.address import address_text
 from ringipam.core.state import State
 from ringipam.core.strangers import SEARCHED
 from ringipam.core.users import Users
-from ringipam.lease import ENDING, MODE, Lease, group_id
-from ringipam.plan import AVAILABLE, MAJORITY, Group
+from ringipam.model.address import address_text
+from ringipam.model.lease import ENDING, MODE, Lease, group_id
+from ringipam.model.plan import AVAILABLE, MAJORITY, Group
 
 CHANGING = "changing to majority"
 """The mode of a lease until every member has confirmed that the group is not up there without the voters."""

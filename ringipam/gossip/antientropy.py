@@ -10,12 +10,12 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Protocol
 
-from ringipam.address import ALL_ADDRESSES, Range
 from ringipam.core.wire.claims import Segment
 from ringipam.core.wire.gossip import CompareRegister, Digest, RangeFingerprint, Ranges
 from ringipam.core.wire.limits import PRINT_BYTES
 from ringipam.gossip.ringparts import RingParts
 from ringipam.gossip.roster import POSITIONS, Roster
+from ringipam.model.address import ALL_ADDRESSES, Range
 from ringipam.ring.ring import Ring
 
 PARTS = 8

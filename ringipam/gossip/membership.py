@@ -9,12 +9,12 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 
-from ringipam.address import Range
 from ringipam.core.wire.fields import Body
 from ringipam.core.wire.limits import COUNTER_MAX
 from ringipam.core.wire.links import Position
 from ringipam.core.wire.members import Ack, AreaUsage, Free, Health, Member, Ping, PingRequest, Serving, Standing
 from ringipam.gossip.roster import Roster
+from ringipam.model.address import Range
 
 Sends = list[tuple[str, Body]]
 """Messages, each with its receiver."""

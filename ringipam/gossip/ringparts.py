@@ -14,8 +14,8 @@ from hashlib import blake2b
 from itertools import islice
 from typing import NamedTuple
 
-from ringipam.address import Range
 from ringipam.core.wire.claims import Claim
+from ringipam.model.address import Range
 from ringipam.ring.fingerprint import encode_range, salted_hash, split_range
 from ringipam.ring.ring import Ring
 

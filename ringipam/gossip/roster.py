@@ -10,8 +10,8 @@ from bisect import bisect_left
 from hashlib import blake2b
 from itertools import pairwise
 
-from ringipam.address import Range
 from ringipam.core.wire.members import Member
+from ringipam.model.address import Range
 from ringipam.ring.fingerprint import FINGERPRINT_SIZE
 
 POSITIONS = Range(0, 1 << 32)

@@ -12,14 +12,14 @@ from contextlib import asynccontextmanager
 from typing import Any
 
 from ringipam.api.request import Report, Verb
-from ringipam.config import Config
 from ringipam.host.announcements import Announcements
 from ringipam.host.strangers import Surroundings
 from ringipam.host.upkeep import PlanReader, logger, running
 from ringipam.kernel.addresses import AddressTable
 from ringipam.kernel.netlink import INTERFACES, Changes, Netlink
 from ringipam.kernel.routes import may_change_routes
-from ringipam.runtime.node import Node
+from ringipam.model.config import Config
+from ringipam.node.node import Node
 from ringipam.server.routes import Asker
 
 

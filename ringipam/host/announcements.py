@@ -9,11 +9,11 @@ from math import inf
 
 import trio
 
-from ringipam.address import address_text, family_of
 from ringipam.host.upkeep import going_on, logger, now_s, running
 from ringipam.kernel.addresses import AddressTable, Interface, Present
 from ringipam.kernel.announce import Announcer, Claim, Listener, may_announce
 from ringipam.kernel.links import is_running
+from ringipam.model.address import address_text, family_of
 
 ANNOUNCED_S = 0.0, 1.1, 2.2
 """When a new address is announced. Linux ignores an announcement less than a second after another one."""

@@ -12,7 +12,6 @@ from socket import if_indextoname, if_nameindex
 
 import trio
 
-from ringipam.address import Cidr, parse_address, to_address
 from ringipam.api.host import LookAround
 from ringipam.core.needs import OWN
 from ringipam.errors import RequestError
@@ -23,6 +22,7 @@ from ringipam.kernel.links import Link, links
 from ringipam.kernel.neighbours import neighbours
 from ringipam.kernel.netlink import INTERFACES, Changes, Netlink
 from ringipam.kernel.routes import PROTOCOL, routes
+from ringipam.model.address import Cidr, parse_address, to_address
 from ringipam.server.routes import Asker
 
 ROUTES_S = 60.0

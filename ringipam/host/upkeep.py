@@ -15,7 +15,7 @@ from msgspec import convert
 from ringipam.api.cluster import ShowPlan
 from ringipam.api.request import Request
 from ringipam.errors import RingIpamError
-from ringipam.plan import Plan
+from ringipam.model.plan import Plan
 from ringipam.server.routes import Asker
 
 A = TypeVar("A")

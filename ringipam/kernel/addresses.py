@@ -9,7 +9,6 @@ import struct
 from collections.abc import Collection, Iterable, Sequence
 from typing import NamedTuple
 
-from ringipam.address import Cidr, address_text, enclosing, family_of, parse_interface
 from ringipam.kernel.links import index_of, keep_secondary_addresses
 from ringipam.kernel.netlink import (
     CREATE,
@@ -25,6 +24,7 @@ from ringipam.kernel.netlink import (
     pack_address,
     read_address,
 )
+from ringipam.model.address import Cidr, address_text, enclosing, family_of, parse_interface
 
 VIRTUAL, SPARE = 201, 202
 """Mark our addresses by their purpose: `ip address show proto 201`. Kernels before 5.18 ignore it."""

@@ -19,10 +19,10 @@ from typing import NamedTuple
 
 import trio
 
-from ringipam.address import IPV4, family_of, parse_address
 from ringipam.kernel.links import ETHERNET
 from ringipam.kernel.netlink import WithSocket, ignoring, pack_address, read_address
 from ringipam.kernel.pings import with_checksum
+from ringipam.model.address import IPV4, family_of, parse_address
 
 EVERYONE = b"\xff" * 6
 ALL_NODES = pack_address(parse_address("ff02::1"))

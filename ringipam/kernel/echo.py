@@ -9,9 +9,9 @@ from contextlib import suppress
 
 import trio
 
-from ringipam.address import address_text, family_of
 from ringipam.kernel.netlink import family_number
 from ringipam.kernel.pings import ECHO, ECHO_REPLY, PROTOCOLS, icmp_packet
+from ringipam.model.address import address_text, family_of
 
 TOKEN_BYTES = 8
 REPEAT_S = 0.2

@@ -13,7 +13,7 @@ from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from itertools import takewhile
 
-from ringipam.address import Cidr
+from ringipam.model.address import Cidr
 
 PREFIX = "RINGIPAM-"
 """Of the names of our chains. Each daemon of a host has its own ones, named after its port."""

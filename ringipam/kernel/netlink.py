@@ -22,7 +22,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from typing import Any, Self, TypeVar
 
-from ringipam.address import IPV4, family_of
+from ringipam.model.address import IPV4, family_of
 
 T = TypeVar("T")
 SOL_NETLINK, NETLINK_GET_STRICT_CHK = 270, 12

@@ -17,8 +17,8 @@ from hashlib import blake2b
 from itertools import takewhile
 from typing import NamedTuple
 
-from ringipam.address import Cidr, address_text
 from ringipam.kernel.firewall import HOOKS, ROUTED, output_of
+from ringipam.model.address import Cidr, address_text
 
 NETLINK_NETFILTER, RULES = 12, 1 << 6
 """The protocol and the group for `Changes`."""

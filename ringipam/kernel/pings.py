@@ -12,8 +12,8 @@ from contextlib import suppress
 from enum import Enum, auto
 from typing import NamedTuple
 
-from ringipam.address import address_text, family_of, parse_address
 from ringipam.kernel.netlink import family_number
+from ringipam.model.address import address_text, family_of, parse_address
 
 ICMP = struct.Struct("!BBHHH")
 """Type, code, checksum, identifier and number."""

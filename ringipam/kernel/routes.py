@@ -9,7 +9,6 @@ from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from typing import NamedTuple
 
-from ringipam.address import IPV4, Cidr, Range, family_of, parse_cidr
 from ringipam.kernel.netlink import (
     CREATE,
     DUMP,
@@ -27,6 +26,7 @@ from ringipam.kernel.netlink import (
     pack_address,
     read_address,
 )
+from ringipam.model.address import IPV4, Cidr, Range, family_of, parse_cidr
 
 PROTOCOL = 201
 """Marks our routes: `ip route show proto 201`. No routing daemon uses this number."""

@@ -9,8 +9,8 @@ from __future__ import annotations
 from functools import lru_cache
 from hashlib import blake2b
 
-from ringipam.address import Range
 from ringipam.core.wire.claims import Claim
+from ringipam.model.address import Range
 from ringipam.ring.ring import Ring
 
 FINGERPRINT_SIZE = 8

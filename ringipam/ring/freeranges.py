@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 from sortedcontainers import SortedList
 
-from ringipam.address import Range
+from ringipam.model.address import Range
 from ringipam.ring.intervals import Intervals
 
 

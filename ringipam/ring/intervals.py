@@ -6,7 +6,7 @@ from collections.abc import Iterable, Iterator, Sequence
 
 from sortedcontainers import SortedDict
 
-from ringipam.address import Range
+from ringipam.model.address import Range
 
 
 class Intervals:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
-from ringipam.address import Cidr
+from ringipam.model.address import Cidr
 
 
 class Stretch(NamedTuple):
@@ -33,7 +33,7 @@ def fewest_prefixes(stretches: Sequence[Stretch], within: Cidr) -> dict[Cidr, st
     `stretches` are in order and cover all of `within`. The algorithm is ORTC (Draves, King, Venkatachary and Zill,
     "Constructing Optimal IP Routing Tables", INFOCOM 1999), which here also leaves out addresses without a next hop.
 
-    >>> from ringipam.address import parse_cidr
+    >>> from ringipam.model.address import parse_cidr
     >>> net = parse_cidr("10.0.0.0/24")
     >>> at = net.start
     >>> routes = fewest_prefixes([Stretch(at, at + 32, "b"), Stretch(at + 32, at + 256, "c")], net)

@@ -13,7 +13,7 @@ from typing import NamedTuple
 
 from sortedcontainers import SortedDict, SortedList
 
-from ringipam.address import Range
+from ringipam.model.address import Range
 
 SCAN_MAX = 64
 """With fewer ranges than this, `first_due` compares them all."""

@@ -14,8 +14,8 @@ from functools import partial
 from itertools import groupby, pairwise
 from typing import NamedTuple
 
-from ringipam.address import Range
 from ringipam.core.wire.claims import NOBODY, Claim, Segment
+from ringipam.model.address import Range
 from ringipam.ring.intervals import Intervals
 
 SWEEP_COST_TOKENS = 10

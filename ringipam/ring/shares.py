@@ -9,8 +9,8 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from math import gcd
 
-from ringipam.address import Range
 from ringipam.core.wire.claims import Claim, Segment
+from ringipam.model.address import Range
 
 BLOCKS_MIN = 5
 """Shares differ by at most one block. If each has at least this many, the largest is at most 6/5 of the smallest."""

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from itertools import chain, islice
 
-from ringipam.address import Range
+from ringipam.model.address import Range
 from ringipam.ring.freeranges import FreeRanges
 from ringipam.ring.intervals import difference, total_size
 from ringipam.ring.quarantine import Quarantine, Resting, Rows

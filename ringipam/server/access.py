@@ -14,9 +14,9 @@ from dataclasses import dataclass
 from http import HTTPStatus
 from pathlib import Path
 
-from ringipam.config import Config, is_loopback, parse_endpoint
 from ringipam.errors import RequestError
-from ringipam.runtime import tls
+from ringipam.model.config import Config, is_loopback, parse_endpoint
+from ringipam.node import tls
 from ringipam.server.connection import Handler
 from ringipam.server.http import TEXT, Request, Response
 

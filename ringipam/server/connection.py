@@ -21,7 +21,7 @@ from http import HTTPStatus
 
 import trio
 
-from ringipam.runtime.pending import source_of
+from ringipam.node.pending import source_of
 from ringipam.server.hangup import HangupWatch
 from ringipam.server.http import CONTINUE, TEXT, Request, RequestParser, Response, render
 
@@ -33,7 +33,7 @@ SEND_S = 10.0
 CONNECTIONS_MAX = 1024
 """Per listening socket, so that clients over TCP cannot block the unix socket."""
 SOURCE_CONNECTIONS_MAX = 64
-"""Per IPv4 address or IPv6 /64 (ringipam.runtime.pending), except for clients on this host."""
+"""Per IPv4 address or IPv6 /64 (ringipam.node.pending), except for clients on this host."""
 SLOW_CHECK_S = 1.0
 """How often to look for slow clients. A trio deadline for each request would cost more."""
 THIS_HOST = ("", "127.0.0.1", "::/64")

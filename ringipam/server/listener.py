@@ -9,8 +9,8 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
-from ringipam.config import parse_endpoint
 from ringipam.errors import RingIpamError, StoreError
+from ringipam.model.config import parse_endpoint
 
 BACKLOG = 256
 

@@ -7,13 +7,13 @@ from typing import Any
 
 from msgspec import convert
 
-from ringipam.address import Cidr, parse_cidr
 from ringipam.api.cluster import ShowPlan
 from ringipam.api.leases import LeaseList, Leases, Release
 from ringipam.api.views import ShowStatus
 from ringipam.errors import NotFoundError, NotReadyError
-from ringipam.lease import Lease
-from ringipam.plan import Plan, Pool
+from ringipam.model.address import Cidr, parse_cidr
+from ringipam.model.lease import Lease
+from ringipam.model.plan import Plan, Pool
 from ringipam.server.routes import Asker
 
 

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import trio
 
-from ringipam.config import is_loopback, parse_endpoint
+from ringipam.model.config import is_loopback, parse_endpoint
 from ringipam.server.access import Access, guarded
 from ringipam.server.api import Api
 from ringipam.server.connection import Endpoint, Server

@@ -8,14 +8,14 @@ from collections.abc import Iterable
 from http import HTTPStatus
 from typing import Any
 
-from ringipam.address import Cidr, address_text, parse_address, parse_interface, parse_subnet
 from ringipam.api.cluster import Prime, RemovePeers
 from ringipam.api.leases import Allocate, ClaimAddress, Leased, Release
 from ringipam.api.request import Permission, as_json
 from ringipam.api.views import ShowStatus
-from ringipam.config import TIMEOUT_S, TIMEOUT_S_MAX
 from ringipam.errors import NotFoundError, RequestError, RequestTimeoutError, RingIpamError
-from ringipam.lease import ANONYMOUS, BLOCK, EXPOSED, Lease, check_former_holder, check_id, check_new_holder
+from ringipam.model.address import Cidr, address_text, parse_address, parse_interface, parse_subnet
+from ringipam.model.config import TIMEOUT_S, TIMEOUT_S_MAX
+from ringipam.model.lease import ANONYMOUS, BLOCK, EXPOSED, Lease, check_former_holder, check_id, check_new_holder
 from ringipam.server.http import TEXT, Response
 from ringipam.server.questions import default_subnet, leases_of
 from ringipam.server.routes import Arguments, Asker, Respond, Route

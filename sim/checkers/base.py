@@ -10,10 +10,10 @@ from ringipam.api.request import Verb
 from ringipam.core.durable import Change, DropLease, DropMeta, PutLease, PutMeta
 from ringipam.core.events import Effect, Event
 from ringipam.core.history import RIVAL
-from ringipam.lease import LASTING
+from ringipam.model.lease import LASTING
 
 if TYPE_CHECKING:
-    from ringipam.lease import Lease
+    from ringipam.model.lease import Lease
     from sim.cluster import Request, World
     from sim.host import Host
 

@@ -7,9 +7,9 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from ringipam.address import address_text
 from ringipam.core.durable import Change, DropConflict, PutConflict
 from ringipam.core.events import Effect, Event
+from ringipam.model.address import address_text
 from ringipam.ring.intervals import Intervals
 from sim.checkers.base import Checker
 

@@ -9,7 +9,7 @@ from ringipam.core.durable import Change, PutLease, PutRegistration
 from sim.checkers.base import Checker, containers, frees, releases
 
 if TYPE_CHECKING:
-    from ringipam.lease import Lease
+    from ringipam.model.lease import Lease
     from sim.cluster import Request, World
     from sim.host import Host
 

@@ -5,12 +5,12 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from ringipam.api.leases import Allocate, AllocateBlock, ClaimAddress, Leased
-from ringipam.lease import BLOCK, LASTING, network
+from ringipam.model.lease import BLOCK, LASTING, network
 from sim.checkers.base import Checker, answers
 from sim.checkers.offered import sources
 
 if TYPE_CHECKING:
-    from ringipam.lease import Lease
+    from ringipam.model.lease import Lease
     from sim.cluster import Request
 
 

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from ringipam.address import family_of
 from ringipam.api.leases import Allocate
 from ringipam.core.durable import Change, DropLease, PutLease
 from ringipam.core.events import Effect, Event
-from ringipam.lease import Lease
+from ringipam.model.address import family_of
+from ringipam.model.lease import Lease
 from sim.checkers.base import Checker, containers, frees, releases
 
 if TYPE_CHECKING:

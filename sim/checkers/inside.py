@@ -10,11 +10,11 @@ from typing import TYPE_CHECKING
 
 from ringipam.core.durable import BeginAnew, Change, DropConflict, PutConflict, PutLease, PutMeta, PutTokens
 from ringipam.core.events import Effect, Event
-from ringipam.lease import BLOCK
+from ringipam.model.lease import BLOCK
 from sim.checkers.base import Checker, restored
 
 if TYPE_CHECKING:
-    from ringipam.lease import Lease
+    from ringipam.model.lease import Lease
     from sim.cluster import World
     from sim.host import Host
 

@@ -4,15 +4,15 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, NamedTuple
 
-from ringipam.address import address_text
 from ringipam.api.leases import LeaseList, Leases
 from ringipam.core.durable import Change, PutRound
 from ringipam.core.events import Effect, Event
+from ringipam.model.address import address_text
 from sim.checkers.base import Checker, containers, frees, releases
 from sim.network import TAIL_MS
 
 if TYPE_CHECKING:
-    from ringipam.lease import Lease
+    from ringipam.model.lease import Lease
     from sim.cluster import Request, World
     from sim.host import Host
 

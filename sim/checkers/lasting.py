@@ -7,16 +7,16 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from ringipam.address import address_text
 from ringipam.api.leases import Release
 from ringipam.api.request import Verb
 from ringipam.core.wire.members import Standing
 from ringipam.features.machines.requests import RemoveMachine
-from ringipam.lease import LASTING, machine_of
+from ringipam.model.address import address_text
+from ringipam.model.lease import LASTING, machine_of
 from sim.checkers.base import Checker, answers
 
 if TYPE_CHECKING:
-    from ringipam.lease import Lease
+    from ringipam.model.lease import Lease
     from sim.cluster import Request, World
     from sim.host import Host
 

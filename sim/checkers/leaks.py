@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
-from ringipam.address import Range, address_text
+from ringipam.model.address import Range, address_text
 from sim.checkers.base import Checker
 
 if TYPE_CHECKING:

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 from ringipam.core.durable import Change, DropLease, PutLease
 from ringipam.core.events import Effect, Event
-from ringipam.lease import BLOCK, Lease
+from ringipam.model.lease import BLOCK, Lease
 from sim.checkers.base import Checker
 
 if TYPE_CHECKING:

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from ringipam.address import address_text
 from ringipam.core.disputes import Disputes
 from ringipam.core.peer import Peer
+from ringipam.model.address import address_text
 from sim.checkers.base import Checker
 
 if TYPE_CHECKING:

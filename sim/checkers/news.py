@@ -9,10 +9,10 @@ from __future__ import annotations
 from math import ceil, log
 from typing import TYPE_CHECKING
 
-from ringipam.address import address_text
 from ringipam.core.durable import Change, PutTokens
 from ringipam.core.events import Effect, Event
 from ringipam.core.wire.claims import Claim
+from ringipam.model.address import address_text
 from sim.checkers.base import Checker
 
 if TYPE_CHECKING:

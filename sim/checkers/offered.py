@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
-from ringipam.address import Cidr, Range
 from ringipam.api.leases import Allocate, Source
-from ringipam.lease import BLOCK
-from ringipam.plan import Plan, read_documents
+from ringipam.model.address import Cidr, Range
+from ringipam.model.lease import BLOCK
+from ringipam.model.plan import Plan, read_documents
 from ringipam.ring.intervals import difference
 from sim.planners import pool_subnet
 

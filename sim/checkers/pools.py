@@ -6,12 +6,12 @@ from typing import TYPE_CHECKING
 
 from ringipam.core.durable import Change, PutLease, PutRegistration
 from ringipam.core.events import Effect, Event
-from ringipam.lease import LASTING
-from ringipam.plan import read_documents
+from ringipam.model.lease import LASTING
+from ringipam.model.plan import read_documents
 from sim.checkers.base import Checker, restores
 
 if TYPE_CHECKING:
-    from ringipam.lease import Lease
+    from ringipam.model.lease import Lease
     from sim.cluster import World
     from sim.host import Host
 

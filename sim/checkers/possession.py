@@ -11,10 +11,10 @@ from collections import deque
 from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
-from ringipam.address import ALL_ADDRESSES, Range, address_text
 from ringipam.core.durable import BeginAnew, Change, DropConflict, PutConflict, PutMeta, PutTokens, Stored, Suspensions
 from ringipam.core.events import Effect, Event
 from ringipam.core.wire.claims import Claim
+from ringipam.model.address import ALL_ADDRESSES, Range, address_text
 from ringipam.ring.intervals import Intervals
 from sim.checkers.base import Checker
 

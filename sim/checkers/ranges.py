@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from ringipam.address import Cidr
 from ringipam.api.cluster import AddRange
 from ringipam.core.durable import Change, PutLease, PutRange
 from ringipam.core.events import Effect, Event
 from ringipam.errors import RequestTimeoutError
+from ringipam.model.address import Cidr
 from sim.checkers.base import Checker
 
 if TYPE_CHECKING:

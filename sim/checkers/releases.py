@@ -9,7 +9,7 @@ from ringipam.api.leases import Reconcile
 from ringipam.api.request import Verb
 from ringipam.core.durable import Change, DropLease, PutLease, PutRegistration
 from ringipam.core.events import Asked, Effect, Event, Reply
-from ringipam.lease import Lease
+from ringipam.model.lease import Lease
 from sim.checkers.base import Checker, frees, restores
 
 if TYPE_CHECKING:

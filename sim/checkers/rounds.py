@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from ringipam.address import address_text
 from ringipam.api.cluster import RemovePeers
 from ringipam.core.durable import Change, DropPledge, DropRound, PutMember, PutMeta, PutPledge, PutRound
 from ringipam.core.events import Effect, Event, Send
 from ringipam.core.wire.links import Envelope
 from ringipam.core.wire.members import Standing
 from ringipam.core.wire.space import Grant
+from ringipam.model.address import address_text
 from sim.checkers.base import Checker
 
 if TYPE_CHECKING:

@@ -10,8 +10,8 @@ from ringipam.ring.ring import Ring
 from sim.checkers.base import Checker
 
 if TYPE_CHECKING:
-    from ringipam.address import Range
     from ringipam.core.peer import Peer
+    from ringipam.model.address import Range
     from sim.releases import ReleasedPeer
 
 ROOMY = 4096

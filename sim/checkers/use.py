@@ -20,7 +20,6 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, NamedTuple
 
-from ringipam.address import Range, address_text
 from ringipam.api.cluster import RemovePeers, Resolve
 from ringipam.api.leases import ClaimAddress, Release
 from ringipam.core.durable import BeginAnew, Change, Conflict, PutConflict, PutMeta, PutRound
@@ -30,15 +29,16 @@ from ringipam.core.virtual import CHANGING
 from ringipam.core.wire.links import Envelope
 from ringipam.core.wire.space import Dispute
 from ringipam.features.machines.requests import RemoveMachine
-from ringipam.lease import BLOCK, MODE, SPARE, STATIC, lasting_class, machine_of
-from ringipam.plan import AVAILABLE
+from ringipam.model.address import Range, address_text
+from ringipam.model.lease import BLOCK, MODE, SPARE, STATIC, lasting_class, machine_of
+from ringipam.model.plan import AVAILABLE
 from ringipam.ring.intervals import Intervals
 from sim.checkers.base import Checker, answers, frees, releases
 from sim.checkers.lasting import ends
 from sim.workload import PRINTER
 
 if TYPE_CHECKING:
-    from ringipam.lease import Lease
+    from ringipam.model.lease import Lease
     from sim.cluster import Request, World
     from sim.host import Host
 

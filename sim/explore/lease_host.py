@@ -12,7 +12,6 @@ from typing import Any
 from msgspec import json
 from msgspec.structs import replace
 
-from ringipam.config import parse_init
 from ringipam.core.durable import Stored
 from ringipam.core.events import Persist, Reply
 from ringipam.core.groups import Groups, _Bid
@@ -27,7 +26,8 @@ from ringipam.core.wire.fields import Body
 from ringipam.core.wire.gossip import DocumentVersion, Seen
 from ringipam.features.virtual.messages import SUPPORT_MS, VOTERS, Beat, GiveUp, Support, VoterSet
 from ringipam.features.virtual.requests import KeepGroups
-from ringipam.plan import Group
+from ringipam.model.config import parse_init
+from ringipam.model.plan import Group
 from sim.cluster import START_MS
 from sim.disk import copied
 from sim.explore.canonical import digest

@@ -12,7 +12,6 @@ from dataclasses import dataclass, field, replace
 from types import FunctionType, MethodType
 from typing import Any, NamedTuple
 
-from ringipam.address import Cidr, Range
 from ringipam.api.cluster import RemovePeers
 from ringipam.api.leases import Leased, Release
 from ringipam.core.durable import Change, PutLease, Stored
@@ -39,7 +38,8 @@ from ringipam.core.wire.links import Envelope, Hello, Message
 from ringipam.core.wire.members import Health, Member
 from ringipam.core.wire.space import Grant
 from ringipam.errors import RingIpamError
-from ringipam.lease import LASTING, Lease, lasting_class
+from ringipam.model.address import Cidr, Range
+from ringipam.model.lease import LASTING, Lease, lasting_class
 from sim.cluster import START_MS
 from sim.disk import copied
 from sim.explore.canonical import digest

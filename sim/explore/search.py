@@ -13,12 +13,12 @@ from dataclasses import dataclass
 from itertools import combinations
 from typing import NamedTuple
 
-from ringipam.address import ALL_ADDRESSES, address_text
 from ringipam.core.durable import Membered, Stored
 from ringipam.core.settings import name_of
 from ringipam.core.wire.claims import Claim, Segment
 from ringipam.core.wire.members import Standing
-from ringipam.lease import lasting_class
+from ringipam.model.address import ALL_ADDRESSES, address_text
+from ringipam.model.lease import lasting_class
 from ringipam.ring.ring import Ring
 from sim.checkers.possession import overlap
 from sim.explore.lease_worlds import LeaseWorld

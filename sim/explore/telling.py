@@ -5,13 +5,13 @@ from __future__ import annotations
 from enum import Enum
 from typing import NamedTuple
 
-from ringipam.address import address_text
 from ringipam.api.cluster import AddRange, Leave
 from ringipam.api.leases import Allocate, ClaimAddress
 from ringipam.core.settings import name_of
 from ringipam.core.wire.claims import Segment
 from ringipam.core.wire.links import Envelope, Message
 from ringipam.core.wire.space import Rest
+from ringipam.model.address import address_text
 from sim.explore.node import Commit, Crash, Deliver, Die, Happening, PeerDied, Relink, UserRequest, Wait
 from sim.explore.worlds import Ask, CancelRequest, ReleaseLease, RemoveDead, World
 

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from ringipam.address import Cidr, parse_cidr
 from ringipam.api.cluster import AddRange, Leave, Prime
 from ringipam.api.leases import Allocate, ClaimAddress
 from ringipam.api.request import Verb
-from ringipam.config import parse_init
 from ringipam.core.settings import Settings
+from ringipam.model.address import Cidr, parse_cidr
+from ringipam.model.config import parse_init
 
 NEVER_MS = 1_000_000_000
 """A time longer than any path through a world."""

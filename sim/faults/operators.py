@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from dataclasses import dataclass, replace
 
-from ringipam.address import parse_cidr
 from ringipam.api.cluster import Forget
 from ringipam.api.leases import Allocate
-from ringipam.config import Mode, parse_init
 from ringipam.core.wire.rounds import RoundOver
+from ringipam.model.address import parse_cidr
+from ringipam.model.config import Mode, parse_init
 from sim.cluster import World
 from sim.faults.departures import STAY, sends
 from sim.faults.fault import Fault, Kind, crash_for, cut_for, ring_everywhere

@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Literal
 
-from ringipam.address import address_text
 from ringipam.api.cluster import Apply, Prime
 from ringipam.api.leases import AllocateBlock, ClaimAddress, Release
 from ringipam.api.request import Verb
@@ -13,7 +12,8 @@ from ringipam.core.rng import Rng
 from ringipam.errors import RingIpamError
 from ringipam.features.machines.requests import AddressMachine, AssociateMachine, PutMachine, RemoveMachine
 from ringipam.features.virtual.requests import Drain, MoveGroup
-from ringipam.plan import Group, Plan, Pool
+from ringipam.model.address import address_text
+from ringipam.model.plan import Group, Plan, Pool
 from sim.cluster import START_MS, World
 from sim.faults.fault import Fault, Kind, cut_for
 from sim.workload import BRIDGE, PRINTER

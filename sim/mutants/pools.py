@@ -6,7 +6,7 @@ from ringipam.core.donor import Donor
 from ringipam.core.planner import Planner
 from ringipam.core.pools import Pools
 from ringipam.core.shared import SharedDocuments
-from ringipam.plan import ForHosts
+from ringipam.model.plan import ForHosts
 from sim.mutants.mutant import Edit, caught_by_tests
 
 MUTANTS = (

@@ -14,8 +14,8 @@ from benchmarks.filling import RANGES, Filled, fragmented, fresh, make
 from benchmarks.results import Point, Results, RowResult
 from benchmarks.scale import SMOKE
 from ringipam.core.wire.claims import NOBODY
-from ringipam.store.invariants import breaches
-from ringipam.store.store import Store
+from ringipam.node.store.invariants import breaches
+from ringipam.node.store.store import Store
 
 ROOT = Path(__file__).parent.parent.parent
 

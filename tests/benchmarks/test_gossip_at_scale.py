@@ -16,8 +16,8 @@ from benchmarks.hosts import Change, Measured, Newcomer, Rest
 from benchmarks.oldring import Place, create_shared_ring
 from benchmarks.spread import Found, Spread, SpreadTimes
 from ringipam.core.wire.claims import NOBODY
-from ringipam.store.invariants import breaches
-from ringipam.store.store import Store
+from ringipam.node.store.invariants import breaches
+from ringipam.node.store.store import Store
 from sim.mesh import mesh
 
 ROOT = Path(__file__).parent.parent.parent

@@ -13,9 +13,9 @@ import pytest
 from asking import FakeNode
 from running import Run
 
-from ringipam.address import parse_address, parse_cidr
 from ringipam.api.leases import AllocateAll
 from ringipam.errors import NoSpaceError, StoreError
+from ringipam.model.address import parse_address, parse_cidr
 
 
 def test_allocate_claim_and_lookup_print_one_address_a_line(run: Run, book: FakeNode) -> None:

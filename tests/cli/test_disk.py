@@ -13,12 +13,12 @@ import pytest
 from asking import FakeNode
 from running import Run
 
-from ringipam.address import ALL_ADDRESSES, parse_cidr
 from ringipam.core.durable import PutLease, PutMeta, PutRange, PutTokens, Record, Recorded
 from ringipam.core.wire.claims import NOBODY, Claim
-from ringipam.lease import Lease
-from ringipam.store import schema
-from ringipam.store.store import Store
+from ringipam.model.address import ALL_ADDRESSES, parse_cidr
+from ringipam.model.lease import Lease
+from ringipam.node.store import schema
+from ringipam.node.store.store import Store
 
 ME = "host1.3f9a"
 SUBNETS = IPv4Network("10.32.0.0/12"), IPv6Network("fd00:32::/48")

@@ -9,7 +9,7 @@ import sys
 import pytest
 
 from ringipam.cli.output import print_table, size_text
-from ringipam.lease import age_text
+from ringipam.model.lease import age_text
 
 LAUNCH = (sys.executable, "-m", "ringipam", "launch")
 

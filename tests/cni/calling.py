@@ -15,13 +15,13 @@ import trio
 
 from ringipam import Config, Node, open_node
 from ringipam.client.answers import AnswerParser
-from ringipam.integrations.cni.attachments import Attachments
-from ringipam.integrations.cni.netns import PROC, Machine
-from ringipam.integrations.cni.plugin import Plugin
-from ringipam.integrations.cni.reaper import Reaper
-from ringipam.integrations.cni.service import route
 from ringipam.kernel.namespaces import add_namespace, remove_namespace
-from ringipam.lease import Lease
+from ringipam.model.lease import Lease
+from ringipam.runtimes.cni.attachments import Attachments
+from ringipam.runtimes.cni.netns import PROC, Machine
+from ringipam.runtimes.cni.plugin import Plugin
+from ringipam.runtimes.cni.reaper import Reaper
+from ringipam.runtimes.cni.service import route
 from ringipam.server.surface import serve_api
 
 IPRANGE = "10.0.0.0/8"

@@ -14,10 +14,10 @@ from calling import Host, Netns, conf, machine_of, open_host, started
 from ringipam.api.leases import Leases, Release
 from ringipam.api.request import Answer, Verb
 from ringipam.errors import StoreError
-from ringipam.integrations.cni.attachments import Attachments
-from ringipam.integrations.cni.netns import Machine
-from ringipam.integrations.cni.reaper import Reaper
-from ringipam.integrations.cni.service import open_cni
+from ringipam.runtimes.cni.attachments import Attachments
+from ringipam.runtimes.cni.netns import Machine
+from ringipam.runtimes.cni.reaper import Reaper
+from ringipam.runtimes.cni.service import open_cni
 
 TWO = {"ranges": [[{"subnet": "10.1.2.0/24"}], [{"subnet": "10.1.3.0/24"}]]}
 
@@ -285,7 +285,7 @@ async def test_a_caller_that_is_not_seen_from_here_has_no_namespace_that_could_b
     cni: Host, netns: Netns, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """If the daemon does not see the calling process, the lease records no namespace."""
-    monkeypatch.setattr("ringipam.integrations.cni.plugin.caller_process", lambda: 0)
+    monkeypatch.setattr("ringipam.runtimes.cni.plugin.caller_process", lambda: 0)
 
     await cni("ADD", netns=netns.path)
 
@@ -302,7 +302,7 @@ async def test_a_path_that_leads_elsewhere_for_the_caller_is_not_judged_by_what_
     hide = 'mount -t tmpfs none /run/netns; exec "$@"'
     other, caller = netns.process(), started("unshare", "-pmf", "--mount-proc", "sh", "-c", hide, "sh")
     [inner] = children(caller)
-    monkeypatch.setattr("ringipam.integrations.cni.plugin.caller_process", lambda: inner)
+    monkeypatch.setattr("ringipam.runtimes.cni.plugin.caller_process", lambda: inner)
     try:
         path = netns.path if way == "by a mount" else f"/proc/{other.pid}/ns/net"
         assert (await cni("ADD", netns=path)).done

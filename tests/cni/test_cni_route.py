@@ -18,8 +18,8 @@ from calling import SUBNET, Host, body, conf
 
 from ringipam import Client, Config, DaemonUnreachableError, RequestError
 from ringipam.cli import main
-from ringipam.integrations.cni import results
-from ringipam.integrations.cni.service import route
+from ringipam.runtimes.cni import results
+from ringipam.runtimes.cni.service import route
 from ringipam.server.surface import serve_api
 
 

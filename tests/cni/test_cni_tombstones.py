@@ -17,8 +17,8 @@ from calling import Host, body, conf, open_host
 from ringipam.api.leases import Release
 from ringipam.api.request import Answer, Verb
 from ringipam.errors import StoreError
-from ringipam.integrations.cni import tombstones
-from ringipam.integrations.cni.service import open_cni
+from ringipam.runtimes.cni import tombstones
+from ringipam.runtimes.cni.service import open_cni
 
 
 def leave(
@@ -260,7 +260,7 @@ async def test_what_stands_in_the_way_is_told_of_once_while_it_lasts(
     cni: Host, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     cni.directory.write_text("no directory")
-    monkeypatch.setattr("ringipam.integrations.cni.tombstones.CHECK_INTERVAL_S", 0.0)
+    monkeypatch.setattr("ringipam.runtimes.cni.tombstones.CHECK_INTERVAL_S", 0.0)
 
     with trio.move_on_after(0.2):
         await cni.plugin.tombstones.run()

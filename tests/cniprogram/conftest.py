@@ -10,7 +10,7 @@ from types import ModuleType
 import pytest
 from execing import Program
 
-from ringipam.integrations.cni.program import installation
+from ringipam.runtimes.cni.program import installation
 
 ROOT = Path(__file__).parent.parent.parent
 

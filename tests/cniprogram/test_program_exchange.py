@@ -16,11 +16,11 @@ from pathlib import Path
 import pytest
 from execing import CONFIG, Program, answer, daemon, finish, says
 
-from ringipam.integrations.cni.netns import listed_addresses
 from ringipam.kernel.addresses import add_address
 from ringipam.kernel.links import add_veth, set_up
 from ringipam.kernel.namespaces import add_namespace, inside, remove_namespace
 from ringipam.kernel.netlink import Netlink
+from ringipam.runtimes.cni.netns import listed_addresses
 
 VERSIONS = ["0.1.0", "0.2.0", "0.3.0", "0.3.1", "0.4.0", "1.0.0", "1.1.0"]
 ROOM = 512 * 1024

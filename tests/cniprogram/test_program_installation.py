@@ -17,7 +17,7 @@ from execing import CONFIG, Done, answer, daemon, finish, says
 from execing import Program as Installed
 
 from ringipam.cli import main
-from ringipam.integrations.cni.program import installation
+from ringipam.runtimes.cni.program import installation
 
 sys.path.insert(0, str(Path(__file__).parent.parent / "daemon"))
 

@@ -14,13 +14,13 @@ from typing import Any
 
 import pytest
 
-from ringipam.address import parse_address, parse_cidr
-from ringipam.integrations.cni.program import installation
 from ringipam.kernel.addresses import add_address
 from ringipam.kernel.links import add_veth, index_of, set_up
 from ringipam.kernel.namespaces import add_namespace, inside, remove_namespace
 from ringipam.kernel.netlink import Netlink
 from ringipam.kernel.routes import Route, put_route
+from ringipam.model.address import parse_address, parse_cidr
+from ringipam.runtimes.cni.program import installation
 
 sys.path.insert(0, str(Path(__file__).parent.parent / "daemon"))
 

@@ -13,7 +13,7 @@ from types import ModuleType
 import pytest
 
 ROOT = Path(__file__).parent.parent.parent
-PLACE = "ringipam/integrations/cni/program"
+PLACE = "ringipam/runtimes/cni/program"
 
 
 @pytest.fixture

@@ -20,26 +20,26 @@ from unittest.mock import patch
 
 import trio
 
-from ringipam.config import Config
 from ringipam.core.durable import Change, DropLease, PutLease, Stored
 from ringipam.core.events import DeadlinePassed
 from ringipam.core.peer import Peer
 from ringipam.core.rng import Rng
 from ringipam.errors import RingIpamError, StoreError
-from ringipam.integrations import engine
-from ringipam.integrations.cni import plugin as cni_plugin
-from ringipam.integrations.cni import tombstones
-from ringipam.integrations.cni.service import open_cni
-from ringipam.integrations.docker.driver import Driver as DockerDriver
-from ringipam.integrations.docker.plugin import Plugin as DockerPlugin
-from ringipam.integrations.docker.reconciler import Reconciler
-from ringipam.integrations.docker.service import ENGINE_FILE
-from ringipam.integrations.watch.watcher import Watcher, open_watcher
-from ringipam.lease import Lease
-from ringipam.runtime.clock import Clock
-from ringipam.runtime.driver import Driver
-from ringipam.runtime.identity import initial_changes, settings
-from ringipam.runtime.past import PastLeases
+from ringipam.model.config import Config
+from ringipam.model.lease import Lease
+from ringipam.node.clock import Clock
+from ringipam.node.driver import Driver
+from ringipam.node.identity import initial_changes, settings
+from ringipam.node.past import PastLeases
+from ringipam.runtimes import engine
+from ringipam.runtimes.cni import plugin as cni_plugin
+from ringipam.runtimes.cni import tombstones
+from ringipam.runtimes.cni.service import open_cni
+from ringipam.runtimes.docker.driver import Driver as DockerDriver
+from ringipam.runtimes.docker.plugin import Plugin as DockerPlugin
+from ringipam.runtimes.docker.reconciler import Reconciler
+from ringipam.runtimes.docker.service import ENGINE_FILE
+from ringipam.runtimes.watch.watcher import Watcher, open_watcher
 from ringipam.server.routes import Route
 from sim.disk import copied
 
@@ -51,7 +51,7 @@ WALL_S = 1_767_225_600
 class Kernel:
     """Network namespaces by path, and which of them have threads.
 
-    It has the interface of `ringipam.integrations.cni.netns.Machine`.
+    It has the interface of `ringipam.runtimes.cni.netns.Machine`.
     """
 
     def __init__(self) -> None:

@@ -10,12 +10,12 @@ import sys
 from container_model import Violation, run
 
 from ringipam.core import releases
-from ringipam.integrations.cni import plugin
-from ringipam.integrations.cni.attachments import Attachments
-from ringipam.integrations.cni.plugin import Plugin
-from ringipam.integrations.cni.reaper import Reaper
-from ringipam.integrations.docker.reconciler import Reconciler
-from ringipam.integrations.watch.watcher import Watcher, _Watch
+from ringipam.runtimes.cni import plugin
+from ringipam.runtimes.cni.attachments import Attachments
+from ringipam.runtimes.cni.plugin import Plugin
+from ringipam.runtimes.cni.reaper import Reaper
+from ringipam.runtimes.docker.reconciler import Reconciler
+from ringipam.runtimes.watch.watcher import Watcher, _Watch
 from sim.mutants.mutant import Edit, Mutant, Shown, edited
 
 SEEDS = range(400)

@@ -14,10 +14,10 @@ from itertools import count
 import trio
 from container_host import Host
 
-from ringipam.address import parse_subnet
 from ringipam.api.leases import Allocate, Leased, Reconcile
 from ringipam.errors import RingIpamError
-from ringipam.integrations.apiclient import ApiError, RefusedError
+from ringipam.model.address import parse_subnet
+from ringipam.runtimes.apiclient import ApiError, RefusedError
 from ringipam.server.http import Request, Response
 from ringipam.server.routes import Arguments
 

@@ -9,8 +9,8 @@ from ringipam.api.leases import Allocate, ClaimAddress, Leased
 from ringipam.api.request import Answer, Verb
 from ringipam.api.views import ShowConflicts
 from ringipam.features.virtual.requests import GroupsToKeep, KeepGroups
-from ringipam.lease import Lease
-from ringipam.plan import Group, Plan
+from ringipam.model.lease import Lease
+from ringipam.model.plan import Group, Plan
 from sim.cluster import Request, World
 from sim.virtual import Kernels
 

@@ -6,10 +6,8 @@ from collections.abc import Callable
 from dataclasses import replace
 
 from ringipam import features
-from ringipam.address import parse_address, parse_cidr
 from ringipam.api.leases import Allocate, ClaimAddress, Leased
 from ringipam.api.request import Answer, Verb, as_json
-from ringipam.config import parse_init
 from ringipam.core.durable import Stored
 from ringipam.core.events import (
     Asked,
@@ -34,7 +32,9 @@ from ringipam.core.wire.limits import PROTOCOL_MAX, PROTOCOL_MIN
 from ringipam.core.wire.links import Envelope, Hello, Position
 from ringipam.core.wire.members import Ack, Ping
 from ringipam.core.wire.space import Grant, SpaceRequest
-from ringipam.lease import Lease
+from ringipam.model.address import parse_address, parse_cidr
+from ringipam.model.config import parse_init
+from ringipam.model.lease import Lease
 
 ME = "me.00000000aaaa"
 

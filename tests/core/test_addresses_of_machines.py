@@ -9,7 +9,7 @@ from solo import ip
 from ringipam.api.cluster import RemovePeers
 from ringipam.api.leases import Allocate, ClaimAddress, Leased, Release
 from ringipam.features.machines.requests import AddressMachine, PutMachine, RemoveMachine
-from ringipam.lease import Lease
+from ringipam.model.lease import Lease
 from sim.cluster import World
 from sim.dhcp import POOL, SPAN, begin
 

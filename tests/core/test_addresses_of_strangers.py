@@ -12,7 +12,6 @@ from solo import Solo, ip
 from test_replicas import world_of
 from test_weave_defects import B
 
-from ringipam.address import Cidr, parse_cidr
 from ringipam.api.cluster import Apply, Resolve
 from ringipam.api.host import CheckGateway, GatewayAllowed, LookAround
 from ringipam.api.leases import Allocate, AllocateBlock, ClaimAddress, Leased, Release
@@ -26,8 +25,9 @@ from ringipam.core.wire.members import Health, Member, Standing
 from ringipam.errors import InUseError, NoSpaceError, NotFoundError, NotReadyError, RingIpamError
 from ringipam.features.by_routes.requests import LeaseChecked, RecordLease
 from ringipam.features.virtual.requests import KeepGroups
-from ringipam.lease import FOREIGN, ROLE, VIA
-from ringipam.plan import Group, Plan, Pool
+from ringipam.model.address import Cidr, parse_cidr
+from ringipam.model.lease import FOREIGN, ROLE, VIA
+from ringipam.model.plan import Group, Plan, Pool
 
 NEAR = parse_cidr("10.0.0.0/24")
 PRINTER = "02:00:5e:00:00:01 on eth0"

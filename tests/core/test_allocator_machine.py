@@ -11,7 +11,7 @@ from solo import ME, Solo, claim
 from ringipam.api.leases import Allocate, Leased, LeaseList, Release
 from ringipam.core.wire.space import Grant, SpaceRequest
 from ringipam.errors import InUseError, NoSpaceError, NotFoundError, RequestTimeoutError
-from ringipam.lease import Lease
+from ringipam.model.lease import Lease
 
 B = "b.00000000bbbb"
 ADDRESS_RANGE = "10.0.0.0/28"

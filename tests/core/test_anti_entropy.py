@@ -8,7 +8,6 @@ import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
-from ringipam.address import Range
 from ringipam.core.wire.claims import Claim, Segment
 from ringipam.core.wire.members import Health, Member
 from ringipam.gossip.antientropy import (
@@ -20,6 +19,7 @@ from ringipam.gossip.antientropy import (
 )
 from ringipam.gossip.ringparts import BLOCK_TOKENS, RingParts
 from ringipam.gossip.roster import MEMBERS_SENT_MAX, POSITIONS, Roster, position
+from ringipam.model.address import Range
 from ringipam.ring.ring import Ring
 
 SALT = b"8 bytes!"

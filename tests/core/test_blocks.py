@@ -7,7 +7,6 @@ from msgspec import structs
 from solo import Solo, claim, granted, ip, request
 from test_weave_defects import B
 
-from ringipam.address import Range, address_text, parse_cidr
 from ringipam.api.cluster import Apply
 from ringipam.api.leases import Allocate, AllocateBlock, Leased, LeaseList, Leases, Release
 from ringipam.api.request import Answer
@@ -17,8 +16,9 @@ from ringipam.core.leases import LeaseBook
 from ringipam.core.wire.claims import Claim
 from ringipam.core.wire.space import Denial, Denied, Grant, SpaceRequest
 from ringipam.errors import InUseError, NoSpaceError, OutOfRangeError
-from ringipam.lease import Lease
-from ringipam.plan import Plan, Pool
+from ringipam.model.address import Range, address_text, parse_cidr
+from ringipam.model.lease import Lease
+from ringipam.model.plan import Plan, Pool
 from ringipam.ring.space import Space
 
 

@@ -6,7 +6,6 @@ from solo import ME, Solo, granted, ip, request
 from test_hostile_and_rare import C
 from test_weave_defects import B, conflicts, segment
 
-from ringipam.address import Range
 from ringipam.api.cluster import Resolve
 from ringipam.api.leases import Allocate, Leased
 from ringipam.api.request import Answer
@@ -18,7 +17,8 @@ from ringipam.core.wire.links import Position
 from ringipam.core.wire.members import Ack, Health, Member, Ping, Standing
 from ringipam.core.wire.space import Denial, Denied, Dispute, Disputed, SpaceRequest
 from ringipam.errors import FencedError, NoSpaceError, NotFoundError, NotReadyError
-from ringipam.lease import Lease
+from ringipam.model.address import Range
+from ringipam.model.lease import Lease
 
 
 def told(solo: Solo) -> list[Dispute]:

@@ -8,7 +8,6 @@ import pytest
 from solo import ME, Solo, claim, ip
 from test_removal import ALL, HALF, A, B, X, answered, asking, coordinator, entry, fenced, gossip, member, promise
 
-from ringipam.address import ALL_ADDRESSES, Range
 from ringipam.core.durable import BeginAnew, PutTokens
 from ringipam.core.events import Persist, Rebuild
 from ringipam.core.outbox import Outbox
@@ -18,6 +17,7 @@ from ringipam.core.wire.members import Standing
 from ringipam.core.wire.rounds import PromiseRemoval, QueryRound, RoundOver
 from ringipam.core.wire.space import Dispute
 from ringipam.errors import PeerError
+from ringipam.model.address import ALL_ADDRESSES, Range
 
 
 def test_s9_a_promise_is_given_up_for_a_later_round_only_when_it_is_known_what_became_of_its_own() -> None:

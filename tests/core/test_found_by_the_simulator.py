@@ -9,7 +9,6 @@ import pytest
 from msgspec.structs import replace
 from solo import ME, Solo, ip
 
-from ringipam.address import parse_cidr
 from ringipam.api.cluster import Forget, Leave, RemovePeers
 from ringipam.api.leases import Allocate, AllocateAll, Leased, LeaseList, Leases, Release
 from ringipam.api.request import Verb
@@ -25,6 +24,7 @@ from ringipam.core.wire.members import Ping
 from ringipam.core.wire.rounds import AskRemoval
 from ringipam.core.wire.space import Denial, Denied, Grant, SpaceRequest
 from ringipam.errors import NotReadyError, RequestTimeoutError
+from ringipam.model.address import parse_cidr
 from sim.cluster import World
 
 B = "b.00000000bbbb"

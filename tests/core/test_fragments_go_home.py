@@ -8,13 +8,13 @@ from datetime import UTC, datetime
 import pytest
 from solo import ME, Solo, claim, ip
 
-from ringipam.address import ALL_ADDRESSES, parse_cidr, to_address
 from ringipam.core.donor import BORDER_FREE_ROUNDS, BORDER_SIZE_MAX, ENCLOSED_FREE_ROUNDS, RESERVE
 from ringipam.core.durable import Membered, Stored
 from ringipam.core.wire.claims import NOBODY, Claim
 from ringipam.core.wire.members import Standing
 from ringipam.core.wire.space import Grant
-from ringipam.lease import Lease, network
+from ringipam.model.address import ALL_ADDRESSES, parse_cidr, to_address
+from ringipam.model.lease import Lease, network
 
 B = "b.00000000bbbb"
 C = "c.00000000cccc"

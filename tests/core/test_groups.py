@@ -30,7 +30,7 @@ from ringipam.features.virtual.messages import (
     VoterSet,
 )
 from ringipam.features.virtual.requests import Drain, KeepGroups, MoveGroup, Neighbour, ShareNeighbours
-from ringipam.plan import Group, Plan, Pool, without_contested
+from ringipam.model.plan import Group, Plan, Pool, without_contested
 from sim.cluster import World
 from sim.virtual import Kernels
 

@@ -12,14 +12,14 @@ from test_holder_meetings import leased
 from test_holder_rings import give_up, two_rings
 from test_replicas import SOON_MS, world_of
 
-from ringipam.address import parse_cidr
 from ringipam.api.cluster import AddRange, Apply, RemovePeers
 from ringipam.api.leases import Allocate, ClaimAddress, Release
-from ringipam.config import parse_init
 from ringipam.features.machines.requests import AddressMachine, PutMachine
 from ringipam.features.spares.requests import KeepSpares, UseSpare
-from ringipam.lease import STANDBY, STATE, Lease, spare_id
-from ringipam.plan import Group, Plan, Pool
+from ringipam.model.address import parse_cidr
+from ringipam.model.config import parse_init
+from ringipam.model.lease import STANDBY, STATE, Lease, spare_id
+from ringipam.model.plan import Group, Plan, Pool
 from sim import dhcp
 from sim.cluster import World
 

@@ -8,13 +8,13 @@ import pytest
 from holders import answer, in_doubt
 from test_replicas import SOON_MS, allocate, filled, leases_on, world_of
 
-from ringipam.address import Cidr, Range, parse_address
 from ringipam.api.cluster import Rejoin, RemovePeers
 from ringipam.api.leases import Allocate, AllocateBlock, ClaimAddress, Leased, Release
 from ringipam.api.request import Answer
-from ringipam.config import parse_init
 from ringipam.errors import InUseError, RingIpamError
-from ringipam.lease import Lease
+from ringipam.model.address import Cidr, Range, parse_address
+from ringipam.model.config import parse_init
+from ringipam.model.lease import Lease
 from sim.cluster import World
 
 

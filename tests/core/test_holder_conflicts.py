@@ -10,14 +10,14 @@ from msgspec.structs import replace
 from solo import ip
 from test_replicas import SOON_MS, allocate, world_of
 
-from ringipam.address import address_text, parse_cidr
 from ringipam.api.cluster import Rejoin, RemovePeers, Resolve
 from ringipam.api.leases import Allocate, AllocateBlock, ClaimAddress, Leased, LeaseList, Leases, Release
 from ringipam.api.request import Verb
 from ringipam.api.views import ShowConflicts
-from ringipam.config import parse_init
 from ringipam.core.wire.space import Dispute
 from ringipam.errors import RequestTimeoutError
+from ringipam.model.address import address_text, parse_cidr
+from ringipam.model.config import parse_init
 from sim.cluster import World
 
 OTHERS = "h1", "h3", "h4"

@@ -10,7 +10,7 @@ from ringipam.api.cluster import Apply, Leave, RemovePeers
 from ringipam.api.leases import AllLeased, Allocate, AllocateAll, ClaimAddress, Leased, LeaseList, Leases, Release
 from ringipam.errors import InUseError, NotFoundError, NotReadyError
 from ringipam.features.machines.requests import AddressMachine, AssociateMachine, PutMachine, RemoveMachine
-from ringipam.plan import Plan, Pool
+from ringipam.model.plan import Plan, Pool
 
 MAC = "02:00:5e:10:00:01"
 

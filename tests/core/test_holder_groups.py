@@ -9,15 +9,15 @@ import pytest
 from holders import Daemons, allocate_all, answer, apply, in_doubt, leased
 from solo import ip
 
-from ringipam.address import parse_cidr
 from ringipam.api.cluster import AddRange, Apply, RemovePeers
 from ringipam.api.leases import Allocate, AllocateBlock, ClaimAddress, Leased
 from ringipam.api.views import ShowStatus
 from ringipam.errors import InUseError
 from ringipam.features.by_routes.requests import RecordLease
 from ringipam.features.virtual.requests import MoveGroup, ShowGroups
-from ringipam.lease import spare_id
-from ringipam.plan import Group, Plan
+from ringipam.model.address import parse_cidr
+from ringipam.model.lease import spare_id
+from ringipam.model.plan import Group, Plan
 from sim.cluster import World
 
 Mode = Literal["majority", "available"]

@@ -12,7 +12,7 @@ from test_holder_groups import WEB, ring_with_daemons
 from ringipam.api.leases import Allocate, AllocateAll, ClaimAddress, Leased, Release
 from ringipam.api.request import Verb
 from ringipam.errors import RequestError
-from ringipam.plan import Group
+from ringipam.model.plan import Group
 
 
 @pytest.mark.parametrize("holder", ["group:db", "gateway:10.0.0.0/24"])

@@ -12,15 +12,15 @@ from test_addresses_of_machines import removed
 from test_holder_rings import give_up, two_rings
 from test_replicas import SOON_MS, leases_on, world_of
 
-from ringipam.address import address_text, parse_cidr
 from ringipam.api.cluster import Apply, RemovePeers, Resolve
 from ringipam.api.leases import Allocate, AllocateBlock, ClaimAddress, Leased, Release
 from ringipam.api.request import Verb
 from ringipam.core.rng import Rng
 from ringipam.errors import InUseError
 from ringipam.features.machines.requests import AddressMachine, PutMachine, RemoveMachine
-from ringipam.lease import Lease
-from ringipam.plan import Group, Plan, Pool
+from ringipam.model.address import address_text, parse_cidr
+from ringipam.model.lease import Lease
+from ringipam.model.plan import Group, Plan, Pool
 from sim import dhcp
 from sim.cluster import World
 

@@ -8,12 +8,12 @@ import pytest
 from holders import allocate_all, answer, in_doubt, leased
 from test_replicas import SOON_MS, allocate, copies_of, leases_on, world_of
 
-from ringipam.address import parse_address, to_address
 from ringipam.api.cluster import Connect, Rejoin, RemovePeers, Resolve
 from ringipam.api.leases import Allocate, AllocateBlock, ClaimAddress, Leased, LeaseList, Leases, Release
 from ringipam.api.views import ShowConflicts, ShowStatus
-from ringipam.config import parse_init
-from ringipam.lease import Lease
+from ringipam.model.address import parse_address, to_address
+from ringipam.model.config import parse_init
+from ringipam.model.lease import Lease
 from sim.cluster import World
 
 HOUR_MS = 3_600_000

@@ -9,16 +9,16 @@ from holders import Daemons, allocate_all, answer, apply, in_doubt, leased
 from solo import ip
 from test_replicas import leases_on
 
-from ringipam.address import parse_address, parse_cidr
 from ringipam.api.cluster import AddRange, Apply, Connect, Leave, Rejoin, RemovePeers, Resolve, ShowPlan
 from ringipam.api.leases import Allocate, AllocateBlock, ClaimAddress, Leased, LeaseList, Leases, Release
 from ringipam.api.request import Verb
 from ringipam.api.views import ShowConflicts, ShowStatus
-from ringipam.config import parse_init
 from ringipam.errors import RequestError
 from ringipam.features.machines.requests import AddressMachine, PutMachine, ShowMachines
-from ringipam.lease import Lease
-from ringipam.plan import Group, Plan, Pool
+from ringipam.model.address import parse_address, parse_cidr
+from ringipam.model.config import parse_init
+from ringipam.model.lease import Lease
+from ringipam.model.plan import Group, Plan, Pool
 from sim.cluster import World
 
 STAYS, GIVEN_UP = ("h1", "h2", "h3"), ("h4", "h5", "h6")

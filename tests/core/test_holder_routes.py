@@ -15,12 +15,10 @@ from holders import answer
 from test_replicas import leases_on, world_of
 from trio.testing import MockClock
 
-from ringipam.address import Cidr, parse_address, parse_cidr
 from ringipam.api.cluster import Apply
 from ringipam.api.host import LookAround
 from ringipam.api.leases import Allocate, ClaimAddress, Leased, Release
 from ringipam.api.request import Answer, Verb
-from ringipam.config import parse_init
 from ringipam.core.durable import PutDocument
 from ringipam.core.needs import OWN
 from ringipam.core.wire.gossip import DocumentVersion
@@ -30,8 +28,10 @@ from ringipam.features.by_routes.host import ByRoutesAsker
 from ringipam.features.by_routes.tickets import Ticket, new_ticket, read_record, read_ticket
 from ringipam.kernel.netlink import Netlink
 from ringipam.kernel.routes import PROTOCOL, Route, put_route, routes
-from ringipam.lease import TICKET, Lease
-from ringipam.plan import Group, Plan, Pool
+from ringipam.model.address import Cidr, parse_address, parse_cidr
+from ringipam.model.config import parse_init
+from ringipam.model.lease import TICKET, Lease
+from ringipam.model.plan import Group, Plan, Pool
 from ringipam.server.questions import leases_of
 from sim.cluster import World
 

@@ -8,7 +8,6 @@ import pytest
 from msgspec import structs
 from solo import ME, Solo, ip, request
 
-from ringipam.address import Range
 from ringipam.api.cluster import Connect, Forget, Prime
 from ringipam.api.leases import Allocate, LeaseList, Leases, Release
 from ringipam.api.views import ShowStatus
@@ -21,6 +20,7 @@ from ringipam.core.wire.links import Envelope, Hello
 from ringipam.core.wire.members import Ack, Health, Introduce, Introduced, Member, Ping
 from ringipam.core.wire.space import Denial, Denied, Grant, SpaceRequest
 from ringipam.errors import NoSpaceError, PeerError
+from ringipam.model.address import Range
 
 B = "b.00000000bbbb"
 C = "c.00000000cccc"

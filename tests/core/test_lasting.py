@@ -11,11 +11,9 @@ from msgspec.structs import replace
 from solo import ip, keeping_copies
 from test_replicas import answer, lease_of, world_of
 
-from ringipam.address import IPV4, Address
 from ringipam.api.cluster import Leave, RemovePeers, Resolve
 from ringipam.api.leases import Allocate, ClaimAddress, Leased, LeaseList, Leases, Release
 from ringipam.api.views import ShowConflicts, Why
-from ringipam.config import parse_init
 from ringipam.core.durable import Stored
 from ringipam.core.effects import Effects
 from ringipam.core.register import Register
@@ -30,7 +28,9 @@ from ringipam.errors import (
     RequestError,
     RequestTimeoutError,
 )
-from ringipam.lease import Lease
+from ringipam.model.address import IPV4, Address
+from ringipam.model.config import parse_init
+from ringipam.model.lease import Lease
 from sim.cluster import World
 
 BOB = "user:bob"

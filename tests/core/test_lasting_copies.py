@@ -7,7 +7,6 @@ from solo import ME, Solo, ip, keeping_copies
 from test_removal import ALL, HALF, A, B, X, answered, asking, coordinator, entry, gossip, member, only, promise
 from test_replicas import lease_of
 
-from ringipam.address import Range
 from ringipam.api.cluster import Leave
 from ringipam.api.leases import Allocate, ClaimAddress, Leased
 from ringipam.core.wire.claims import Claim
@@ -15,6 +14,7 @@ from ringipam.core.wire.gossip import CompareRegister
 from ringipam.core.wire.leases import LastingAnswer, Registration, StoreLasting
 from ringipam.core.wire.members import Health, Introduce, Introduced, Member
 from ringipam.core.wire.rounds import AskRemoval, LeaveConfirmed, LeaveNotice, PromiseRemoval, RoundOver
+from ringipam.model.address import Range
 
 AT = ip("10.0.0.3")
 ONE = Range(AT, AT + 1)

@@ -9,7 +9,7 @@ from random import Random
 import pytest
 
 from ringipam.core.leases import LeaseBook, leases_after
-from ringipam.lease import BLOCK, Lease
+from ringipam.model.lease import BLOCK, Lease
 
 FAMILIES = {4: "10.0.0.0/16", 6: "fd00::/112"}
 SINCE = datetime(2026, 1, 1, tzinfo=UTC)

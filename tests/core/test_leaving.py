@@ -7,7 +7,6 @@ from dataclasses import replace
 import pytest
 from solo import ME, Solo, claim, ip, request
 
-from ringipam.address import Range
 from ringipam.api.cluster import Leave, Prime, RemovePeers
 from ringipam.api.leases import Allocate, Leases
 from ringipam.api.views import ShowStatus
@@ -21,7 +20,8 @@ from ringipam.core.wire.members import Health, Member, Standing
 from ringipam.core.wire.rounds import AskRemoval, LeaveConfirmed, LeaveNotice, RoundOver
 from ringipam.core.wire.space import Denied
 from ringipam.errors import FencedError, NotReadyError, RequestError, RequestTimeoutError
-from ringipam.lease import gateway_id
+from ringipam.model.address import Range
+from ringipam.model.lease import gateway_id
 from sim.cluster import World
 
 A = "a.00000000aaaa"

@@ -10,7 +10,6 @@ import test_weave_defects as weave
 from msgspec import structs
 from solo import ME, Solo, claim, ip, request
 
-from ringipam.address import ALL_ADDRESSES, Range
 from ringipam.api.cluster import Rejoin, RemovePeers, Resolve
 from ringipam.api.leases import Allocate, Leased, LeaseList, Leases, Release
 from ringipam.api.request import Answer, Verb
@@ -30,6 +29,7 @@ from ringipam.core.wire.members import Ack, Health, Introduce, Introduced, Membe
 from ringipam.core.wire.rounds import AskRemoval, PromiseRemoval
 from ringipam.core.wire.space import Denial, Denied, Dispute, Disputed, Grant, SpaceRequest
 from ringipam.errors import FencedError, NotFoundError, NotReadyError, RequestError, RequestTimeoutError
+from ringipam.model.address import ALL_ADDRESSES, Range
 from sim.cluster import World
 
 B = "b.00000000bbbb"

@@ -11,6 +11,7 @@ from test_nexthops import ask
 
 from ringipam.api.cluster import Apply, RemovePeers
 from ringipam.api.leases import Allocate, Leased, LeaseList, Release
+from ringipam.api.overview import overview
 from ringipam.errors import InUseError, NotFoundError, NotReadyError, RequestError
 from ringipam.features.machines.requests import (
     AddressMachine,
@@ -21,8 +22,7 @@ from ringipam.features.machines.requests import (
     ServeDhcp,
     ShowMachines,
 )
-from ringipam.overview import overview
-from ringipam.plan import Plan, Pool
+from ringipam.model.plan import Plan, Pool
 from sim.dhcp import POOL, begin, run
 
 MAC, OTHER, THIRD = "02:00:5e:10:00:01", "02:00:5e:10:00:02", "02:00:5e:10:00:03"

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from solo import Solo, ip
 
-from ringipam.address import Range
 from ringipam.core.spreading import NEWCOMER_MS, TEACHER_TIMEOUT_MS
 from ringipam.core.wire.claims import Claim, Segment
 from ringipam.core.wire.gossip import Compare, RangeFingerprint, Ranges
+from ringipam.model.address import Range
 
 B = "b.00000000bbbb"
 C = "c.00000000cccc"

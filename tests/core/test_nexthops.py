@@ -9,13 +9,13 @@ from test_disputes import with_carried_leases
 from test_hostile_and_rare import C
 from test_weave_defects import B
 
-from ringipam.address import Range, parse_cidr
 from ringipam.api.leases import Allocate, ClaimAddress
 from ringipam.api.request import Verb
 from ringipam.core.wire.claims import Claim, Segment
 from ringipam.core.wire.gossip import Rumour
 from ringipam.core.wire.members import Health, Member
 from ringipam.features.routes.requests import FindRoutes, FoundRoutes, PrefixOwner
+from ringipam.model.address import Range, parse_cidr
 from sim.cluster import World
 
 HOP = ip("192.168.77.1")

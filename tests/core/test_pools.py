@@ -6,13 +6,13 @@ from dataclasses import replace
 
 from test_replicas import answer, world_of
 
-from ringipam.address import parse_address
 from ringipam.api.cluster import Apply
 from ringipam.api.leases import Allocate, AllocateBlock, ClaimAddress, Leased, Release
 from ringipam.api.request import Answer
 from ringipam.errors import NoSpaceError, NotFoundError, OutOfRangeError
-from ringipam.lease import Lease
-from ringipam.plan import Plan, Pool
+from ringipam.model.address import parse_address
+from ringipam.model.lease import Lease
+from ringipam.model.plan import Plan, Pool
 from sim.cluster import World
 
 RETURNED_MS = 35_000

@@ -7,13 +7,13 @@ from dataclasses import replace
 import pytest
 from solo import Solo
 
-from ringipam.address import parse_cidr, parse_range
 from ringipam.api.cluster import AddRange, Prime
 from ringipam.api.leases import Allocate, Leased
 from ringipam.api.views import ShowStatus
-from ringipam.config import Config
 from ringipam.core.wire.rounds import AskRemoval
 from ringipam.errors import NotReadyError, OutOfRangeError, RequestError
+from ringipam.model.address import parse_cidr, parse_range
+from ringipam.model.config import Config
 from sim.cluster import World
 
 OTHER = "other.00000000bbbb"

@@ -9,7 +9,6 @@ from typing import Any
 import pytest
 from solo import ME, Solo
 
-from ringipam.address import Cidr, parse_cidr
 from ringipam.api.cluster import AddRange, Connect, Leave, Rejoin, RemovePeers
 from ringipam.api.leases import AllLeased, Allocate, AllocateAll, ClaimAddress, Leased, Release
 from ringipam.api.request import Verb
@@ -19,6 +18,7 @@ from ringipam.core.wire.gossip import Rumour
 from ringipam.core.wire.rounds import AskRemoval, DenyRemoval, PromiseRemoval
 from ringipam.core.wire.space import Grant, Rest, SpaceRequest
 from ringipam.errors import NoSpaceError, RequestError, RequestTimeoutError
+from ringipam.model.address import Cidr, parse_cidr
 from sim.cluster import Request, World
 
 NEW = parse_cidr("10.1.0.0/24")

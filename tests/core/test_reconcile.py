@@ -6,9 +6,9 @@ from collections.abc import Mapping
 
 from solo import Solo
 
-from ringipam.address import parse_address
 from ringipam.api.leases import Allocate, AllocateBlock, ClaimAddress, LeaseList, Leases, Reconcile
-from ringipam.lease import Lease
+from ringipam.model.address import parse_address
+from ringipam.model.lease import Lease
 
 CONTAINER = "4f" * 32
 

@@ -10,7 +10,6 @@ from copy import deepcopy
 import pytest
 from solo import ME, Solo, granted, ip, request
 
-from ringipam.address import Range
 from ringipam.api.cluster import Forget, RemovePeers
 from ringipam.api.leases import Allocate, Leased, Leases
 from ringipam.api.views import ShowPeers, ShowStatus
@@ -32,6 +31,7 @@ from ringipam.core.wire.rounds import (
 )
 from ringipam.core.wire.space import Denial, Denied, Grant, Rest
 from ringipam.errors import FencedError, RequestError, RequestTimeoutError
+from ringipam.model.address import Range
 
 A = "a.00000000aaaa"
 B = "b.00000000bbbb"

@@ -15,7 +15,6 @@ from ringipam.api.host import Farewell
 from ringipam.api.leases import Allocate, ClaimAddress, Leased, LeaseList, Leases, Release
 from ringipam.api.request import Answer, Verb
 from ringipam.api.views import ShowConflicts, ShowStatus
-from ringipam.config import parse_init
 from ringipam.core.peer import Peer
 from ringipam.core.replication import COPY_INTERVAL_MS
 from ringipam.core.rng import Rng
@@ -25,7 +24,8 @@ from ringipam.core.wire.leases import CopyLeases
 from ringipam.core.wire.links import Envelope
 from ringipam.core.wire.members import Health, Member
 from ringipam.errors import RequestTimeoutError
-from ringipam.lease import Lease
+from ringipam.model.config import parse_init
+from ringipam.model.lease import Lease
 from sim.cluster import World
 
 SOON_MS = COPY_INTERVAL_MS + 600

@@ -8,7 +8,6 @@ import pytest
 from msgspec import structs
 from solo import ME, Solo, claim, granted, ip, request
 
-from ringipam.address import Range, parse_cidr
 from ringipam.api.cluster import Forget, Prime
 from ringipam.api.leases import Allocate, Leased, LeaseList, Leases, Release
 from ringipam.api.views import ShowStatus
@@ -25,6 +24,7 @@ from ringipam.core.wire.links import Envelope
 from ringipam.core.wire.members import Health, Introduce, Introduced, Member
 from ringipam.core.wire.space import Denial, Denied, Grant, Rest, SpaceRequest
 from ringipam.errors import InUseError, NoSpaceError, NotFoundError, NotReadyError, RequestTimeoutError
+from ringipam.model.address import Range, parse_cidr
 from sim.cluster import World
 
 B = "b.00000000bbbb"

@@ -10,7 +10,6 @@ from hypothesis import strategies as st
 from solo import ME, Solo
 from test_replicas import answer, world_of
 
-from ringipam.address import parse_address
 from ringipam.api.cluster import Apply, ShowPlan
 from ringipam.api.views import ShowStatus
 from ringipam.core.durable import Stored
@@ -26,7 +25,8 @@ from ringipam.core.wire.links import Envelope
 from ringipam.errors import OutOfRangeError, RequestError
 from ringipam.features.virtual.messages import VOTERS
 from ringipam.gossip.roster import POSITIONS
-from ringipam.plan import DOCUMENT_LENGTH_MAX, Plan, Pool
+from ringipam.model.address import parse_address
+from ringipam.model.plan import DOCUMENT_LENGTH_MAX, Plan, Pool
 from sim.cluster import World
 
 B = "b.00000000000b"

@@ -11,15 +11,15 @@ from hypothesis import strategies as st
 from msgspec.structs import asdict, replace
 from solo import Solo, ip
 
-from ringipam.address import parse_address, parse_subnet
 from ringipam.api.cluster import Apply, Leave, Prime
 from ringipam.api.leases import Allocate, AllocateBlock, ClaimAddress, Leased, Release
 from ringipam.core.events import LeaseEnded
 from ringipam.core.spares import CONFIRM_S, RETRY_MS
 from ringipam.errors import NotFoundError, RequestError
 from ringipam.features.spares.requests import KeepSpares, UseSpare
-from ringipam.lease import ACTIVE, RESERVED, STANDBY, STATE, UNALLOCATED, UNMANAGED
-from ringipam.plan import Plan, Pool, read_plan
+from ringipam.model.address import parse_address, parse_subnet
+from ringipam.model.lease import ACTIVE, RESERVED, STANDBY, STATE, UNALLOCATED, UNMANAGED
+from ringipam.model.plan import Plan, Pool, read_plan
 from sim.cluster import World
 from sim.spares import NEIGHBOURS, Interfaces, run
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 from hypothesis import given
 from hypothesis import strategies as st
 
-from ringipam.address import IPV4, parse_address
 from ringipam.features.by_routes.tickets import encoded, may_keep, new_ticket, read_ticket
+from ringipam.model.address import IPV4, parse_address
 
 DELAY_MAX = 100
 """A route takes at most this long to another host, and each host waits for twice as long."""

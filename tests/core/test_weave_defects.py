@@ -9,7 +9,6 @@ from __future__ import annotations
 import pytest
 from solo import ME, Solo, claim, ip
 
-from ringipam.address import Range, address_text
 from ringipam.api.cluster import Prime, RemovePeers
 from ringipam.api.leases import Allocate, Leased, LeaseList, Leases
 from ringipam.api.views import ShowConflicts, ShowPeers, ShowStatus
@@ -19,6 +18,7 @@ from ringipam.core.wire.gossip import Rumour
 from ringipam.core.wire.members import Health, Member
 from ringipam.core.wire.space import Grant, SpaceRequest
 from ringipam.errors import FencedError, RequestError
+from ringipam.model.address import Range, address_text
 from ringipam.ring.intervals import Intervals
 from sim.cluster import Request, World
 

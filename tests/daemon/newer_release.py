@@ -51,7 +51,7 @@ claims.Segments = Annotated[
 from ringipam.cli import main  # noqa: E402
 from ringipam.core.links import Links  # noqa: E402
 from ringipam.core.wire import codec, links  # noqa: E402
-from ringipam.runtime import link  # noqa: E402
+from ringipam.node import link  # noqa: E402
 
 if __name__ == "__main__":
     link.frame = _with_news

@@ -8,7 +8,7 @@ from typing import Any
 
 from process import Daemon
 
-from ringipam.journal import LINES_MAX
+from ringipam.host.journal import LINES_MAX
 
 SOURCES = 200
 

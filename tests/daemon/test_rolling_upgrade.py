@@ -16,7 +16,7 @@ from process import Daemon
 
 import ringipam
 from ringipam import Client, Lease
-from ringipam.store.schema import VERSION
+from ringipam.node.store.schema import VERSION
 
 NEWER = (sys.executable, str(Path(__file__).parent / "newer_release.py"))
 SUBNET = "10.32.0.0/26"

@@ -17,9 +17,9 @@ sys.path.insert(0, str(Path(__file__).parent.parent / "server"))
 from asking import FakeNode
 
 from ringipam import daemon
+from ringipam.api.interface import Interface
 from ringipam.api.request import Verb
 from ringipam.errors import NotReadyError
-from ringipam.interface import Interface
 
 WATCHED_S = 60
 

@@ -12,8 +12,8 @@ from typing import Any
 import trio
 
 from ringipam import Config, Node, open_node
-from ringipam.integrations.docker.service import open_docker
-from ringipam.lease import Lease
+from ringipam.model.lease import Lease
+from ringipam.runtimes.docker.service import open_docker
 
 Ranges = str | tuple[str, ...]
 

@@ -32,13 +32,13 @@ from ringipam.kernel.netlink import Netlink
 _serial = itertools.count()
 
 QUICK = """
-import ringipam.integrations.docker.reconciler as reconciler
+import ringipam.runtimes.docker.reconciler as reconciler
 reconciler.CHECK_INTERVAL_S, reconciler.RETRY_S, reconciler.SOON_S, reconciler.GRACE_S = 0.5, 0.2, 0.1, 5.0
 """
 """Makes the daemon compare its leases with Docker within seconds, not minutes."""
 DIES_ON_CALL = """
 import os, signal
-from ringipam.integrations.docker.driver import Driver
+from ringipam.runtimes.docker.driver import Driver
 def mortal(call):
     async def die(*arguments, **options):
         if {done}:
@@ -50,7 +50,7 @@ Driver.{call} = mortal(Driver.{call})
 """Makes the daemon die on a call of Docker, before or after it has carried out the call."""
 NEVER_ANSWERS = """
 import pathlib, trio
-from ringipam.integrations.docker.driver import Driver
+from ringipam.runtimes.docker.driver import Driver
 def slow(call):
     async def wait(*arguments, **options):
         if {done}:

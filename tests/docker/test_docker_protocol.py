@@ -14,10 +14,10 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from ringipam import Config, RequestError, StoreError
-from ringipam.address import address_text, number_of, parse_address, parse_cidr
 from ringipam.api.leases import Allocate, ClaimAddress, Leased
-from ringipam.integrations.docker.pools import parse_pool_id
-from ringipam.integrations.docker.service import open_docker
+from ringipam.model.address import address_text, number_of, parse_address, parse_cidr
+from ringipam.runtimes.docker.pools import parse_pool_id
+from ringipam.runtimes.docker.service import open_docker
 
 POOL = {"AddressSpace": "local", "Pool": "10.32.5.0/24", "SubPool": "", "Options": None, "V6": False}
 NET = "local:10.32.5.0/24"

@@ -20,16 +20,16 @@ import trio
 from calls import config
 
 from ringipam import Node, open_node
-from ringipam.address import address_text, parse_address
 from ringipam.errors import NoSpaceError
-from ringipam.integrations import engine as engine_module
-from ringipam.integrations.apiclient import ApiError
-from ringipam.integrations.docker import reconciler as reconciler_module
-from ringipam.integrations.docker.driver import UNUSED_BLOCKS_MAX, Driver
-from ringipam.integrations.docker.plugin import Plugin
-from ringipam.integrations.docker.pools import PoolRequest
-from ringipam.integrations.docker.reconciler import Reconciler
-from ringipam.integrations.engine import Engine, Snapshot
+from ringipam.model.address import address_text, parse_address
+from ringipam.runtimes import engine as engine_module
+from ringipam.runtimes.apiclient import ApiError
+from ringipam.runtimes.docker import reconciler as reconciler_module
+from ringipam.runtimes.docker.driver import UNUSED_BLOCKS_MAX, Driver
+from ringipam.runtimes.docker.plugin import Plugin
+from ringipam.runtimes.docker.pools import PoolRequest
+from ringipam.runtimes.docker.reconciler import Reconciler
+from ringipam.runtimes.engine import Engine, Snapshot
 from ringipam.server.http import Request
 
 NET = "local:10.32.5.0/24"

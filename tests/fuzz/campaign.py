@@ -29,8 +29,8 @@ COVERED = {
     "codec": ("ringipam/core/wire/*", "ringipam/features/*/messages.py"),
     "peer": ("ringipam/core/*", "ringipam/gossip/*", "ringipam/ring/*"),
     "http": ("ringipam/server/*",),
-    "cni": ("ringipam/integrations/cni/*",),
-    "config": ("ringipam/config.py", "ringipam/address.py", "ringipam/cli/*"),
+    "cni": ("ringipam/runtimes/cni/*",),
+    "config": ("ringipam/model/config.py", "ringipam/model/address.py", "ringipam/cli/*"),
 }
 """The targets that are guided by coverage, and the code that each should cover."""
 SERVED = {"served": "test_served.py", "launch": "test_launched.py"}

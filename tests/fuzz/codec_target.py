@@ -8,9 +8,9 @@ from collections.abc import Iterator
 from forge import KINDS, MessageGenerator
 from spoil import damaged
 
-from ringipam.address import parse_cidr
 from ringipam.core.wire.codec import decode, encode
 from ringipam.errors import PeerError
+from ringipam.model.address import parse_cidr
 
 MARK = bytes(8)
 WITHIN = parse_cidr("10.0.0.0/24").range

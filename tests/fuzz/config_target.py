@@ -16,10 +16,10 @@ from pathlib import Path
 from unittest.mock import patch
 
 from ringipam.cli import main
-from ringipam.config import Config, parse_endpoint, parse_init
 from ringipam.core.durable import Stored
-from ringipam.runtime.hostroutes import overlaps
-from ringipam.runtime.identity import initial_changes, settings
+from ringipam.model.config import Config, parse_endpoint, parse_init
+from ringipam.node.hostroutes import overlaps
+from ringipam.node.identity import initial_changes, settings
 
 FILE = "config.toml"
 SETTINGS = tuple(field.name for field in fields(Config))

@@ -14,13 +14,13 @@ from types import NoneType, UnionType
 from typing import Any, Union, get_args, get_origin, get_type_hints
 
 from ringipam import features
-from ringipam.address import ALL_ADDRESSES, Cidr, Range, enclosing, family_of
 from ringipam.core.wire.claims import NOBODY, Claim
 from ringipam.core.wire.codec import decode, encode
 from ringipam.core.wire.fields import MESSAGES, Body
 from ringipam.core.wire.limits import ADDRESS_MAX, COUNT_MAX, COUNTER_MAX
 from ringipam.core.wire.links import Envelope, Message
 from ringipam.errors import PeerError
+from ringipam.model.address import ALL_ADDRESSES, Cidr, Range, enclosing, family_of
 
 TRIES = 400
 PEER_FIELDS = frozenset(("peer", "owner", "writer", "proposer", "origin", "target", "members", "acceptors"))

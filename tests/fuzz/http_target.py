@@ -21,12 +21,12 @@ import msgspec
 import trio
 from solo import Solo
 
-from ringipam.address import address_text
 from ringipam.api.request import Answer, Verb
 from ringipam.api.views import History
 from ringipam.core.durable import Stored
 from ringipam.core.events import Cancelled, DialFailed, FindPastLeases, PastLeasesFound
 from ringipam.errors import RequestTimeoutError, RingIpamError
+from ringipam.model.address import address_text
 from ringipam.server.access import guarded
 from ringipam.server.api import Api
 from ringipam.server.http import Request, RequestParser, Response, render

@@ -18,7 +18,6 @@ from forge import KINDS, MessageGenerator
 from solo import ME, Solo, request
 from spoil import damaged
 
-from ringipam.address import ALL_ADDRESSES, Range
 from ringipam.api.leases import Allocate, ClaimAddress, Leases
 from ringipam.api.views import ShowStatus
 from ringipam.core.events import Asked, LinkDown, Persist, Received
@@ -29,6 +28,7 @@ from ringipam.core.wire.codec import decode, encode
 from ringipam.core.wire.links import Message
 from ringipam.core.wire.members import Introduced
 from ringipam.errors import PeerError
+from ringipam.model.address import ALL_ADDRESSES, Range
 
 STRANGER = "b.00000000bbbb"
 HONEST = "c.00000000cccc"

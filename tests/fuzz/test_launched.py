@@ -21,7 +21,7 @@ from hypothesis import strategies as st
 from node import rows
 
 from ringipam.cli import main
-from ringipam.config import DATABASE, Config
+from ringipam.model.config import DATABASE, Config
 
 EXAMPLES = int(os.environ.get("FUZZ_EXAMPLES", "0"))
 RANGE = "10.32.0.0/24"

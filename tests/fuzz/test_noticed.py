@@ -17,7 +17,6 @@ import http_target
 import peer_target
 import pytest
 
-from ringipam.address import ALL_ADDRESSES
 from ringipam.api.leases import Allocate
 from ringipam.cli import launch
 from ringipam.core.donor import Donor
@@ -26,8 +25,9 @@ from ringipam.core.spreading import Spreading
 from ringipam.core.wire import codec
 from ringipam.core.wire.gossip import Offer
 from ringipam.errors import PeerError, RequestError
-from ringipam.integrations.cni import plugin, ranges, requested, results
+from ringipam.model.address import ALL_ADDRESSES
 from ringipam.ring.ring import Ring
+from ringipam.runtimes.cni import plugin, ranges, requested, results
 from ringipam.server import v1
 from ringipam.server.routes import Route
 
@@ -138,7 +138,7 @@ def test_a_lease_of_a_cni_add_that_failed(monkeypatch: Patch) -> None:
 
 def test_a_cni_error_of_two_lines(monkeypatch: Patch) -> None:
     inputs = inputs_of(cni_target)
-    monkeypatch.setattr("ringipam.integrations.cni.errors.one_line", lambda text: f"{text}\nand more")
+    monkeypatch.setattr("ringipam.runtimes.cni.errors.one_line", lambda text: f"{text}\nand more")
 
     assert "and more" in str(noticed(cni_target, inputs))
 

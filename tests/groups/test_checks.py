@@ -13,10 +13,10 @@ import pytest
 import trio
 from msgspec import ValidationError, convert
 
-from ringipam.config import load_config
 from ringipam.errors import RequestError
 from ringipam.features.virtual.checks import Commands, Health, HookRunner, ask
-from ringipam.health import Check, Event, Hooks
+from ringipam.model.config import load_config
+from ringipam.model.health import Check, Event, Hooks
 
 LONG_S = 20.0
 

@@ -22,12 +22,12 @@ from pathlib import Path
 from types import TracebackType
 from typing import Any, Self
 
-from ringipam.address import parse_cidr
 from ringipam.kernel.addresses import add_address
 from ringipam.kernel.links import add_bridge, add_veth, set_down, set_up
 from ringipam.kernel.namespaces import add_namespace, inside, processes, remove_namespace
 from ringipam.kernel.netlink import Netlink
 from ringipam.kernel.routes import Route, put_route
+from ringipam.model.address import parse_cidr
 
 _serial = itertools.count()
 START_S = 60.0

@@ -12,12 +12,12 @@ from operator import itemgetter
 
 from lab import Host
 
-from ringipam.address import parse_cidr
 from ringipam.kernel.addresses import add_address
 from ringipam.kernel.links import index_of
 from ringipam.kernel.namespaces import inside
 from ringipam.kernel.netlink import Netlink
 from ringipam.kernel.routes import Route, put_route
+from ringipam.model.address import parse_cidr
 
 RANGES = ("10.32.0.0/12", "fd32::/64")
 PORT = 7007

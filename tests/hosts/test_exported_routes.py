@@ -14,12 +14,12 @@ from lab import Host, Lab, entering, run, until
 from reaching import RANGES, STATIC, connect, lease, opened, unreached
 from routingdaemons import Daemons
 
-from ringipam.address import parse_address, parse_cidr
 from ringipam.kernel.addresses import add_address
 from ringipam.kernel.links import add_bridge, add_veth, index_of, set_up
 from ringipam.kernel.namespaces import add_namespace, inside, remove_namespace
 from ringipam.kernel.netlink import Netlink
 from ringipam.kernel.routes import Route, put_route
+from ringipam.model.address import parse_address, parse_cidr
 
 PROGRAMS = ("bird", "/usr/lib/frr/ospfd")
 CONTAINERS = 5

@@ -14,7 +14,6 @@ import pytest
 import trio
 from lab import Host, Lab, run, until
 
-from ringipam.address import address_text, parse_address, parse_interface
 from ringipam.kernel.addresses import add_address, addresses, delete_address, present_addresses, put_address
 from ringipam.kernel.announce import Announcer, Claim, Listener
 from ringipam.kernel.links import index_of
@@ -22,6 +21,7 @@ from ringipam.kernel.namespaces import inside
 from ringipam.kernel.neighbours import neighbours
 from ringipam.kernel.netlink import Netlink
 from ringipam.kernel.routes import routes
+from ringipam.model.address import address_text, parse_address, parse_interface
 
 pytestmark = pytest.mark.root
 

@@ -17,12 +17,12 @@ import pytest
 from lab import RINGIPAM, Host, Lab, entering, run, until
 from reaching import RANGES, STATIC, connect, lease, opened, unreached
 
-from ringipam.address import address_text, parse_address, parse_cidr
 from ringipam.kernel import routes as kernel
 from ringipam.kernel.links import index_of
 from ringipam.kernel.namespaces import inside
 from ringipam.kernel.netlink import Netlink
 from ringipam.kernel.routes import Route, delete_route, put_route
+from ringipam.model.address import address_text, parse_address, parse_cidr
 
 pytestmark = pytest.mark.root
 

@@ -13,11 +13,11 @@ from contextlib import ExitStack
 import pytest
 from lab import Host, Lab, run, until
 
-from ringipam.address import address_text
 from ringipam.kernel.addresses import SPARE, add_address, delete_address, present_addresses
 from ringipam.kernel.links import set_down, set_up
 from ringipam.kernel.namespaces import inside
 from ringipam.kernel.netlink import Netlink
+from ringipam.model.address import address_text
 
 pytestmark = pytest.mark.root
 

@@ -15,13 +15,13 @@ import pytest
 from clients import Clients
 from lab import RINGIPAM, Host, Lab, entering, run, until
 
-from ringipam.address import parse_address
 from ringipam.features.virtual.collector import COLLECT_S
 from ringipam.kernel.addresses import add_address
 from ringipam.kernel.links import add_veth, index_of, set_up
 from ringipam.kernel.namespaces import add_namespace, inside, remove_namespace
 from ringipam.kernel.neighbours import neighbours
 from ringipam.kernel.netlink import Netlink
+from ringipam.model.address import parse_address
 
 pytestmark = pytest.mark.root
 

@@ -16,19 +16,19 @@ import pytest
 from effort import times
 from release import Release
 
-from ringipam.address import number_of, parse_address
 from ringipam.core.durable import Stored
 from ringipam.core.wire.members import Standing
 from ringipam.errors import StoreError
-from ringipam.store.earlier import KEPT
-from ringipam.store.inspection import inspect
-from ringipam.store.store import Store
+from ringipam.model.address import number_of, parse_address
+from ringipam.node.store.earlier import KEPT
+from ringipam.node.store.inspection import inspect
+from ringipam.node.store.store import Store
 
 HOSTS = ("h1", "h2", "h3", "ipv4", "ipv6")
 OPEN = """
 import sys
 from pathlib import Path
-from ringipam.store.store import Store
+from ringipam.node.store.store import Store
 Store.open(Path(sys.argv[1])).close()
 """
 FILE_CALLS = "fsync,fdatasync,pwrite64,rename,unlink,ftruncate"

@@ -6,8 +6,8 @@ from random import Random
 
 from hypothesis import strategies as st
 
-from ringipam.address import Range
 from ringipam.core.wire.claims import NOBODY, Claim, Segment
+from ringipam.model.address import Range
 from ringipam.ring.ring import Changed, Joined, Ring
 
 SIZE = 24

@@ -9,8 +9,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 from ring_oracle import BASES, address_ranges, copy, ranges, rings
 
-from ringipam.address import Range
 from ringipam.core.wire.claims import Claim, Segment
+from ringipam.model.address import Range
 from ringipam.ring.fingerprint import FINGERPRINT_SIZE, fingerprint, split_range
 from ringipam.ring.ring import Ring
 

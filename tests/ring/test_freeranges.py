@@ -9,7 +9,7 @@ from hypothesis.stateful import rule
 from ring_oracle import SIZE
 from test_intervals import IntervalsMatchASet, offsets
 
-from ringipam.address import Range
+from ringipam.model.address import Range
 from ringipam.ring.freeranges import FreeRanges
 
 sizes = st.sampled_from([1 << order for order in range(SIZE.bit_length() + 1)])

@@ -9,7 +9,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from ringipam.address import Cidr, parse_cidr
+from ringipam.model.address import Cidr, parse_cidr
 from ringipam.ring.prefixes import Stretch, fewest_prefixes
 from ringipam.ring.shares import split
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 from ring_oracle import BASES, joined
 
-from ringipam.address import Range
 from ringipam.core.wire.claims import NOBODY, Claim, Segment
+from ringipam.model.address import Range
 from ringipam.ring.ring import Changed, Ring
 
 ADDRESS_RANGE = Range(0, 256)

@@ -25,8 +25,8 @@ from ring_oracle import (
     values,
 )
 
-from ringipam.address import Range
 from ringipam.core.wire.claims import NOBODY, Claim, Segment
+from ringipam.model.address import Range
 from ringipam.ring.ring import Changed, Joined, Ring
 
 # Joins

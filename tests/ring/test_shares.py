@@ -8,8 +8,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from ringipam.address import Range, parse_cidr
 from ringipam.core.wire.claims import Claim
+from ringipam.model.address import Range, parse_cidr
 from ringipam.ring.ring import Ring
 from ringipam.ring.shares import split
 

@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, rule
 from ring_oracle import BASES, SIZE
 
-from ringipam.address import Range
+from ringipam.model.address import Range
 from ringipam.ring.quarantine import Quarantine, Resting, Rows
 from ringipam.ring.space import Space
 

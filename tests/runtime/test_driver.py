@@ -32,9 +32,9 @@ from ringipam.core.events import (
 from ringipam.core.peer import Peer
 from ringipam.core.wire.links import Message, Refused
 from ringipam.errors import NoSpaceError, NotReadyError, PeerError, RingIpamError, StoreError
-from ringipam.runtime.clock import Clock
-from ringipam.runtime.driver import Driver
-from ringipam.runtime.past import PastLeases
+from ringipam.node.clock import Clock
+from ringipam.node.driver import Driver
+from ringipam.node.past import PastLeases
 
 STATUS: dict[str, object] = {"state": "ready"}
 FACT = Persist((PutMeta("boots", "1"),))

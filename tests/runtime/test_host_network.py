@@ -13,7 +13,6 @@ from socket import create_connection, create_server
 import pytest
 import trio
 
-from ringipam.address import parse_address, parse_cidr
 from ringipam.features.routes.host import Ways, own_next_hops
 from ringipam.host.announcements import Announcements
 from ringipam.host.upkeep import running
@@ -22,6 +21,7 @@ from ringipam.kernel.addresses import VIRTUAL, AddressTable, Interface, Present,
 from ringipam.kernel.links import add_bridge, add_veth, index_of, set_up
 from ringipam.kernel.namespaces import add_namespace, inside, remove_namespace
 from ringipam.kernel.netlink import INTERFACES, Changes, Netlink
+from ringipam.model.address import parse_address, parse_cidr
 
 pytestmark = pytest.mark.root
 

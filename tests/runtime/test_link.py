@@ -10,14 +10,14 @@ import pytest
 import trio
 from trio.testing import MockClock, lockstep_stream_pair, memory_stream_pair
 
-from ringipam.address import parse_cidr
 from ringipam.core.events import LinkDown, LinkUp, NotUnderstood, Received
 from ringipam.core.wire.codec import frame
 from ringipam.core.wire.gossip import Offer
 from ringipam.core.wire.limits import FRAME_BYTES_MAX
 from ringipam.core.wire.links import Envelope, Hello, Refused
 from ringipam.errors import PeerError
-from ringipam.runtime.link import (
+from ringipam.model.address import parse_cidr
+from ringipam.node.link import (
     BYTES_BURST,
     FRAMES_BURST,
     FRAMES_PER_S,

@@ -12,11 +12,11 @@ from collections.abc import Callable, Iterator
 import pytest
 import trio
 
-from ringipam.address import parse_interface
 from ringipam.kernel.addresses import Interface, add_address, addresses
 from ringipam.kernel.links import add_bridge, add_veth, delete_link, index_of, is_running, links, set_down, set_up
 from ringipam.kernel.namespaces import NAMED, add_namespace, connected_namespaces, inside, remove_namespace
 from ringipam.kernel.netlink import Netlink
+from ringipam.model.address import parse_interface
 
 pytestmark = pytest.mark.root
 

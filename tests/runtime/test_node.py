@@ -19,10 +19,10 @@ import ringipam
 from ringipam import Config, Node, open_node
 from ringipam.core.durable import Change, Stored
 from ringipam.errors import FencedError
-from ringipam.runtime import node as node_module
-from ringipam.runtime.disk import Disk
-from ringipam.runtime.environment import Environment
-from ringipam.store.store import Store
+from ringipam.node import node as node_module
+from ringipam.node.disk import Disk
+from ringipam.node.environment import Environment
+from ringipam.node.store.store import Store
 
 
 def alone(directory: Path, **more: Any) -> Config:

@@ -8,7 +8,7 @@ import pytest
 import trio
 from trio.testing import MockClock
 
-from ringipam.runtime.ratelimit import PAUSE_S, SOURCES_MAX, RateLimitedLog
+from ringipam.node.ratelimit import PAUSE_S, SOURCES_MAX, RateLimitedLog
 
 
 async def test_one_source_has_one_line_at_a_time(mock_clock: MockClock, caplog: pytest.LogCaptureFixture) -> None:

@@ -18,10 +18,10 @@ from cryptography import x509
 
 from ringipam import Config, Node, open_node
 from ringipam.errors import RequestError
-from ringipam.runtime import credentials as credentials_module
-from ringipam.runtime import tls
-from ringipam.runtime.credentials import Credentials
-from ringipam.runtime.rotation import ReloadedFiles
+from ringipam.node import credentials as credentials_module
+from ringipam.node import tls
+from ringipam.node.credentials import Credentials
+from ringipam.node.rotation import ReloadedFiles
 
 NOW = datetime(2026, 11, 21, tzinfo=UTC)
 

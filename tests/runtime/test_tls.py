@@ -12,9 +12,9 @@ import pytest
 from cryptography import x509
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
-from ringipam.config import Config
 from ringipam.errors import RequestError, StoreError
-from ringipam.runtime import tls
+from ringipam.model.config import Config
+from ringipam.node import tls
 
 
 def with_password(directory: Path, password: str, name: str = "host1") -> Config:

@@ -12,19 +12,19 @@ from typing import TypeVar
 import pytest
 import trio
 
-from ringipam.address import parse_cidr
-from ringipam.config import Config, format_endpoint
 from ringipam.core.events import DialFailed, LinkDown, LinkUp, Received
 from ringipam.core.wire.codec import frame
 from ringipam.core.wire.gossip import Offer
 from ringipam.core.wire.links import Envelope, Hello, Refused
 from ringipam.errors import RequestError
-from ringipam.runtime import link as link_module
-from ringipam.runtime import pending as pending_module
-from ringipam.runtime import tls, transport
-from ringipam.runtime.link import LinkEvent
-from ringipam.runtime.ratelimit import RateLimitedLog
-from ringipam.runtime.transport import Transport, bound_to, open_listeners
+from ringipam.model.address import parse_cidr
+from ringipam.model.config import Config, format_endpoint
+from ringipam.node import link as link_module
+from ringipam.node import pending as pending_module
+from ringipam.node import tls, transport
+from ringipam.node.link import LinkEvent
+from ringipam.node.ratelimit import RateLimitedLog
+from ringipam.node.transport import Transport, bound_to, open_listeners
 
 HELLO = Hello(2, 2, "host2.77c1", (parse_cidr("10.0.0.0/8"),), "", ":6783", 1, False, 1)
 LARGE = Envelope(bytes(8), Offer(tuple(range(2**62, 2**62 + 9_000))))

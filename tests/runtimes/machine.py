@@ -26,7 +26,7 @@ PLUGINS = Path("/usr/lib/cni")
 # Makes the daemon look for gone containers twice a second. CHECK_INTERVAL_S must be set before the CLI is imported.
 IMPATIENT = """
 import sys
-from ringipam.integrations.cni import reaper
+from ringipam.runtimes.cni import reaper
 reaper.CHECK_INTERVAL_S = 0.5
 from ringipam.cli import main
 sys.exit(main(sys.argv[1:]))

@@ -11,7 +11,6 @@ from pathlib import Path
 
 import trio
 
-from ringipam.address import Cidr, address_text, enclosing, parse_subnet, to_address
 from ringipam.api.cluster import AddRange, Connect, Forget, Leave, Prime, Rejoin, RemovePeers, Resolve, ShowPlan
 from ringipam.api.leases import (
     AllLeased,
@@ -29,7 +28,8 @@ from ringipam.api.request import Answer, Verb
 from ringipam.api.views import History, ShowConflicts, ShowPeers, ShowRing, ShowStatus, ShowUsage
 from ringipam.core.releases import orphaned
 from ringipam.errors import InUseError, NotFoundError, RequestError, RingIpamError
-from ringipam.lease import NO_LABELS, Lease, network
+from ringipam.model.address import Cidr, address_text, enclosing, parse_subnet, to_address
+from ringipam.model.lease import NO_LABELS, Lease, network
 from ringipam.server.surface import serve_api
 
 SINCE = datetime(2026, 11, 21, 9, tzinfo=UTC)

@@ -19,9 +19,9 @@ from asking import FakeNode, daemon_at
 
 from ringipam import AsyncClient, Client, Lease, errors
 from ringipam.api.cluster import Connect, Forget, Prime
+from ringipam.api.interface import Interface
 from ringipam.api.leases import Allocate, AllocateAll, Release
 from ringipam.errors import DaemonUnreachableError, InUseError, RequestError, RingIpamError
-from ringipam.interface import Interface
 from ringipam.server.surface import serve_api
 
 Verb = Callable[..., Awaitable[Any]]

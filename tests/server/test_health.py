@@ -14,12 +14,12 @@ from trio.testing import MockClock
 
 from ringipam import Config, Node, StoreError, errors, open_node
 from ringipam.core.durable import Change
-from ringipam.runtime import node as node_module
-from ringipam.runtime.environment import Environment
+from ringipam.node import node as node_module
+from ringipam.node.environment import Environment
+from ringipam.node.store.store import Store
 from ringipam.server.api import READY_S, Api
 from ringipam.server.http import Request
 from ringipam.server.routes import Asker
-from ringipam.store.store import Store
 
 RANGE = "10.32.0.0/12"
 

@@ -10,9 +10,9 @@ from asking import FakeNode, daemon_at
 from speaking import Speaker
 
 from ringipam import AsyncClient, Client, Node, RequestError
-from ringipam.address import parse_address
 from ringipam.api.fields import AddressField, Timeout
 from ringipam.api.request import OPERATIONS, Answer, AsyncMethods, BlockingMethods, Outer, Report, Request, Verb, served
+from ringipam.model.address import parse_address
 
 
 class NotedReport(Report):

@@ -9,11 +9,11 @@ from asking import FakeNode
 from speaking import Speaker
 
 from ringipam import errors
-from ringipam.address import parse_address, parse_cidr
 from ringipam.api.cluster import AddRange, Connect, Forget, Leave, Prime, Rejoin, RemovePeers, Resolve
 from ringipam.api.leases import Allocate, AllocateAll, Leases, Reconcile, Release
 from ringipam.api.views import ShowConflicts, ShowPeers, ShowRing, ShowStatus, View
 from ringipam.errors import RingIpamError
+from ringipam.model.address import parse_address, parse_cidr
 
 FOUR = parse_address("10.32.0.4")
 LEASE_KEYS = {"lease", "id", "address", "prefix_len", "subnet", "class", "host", "since", "labels"}

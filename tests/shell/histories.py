@@ -18,20 +18,20 @@ from msgspec import structs
 from watchers import watch
 from world import PORT, Request, Violation, World, simulated
 
-from ringipam.address import Cidr, address_text, parse_cidr
 from ringipam.api.cluster import ShowPlan
 from ringipam.api.leases import Allocate, ClaimAddress, Leased, Leases, Release
 from ringipam.api.request import Verb
 from ringipam.api.views import ShowConflicts, ShowPeers, ShowRing, ShowStatus, ShowUsage
-from ringipam.config import format_endpoint
 from ringipam.core.rng import Rng
 from ringipam.core.wire.codec import frame
 from ringipam.core.wire.links import Hello
 from ringipam.errors import NoSpaceError
 from ringipam.features.machines.requests import ShowMachines
 from ringipam.features.virtual.requests import ShowGroups
-from ringipam.runtime import link
-from ringipam.runtime.identity import OLDER_RING_MS
+from ringipam.model.address import Cidr, address_text, parse_cidr
+from ringipam.model.config import format_endpoint
+from ringipam.node import link
+from ringipam.node.identity import OLDER_RING_MS
 
 ADDRESS_RANGES = ("10.0.0.0/27", "10.0.0.0/26", "10.0.0.0/22", "fd00::/64")
 FOUNDING_S = OLDER_RING_MS / 1000

@@ -21,7 +21,7 @@ from ringipam.core.rng import Rng
 BUFFER_BYTES = 16 << 10
 SYN_TIMEOUT_S = 120.0
 CUT_NOTICED_MS = (1_000, 3_000)
-"""The time after which the kernel notices a cut, with the socket options of `ringipam.runtime.transport`."""
+"""The time after which the kernel notices a cut, with the socket options of `ringipam.node.transport`."""
 
 Address = tuple[str, int]
 

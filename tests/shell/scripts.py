@@ -14,15 +14,15 @@ from pathlib import Path
 import trio
 from world import PORT, World, simulated
 
-from ringipam.address import Cidr, address_text, parse_cidr
 from ringipam.api.cluster import Prime
 from ringipam.api.leases import Allocate, ClaimAddress, Leased, LeaseList, Leases, Release
 from ringipam.api.request import Answer, Verb
-from ringipam.config import format_endpoint
 from ringipam.core.durable import Stored
 from ringipam.core.rng import Rng
 from ringipam.errors import RingIpamError
-from ringipam.runtime.identity import OLDER_RING_MS
+from ringipam.model.address import Cidr, address_text, parse_cidr
+from ringipam.model.config import format_endpoint
+from ringipam.node.identity import OLDER_RING_MS
 from sim.cluster import World as SimulatedWorld
 
 QUARANTINE_S = 5

@@ -10,7 +10,6 @@ from typing import Any
 
 import pytest
 
-from ringipam.address import Cidr, Range
 from ringipam.core.durable import (
     Change,
     PutAcceptor,
@@ -36,6 +35,7 @@ from ringipam.core.peer import Peer
 from ringipam.core.rng import Rng
 from ringipam.core.settings import Settings
 from ringipam.errors import PeerError
+from ringipam.model.address import Cidr, Range
 from ringipam.ring.quarantine import Rows
 
 

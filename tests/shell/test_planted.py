@@ -13,17 +13,17 @@ from histories import run
 from watchers import NothingLeasedTwice, NothingPossessedTwice
 from world import Host, Violation, World, simulated
 
-from ringipam.address import ALL_ADDRESSES, parse_cidr
 from ringipam.core.durable import Change, PutLease, PutMeta, PutTokens
 from ringipam.core.events import Effect, Reply
 from ringipam.core.outbox import Outbox, Visible
 from ringipam.core.rng import Rng
 from ringipam.core.wire.claims import NOBODY, Claim
 from ringipam.errors import StoreError
-from ringipam.lease import Lease
-from ringipam.runtime import driver, link
-from ringipam.runtime.disk import Disk
-from ringipam.store.store import Store
+from ringipam.model.address import ALL_ADDRESSES, parse_cidr
+from ringipam.model.lease import Lease
+from ringipam.node import driver, link
+from ringipam.node.disk import Disk
+from ringipam.node.store.store import Store
 
 SEEDS = 30
 

@@ -39,11 +39,11 @@ from ringipam.core.durable import Change, Stored
 from ringipam.core.events import Asked, Cancelled, Close, Dial, Reply, Send
 from ringipam.core.wire.links import Message
 from ringipam.errors import PeerError, RingIpamError, StoreError
-from ringipam.runtime import driver as driver_module
-from ringipam.runtime.clock import Clock
-from ringipam.runtime.driver import Driver
-from ringipam.runtime.past import PastLeases
-from ringipam.store.store import Store
+from ringipam.node import driver as driver_module
+from ringipam.node.clock import Clock
+from ringipam.node.driver import Driver
+from ringipam.node.past import PastLeases
+from ringipam.node.store.store import Store
 from sim.cluster import Request, World
 from sim.run import Plan
 from sim.run import run as run_in_the_simulator

@@ -7,12 +7,12 @@ from collections.abc import Sequence
 import trio
 from world import Host, Process, Request, Violation, Watcher, World
 
-from ringipam.address import ALL_ADDRESSES, Address, Range
 from ringipam.api.leases import Allocate, ClaimAddress, Leased, LeaseList, Leases, Release
 from ringipam.core.durable import Change, PutConflict, PutLease, PutTokens
 from ringipam.core.events import Effect
 from ringipam.errors import RingIpamError, StoreError
-from ringipam.lease import Lease
+from ringipam.model.address import ALL_ADDRESSES, Address, Range
+from ringipam.model.lease import Lease
 from ringipam.ring.intervals import Intervals
 from ringipam.ring.ring import Ring
 from sim.host import persisted

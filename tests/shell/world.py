@@ -1,7 +1,7 @@
 """Runs real nodes deterministically in one trio run: mock clock, sockets in memory, SQLite without threads.
 
 All code of the runtime and the store is the production code. The world replaces only what it takes from the machine
-(`ringipam.runtime.environment`) and from the network (`memory_sockets`), and decides how processes end. Equal seeds
+(`ringipam.node.environment`) and from the network (`memory_sockets`), and decides how processes end. Equal seeds
 give identical runs.
 """
 
@@ -24,7 +24,6 @@ from memory_sockets import Network
 from trio.testing import MockClock
 
 from ringipam.api.request import Verb
-from ringipam.config import Config, format_endpoint
 from ringipam.core.durable import Change, Stored
 from ringipam.core.events import Effect, Event, LinkDown, Send
 from ringipam.core.peer import Peer
@@ -33,12 +32,13 @@ from ringipam.core.settings import Settings
 from ringipam.core.wire.links import Envelope
 from ringipam.core.wire.space import Grant
 from ringipam.errors import PeerError, RingIpamError, StoreError
-from ringipam.runtime import node as node_module
-from ringipam.runtime.driver import Outcome
-from ringipam.runtime.environment import Environment
-from ringipam.runtime.node import Node, open_node
-from ringipam.store.store import Store
-from ringipam.store.writer import Writer, result_of
+from ringipam.model.config import Config, format_endpoint
+from ringipam.node import node as node_module
+from ringipam.node.driver import Outcome
+from ringipam.node.environment import Environment
+from ringipam.node.node import Node, open_node
+from ringipam.node.store.store import Store
+from ringipam.node.store.writer import Writer, result_of
 
 T = TypeVar("T")
 Ts = TypeVarTuple("Ts")

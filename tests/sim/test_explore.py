@@ -11,7 +11,6 @@ from typing import Any
 import pytest
 from msgspec import structs
 
-from ringipam.address import Range, enclosing
 from ringipam.api.leases import Allocate, ClaimAddress, Release
 from ringipam.core import allocator, donor, effects, election, outbox, possession
 from ringipam.core.durable import Change, PutAcceptor, PutMember, PutTokens
@@ -25,6 +24,7 @@ from ringipam.core.wire.links import Envelope
 from ringipam.core.wire.members import Introduced
 from ringipam.core.wire.rounds import DenyRemoval, LeaveConfirmed, LeaveNotice, RoundOver
 from ringipam.core.wire.space import Denial, Denied, Grant, SpaceRequest
+from ringipam.model.address import Range, enclosing
 from ringipam.ring import ring
 from ringipam.ring.ring import Ring
 from sim.__main__ import main

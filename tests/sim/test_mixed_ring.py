@@ -11,15 +11,15 @@ import msgspec
 import pytest
 
 import sim.releases
-from ringipam import plan
-from ringipam.address import parse_cidr
 from ringipam.api.cluster import Apply, Prime
 from ringipam.api.leases import Allocate
 from ringipam.core.wire.codec import encode
 from ringipam.core.wire.gossip import Offer
 from ringipam.core.wire.links import Envelope, Hello, Message
-from ringipam.plan import Group, Plan, Pool
-from ringipam.store import schema
+from ringipam.model import plan
+from ringipam.model.address import parse_cidr
+from ringipam.model.plan import Group, Plan, Pool
+from ringipam.node.store import schema
 from sim.__main__ import main
 from sim.checkers import Violation
 from sim.cluster import World

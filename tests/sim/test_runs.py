@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 from effort import times
 
-from ringipam.address import address_text
 from ringipam.api.leases import ClaimAddress, Leased
+from ringipam.model.address import address_text
 from sim.__main__ import main
 from sim.run import REST_MS, Plan, Run
 

@@ -12,9 +12,9 @@ import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
-from ringipam.address import IPV4, Cidr, Range
 from ringipam.api.leases import Allocate, AllocateAll, AllocateBlock, ClaimAddress, Leases, Reconcile, Release, Source
 from ringipam.errors import RequestError
+from ringipam.model.address import IPV4, Cidr, Range
 from sim.__main__ import main
 from sim.faults import KINDS, Fault
 from sim.run import Plan, Run, run

@@ -15,7 +15,6 @@ import pytest
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
-from ringipam.address import ALL_ADDRESSES, IPV4, IPV4_END, Range, parse_address, parse_cidr, to_address
 from ringipam.core import durable
 from ringipam.core.durable import (
     BeginAnew,
@@ -57,9 +56,10 @@ from ringipam.core.wire.gossip import DocumentVersion, Seen
 from ringipam.core.wire.leases import Registration
 from ringipam.core.wire.links import Position
 from ringipam.core.wire.members import Standing
-from ringipam.lease import Lease
+from ringipam.model.address import ALL_ADDRESSES, IPV4, IPV4_END, Range, parse_address, parse_cidr, to_address
+from ringipam.model.lease import Lease
+from ringipam.node.store.store import Store
 from ringipam.ring.quarantine import Resting, Rows
-from ringipam.store.store import Store
 
 
 class Keeper(Protocol):

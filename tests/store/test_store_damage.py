@@ -12,7 +12,6 @@ from pathlib import Path
 
 import pytest
 
-from ringipam.address import Range, parse_cidr
 from ringipam.core.durable import (
     Change,
     Conflict,
@@ -47,12 +46,13 @@ from ringipam.core.wire.gossip import DocumentVersion
 from ringipam.core.wire.leases import Registration
 from ringipam.core.wire.links import Position
 from ringipam.errors import StoreError
-from ringipam.lease import Lease
+from ringipam.model.address import Range, parse_cidr
+from ringipam.model.lease import Lease
+from ringipam.node.store import schema
+from ringipam.node.store.connection import prepare_to_write
+from ringipam.node.store.store import Store
+from ringipam.node.store.tables import TABLES, row_sum
 from ringipam.ring.quarantine import Resting, Rows
-from ringipam.store import schema
-from ringipam.store.connection import prepare_to_write
-from ringipam.store.store import Store
-from ringipam.store.tables import TABLES, row_sum
 
 SUBNET = IPv4Network("10.32.0.0/12")
 RANGE = parse_cidr(str(SUBNET))

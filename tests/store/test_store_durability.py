@@ -19,8 +19,8 @@ import pytest
 
 from ringipam.core.durable import PutLease, PutMeta
 from ringipam.errors import StoreError
-from ringipam.lease import Lease
-from ringipam.store.store import Store
+from ringipam.model.lease import Lease
+from ringipam.node.store.store import Store
 
 SUBNET = IPv4Network("10.32.0.0/12")
 ROOT = Path(__file__).parents[2]
@@ -51,7 +51,7 @@ def start(program: str, directory: Path) -> subprocess.Popen[str]:
 HOLDER = """
 import sys
 from pathlib import Path
-from ringipam.store.store import Store
+from ringipam.node.store.store import Store
 store = Store.open(Path(sys.argv[1]))
 print("held", flush=True)
 sys.stdin.read()
@@ -100,7 +100,7 @@ from itertools import count
 sys.path.insert(0, "tests/store")
 from test_store_durability import lease
 from ringipam.core.durable import PutLease
-from ringipam.store.store import Store
+from ringipam.node.store.store import Store
 store = Store.open(Path(sys.argv[1]))
 for number in count():
     store.commit([PutLease(lease(number))])
@@ -270,7 +270,7 @@ def test_after_a_failure_no_other_database_is_used_in_the_place_of_the_one_that_
 def test_a_shell_that_writes_for_long_fails_the_commit_rather_than_holding_it_up(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("ringipam.store.connection.BUSY_S", 0.05)
+    monkeypatch.setattr("ringipam.node.store.connection.BUSY_S", 0.05)
     with opened(tmp_path) as store:
         shell = sqlite3.connect(tmp_path / "ringipam.db", isolation_level=None)
         shell.execute("BEGIN IMMEDIATE")
@@ -296,7 +296,7 @@ def test_a_shell_may_read_while_the_node_runs(tmp_path: Path) -> None:
 def test_a_shell_that_keeps_the_log_from_being_folded_is_complained_of(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("ringipam.store.connection.BUSY_S", 0.05)
+    monkeypatch.setattr("ringipam.node.store.connection.BUSY_S", 0.05)
     with opened(tmp_path) as store:
         shell = sqlite3.connect(tmp_path / "ringipam.db", isolation_level=None)
         shell.execute("BEGIN")

@@ -20,7 +20,7 @@ from test_store_damage import COMMITS, fill, lease, loaded
 
 from ringipam.core.durable import PutLease, PutMeta, Stored
 from ringipam.errors import StoreError
-from ringipam.store.store import Store
+from ringipam.node.store.store import Store
 
 FLIPS = 200
 
@@ -110,7 +110,7 @@ def test_a_copy_made_while_the_node_writes_is_a_state_that_was_committed_or_refu
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The copied files are from different moments. The log may have been checkpointed and restarted in between."""
-    monkeypatch.setattr("ringipam.store.store.CHECKPOINT_PAGES", 10)
+    monkeypatch.setattr("ringipam.node.store.store.CHECKPOINT_PAGES", 10)
     store = Store.open(tmp_path / "running")
     store.commit([PutMeta("peer", "host1.3f9a"), PutMeta("commit", "-1")])
     enough = threading.Event()

@@ -13,8 +13,8 @@ import pytest
 
 from ringipam.core.durable import PutMeta, Stored
 from ringipam.errors import StoreError
-from ringipam.store.store import Store
-from ringipam.store.writer import QUICK_COMMITS, QUICK_S, Writer
+from ringipam.node.store.store import Store
+from ringipam.node.store.writer import QUICK_COMMITS, QUICK_S, Writer
 
 PATIENCE_S = 10
 
@@ -99,7 +99,7 @@ def test_stopping_finishes_what_was_submitted(store: Store) -> None:
 def take(monkeypatch: pytest.MonkeyPatch, seconds: float) -> None:
     """Make every further commit take this long by the writer's clock."""
     ticks = count()
-    monkeypatch.setattr("ringipam.store.writer.perf_counter", lambda: next(ticks) * seconds)
+    monkeypatch.setattr("ringipam.node.store.writer.perf_counter", lambda: next(ticks) * seconds)
 
 
 def commit(writer: Writer, number: int) -> None:

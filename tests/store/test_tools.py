@@ -13,7 +13,6 @@ from pathlib import Path
 import pytest
 from test_store_damage import CLAIM, DEFINITIONS, ME, START, directory, fill, forge, lease, loaded, spoil
 
-from ringipam.address import Range, address_text, parse_cidr
 from ringipam.core.commits import CommitHistory
 from ringipam.core.durable import (
     BeginAnew,
@@ -35,15 +34,16 @@ from ringipam.core.durable import (
 )
 from ringipam.core.wire.claims import Claim
 from ringipam.errors import StoreError
+from ringipam.model.address import Range, address_text, parse_cidr
+from ringipam.node.store import schema
+from ringipam.node.store.backup import back_up
+from ringipam.node.store.history import history
+from ringipam.node.store.inspection import inspect
+from ringipam.node.store.invariants import breaches
+from ringipam.node.store.repair import repair
+from ringipam.node.store.store import Store
+from ringipam.node.store.transaction import HISTORY_ROWS_MAX
 from ringipam.ring.quarantine import Resting, Rows
-from ringipam.store import schema
-from ringipam.store.backup import back_up
-from ringipam.store.history import history
-from ringipam.store.inspection import inspect
-from ringipam.store.invariants import breaches
-from ringipam.store.repair import repair
-from ringipam.store.store import Store
-from ringipam.store.transaction import HISTORY_ROWS_MAX
 
 __all__ = ["directory"]  # the fixture
 

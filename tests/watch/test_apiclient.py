@@ -9,8 +9,8 @@ import trio
 import trio.testing
 from taped import END, answering, chunked
 
-from ringipam.integrations import apiclient
-from ringipam.integrations.apiclient import ApiClient, ApiError, RefusedError
+from ringipam.runtimes import apiclient
+from ringipam.runtimes.apiclient import ApiClient, ApiError, RefusedError
 
 PLAIN = b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\n[]"
 

@@ -15,11 +15,11 @@ from asking import FakeNode
 from playing import FakeEngine, event
 from trio.testing import MockClock
 
-from ringipam.address import parse_address, parse_cidr
 from ringipam.api.leases import Allocate, AllocateAll, ClaimAddress, Leased, Release
 from ringipam.errors import NotFoundError, StoreError
-from ringipam.integrations import apiclient
-from ringipam.integrations.watch.watcher import CHECK_INTERVAL_S, GRACE_S, RETRY_S, Watcher, open_watcher
+from ringipam.model.address import parse_address, parse_cidr
+from ringipam.runtimes import apiclient
+from ringipam.runtimes.watch.watcher import CHECK_INTERVAL_S, GRACE_S, RETRY_S, Watcher, open_watcher
 
 C = "c0ffee" + "0" * 58
 D = "d00d1e" + "0" * 58

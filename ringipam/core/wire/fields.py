@@ -27,9 +27,9 @@ from typing import Annotated, Any, NamedTuple, TypeVar, dataclass_transform, get
 
 from msgspec import Struct
 
-from ringipam.address import IPV4, IPV4_END, SUBNET_SIZE_MIN, Cidr, Range
 from ringipam.core.wire import kinds, limits
 from ringipam.core.wire.kinds import Kind
+from ringipam.model.address import IPV4, IPV4_END, SUBNET_SIZE_MIN, Cidr, Range
 
 T = TypeVar("T")
 

@@ -7,7 +7,7 @@ from ringipam.core.wire.claims import Segments, bounds_after
 from ringipam.core.wire.fields import Body, Check, Count, Hash, PeerId, Random, Span, message
 from ringipam.core.wire.kinds import Kind, PeerTable, Reader, unexpected, wide
 from ringipam.core.wire.members import Member
-from ringipam.plan import DOCUMENT_LENGTH_MAX
+from ringipam.model.plan import DOCUMENT_LENGTH_MAX
 
 
 class Seen(NamedTuple):

@@ -4,7 +4,6 @@ from collections.abc import Mapping
 from datetime import UTC, datetime, timedelta
 from typing import Annotated, NamedTuple
 
-from ringipam.address import number_of, to_address
 from ringipam.core.wire import limits
 from ringipam.core.wire.claims import Claim, Segments
 from ringipam.core.wire.fields import (
@@ -25,7 +24,8 @@ from ringipam.core.wire.fields import (
 )
 from ringipam.core.wire.kinds import Kind, Reader, converted, text, wide
 from ringipam.errors import PeerError
-from ringipam.lease import (
+from ringipam.model.address import number_of, to_address
+from ringipam.model.lease import (
     EVERY_LEASE,
     ID_LENGTH_MAX,
     LABEL_LENGTH_MAX,

@@ -4,13 +4,13 @@ from enum import Enum
 from itertools import pairwise
 from typing import Annotated, NamedTuple
 
-from ringipam.address import Cidr
 from ringipam.core.wire import limits
 from ringipam.core.wire.fields import Added, Block, Body, Check, Count, PeerId, Span, Wide, Word, message
 from ringipam.core.wire.kinds import Kind, array, prose, wide
 from ringipam.core.wire.links import Endpoint, Position
-from ringipam.names import TAGS_MAX
-from ringipam.plan import POOLS_MAX
+from ringipam.model.address import Cidr
+from ringipam.model.names import TAGS_MAX
+from ringipam.model.plan import POOLS_MAX
 
 
 class Health(Enum):

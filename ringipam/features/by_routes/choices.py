@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping, Sequence
 from typing import NamedTuple
 
-from ringipam.address import Cidr, Range, enclosing
 from ringipam.api.leases import Allocate, ClaimAddress
 from ringipam.features.by_routes.tickets import TICKETS, Ticket, encoded, read_ticket
-from ringipam.plan import Pool
+from ringipam.model.address import Cidr, Range, enclosing
+from ringipam.model.plan import Pool
 from ringipam.ring.intervals import difference
 
 Single = Allocate | ClaimAddress

@@ -19,7 +19,6 @@ from collections.abc import Collection, Iterable, Mapping
 import trio
 from msgspec.structs import replace
 
-from ringipam.address import address_text
 from ringipam.api.leases import Leased, Leases, Release
 from ringipam.errors import NotReadyError, RequestTimeoutError
 from ringipam.features.by_routes.choices import leftovers
@@ -30,7 +29,8 @@ from ringipam.features.routes.requests import RouteReport
 from ringipam.host.upkeep import answer_to, going_on, logger
 from ringipam.kernel.netlink import Netlink
 from ringipam.kernel.routes import METRIC, RouteChanges, add_route, leads_elsewhere, put_route, routes
-from ringipam.lease import TICKET, Lease
+from ringipam.model.address import address_text
+from ringipam.model.lease import TICKET, Lease
 from ringipam.server.routes import Asker
 
 CHECK_S = 1.0

@@ -13,7 +13,6 @@ from pathlib import Path
 import trio
 from msgspec.structs import replace
 
-from ringipam.address import Range, address_text
 from ringipam.api.cluster import Apply, Leave, Rejoin
 from ringipam.api.leases import (
     AllLeased,
@@ -41,11 +40,12 @@ from ringipam.features.by_routes.holdings import Holdings, recorded_again
 from ringipam.features.by_routes.requests import LeaseChecked, RecordLease
 from ringipam.features.by_routes.table import routed
 from ringipam.host import Host
+from ringipam.host.keyedlock import KeyedLock
 from ringipam.host.upkeep import PlanReader, answer_to, running
-from ringipam.integrations.cni.keyedlock import KeyedLock
 from ringipam.kernel.routes import may_change_routes
-from ringipam.lease import TICKET, Lease, lasting_class
-from ringipam.plan import Plan, Pool
+from ringipam.model.address import Range, address_text
+from ringipam.model.lease import TICKET, Lease, lasting_class
+from ringipam.model.plan import Plan, Pool
 from ringipam.ring.intervals import difference
 from ringipam.server.questions import leases_of, ranges
 from ringipam.server.routes import Asker

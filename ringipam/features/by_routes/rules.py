@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from ringipam.address import enclosing, to_address
 from ringipam.api.leases import Allocate, Leased
 from ringipam.core.allocator import Allocator
 from ringipam.core.durable import Stored
@@ -14,7 +13,8 @@ from ringipam.core.peer import Peer
 from ringipam.core.state import State
 from ringipam.errors import InUseError, NotFoundError, NotReadyError, OutOfRangeError, RequestError
 from ringipam.features.by_routes.requests import LeaseChecked, RecordLease
-from ringipam.lease import lasting_class
+from ringipam.model.address import enclosing, to_address
+from ringipam.model.lease import lasting_class
 
 
 def parts(peer: Peer, stored: Stored) -> list[Part]:

@@ -11,7 +11,7 @@ from collections.abc import Collection
 from hashlib import blake2b
 from typing import NamedTuple
 
-from ringipam.address import family_of, parse_cidr
+from ringipam.model.address import family_of, parse_cidr
 
 TICKETS = parse_cidr("fd72:6970::/32")
 """The prefix of all tickets. 32 bits of the address and the number follow."""

@@ -17,11 +17,11 @@ from pathlib import Path
 
 import trio
 
-from ringipam.address import address_text, parse_address
 from ringipam.errors import RequestError
 from ringipam.features.machines.relay import Relay
-from ringipam.lease import check_mac
-from ringipam.plan import DHCP_LEASE_S
+from ringipam.model.address import address_text, parse_address
+from ringipam.model.lease import check_mac
+from ringipam.model.plan import DHCP_LEASE_S
 
 OURS = "ringipam-"
 """The names of our files start with it."""

@@ -14,8 +14,6 @@ from typing import Any
 
 import trio
 
-from ringipam.address import Cidr, address_text, enclosing, parse_address, to_address
-from ringipam.config import DHCP_OWN
 from ringipam.errors import RequestError, RingIpamError
 from ringipam.features.machines.dnsmasq import ANSWER_S, READ_S, Hosts, find_readers
 from ringipam.features.machines.relay import Relay
@@ -24,8 +22,10 @@ from ringipam.features.machines.sightings import watch_use
 from ringipam.host import Host
 from ringipam.host.upkeep import answer_to, logger, running
 from ringipam.kernel.addresses import present_addresses
-from ringipam.lease import network as network_of
-from ringipam.plan import DHCP_LEASE_S, Pool
+from ringipam.model.address import Cidr, address_text, enclosing, parse_address, to_address
+from ringipam.model.config import DHCP_OWN
+from ringipam.model.lease import network as network_of
+from ringipam.model.plan import DHCP_LEASE_S, Pool
 
 RETRY_S = 1.0
 LOOK_S = 3.0

@@ -9,8 +9,8 @@ from collections.abc import Iterable, Mapping
 
 import trio
 
-from ringipam.address import Cidr, address_text
 from ringipam.kernel.netlink import pack_address
+from ringipam.model.address import Cidr, address_text
 
 SERVER_PORT = 67
 DISCOVER, RELEASE = 1, 7

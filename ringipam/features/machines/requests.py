@@ -6,14 +6,14 @@ from typing import Annotated, NamedTuple
 
 from msgspec import Struct
 
-from ringipam.address import Cidr
 from ringipam.api.fields import AddressField, Switch, Timeout
 from ringipam.api.leases import Leased
 from ringipam.api.request import Outer, Report, Request, about, served
 from ringipam.errors import RequestError
-from ringipam.lease import Lease, check_mac
-from ringipam.names import check_name
-from ringipam.plan import Pool
+from ringipam.model.address import Cidr
+from ringipam.model.lease import Lease, check_mac
+from ringipam.model.names import check_name
+from ringipam.model.plan import Pool
 
 MachineName = Annotated[str, Outer(check=partial(check_name, "the name of a machine"), name="machine")]
 

@@ -8,10 +8,10 @@ from typing import NamedTuple
 
 import trio
 
-from ringipam.address import Cidr
 from ringipam.host.upkeep import Problems
 from ringipam.kernel import firewall, nftables
 from ringipam.kernel.netlink import Changes
+from ringipam.model.address import Cidr
 
 WAIT_S = 0.5
 """How soon it is noticed that something has to pass."""

@@ -13,9 +13,7 @@ from typing import NamedTuple
 
 import trio
 
-from ringipam.address import Cidr, address_text, enclosing, family_of, parse_address, parse_cidr
 from ringipam.api.views import Why
-from ringipam.config import parse_endpoint
 from ringipam.core.wire.limits import NEXT_HOPS_MAX
 from ringipam.errors import RequestError, RingIpamError
 from ringipam.features.routes.firewalls import Firewalls, Opening
@@ -27,6 +25,8 @@ from ringipam.kernel.addresses import Interface, addresses
 from ringipam.kernel.netlink import INTERFACES, ROUTES, Changes, Netlink
 from ringipam.kernel.routes import Route, Way, delete_route, put_route, reaches_elsewhere, routes, way_to
 from ringipam.kernel.sockets import NETLINK_SOCK_DIAG, connected_addresses
+from ringipam.model.address import Cidr, address_text, enclosing, family_of, parse_address, parse_cidr
+from ringipam.model.config import parse_endpoint
 
 CHECK_S = 0.5
 """How soon a change of the ring or a deleted route is noticed."""

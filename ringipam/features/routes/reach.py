@@ -16,14 +16,14 @@ from functools import partial
 from pathlib import Path
 from typing import NamedTuple
 
-from ringipam.address import address_text, family_of
 from ringipam.kernel.addresses import addresses
 from ringipam.kernel.links import links
 from ringipam.kernel.namespaces import connected_namespaces, inside
 from ringipam.kernel.netlink import Netlink
 from ringipam.kernel.pings import Outcome, Ping, Reply, ping_all
 from ringipam.kernel.routes import way_to
-from ringipam.lease import GATEWAY, STATIC, Lease
+from ringipam.model.address import address_text, family_of
+from ringipam.model.lease import GATEWAY, STATIC, Lease
 
 TARGETS_MAX = 3
 """How many containers of a host are tried. Some may have ended, or ignore pings."""

@@ -4,9 +4,9 @@ from typing import Annotated, NamedTuple
 
 from msgspec import Struct
 
-from ringipam.address import Cidr
 from ringipam.api.request import Report, Request, about, served
 from ringipam.api.views import RouteMode
+from ringipam.model.address import Cidr
 
 
 class PrefixOwner(NamedTuple):

@@ -8,7 +8,6 @@ from typing import NamedTuple
 
 import trio
 
-from ringipam.address import Cidr, address_text
 from ringipam.api.leases import Allocate, AllocateBlock, Leases
 from ringipam.errors import RingIpamError
 from ringipam.features.spares.requests import AddressesReport, KeepSpares, ShowSpares, SpareReport
@@ -26,7 +25,8 @@ from ringipam.kernel.addresses import (
 from ringipam.kernel.echo import find_problem
 from ringipam.kernel.netlink import Netlink
 from ringipam.kernel.sockets import NETLINK_SOCK_DIAG, processes_of, used_addresses
-from ringipam.lease import (
+from ringipam.model.address import Cidr, address_text
+from ringipam.model.lease import (
     BLOCK,
     RESERVED,
     SPARE,

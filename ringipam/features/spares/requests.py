@@ -7,7 +7,7 @@ from msgspec import Meta, Struct
 
 from ringipam.api.fields import AddressField, Switch
 from ringipam.api.request import Report, Request, about, served
-from ringipam.lease import ACTIVE, RESERVED, STANDBY, UNMANAGED
+from ringipam.model.lease import ACTIVE, RESERVED, STANDBY, UNMANAGED
 
 
 class SpareReport(Report):

@@ -14,8 +14,8 @@ from urllib.parse import urlsplit
 
 import trio
 
-from ringipam.health import Check, Event, Hooks
 from ringipam.host.upkeep import logger
+from ringipam.model.health import Check, Event, Hooks
 
 HOOK_TIMEOUT_S = 10.0
 WAITING_MAX = 4

@@ -12,14 +12,11 @@ from functools import cache, partial
 
 import trio
 
-from ringipam.address import address_text
 from ringipam.api.leases import ClaimAddress
-from ringipam.config import Config
 from ringipam.errors import RingIpamError
 from ringipam.features.virtual.checks import Commands, Health, HookRunner
 from ringipam.features.virtual.collector import collect_neighbours
 from ringipam.features.virtual.requests import KeepGroups
-from ringipam.health import Event
 from ringipam.host import Host
 from ringipam.host.upkeep import answer_to, going_on, logger, now_s, running
 from ringipam.kernel.addresses import (
@@ -33,7 +30,10 @@ from ringipam.kernel.addresses import (
     put_address,
 )
 from ringipam.kernel.links import is_running
-from ringipam.plan import Group
+from ringipam.model.address import address_text
+from ringipam.model.config import Config
+from ringipam.model.health import Event
+from ringipam.model.plan import Group
 
 KEEP_S = 0.1
 """How often the core is asked while there are groups."""

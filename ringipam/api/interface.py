@@ -1,0 +1,134 @@
+"""The methods of the library. A node in this process and both clients of a daemon have the same ones.
+
+Most follow from their request (ringipam.api.request). Those about leases are written out, so that they have types.
+"""
+
+from __future__ import annotations
+
+from abc import ABC, abstractmethod
+from collections.abc import Iterable, Mapping
+from ipaddress import IPv4Interface, IPv6Interface
+from typing import Any, Literal
+
+from ringipam.api.cluster import RemovePeers
+from ringipam.api.leases import Allocate, AllocateAll, ClaimAddress, Leased, Leases, Reconcile, Release
+from ringipam.api.request import AsyncMethods, Json, Verb
+from ringipam.api.views import ShowStatus
+from ringipam.model.address import Address, Network
+from ringipam.model.config import OLDER_THAN_S, TIMEOUT_S, check_age
+from ringipam.model.lease import Lease, check_ids
+
+
+class Interface(AsyncMethods, ABC):
+    """Each method raises RequestError for invalid arguments, and another RingIpamError if the request fails.
+
+    Leases are stored on disk before they are returned.
+    """
+
+    @abstractmethod
+    async def perform(self, kind: type[Verb], /, **arguments: Any) -> Any:
+        """Send one request, with its arguments as users name them. All other methods use this one."""
+
+    async def _leases(self, kind: type[Verb], /, **arguments: Any) -> list[Lease]:
+        return list((await self.perform(kind, **arguments)).leases)
+
+    async def allocate(
+        self,
+        id: str,  # noqa: A002
+        subnet: str | Network | None = None,
+        timeout: float = TIMEOUT_S,
+        labels: Mapping[str, str] | None = None,
+        class_: Literal["container", "static"] = "container",
+        pool: str = "",
+        block: int | None = None,
+    ) -> Lease:
+        """Allocate an address of a subnet or pool for `id`. The same id and subnet get the same address again.
+
+        With `block`, allocate a whole block of that prefix length.
+
+        Waits up to `timeout` seconds for a ring and for space from other hosts. Raises NoSpaceError or
+        RequestTimeoutError, which give the reason.
+        """
+        leased: Leased = await self.perform(
+            Allocate, id=id, subnet=subnet, timeout=timeout, labels=labels or {}, class_=class_, pool=pool, block=block
+        )
+        return leased.lease
+
+    async def allocate_all(
+        self,
+        id: str,  # noqa: A002
+        subnets: Iterable[str | Network],
+        timeout: float = TIMEOUT_S,
+        labels: Mapping[str, str] | None = None,
+    ) -> list[Lease]:
+        """Allocate an address of each subnet, in their order, or none. Raises the same errors as `allocate`."""
+        texts = list(map(str, subnets))
+        return await self._leases(AllocateAll, id=id, subnets=texts, timeout=timeout, labels=labels or {})
+
+    async def claim(
+        self,
+        id: str,  # noqa: A002
+        interface: str | IPv4Interface | IPv6Interface,
+        timeout: float = TIMEOUT_S,
+        labels: Mapping[str, str] | None = None,
+    ) -> Lease:
+        """Claim exactly this address, such as `10.32.0.9/12`, for `id`. Raises InUseError, which names the holder."""
+        address, _, length = str(interface).partition("/")
+        leased: Leased = await self.perform(
+            ClaimAddress, id=id, address=address, len_=length, timeout=timeout, labels=labels or {}
+        )
+        return leased.lease
+
+    async def lookup(self, id: str) -> list[Lease]:  # noqa: A002
+        """Return the leases of `id` on this host."""
+        return await self._leases(Leases, id=id)
+
+    async def release(
+        self,
+        id: str,  # noqa: A002
+        address: str | Address | None = None,
+        lease: str | None = None,
+    ) -> list[Lease]:
+        """Release all leases of `id` on this host, or one address, or exactly one lease. Returns the released leases.
+
+        Name the lease if you may repeat the call (safety.md S22). Raises NotFoundError if there is no such lease.
+        """
+        return await self._leases(Release, id=id, address=address, lease=lease)
+
+    async def reconcile(
+        self,
+        live_ids: Iterable[str],
+        older_than: float = OLDER_THAN_S,
+        labels: Mapping[str, str] | None = None,
+        dry_run: bool = False,
+    ) -> list[Lease]:
+        """Release the leases of this host whose containers are not in `live_ids`. Returns these leases.
+
+        `live_ids` must include containers that are about to start again. These leases stay in any case: those younger
+        than `older_than` seconds, claimed addresses, whole blocks, leases that an integration of ringipam made, and
+        leases without all `labels`. With `dry_run` nothing is released.
+        """
+        live, age_s = sorted(check_ids(live_ids)), check_age(older_than)
+        return await self._leases(Reconcile, live=live, older_than_s=age_s, labels=labels or {}, dry_run=dry_run)
+
+    async def leases(self, cluster: bool = False) -> list[Lease]:
+        """Return all leases of this host, or of all reachable hosts."""
+        return await self._leases(Leases, cluster=cluster)
+
+    async def status(self) -> Json:
+        """Return the state of the node, as in `ringipam status --json`."""
+        return dict(await self.perform(ShowStatus))
+
+    async def remove_peers(
+        self, *peers: str, off: bool = False, force: bool = False, dry_run: bool = False, timeout: float = TIMEOUT_S
+    ) -> Json:
+        """Remove peers and take over their addresses. Returns `removed`, `taken`, `without` and `also` (docs/http.md).
+
+        `off` confirms that their machines are switched off or destroyed for good. Without it nothing is changed. If
+        members do not answer it removes nothing, and raises RequestTimeoutError, which names them.
+        """
+        return dict(
+            await self.perform(
+                RemovePeers, peer=",".join(peers), off=off, force=force, dry_run=dry_run, timeout=timeout
+            )
+        )

@@ -1,0 +1,43 @@
+"""Counts the addresses of each user, machine, class or host, and finds the one that was unused for longest."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+from typing import Any
+
+from ringipam.model.lease import Lease, machine_of, time_text
+
+SEEN = ("user", "machine")
+"""The classes whose addresses can be unused. Other leases end with their use."""
+GROUPED: dict[str, Callable[[Lease], str]] = {
+    "user": lambda lease: lease.id.partition(":")[2] if lease.class_ == "user" else "",
+    "machine": lambda lease: machine_of(lease.id).partition(":")[2],
+    "class": lambda lease: lease.class_,
+    "host": lambda lease: lease.host,
+}
+
+
+def overview(leases: Iterable[Lease], by: str) -> list[dict[str, Any]]:
+    """Return a row for each user, machine, class or host, the one with the oldest lease first."""
+    groups: dict[str, list[Lease]] = {}
+    for lease in leases:
+        if name := GROUPED[by](lease):
+            groups.setdefault(name, []).append(lease)
+    rows = []
+    for name, found in groups.items():
+        idle = min((one for one in found if one.class_ in SEEN), key=_last_use, default=None)
+        rows.append(
+            {
+                by: name,
+                "addresses": len(found),
+                "oldest": time_text(min(one.since for one in found)),
+                "least_used": str(idle.address) if idle else "",
+                "last_use": _last_use(idle) if idle else "",
+            }
+        )
+    return sorted(rows, key=lambda row: str(row["oldest"]))
+
+
+def _last_use(lease: Lease) -> str:
+    """The day on which the address was last seen on the network, or ""."""
+    return lease.last_use

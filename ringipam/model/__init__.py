@@ -1,0 +1,1 @@
+"""What everything speaks of: addresses, leases, the address plan and the configuration."""

@@ -1,0 +1,424 @@
+"""The configuration of a node. It is checked as a whole before anything is opened."""
+
+from __future__ import annotations
+
+import os
+import re
+import shlex
+import socket
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, field
+from enum import Enum
+from grp import getgrnam
+from itertools import pairwise
+from pathlib import Path
+from typing import get_type_hints
+
+from msgspec import ValidationError, convert
+
+from ringipam.errors import RequestError
+from ringipam.model.address import (
+    Cidr,
+    Range,
+    family_of,
+    parse_address,
+    parse_range,
+    parse_span,
+    parse_subnet,
+    to_address,
+)
+from ringipam.model.names import check_name, check_tags
+
+PORT_DEFAULT = 6783
+PORT_MAX = 65535
+RANGES_MAX = 64
+SOCKET_VARIABLE = "RINGIPAM_SOCKET"
+SYSTEM_SOCKET = Path("/run/ringipam/ringipam.sock")
+SYSTEM_DATA = Path("/var/lib/ringipam")
+DATABASE = "ringipam.db"
+"""File name in the data directory."""
+TIMEOUT_S = 30.0
+"""Default timeout of a request."""
+TIMEOUT_S_MAX = 3600.0
+"""Maximum timeout of a request."""
+OLDER_THAN_S = 60.0
+"""Default minimum age of the leases that `reconcile` releases."""
+OLDER_THAN_S_MAX = 366 * 86_400.0
+COPIES_MAX = 9
+ROUTES = ("direct", "export", "off")
+DHCP_OWN = "own"
+LOG_FORMATS = ("text", "json")
+WATCHED = ("/var/run/docker.sock", "/run/podman/podman.sock")
+"""The sockets of Docker and Podman. They are watched even if they do not exist yet."""
+GROUP_NUMBER_MAX = (1 << 32) - 2
+PATHS = (
+    *("data_dir", "socket", "password_file", "ca", "cert", "key", "cni_dir"),
+    *("http_token_file", "http_cert", "http_key", "http_ca"),
+    *("docker_plugin", "docker_api"),
+)
+"""The settings that are paths."""
+
+
+class Mode(Enum):
+    """How a ring is formed (docs/cli.md, "How a ring forms")."""
+
+    LISTED = "listed"
+    """By agreement of all PEERs that the host was launched with. The default if there are any."""
+    CONSENSUS = "consensus"
+    SEED = "seed"
+    OBSERVER = "observer"
+    ALONE = "alone"
+
+
+@dataclass(frozen=True, slots=True)
+class Init:
+    mode: Mode
+    electors: int = 0
+    """For CONSENSUS: the maximum number of initial hosts."""
+    seeds: tuple[str, ...] = ()
+    """For SEED: the names of the initial hosts, sorted."""
+
+
+def parse_init(text: str | None, peers: Sequence[str]) -> Init:
+    """Parse the value of --init, or choose the default for None; raises RequestError."""
+    if text is None:
+        return Init(Mode.LISTED if peers else Mode.ALONE)
+    word, _, value = text.partition("=")
+    if word == "consensus" and re.fullmatch(r"[0-9]{1,4}", value) and 1 <= int(value) <= 1000:
+        return Init(Mode.CONSENSUS, electors=int(value))
+    if word == "seed" and value:
+        names = value.split(",")
+        for name in names:
+            check_name("a host's name", name)
+        if len(set(names)) != len(names):
+            raise RequestError(f"--init {text} contains a name twice")
+        return Init(Mode.SEED, seeds=tuple(sorted(names)))
+    if text in ("observer", "alone"):
+        return Init(Mode(text))
+    raise RequestError(f"--init takes consensus=N (1 to 1000), seed=NAME,NAME,…, observer or alone, not {text!r}")
+
+
+def check_age(seconds: float) -> float:
+    """Return a valid minimum age for `reconcile`, or raise RequestError."""
+    return _check_up_to("an age", seconds, OLDER_THAN_S_MAX)
+
+
+def _check_up_to(what: str, value: float, most: float = 86_400, unit: str = " seconds") -> float:
+    if not 0 <= value <= most:
+        raise RequestError(f"{what} is 0 to {most:.0f}{unit}, not {value}")
+    return value
+
+
+def check_timeout(seconds: float) -> float:
+    """Return a valid timeout, or raise RequestError."""
+    if not 0 < seconds <= TIMEOUT_S_MAX:
+        raise RequestError(f"a timeout is above 0 and at most {TIMEOUT_S_MAX:.0f} seconds, not {seconds}")
+    return seconds
+
+
+def parse_endpoint(text: str, port_default: int | None = PORT_DEFAULT) -> tuple[str, int]:
+    """Parse `HOST:PORT`, `HOST`, `[V6]:PORT` or an IPv6 address; raises RequestError."""
+    match = re.fullmatch(r"\[([^\]\s]+)\](?::(\d{1,5}))?|([^:\s\[\]]*):(\d{1,5})|([^\s\[\]]+)", text)
+    host = (match[1] or match[3] or match[5] or "") if match else ""
+    port = (match[2] or match[4] or port_default) if match else None
+    if port is None or not text.isprintable() or (":" in host and not _is_ipv6(host)):
+        raise RequestError(f"not of the form HOST:PORT: {text!r}")
+    if int(port) > PORT_MAX:
+        raise RequestError(f"no such port: {text!r}")
+    return host, int(port)
+
+
+def format_endpoint(host: str, port: int) -> str:
+    return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
+
+
+def peer_endpoint(text: str) -> str:
+    """Return the `HOST:PORT` of a peer, with the default port if there is none; raises RequestError."""
+    host, port = parse_endpoint(text)
+    if not host or not port:
+        raise RequestError(f"not a peer's address, HOST or HOST:PORT: {text!r}")
+    return format_endpoint(host, port)
+
+
+def _is_ipv6(host: str) -> bool:
+    try:
+        return family_of(parse_address(host.partition("%")[0])) == 6
+    except RequestError:
+        return False
+
+
+def default_data_dir() -> Path:
+    if os.geteuid() == 0:
+        return SYSTEM_DATA
+    return Path(os.environ.get("XDG_STATE_HOME") or Path.home() / ".local/state") / "ringipam"
+
+
+def default_socket() -> Path:
+    """Return the default of --socket."""
+    if told := os.environ.get(SOCKET_VARIABLE):
+        return Path(told)
+    if os.geteuid() == 0:
+        return SYSTEM_SOCKET
+    return Path(os.environ.get("XDG_RUNTIME_DIR") or f"/tmp/ringipam-{os.geteuid()}") / "ringipam/ringipam.sock"
+
+
+@dataclass(frozen=True)
+class Config:
+    """The options of `ringipam launch`, with the same defaults. Raises RequestError if they are invalid."""
+
+    iprange: str | tuple[str, ...] = ()
+    """The address ranges that the hosts share, as CIDRs. A host that joins a ring needs none."""
+    subnet: str | None = None
+    """The default subnet of a request; None: the ranges of one family. It may be larger than a range."""
+    name: str = field(default_factory=lambda: socket.gethostname().partition(".")[0])
+    listen: str | None = None
+    """None: port 6783, with credentials on all addresses, without them on 127.0.0.1."""
+    advertise: str | None = None
+    data_dir: Path = field(default_factory=default_data_dir)
+    socket: Path = field(default_factory=default_socket)
+    socket_mode: str | None = None
+    """In octal; None: 0600, or 0660 with `socket_group`."""
+    socket_group: str | None = None
+    http: str | None = None
+    """HOST:PORT to serve the API over TCP too. Other addresses than loopback need credentials."""
+    http_token_file: Path | None = None
+    http_cert: Path | None = None
+    http_key: Path | None = None
+    http_ca: Path | None = None
+    """The authority that certifies clients over TCP. It differs from `ca`, which certifies the hosts."""
+    docker_plugin: Path | None = None
+    """The socket of Docker's IPAM driver, or `none`. None: the usual place, if this host has Docker."""
+    docker_api: Path = Path("/var/run/docker.sock")
+    """Docker's socket, or `none`. There ringipam sees which of Docker's addresses are no longer used."""
+    init: str | None = None
+    exclude: tuple[str, ...] = ()
+    tags: tuple[str, ...] = ()
+    """Pools of the address plan can be for hosts with certain tags only."""
+    password_file: Path | None = None
+    ca: Path | None = None
+    cert: Path | None = None
+    key: Path | None = None
+    insecure: bool = False
+    peers: tuple[str, ...] = ()
+    watch: tuple[str, ...] = ()
+    """API sockets of container engines. A container's lease is released when the container is gone. (): `WATCHED` for
+    root, otherwise none."""
+    on_restart: str = "trust"
+    """How long a host waits after a start until another one confirms its data: `trust` 2 s, `verify` for ever."""
+    copies: int = 2
+    """How many other hosts have a copy of this host's leases."""
+    voter: bool = False
+    """This host takes no virtual addresses, and only helps to decide where they are."""
+    dhcp: str | None = None
+    """`own` to run a DHCP server for the machines of the cluster, or the `dhcp-hostsdir` of a dnsmasq that runs."""
+    routes: str | None = None
+    """How containers on other hosts are reached: `direct`, `export` or `off` (docs/routes.md). None: `direct` if the
+    daemon may change routes."""
+    log_format: str = "text"
+    quarantine_s: float = 30.0
+    """How long a released address rests before it is issued again, if others are free."""
+    cni_dir: Path | None = None
+    """Where the CNI program stores releases while the daemon is down; None: `cni` in `data_dir`."""
+    reap_after_s: float = 300.0
+    """After a reboot, leases of CNI containers are kept this long for runtimes that ask for them again."""
+    commands: dict[str, str] = field(default_factory=dict)
+    """Command lines for the checks and hooks of groups, by name. Only the configuration file can have them: groups are
+    shared, and must not choose what runs on a host."""
+
+    def __post_init__(self) -> None:
+        for name in PATHS:
+            if (value := getattr(self, name)) is not None:
+                object.__setattr__(self, name, _path(name, value))
+        for name in ("iprange", "exclude", "tags", "peers", "watch"):
+            value = getattr(self, name)
+            object.__setattr__(self, name, (value,) if isinstance(value, str) else tuple(value))
+        if re.match(r"https?:/", str(self.socket)):
+            raise RequestError(f"the daemon's own --socket is a path, not {self.socket}")
+        check_name("a host's name (--name)", self.name)
+        check_tags(self.tags)
+        self._check_ranges()
+        self._check_credentials()
+        for peer in self.peers:
+            peer_endpoint(peer)
+        _check_commands(self.commands)
+        self._check_endpoints()
+        _ = self.socket_permissions, self.watched
+        parse_init(self.init, self.peers)
+        if self.on_restart not in ("trust", "verify"):
+            raise RequestError(f"--on-restart takes trust or verify, not {self.on_restart!r}")
+        _check_up_to("--copies", self.copies, COPIES_MAX, "")
+        if self.log_format not in LOG_FORMATS:
+            raise RequestError(f"--log-format is {' or '.join(LOG_FORMATS)}, not {self.log_format!r}")
+        if self.dhcp is not None and self.dhcp != DHCP_OWN and not _path("dhcp", self.dhcp).is_absolute():
+            raise RequestError(f"--dhcp is {DHCP_OWN}, or the absolute path of a directory, not {self.dhcp!r}")
+        if self.routes not in (None, *ROUTES):
+            raise RequestError(f"--routes is {', '.join(ROUTES[:-1])} or {ROUTES[-1]}, not {self.routes!r}")
+        _check_up_to("quarantine_s", self.quarantine_s)
+        _check_up_to("--reap-after", self.reap_after_s)
+
+    def _check_ranges(self) -> None:
+        subnet, exclude, ranges = self.default_subnet, self.excluded, self.ranges
+        if not ranges:
+            has_ring = os.path.exists(self.data_dir / DATABASE)  # the database may contain the ranges
+            if not has_ring and self.init != "observer" and (self.init is not None or not self.peers):
+                raise RequestError(
+                    "--iprange CIDR is needed to form a ring: the addresses all hosts share, for example 10.32.0.0/12."
+                    " A host that joins one needs the address of a PEER instead"
+                )
+            return
+        if len(ranges) > RANGES_MAX:
+            raise RequestError(f"{len(ranges)} ranges were given with --iprange, at most {RANGES_MAX} are allowed")
+        for one, other in pairwise(ranges):
+            if one.range.end > other.start:
+                raise RequestError(f"--iprange {other} lies inside --iprange {one}")
+        outside = f"is outside --iprange {' or '.join(map(str, ranges))}: add its range with another --iprange"
+        # The subnet may be larger than the range. Addresses outside the range can then be set by hand.
+        if subnet is not None and not any(subnet.range.intersect(one.range) for one in ranges):
+            raise RequestError(f"--subnet {subnet} {outside}")
+        for text, excluded in zip(self.exclude, exclude, strict=True):
+            if not any(one.range.covers(excluded) for one in ranges):
+                raise RequestError(f"--exclude {text} {outside}")
+
+    def _check_endpoints(self) -> None:
+        host, _ = parse_endpoint(self.listen_on)
+        if not self.has_credentials and not self.insecure and not is_loopback(host):
+            raise RequestError(
+                f"--listen {self.listen_on} is open to the network: give --password-file, or --ca, --cert and --key,"
+                " or --insecure if you mean it"
+            )
+        if bool(self.http_cert) != bool(self.http_key):
+            raise RequestError("--http-cert and --http-key go together")
+        if self.http_ca and not self.http_cert:
+            raise RequestError("--http-ca needs --http-cert and --http-key")
+        if self.http is None:
+            if self.http_token_file or self.http_cert:
+                raise RequestError("--http-token-file, --http-cert, --http-key and --http-ca need --http")
+        elif not is_loopback(parse_endpoint(self.http, None)[0]) and not (self.http_token_file or self.http_ca):
+            raise RequestError(
+                f"--http {self.http} is open to the network: give --http-token-file, or --http-ca with --http-cert"
+                " and --http-key"
+            )
+        if self.advertise is not None and not parse_endpoint(self.advertise)[0]:
+            raise RequestError(f"--advertise needs a host: {self.advertise!r}")
+
+    def _check_credentials(self) -> None:
+        certificates = [self.ca, self.cert, self.key]
+        if any(certificates) and not all(certificates):
+            raise RequestError("--ca, --cert and --key go together")
+        if sum(map(bool, (self.password_file, self.ca, self.insecure))) > 1:
+            raise RequestError("give one of --password-file, --ca with --cert and --key, or --insecure")
+
+    @property
+    def ranges(self) -> tuple[Cidr, ...]:
+        """The ranges of --iprange, sorted."""
+        return tuple(sorted({parse_range(text) for text in self.iprange}, key=lambda one: one.start))
+
+    @property
+    def default_subnet(self) -> Cidr | None:
+        return None if self.subnet is None else parse_subnet(self.subnet)
+
+    @property
+    def excluded(self) -> tuple[Range, ...]:
+        """Addresses that are never allocated, but can be claimed."""
+        return tuple(parse_span(text, None) for text in self.exclude)
+
+    @property
+    def socket_permissions(self) -> tuple[int, int | None]:
+        """The mode and the group id of the API's unix socket; None: the daemon's group."""
+        mode = self.socket_mode
+        if mode is not None and not re.fullmatch(r"0?[67][0-7][0-7]", mode):
+            raise RequestError(
+                f"--socket-mode is an octal mode with read and write access for the owner, such as 0660, not {mode!r}"
+            )
+        group = None if self.socket_group is None else _group_number(self.socket_group)
+        return int(mode or ("0600" if group is None else "0660"), 8), group
+
+    @property
+    def watched(self) -> tuple[Path, ...]:
+        """The sockets of the container engines to watch."""
+        if self.watch == ("none",):
+            return ()
+        if "none" in self.watch or not all(self.watch):
+            raise RequestError("--watch takes the path of a socket, or none and nothing else")
+        chosen = self.watch or (WATCHED if os.geteuid() == 0 else ())
+        return tuple(dict.fromkeys(_path("watch", path) for path in chosen))
+
+    @property
+    def cni_directory(self) -> Path:
+        """Where the CNI program stores releases while the daemon is down.
+
+        The program uses the system's data directory with the system's socket, unless it was installed with other
+        options. So a daemon on that socket looks there, even if its own data is elsewhere.
+        """
+        data_dir = SYSTEM_DATA if self.socket == SYSTEM_SOCKET else self.data_dir
+        return self.cni_dir or data_dir / "cni"
+
+    @property
+    def has_credentials(self) -> bool:
+        return bool(self.password_file or self.ca)
+
+    @property
+    def listen_on(self) -> str:
+        if self.listen is not None:
+            return self.listen
+        host = "" if self.has_credentials or self.insecure else "127.0.0.1"
+        return f"{host}:{PORT_DEFAULT}"
+
+
+def _check_commands(commands: Mapping[str, str]) -> None:
+    for name, line in commands.items():
+        check_name("the name of a command", name)
+        with suppress(ValueError):  # an open quotation
+            if shlex.split(line) and "\0" not in line:
+                continue
+        raise RequestError(f"commands: {name} is not a command with arguments: {line!r}")
+
+
+def _path(name: str, value: str | Path) -> Path:
+    if "\0" in str(value):
+        raise RequestError(f"{name} is not a valid path, as it contains a zero byte: {str(value)!r}")
+    return Path(value)
+
+
+def _group_number(group: str) -> int:
+    with suppress(KeyError, ValueError):
+        number = int(group) if re.fullmatch(r"[0-9]{1,10}", group) else getgrnam(group).gr_gid
+        if number <= GROUP_NUMBER_MAX:
+            return number
+    raise RequestError(f"--socket-group: there is no group {group!r} on this host")
+
+
+def is_loopback(host: str) -> bool:
+    try:
+        return host == "localhost" or to_address(parse_address(host)).is_loopback
+    except RequestError:
+        return False
+
+
+def load_config(path: Path | None, options: Mapping[str, object], kind: type[Config] = Config) -> Config:
+    """Load the configuration from a TOML file and the command line, which takes precedence; raises RequestError."""
+    settings = {**_read_file(path, kind), **options} if path else options
+    return kind(**settings)  # type: ignore[arg-type]  # the parser or msgspec has checked the types
+
+
+def _read_file(path: Path, kind: type[Config]) -> dict[str, object]:
+    import tomllib  # here, as only `launch` needs it
+
+    try:
+        data = tomllib.loads(path.read_text())
+    except (OSError, ValueError) as error:
+        raise RequestError(f"cannot read the configuration {path}: {error}") from None
+    except RecursionError:
+        raise RequestError(f"cannot read the configuration {path}: it is nested too deeply") from None
+    known = get_type_hints(kind)
+    settings: dict[str, object] = {}
+    for name, value in data.items():
+        key = name.replace("-", "_")
+        if key not in known:
+            raise RequestError(f"{path}: unknown setting {key!r}; known are {', '.join(sorted(known))}")
+        try:
+            settings[key] = convert(value, known[key], dec_hook=lambda kind, text: kind(text))
+        except ValidationError as error:
+            raise RequestError(f"{path}: {key}: {error}") from None
+    return settings

@@ -1,0 +1,419 @@
+"""Leases, their JSON form, and the checks of ids and labels."""
+
+from __future__ import annotations
+
+import ipaddress
+import re
+from collections.abc import Callable, Iterable, Mapping, Set
+from datetime import UTC, datetime
+from fnmatch import translate
+from functools import lru_cache
+from typing import NamedTuple
+
+from msgspec import Struct, field
+from msgspec.structs import replace
+
+from ringipam.errors import RequestError
+from ringipam.model.address import IPV4, Address, Cidr, Network, Range, number_of
+
+ID_LENGTH_MAX = 256
+NAME_LENGTH_MAX = 64
+LABELS_MAX = 32
+LABEL_LENGTH_MAX = 256
+CONTAINER_ID_LENGTH = 64
+SHORT_ID_LENGTH = 12
+"""The part of a container's id that Docker and Podman show by default."""
+NO_LABELS: Mapping[str, str] = {}
+"""Shared by all leases without labels, which saves memory."""
+BLOCK = "block"
+"""The class of a lease that holds its whole subnet."""
+GATEWAY = "gateway:"
+"""Ids of the gateways of container networks start with it."""
+SPARE = "spare:"
+"""Ids of the spare addresses of a host start with it (core/spares.py)."""
+RESERVED, STANDBY, ACTIVE, UNMANAGED, UNALLOCATED = "reserved", "standby", "active", "unmanaged", "unallocated"
+"""The states of spare addresses."""
+
+# The keys under which the wire, the database and JSON have the fields of the same name. See `Lease`.
+VIA, ROLE, TICKET, NAMED = "ringipam.via", "ringipam.role", "ringipam.ticket", "ringipam.named"
+STATE, SINCE, MARKED, FOREIGN = "state", "state since", "used", "used by MAC"
+MAC_LABEL, WITHHELD, FIRST_MAC, USED_BY, LAST_USE = "mac", "mac withheld", "first mac", "used by ", "last use"
+ENDING, MODE, PASSED = "ending", "mode", "passed"
+
+STATIC = "static"
+"""The class of an address that was claimed."""
+DEVICE = "user"
+"""The class of an address that was claimed in a pool which is not managed, for a printer or another device.
+
+Its id has no prefix. Release 65d34e1 knows no other class that would fit.
+"""
+LASTING = ("user", "machine", "group")
+"""The classes of leases that outlive their host."""
+ANONYMOUS = "_"
+"""Weave's id for a container without one. The id of its lease is then the address. No later request gets the same
+lease, as nobody can tell whether it is for the same container."""
+EXPOSED = "weave:expose"
+"""The id under which Weave's clients claim an address for each host itself."""
+MAC = re.compile(r"[0-9a-f]{2}(:[0-9a-f]{2}){5}")
+
+
+class _Text:
+    """A field of a lease that is kept as a label, as earlier releases know no other fields. "" if it is not set."""
+
+    def __init__(self, key: str) -> None:
+        self._key = key
+
+    def __get__(self, lease: Lease | None, _: type) -> str:
+        return lease.labels.get(self._key, "") if lease else ""
+
+
+class _Flag:
+    def __init__(self, key: str) -> None:
+        self._key = key
+
+    def __get__(self, lease: Lease | None, _: type) -> bool:
+        return lease is not None and self._key in lease.labels
+
+
+class Lease(Struct, frozen=True, gc=False):
+    """An address, or a whole block, held by one id."""
+
+    lease: str
+    """The lease's number, which is never reused. Later leases have greater numbers."""
+    id: str
+    """The holder, named by the caller."""
+    address: Address
+    prefix_len: int
+    subnet: Network
+    class_: str
+    host: str
+    """The name of the host that issued it."""
+    since: datetime
+    """UTC."""
+    labels: Mapping[str, str] = field(default_factory=lambda: NO_LABELS)
+
+    via = _Text(VIA)
+    """The integration that made it. Only that one releases it."""
+    role = _Text(ROLE)
+    """What a lease of Docker is for."""
+    is_named = _Flag(NAMED)
+    """Somebody has asked for exactly this address for a container."""
+    ticket = _Text(TICKET)
+    """If it is unique by routes: its ticket, the boot in which that was published, and how long to wait for others."""
+    foreign = _Text(FOREIGN)
+    """The device that answered for a claimed or spare address."""
+    state = _Text(STATE)
+    """The state of a spare address."""
+    marked = _Text(MARKED)
+    """Set if somebody has marked a spare address as used."""
+    mac = _Text(MAC_LABEL)
+    """The interface of a machine that gets the address by DHCP."""
+    mac_withheld = _Text(WITHHELD)
+    """While that changes: the interface to which a DHCP server may still offer the address."""
+    first_mac = _Text(FIRST_MAC)
+    """While it is brought to another ring: the MAC address by which its machine was registered."""
+    last_use = _Text(LAST_USE)
+    """The day on which the address of a user or machine was last seen on its network."""
+    is_ending = _Flag(ENDING)
+    """A lasting lease ends as soon as everybody has confirmed that they do not use the address."""
+    mode = _Text(MODE)
+    """The mode in which the address of a group may be up."""
+    is_passed = _Flag(PASSED)
+    """Another group had the address before, and may still be up somewhere."""
+
+    @property
+    def state_since(self) -> datetime:
+        """When a spare address came into its state."""
+        return parse_time(self.labels[SINCE]) if SINCE in self.labels else self.since
+
+    @property
+    def used_by(self) -> list[str]:
+        """The machines that use the address of a user. It cannot be released then."""
+        return [key.removeprefix(USED_BY) for key in self.labels if key.startswith(USED_BY) and key != FOREIGN]
+
+    def changed(self, labels: Mapping[str, str]) -> Lease:
+        """Return the lease with these changes of its labels. An empty value deletes one."""
+        kept = {key: value for key, value in {**self.labels, **labels}.items() if value or key not in labels}
+        return replace(self, labels=kept)
+
+    def __hash__(self) -> int:
+        return hash(self.lease)
+
+    @property
+    def at(self) -> int:
+        """The address as an integer (ringipam.model.address)."""
+        return number_of(self.address)
+
+    @property
+    def block(self) -> Cidr:
+        """The subnet as a range of such integers."""
+        start = number_of(self.subnet.network_address)
+        return Cidr(start, self.subnet.prefixlen)
+
+    @property
+    def span(self) -> Range:
+        """All its addresses: the whole block, or one."""
+        return self.block.range if self.class_ == BLOCK else Range(self.at, self.at + 1)
+
+    @property
+    def interface(self) -> str:
+        """`ADDRESS/LEN`, for the configuration of a network interface."""
+        return f"{self.address}/{self.prefix_len}"
+
+    def as_json(self) -> dict[str, object]:
+        return {
+            "lease": self.lease,
+            "id": self.id,
+            "address": str(self.address),
+            "prefix_len": self.prefix_len,
+            "subnet": network_text(self.subnet),
+            "class": self.class_,
+            "host": self.host,
+            "since": time_text(self.since),
+            "labels": dict(self.labels),
+        }
+
+    @classmethod
+    def from_json(cls, data: Mapping[str, object]) -> Lease:
+        """Decode what `as_json` returned; raises KeyError or ValueError for anything else."""
+        labels = data.get("labels")
+        if not isinstance(labels, dict):
+            raise ValueError("labels is not an object")
+        return cls(
+            lease=str(data["lease"]),
+            id=str(data["id"]),
+            address=ipaddress.ip_address(str(data["address"])),
+            prefix_len=int(str(data["prefix_len"])),
+            subnet=parse_network(str(data["subnet"])),
+            class_=str(data["class"]),
+            host=str(data["host"]),
+            since=parse_time(str(data["since"])),
+            labels={str(key): str(value) for key, value in labels.items()},
+        )
+
+
+class LeaseFilter(NamedTuple):
+    """Which leases to list. A lease must meet all conditions that are not empty."""
+
+    id: str = ""
+    """A pattern as in a shell, with `*` and `?`."""
+    host: str = ""
+    class_: str = ""
+    labels: Mapping[str, str] = NO_LABELS
+    start: int = 0
+    end: int = 0
+    """Only addresses in `[start, end)`."""
+    made_by_s: int = 0
+    """Only leases that were made until then, in seconds since 1970."""
+
+    def predicate(self) -> Callable[[Lease], bool]:
+        """Return a function that tells whether a lease meets the conditions. It is fast, as a host may have 100,000."""
+        tests: list[Callable[[Lease], object]] = []
+        if self.id:
+            matches = re.compile(translate(self.id)).match
+            tests.append(lambda lease: matches(lease.id))
+        if self.host:
+            tests.append(lambda lease: lease.host == self.host)
+        if self.class_:
+            tests.append(lambda lease: lease.class_ == self.class_)
+        if self.labels:
+            tests.append(lambda lease: lease.labels and self.labels.items() <= lease.labels.items())
+        if self.end:
+            tests.append(lambda lease: self.start <= lease.at < self.end)
+        if self.made_by_s:
+            latest = datetime.fromtimestamp(self.made_by_s, UTC)
+            tests.append(lambda lease: lease.since <= latest)
+        return lambda lease: all(test(lease) for test in tests)
+
+
+EVERY_LEASE = LeaseFilter()
+
+
+def check_filter(where: LeaseFilter) -> LeaseFilter:
+    """Return a valid filter, or raise RequestError."""
+    for name, text, most in (
+        ("pattern", where.id, ID_LENGTH_MAX),
+        ("host", where.host, NAME_LENGTH_MAX),
+        ("class", where.class_, NAME_LENGTH_MAX),
+    ):
+        if len(text) > most or not text.isprintable():
+            raise RequestError(f"the {name} has at most {most} printable characters: {text[:80]!r}")
+    return where
+
+
+@lru_cache(maxsize=1024)
+def network(subnet: Cidr) -> Network:
+    """Return the standard library's object for a subnet. Cached, as creating one takes longer than an allocation."""
+    if subnet.family == 4:
+        return ipaddress.IPv4Network((subnet.start - IPV4, subnet.prefix_len))
+    return ipaddress.IPv6Network((subnet.start, subnet.prefix_len))
+
+
+@lru_cache(maxsize=1024)
+def parse_network(text: str) -> Network:
+    """Parse the text of a subnet; raises ValueError. Cached, as many leases share a subnet."""
+    return ipaddress.ip_network(text)
+
+
+@lru_cache(maxsize=1024)
+def parse_time(text: str) -> datetime:
+    """Parse a time as `time_text` formats it; raises ValueError."""
+    when = datetime.fromisoformat(text)
+    if when.tzinfo is not UTC:
+        raise ValueError(f"not a time in UTC: {text!r}")
+    return when
+
+
+@lru_cache(maxsize=1024)
+def network_text(subnet: Network) -> str:
+    return str(subnet)
+
+
+@lru_cache(maxsize=64)
+def time_text(at: datetime) -> str:
+    """Format a UTC time as in RFC 3339. Cached, as leases made in the same second share it."""
+    return at.strftime("%Y-%m-%dT%H:%M:%SZ")
+
+
+def age_text(seconds: float) -> str:
+    """Format a duration in its largest unit."""
+    for unit, length in (("d", 86_400), ("h", 3_600), ("min", 60)):
+        if seconds >= length:
+            return f"{seconds / length:.0f} {unit}"
+    return f"{seconds:.0f} s"
+
+
+def lasting_class(holder: str) -> str:
+    """Return the class of the leases of a user, machine or group, or "" for any other id.
+
+    Such ids are `user:NAME`, `machine:NAME`, `machine:NAME@MAC` and `group:NAME`.
+    """
+    kind, colon, name = holder.partition(":")
+    return kind if colon and name and kind in LASTING else ""
+
+
+def is_device(lease: Lease) -> bool:
+    """Whether an address was claimed for a device, and is known to all hosts."""
+    return lease.class_ == DEVICE and not lasting_class(lease.id)
+
+
+def as_claimed(lease: Lease) -> Lease:
+    """Return a lease as its user knows it: whoever claims an address for a device gets a static one."""
+    return replace(lease, class_=STATIC) if is_device(lease) else lease
+
+
+def machine_of(holder: str) -> str:
+    """Return the id of the machine that an interface belongs to, or the machine's own id; "" for any other id."""
+    return holder.partition("@")[0] if lasting_class(holder) == "machine" else ""
+
+
+def gateway_id(subnet: Cidr) -> str:
+    """Return the holder of a host's gateway in a subnet."""
+    return f"{GATEWAY}{subnet}"
+
+
+def is_own_gateway(lease: Lease) -> bool:
+    """Return whether a host has chosen this gateway for itself. Only one that a user has named can be shared."""
+    return lease.id.startswith(GATEWAY) and (lease.via == "cni" or lease.role == "gateway")
+
+
+def spare_id(pool: str, number: int) -> str:
+    """Return the holder of a spare address."""
+    return f"{SPARE}{pool}:{number}"
+
+
+def spare_pool(holder: str) -> str:
+    """Return the pool of a spare address, or "" for any other id."""
+    return holder.removeprefix(SPARE).rpartition(":")[0] if holder.startswith(SPARE) else ""
+
+
+def is_configured_spare(lease: Lease) -> bool:
+    """Whether a lease is a spare address that may be on an interface."""
+    return bool(spare_pool(lease.id)) and lease.state in (RESERVED, STANDBY, ACTIVE)
+
+
+def group_id(name: str) -> str:
+    """Return the holder of the virtual addresses of a group."""
+    return f"group:{name}"
+
+
+def user_id(name: str) -> str:
+    """Return the id of a user, or raise RequestError."""
+    return check_id(f"user:{_check_name(name)}")
+
+
+def machine_id(name: str, mac: str | None = None) -> str:
+    """Return the id of a machine, or of one of its interfaces, or raise RequestError."""
+    if "@" in name:
+        raise RequestError(f"the name of a machine cannot contain @: {name!r}")
+    return check_id(f"machine:{_check_name(name)}" + (f"@{check_mac(mac)}" if mac is not None else ""))
+
+
+def check_mac(mac: str) -> str:
+    """Return a MAC address in lower case, or raise RequestError."""
+    # No interface has the address of a group, which has an odd first byte, or only zeros.
+    if not MAC.fullmatch(str(mac).lower()) or int(mac[1], 16) % 2 or not mac.strip("0:"):
+        raise RequestError(f"{mac!r} is no MAC address of an interface: write it like 02:00:5e:10:00:01")
+    return mac.lower()
+
+
+def _check_name(name: str) -> str:
+    if not name:
+        raise RequestError("the name is empty")
+    return name
+
+
+def check_id(holder: str) -> str:
+    """Return a valid id, or raise RequestError. Spaces are refused, as the command line prints ids in columns."""
+    if not holder or len(holder) > ID_LENGTH_MAX:
+        raise RequestError(f"an id has 1 to {ID_LENGTH_MAX} characters, this one has {len(holder)}")
+    if not holder.isprintable() or " " in holder:
+        raise RequestError(f"an id has printable characters and no spaces: {holder!r}")
+    return holder
+
+
+OURS = {
+    SPARE: "for spare addresses: set `standby` of a pool",
+    GATEWAY: "for the gateways of container networks: claim the address under another id",
+    "group:": "for virtual addresses: name the address in a group of the address plan",
+}
+"""The beginnings of ids under which ringipam itself has addresses, and what a user can do instead."""
+
+
+def check_new_holder(holder: str) -> str:
+    """Return the id of somebody who can be given an address, or raise RequestError."""
+    for ours, instead in OURS.items():
+        if holder.startswith(ours):
+            raise RequestError(f"ids that begin with {ours} are {instead}")
+    return check_id(holder)
+
+
+def check_former_holder(holder: str) -> str:
+    """Return the id of somebody whose addresses can be released by hand, or raise RequestError."""
+    if lasting_class(holder) == "group":
+        raise RequestError(f"{holder} gives up an address when that leaves the group in the address plan")
+    return check_id(holder)
+
+
+def check_ids(holders: Iterable[str]) -> frozenset[str]:
+    """Return valid ids, or raise RequestError."""
+    if isinstance(holders, str):  # otherwise each letter would be an id
+        raise RequestError(f"expected a list of ids, not the text {holders[:60]!r}")
+    return frozenset(map(check_id, holders))
+
+
+def is_listed(holder: str, ids: Set[str]) -> bool:
+    """Return whether `ids` contain this holder, or the short form of its container id."""
+    return holder in ids or (len(holder) == CONTAINER_ID_LENGTH and holder[:SHORT_ID_LENGTH] in ids)
+
+
+def check_labels(labels: object) -> dict[str, str]:
+    """Return valid labels, or raise RequestError."""
+    if not isinstance(labels, Mapping) or len(labels) > LABELS_MAX:
+        raise RequestError(f"labels is an object of at most {LABELS_MAX} strings")
+    for key, value in labels.items():
+        if not isinstance(key, str) or not isinstance(value, str) or len(key) + len(value) > LABEL_LENGTH_MAX:
+            raise RequestError(f"a label and its key are strings with at most {LABEL_LENGTH_MAX} characters together")
+        if not (key.isprintable() and value.isprintable()):
+            raise RequestError(f"a label has printable characters only: {key!r}: {value!r}")
+    return dict(labels)

@@ -1,0 +1,38 @@
+"""What all hosts know of a machine that gets its addresses from the cluster."""
+
+from __future__ import annotations
+
+from msgspec import DecodeError, Struct, json
+
+from ringipam.errors import RequestError
+from ringipam.model.address import ALL_ADDRESSES, Cidr, parse_cidr
+
+MACHINE, DHCP = "machine/", "dhcp/"
+"""Documents about a machine, and of a host with a DHCP server, which names the subnets that it serves."""
+
+MAC_LENGTH = len("02:00:5e:10:00:01")
+
+
+class Machine(Struct, frozen=True, omit_defaults=True):
+    mac: str
+    """The MAC address of its first interface."""
+    floating: tuple[int, ...] = ()
+    """The addresses of users that it uses. They are kept as long as a machine uses them."""
+
+
+def read_subnets(content: str) -> tuple[Cidr, ...]:
+    """Return the subnets that a host serves, from its document."""
+    try:
+        return tuple(map(parse_cidr, json.decode(content, type=tuple[str, ...])))
+    except (DecodeError, RequestError):
+        return ()
+
+
+def read_machine(content: str) -> Machine | None:
+    """Return a machine from its document, or None if it was removed or no correct member has written that."""
+    try:
+        machine = json.decode(content, type=Machine)
+    except DecodeError:
+        return None
+    is_valid = len(machine.mac) == MAC_LENGTH and all(address in ALL_ADDRESSES for address in machine.floating)
+    return machine if is_valid else None

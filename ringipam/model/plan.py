@@ -1,0 +1,344 @@
+"""The address plan, which all hosts share. `ringipam apply` reads it from TOML, and `export` writes it back."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import suppress
+from functools import cached_property
+from typing import Literal, TypeVar
+
+from msgspec import DecodeError, Struct, ValidationError, convert, json
+
+from ringipam.errors import NotFoundError, RequestError
+from ringipam.model.address import (
+    Cidr,
+    Range,
+    address_text,
+    family_of,
+    parse_address,
+    parse_cidr,
+    parse_interface,
+    parse_span,
+    parse_subnet,
+    to_address,
+)
+from ringipam.model.health import Check, Hooks
+from ringipam.model.names import check_name
+
+POOLS_MAX = 256
+DOCUMENT_LENGTH_MAX = 2_000
+"""The longest document, as JSON."""
+POOL_PREFIX, GROUP_PREFIX = "pool/", "group/"
+"""The names of documents about pools and groups start with them."""
+GROUPS_MAX = 500
+NOTIFIED_MAX = 1_024
+TAKEOVER_S, TAKEOVER_S_MIN = 8.0, 6.0
+STANDBY_MAX = 1_024
+DHCP_POOLS_MAX = 64
+DHCP_LEASE_S = 600
+"""How long a machine may use its address until it has to ask the DHCP server again."""
+DNS_MAX = 3
+SETTLE_S, SETTLE_S_MAX = 3.0, 60.0
+RELEASE_AFTER_S_MAX = 10_000_000
+
+
+class ForHosts(Struct, frozen=True, kw_only=True):
+    """What only some hosts may use."""
+
+    hosts: tuple[str, ...] = ()
+    """Only hosts with one of these tags. Empty for all hosts."""
+
+    def admits(self, tags: tuple[str, ...]) -> bool:
+        """Whether a host with these tags may use it."""
+        return not self.hosts or not set(self.hosts).isdisjoint(tags)
+
+
+class Pool(ForHosts, frozen=True, forbid_unknown_fields=True, omit_defaults=True, dict=True):
+    """Addresses for one purpose. They are issued only to requests that name the pool, or a subnet inside it."""
+
+    cidr: str
+    exclude: tuple[str, ...] = ()
+    """Addresses and CIDRs that are never issued, but can be claimed."""
+    gateway: str = ""
+    """The gateway of its networks. It is never issued either."""
+    managed: bool = True
+    """If false, no address is issued. Addresses that are used can be claimed, so that they are known."""
+    announce: tuple[Literal["arp", "dhcp"], ...] = ()
+    """How the network learns of an address: `arp` if hosts have it on their own interfaces, `dhcp` if machines get it
+    from a DHCP server."""
+    unique_by: Literal["ring", "routes"] = "ring"
+    """`routes` if hosts outside of the cluster use the pool too. Then the kernel's routing table says what is taken."""
+    settle: float = SETTLE_S
+    """With `routes`: how long to wait for the routes of other hosts, in seconds."""
+    exclude_ends: int = 0
+    """How many of the first and of the last addresses are never issued."""
+    dns: tuple[str, ...] = ()
+    """The DNS servers that machines get by DHCP."""
+    standby: int = 0
+    """How many spare addresses each host keeps ready."""
+    block: int = 0
+    """Spare addresses come in blocks of this prefix length. 0 for single ones."""
+    test: str = ""
+    """An address that must answer a spare address before that is ready, or `ADDRESS:PORT` of a `ringipam responder`.
+    Default: the gateway."""
+    release_after_s: float = 600.0
+    """After this time, one spare address too many is given up."""
+
+    @cached_property
+    def subnet(self) -> Cidr:
+        return parse_subnet(self.cidr)
+
+    @cached_property
+    def excluded(self) -> tuple[Range, ...]:
+        (start, end), count = self.subnet.range, self.exclude_ends
+        ends = (Range(start, start + count), Range(end - count, end)) if count else ()
+        gateway = [parse_span(self.gateway, self.gateway)] if self.gateway else []
+        return (*(parse_span(text, None) for text in self.exclude), *gateway, *ends)
+
+    @cached_property
+    def tested(self) -> tuple[int, int]:
+        """The address and port that must answer a spare address. Port 0 stands for a ping."""
+        text = self.test or self.gateway
+        address, colon, port = text.rpartition(":")
+        if colon and port.isdecimal() and (address.endswith("]") or "." in address):
+            return parse_address(address.strip("[]")), int(port)
+        return parse_address(text), 0
+
+    @cached_property
+    def never_issued(self) -> tuple[Range, ...]:
+        """The addresses that no host issues. They can be claimed."""
+        return self.excluded if self.managed else (self.subnet.range,)
+
+
+MAJORITY, AVAILABLE = "majority", "available"
+"""The modes of a group."""
+
+
+class Group(ForHosts, frozen=True, forbid_unknown_fields=True, omit_defaults=True, dict=True):
+    """Virtual addresses that are up on one host, and move together when that host fails."""
+
+    addresses: tuple[str, ...]
+    """Each as `ADDRESS/LEN`, with `@DEVICE` if it is not on the network of the other hosts."""
+    prefer: str = ""
+    """The name of the host that has the group whenever it can."""
+    mode: Literal["", "majority", "available"] = ""
+    """`majority`: up on one host at most, and only where a majority of the voters can be reached. `available`: up on
+    each side of a partition. "" is decided when the group is created, and never changes by itself."""
+    failback: bool = True
+    """Whether the group returns to a better host, or stays where it is."""
+    takeover_s: float = TAKEOVER_S
+    """How soon the group is up elsewhere when its host fails. With less, a shorter interruption ends it."""
+    check: Check | None = None
+    """Only a host that passes it has the group."""
+    hooks: Hooks | None = None
+    notify: tuple[str, ...] = ()
+    """Networks with IPv4 in which each host is told by a packet of its own when an address moves."""
+
+    @cached_property
+    def placed(self) -> tuple[tuple[int, int, str], ...]:
+        """Address, prefix length and device ("" for the usual one) of each address."""
+        parts = (text.partition("@") for text in self.addresses)
+        return tuple((*parse_interface(interface), device) for interface, _, device in parts)
+
+    @cached_property
+    def listed(self) -> tuple[range, ...]:
+        """The addresses in `notify`."""
+        return tuple(range(*parse_cidr(text).range) for text in self.notify)
+
+
+class Plan(Struct, frozen=True, forbid_unknown_fields=True, omit_defaults=True):
+    """The content of a plan's file."""
+
+    pool: dict[str, Pool] = {}
+    group: dict[str, Group] = {}
+
+    def documents(self) -> dict[str, str]:
+        """The plan as documents, by name. Hosts agree on each of them separately."""
+        named: dict[str, Pool | Group] = {POOL_PREFIX + name: pool for name, pool in self.pool.items()}
+        named |= {GROUP_PREFIX + name: group for name, group in self.group.items()}
+        return {name: json.encode(content).decode() for name, content in sorted(named.items())}
+
+
+Entry = TypeVar("Entry", Pool, Group)
+
+
+def read_plan(data: object) -> Plan:
+    """Return the plan of an operator, or raise RequestError if anything in it is wrong."""
+    try:
+        plan = convert(data, Plan)
+    except ValidationError as error:
+        raise RequestError(f"the address plan: {error}") from None
+    _check_each("pool", plan.pool, POOLS_MAX, _check_new_pool)
+    if sum("dhcp" in pool.announce for pool in plan.pool.values()) > DHCP_POOLS_MAX:
+        raise RequestError(f"the address plan has more than {DHCP_POOLS_MAX} pools for DHCP")
+    for one, other in overlaps(plan.pool):
+        raise RequestError(f"the pools {one} and {other} overlap")
+    _check_each("group", plan.group, GROUPS_MAX, _check_group)
+    owners: dict[int, str] = {}
+    for name, group in plan.group.items():
+        for address, _, _ in group.placed:
+            if owners.setdefault(address, name) != name:
+                raise RequestError(f"{address_text(address)} is in the groups {owners[address]} and {name}")
+    return plan
+
+
+def _check_each(kind: str, named: Mapping[str, Entry], most: int, check: Callable[[Entry], None]) -> None:
+    if len(named) > most:
+        raise RequestError(f"the address plan has {len(named)} {kind}s, at most {most} are allowed")
+    for name, entry in named.items():
+        check_name(f"the name of a {kind}", name)
+        try:
+            check(entry)
+        except RequestError as error:
+            raise RequestError(f"{kind} {name}: {error.message}") from None
+
+
+def _check_group(group: Group) -> None:
+    if not group.addresses:
+        raise RequestError("it has no addresses")
+    if group.prefer:
+        check_name("the preferred host", group.prefer)
+    for text, (address, _, device) in zip(group.addresses, group.placed, strict=True):
+        if device and not re.fullmatch(r"[^\s/@:]{1,15}", device):
+            raise RequestError(f"not the name of a network interface: {text!r}")
+        ip = to_address(address)
+        if ip.is_loopback or ip.is_multicast or ip.is_unspecified:
+            raise RequestError(f"no host can have {text}")
+    if not TAKEOVER_S_MIN <= group.takeover_s <= TAKEOVER_S:
+        raise RequestError(f"takeover_s is {TAKEOVER_S_MIN:g} to {TAKEOVER_S:g}")
+    if any(family_of(one.start) == 6 for one in group.listed) or sum(map(len, group.listed)) > NOTIFIED_MAX:
+        raise RequestError(f"notify can have up to {NOTIFIED_MAX} addresses, and only of IPv4")
+    _check_entry(group)
+
+
+def _check_entry(entry: Pool | Group) -> None:
+    for tag in entry.hosts:
+        check_name("a tag in hosts", tag)
+    if (length := len(json.encode(entry))) > DOCUMENT_LENGTH_MAX:
+        raise RequestError(f"it takes {length} characters, at most {DOCUMENT_LENGTH_MAX} are allowed: split it")
+
+
+def _check_pool(pool: Pool) -> None:
+    if not 0 <= 2 * pool.exclude_ends < pool.subnet.size:
+        raise RequestError(f"exclude_ends leaves no address of {pool.cidr}")
+    if pool.unique_by == "routes" and (pool.announce or pool.standby or pool.hosts or not pool.managed):
+        raise RequestError('unique_by = "routes" cannot be combined with announce, standby, hosts or managed = false')
+    check_settle(pool.settle)
+    for text, excluded in zip((*pool.exclude, pool.gateway), pool.excluded, strict=False):
+        if not pool.subnet.range.covers(excluded):
+            raise RequestError(f"{text} does not lie inside {pool.cidr}")
+    if pool.standby:
+        _check_spares(pool)
+    if "dhcp" in pool.announce and not (pool.managed and pool.subnet.family == 4):
+        raise RequestError('announce = ["dhcp"] needs a managed pool with IPv4')
+    if len(pool.dns) > DNS_MAX or any(family_of(parse_address(one)) != 4 for one in pool.dns):
+        raise RequestError(f"dns has up to {DNS_MAX} IPv4 addresses")
+    _check_entry(pool)
+
+
+def _check_new_pool(pool: Pool) -> None:
+    """Also refuse gateways that no host can have. Earlier releases accepted them, so they may be in existing plans."""
+    _check_pool(pool)
+    subnet = pool.subnet
+    if pool.gateway and subnet.family == 4 and parse_address(pool.gateway) not in subnet.issuable:
+        raise RequestError(f"the gateway {pool.gateway} is the first or last address of {pool.cidr}, which no host has")
+
+
+def check_settle(settle_s: float) -> None:
+    """Raise RequestError if no host can wait for so long."""
+    if not 0 < settle_s <= SETTLE_S_MAX:
+        raise RequestError(f"settle is above 0 and at most {SETTLE_S_MAX:g} seconds, not {settle_s:g}")
+
+
+def _check_spares(pool: Pool) -> None:
+    if "arp" not in pool.announce or not pool.managed:
+        raise RequestError('standby needs announce = ["arp"], and a managed pool')
+    if pool.block and not pool.subnet.prefix_len <= pool.block <= pool.subnet.bits:
+        raise RequestError(f"there are no blocks of /{pool.block} in {pool.cidr}")
+    size = 1 << (pool.subnet.bits - pool.block) if pool.block else 1
+    if not 0 < pool.standby * size <= STANDBY_MAX:
+        raise RequestError(f"each host can keep 1 to {STANDBY_MAX} spare addresses, not {pool.standby * size}")
+    if not (pool.test or pool.gateway):
+        raise RequestError("standby needs a gateway, or another address to test with: test = ADDRESS")
+    if family_of(pool.tested[0]) != pool.subnet.family:
+        raise RequestError(f"{pool.test or pool.gateway} cannot test addresses of {pool.cidr}")
+    if pool.tested[1] >= 1 << 16:
+        raise RequestError(f"there is no port {pool.tested[1]}")
+    if not 0 <= pool.release_after_s <= RELEASE_AFTER_S_MAX:
+        raise RequestError(f"release_after_s is 0 to {RELEASE_AFTER_S_MAX}")
+
+
+def overlaps(pools: Mapping[str, Pool]) -> Iterator[tuple[str, str]]:
+    """The pairs of pools that have addresses in common."""
+    found = sorted(pools.items(), key=lambda item: (item[1].subnet.start, item[1].subnet.prefix_len))
+    for at, (one, first) in enumerate(found):
+        for other, second in found[at + 1 :]:
+            if second.subnet.start >= first.subnet.range.end:
+                break
+            yield one, other
+
+
+def check_groups_elsewhere(plan: Plan) -> None:
+    """Raise RequestError if a group has an address that hosts may give to containers by the routing table alone.
+
+    No route leads to the address of a group while it is up elsewhere on the same network.
+    """
+    pools = [(name, pool.subnet.range) for name, pool in plan.pool.items() if pool.unique_by == "routes"]
+    for group, content in plan.group.items():
+        for address, _, _ in content.placed:
+            if name := next((name for name, whole in pools if address in whole), ""):
+                raise RequestError(
+                    f"group {group}: {address_text(address)} lies in the pool {name}, whose addresses are unique by"
+                    " routes: choose one outside of it"
+                )
+
+
+def without_contested(plan: Plan) -> tuple[dict[str, Group], dict[str, str]]:
+    """Return the groups without those that have an address of an earlier one or of a pool that is unique by routes, and
+    for each of those that other one.
+
+    `apply` refuses both, but two operators can change the plan at the same time.
+    """
+    owners: dict[int, str] = {}
+    found: dict[str, Group] = {}
+    contested: dict[str, str] = {}
+    pools = [(f"the pool {name}", pool.subnet.range) for name, pool in plan.pool.items() if pool.unique_by == "routes"]
+    for name, group in sorted(plan.group.items()):
+        addresses = [at for at, _, _ in group.placed]
+        taken = [owners[at] for at in addresses if at in owners]
+        taken += [pool for pool, whole in pools if any(at in whole for at in addresses)]
+        if taken:
+            contested[name] = taken[0]
+        else:
+            found[name] = group
+            owners |= dict.fromkeys(addresses, name)
+    return found, contested
+
+
+def read_documents(contents: Mapping[str, str]) -> Plan:
+    """Return the plan in effect. Two pools in it may overlap, if two operators made them at the same time.
+
+    What only a newer release understands is left out, as is what no correct member sends.
+    """
+    pools: dict[str, Pool] = {}
+    groups: dict[str, Group] = {}
+    for name, content in sorted(contents.items()):
+        kind, _, own = name.partition("/")
+        with suppress(DecodeError, RequestError):
+            if kind == "pool" and len(pools) < POOLS_MAX:
+                pool = json.decode(content, type=Pool)
+                _check_pool(pool)
+                pools[own] = pool
+            elif kind == "group" and len(groups) < GROUPS_MAX:
+                group = json.decode(content, type=Group)
+                _check_group(group)
+                groups[own] = group
+    return Plan(pools, groups)
+
+
+def pool_named(pools: Mapping[str, Pool], name: str) -> Pool:
+    """Return the pool with this name, or raise NotFoundError."""
+    if name not in pools:
+        raise NotFoundError(f"there is no pool {name[:80]!r}: `ringipam export` shows all pools")
+    return pools[name]

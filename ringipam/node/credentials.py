@@ -1,0 +1,93 @@
+"""The credentials that this node uses with other hosts, and warnings about them."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable
+from datetime import UTC, datetime, timedelta
+from pathlib import Path
+
+import trio
+
+from ringipam.errors import RequestError
+from ringipam.model.config import Config
+from ringipam.node import tls
+from ringipam.node.environment import InThread
+from ringipam.node.rotation import CHECK_INTERVAL_S, ReloadedFiles
+
+EXPIRY_WARNING = timedelta(days=30)
+"""A certificate causes a warning in its last 30 days, or in the last third of its validity if that is shorter."""
+
+logger = logging.getLogger("ringipam")
+
+
+class Credentials:
+    """The configured credentials. They are reloaded when their files change."""
+
+    def __init__(self, config: Config, wall_s: Callable[[], float]) -> None:
+        """Load the credentials. Blocks for about 0.1 s per password.
+
+        Raises RequestError or StoreError, like `tls.contexts`.
+        """
+        self._config = config
+        self._wall_s = wall_s
+        self._doubt: str | None = None
+        self._validities: list[tls.Validity] = []
+        self._rotated = ReloadedFiles("the credentials", tls.files(config), self._read)
+
+    @property
+    def pair(self) -> tls.Contexts | None:
+        """The TLS contexts for new connections; None without credentials."""
+        return self._rotated.current
+
+    def warnings(self) -> list[str]:
+        """Return the warnings for `status`."""
+        found = [self._rotated.problem] if self._rotated.problem else []
+        if self._doubt:
+            found.append(f"no peer will accept this node's certificate: {self._doubt}")
+        now = datetime.fromtimestamp(self._wall_s(), UTC)
+        found += [text for validity in self._validities if (text := _expiry(validity, now))]
+        if self._config.password_file is not None:
+            found += permission_warnings(self._config.password_file, "--password-file")
+        if self._config.key is not None:
+            found += permission_warnings(self._config.key, "--key")
+        return found
+
+    async def watch(self, in_thread: InThread) -> None:
+        """Reload changed files and log new warnings, until cancelled."""
+        logged: list[str] = []
+        while self.pair is not None:
+            warnings = self.warnings()
+            for text in warnings:
+                if text not in logged and text != self._rotated.problem:
+                    logger.warning("%s", text)
+            logged = warnings
+            await trio.sleep(CHECK_INTERVAL_S)
+            await self._rotated.look(in_thread)
+
+    def _read(self, replacing: bool) -> tls.Contexts | None:
+        pair = tls.contexts(self._config)
+        doubt = tls.refusal_reason(pair) if pair is not None else None
+        if replacing and doubt:
+            raise RequestError(f"no peer would accept this node's certificate: {doubt}")
+        self._validities = list(tls.validities(self._config))
+        self._doubt = doubt
+        return pair
+
+
+def permission_warnings(path: Path, option: str) -> list[str]:
+    """Return a warning if every user of this host can read or replace the secret at `path`."""
+    try:
+        mode = path.stat().st_mode
+    except OSError:
+        return []
+    return [f"{option} {path} can be accessed by every user of this host: run chmod 600 on it"] if mode & 0o007 else []
+
+
+def _expiry(validity: tls.Validity, now: datetime) -> str | None:
+    what, begin, end = validity
+    if now >= end:
+        return f"{what} has expired at {end:%Y-%m-%d %H:%M}Z: no new connection succeeds with it"
+    if end - now <= min(EXPIRY_WARNING, (end - begin) / 3):
+        return f"{what} expires at {end:%Y-%m-%d %H:%M}Z: replace the file, no restart is needed"
+    return None

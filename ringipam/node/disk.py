@@ -1,0 +1,102 @@
+"""Makes the store and its writer thread available to trio."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Callable
+from contextlib import asynccontextmanager, suppress
+from pathlib import Path
+from typing import TypeVar
+
+import trio
+
+from ringipam.core.durable import Change, PutMeta, Stored
+from ringipam.errors import StoreError
+from ringipam.node.environment import Environment
+from ringipam.node.store.store import Store
+from ringipam.node.store.writer import Writer
+
+T = TypeVar("T")
+
+CHECK_INTERVAL_S = 0.5
+"""How often to check that the database is still at its path while there are no commits."""
+
+
+@asynccontextmanager
+async def open_disk(directory: Path, environment: Environment) -> AsyncIterator[Disk]:
+    """Open the data directory during the `async with` block. Raises StoreError if it cannot be used."""
+    store = await environment.in_thread(environment.store_type.open, directory)
+    writer = environment.writer_type(store)
+    try:
+        yield Disk(store, writer)
+    finally:
+        with trio.CancelScope(shield=True):
+            await environment.in_thread(writer.stop)
+            await environment.in_thread(store.close)
+
+
+class Disk:
+    """Uses the store in the writer's thread, one call at a time. Only `commit_here` uses the caller's thread."""
+
+    def __init__(self, store: Store, writer: Writer) -> None:
+        self._store = store
+        self._writer = writer
+        self._token = trio.lowlevel.current_trio_token()
+        self.commit_here = writer.commit_here
+        """Commits in trio's thread if the disk is fast. Returns whether it did. Raises StoreError."""
+
+    def submit(self, changes: tuple[Change, ...], done: Callable[[StoreError | None], None]) -> None:
+        """Start a commit. When it has ended, `done` is called in trio's thread, with None or with the error."""
+
+        def finished(error: StoreError | None) -> None:
+            with suppress(trio.RunFinishedError):
+                self._token.run_sync_soon(done, error)
+
+        self._writer.submit(changes, finished)
+
+    async def commit(self, changes: tuple[Change, ...]) -> None:
+        """Commit, and return when the changes are durable. Raises StoreError."""
+        await self._run(lambda: self._store.commit(changes))
+
+    async def displaced(self) -> StoreError:
+        """Wait until the database is no longer at its path, and return the error."""
+        while True:
+            await trio.sleep(CHECK_INTERVAL_S)
+            try:
+                await self._run(self._store.verify_files)
+            except StoreError as error:
+                return error
+
+    async def load(self) -> Stored:
+        """Return the durable state. Raises StoreError."""
+        return await self._run(self._store.load)
+
+    async def last_committed(self) -> Stored:
+        """Return the state as of the last successful commit, even if a later one has failed. Raises StoreError."""
+        return await self._run(self._store.last_committed)
+
+    async def recover(self) -> Stored:
+        """Open the database again. Raises StoreError if it cannot be read or written."""
+        return await self._run(self._recover)
+
+    def _recover(self) -> Stored:
+        self._store.reopen()
+        stored = self._store.load()
+        # A full disk can still be read, so test it with a write that changes nothing.
+        self._store.commit((PutMeta("peer", stored.meta["peer"]),))
+        return stored
+
+    async def _run(self, work: Callable[[], T]) -> T:
+        """Run `work` in the writer's thread. This cannot be cancelled, as disk operations cannot be undone."""
+        task = trio.lowlevel.current_task()
+        results: list[T | StoreError] = []
+
+        def finished(result: T | StoreError) -> None:
+            results.append(result)
+            self._token.run_sync_soon(trio.lowlevel.reschedule, task)
+
+        self._writer.run(work, finished)
+        await trio.lowlevel.wait_task_rescheduled(lambda _: trio.lowlevel.Abort.FAILED)
+        result = results[0]
+        if isinstance(result, StoreError):
+            raise result
+        return result

@@ -1,0 +1,41 @@
+"""The parts of the process and the host that a node uses, so that tests can replace them."""
+
+from __future__ import annotations
+
+import secrets
+import time
+from collections.abc import Callable
+from dataclasses import dataclass
+from typing import Protocol, TypeVar, TypeVarTuple
+
+import trio
+
+from ringipam.node.boot_id import boot_id
+from ringipam.node.clock import suspended_s
+from ringipam.node.store.store import Store
+from ringipam.node.store.writer import Writer
+
+T = TypeVar("T")
+Ts = TypeVarTuple("Ts")
+
+
+class InThread(Protocol):
+    """Calls a function that may block, in another thread."""
+
+    async def __call__(
+        self, function: Callable[[*Ts], T], /, *arguments: *Ts, abandon_on_cancel: bool = False
+    ) -> T: ...
+
+
+@dataclass(frozen=True, slots=True)
+class Environment:
+    """The defaults are the real ones. To replace sockets, use trio's `set_custom_socket_factory`."""
+
+    wall_s: Callable[[], float] = time.time
+    """Seconds since 1970."""
+    suspended_s: Callable[[], float] = suspended_s
+    random_bits: Callable[[int], int] = secrets.randbits
+    in_thread: InThread = trio.to_thread.run_sync
+    boot_id: Callable[[], str] = boot_id
+    store_type: type[Store] = Store
+    writer_type: Callable[[Store], Writer] = Writer

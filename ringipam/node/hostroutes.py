@@ -1,0 +1,64 @@
+"""Finds routes of this host that overlap the cluster's ranges, as addresses there may be in use."""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+from socket import if_indextoname
+
+from ringipam.kernel.netlink import Netlink
+from ringipam.kernel.routes import PROTOCOL, routes
+from ringipam.model.address import Cidr, parse_cidr
+from ringipam.model.config import Config
+
+SHORTEST = {4: 8, 6: 16}
+"""Routes to even larger networks are parts of a default route, as VPN clients set them."""
+PRIVATE = tuple(map(parse_cidr, ("10.0.0.0/8", "172.16.0.0/12", "100.64.0.0/10", "192.168.0.0/16")))
+"""RFC 1918, and RFC 6598."""
+
+
+def overlaps(config: Config) -> list[str]:
+    """Return a warning for each route that overlaps a range and is not excluded.
+
+    Routes to single hosts are ignored, and those without a gateway to a whole range or the default subnet, as they
+    usually lead to containers. So are routes through a gateway with `--routes export`, as routing daemons bring those
+    from the other hosts.
+    """
+    try:
+        with Netlink() as netlink:
+            foreign = {
+                (route.destination, if_indextoname(route.device), route.gateway is None): None
+                for route in routes(netlink, 0)
+                if route.protocol != PROTOCOL
+                and route.device
+                and SHORTEST[route.destination.family] <= route.destination.prefix_len < route.destination.bits
+                and not (config.routes == "export" and route.gateway is not None)
+            }
+    except OSError:
+        return []
+    found = []
+    for one in config.ranges:
+        for to, device, is_direct in foreign:
+            common = one.range.intersect(to.range)
+            if common is None or (is_direct and to in (one, config.default_subnet)):
+                continue
+            if any(excluded.covers(common) for excluded in config.excluded):
+                continue
+            text = f"this host has a route to {to} (device {device}), which overlaps {one}"
+            if to.range.covers(one.range):
+                free = free_range(one, [other for other, *_ in foreign])
+                found.append(f"{text}: if something uses addresses there, choose another --iprange{free}")
+            else:
+                found.append(
+                    f"{text}: if that is not the containers' own network, keep its addresses out with --exclude"
+                )
+    return found
+
+
+def free_range(like: Cidr, taken: Collection[Cidr]) -> str:
+    """Return `, such as RANGE` with a private range of the same size that nothing overlaps, or ""."""
+    for private in PRIVATE if like.family == 4 else ():
+        for start in range(private.start, private.range.end, like.size):
+            free = Cidr(start, like.prefix_len)
+            if private.range.covers(free.range) and all(free.range.intersect(one.range) is None for one in taken):
+                return f", such as {free}"
+    return ""

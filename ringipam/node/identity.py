@@ -1,0 +1,71 @@
+"""The identity of a node: creates the peer id at the first start, and refuses the data of another host."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from ringipam.core.durable import Change, PutMeta, Stored
+from ringipam.core.ranges import NOT_ADDED
+from ringipam.core.settings import Settings, name_of
+from ringipam.errors import StoreError
+from ringipam.model.config import Config, format_endpoint, is_loopback, parse_endpoint, parse_init, peer_endpoint
+
+UID_BITS = 48
+STRICT_REST_MS = 30_000
+OLDER_RING_MS = 5_000
+"""How long a host waits for an older ring. Members of such a ring redial a lost host within 2 s."""
+WILDCARDS = ("", "0.0.0.0", "::")
+
+
+def initial_changes(config: Config, stored: Stored, random_bits: Callable[[int], int]) -> tuple[Change, ...]:
+    """Return the changes to store before the peer starts: the peer id, if there is none yet.
+
+    Raises StoreError if the data belongs to another host, or if its ring does not have the ranges of `config`.
+    """
+    peer = stored.meta.get("peer")
+    if peer is None:
+        return (PutMeta("peer", f"{config.name}.{random_bits(UID_BITS):0{UID_BITS // 4}x}"),)
+    if (owner := name_of(peer)) != config.name:
+        raise StoreError(
+            f"the data in {config.data_dir} belongs to {owner}, not to {config.name}: if it is a copy of {owner}'s,"
+            f" move it away and start again; if this host was called {owner} before, start with --name {owner}"
+        )
+    known = stored.cidrs
+    unknown = [str(one) for one in config.ranges if one not in known and str(one) != stored.meta.get(NOT_ADDED)]
+    if unknown and "cluster" in stored.meta:
+        raise StoreError(
+            f"the ring of this host manages {', '.join(map(str, known))}, not {', '.join(unknown)}: start"
+            " without that --iprange. `ringipam range add` gives it to all hosts, if it is no mistake. Only if nothing"
+            f" uses an address of this host, you can also move {config.data_dir} away to start as a new peer"
+        )
+    return ()
+
+
+def settings(config: Config, stored: Stored, bound_to: tuple[str, int], boot_id: str = "") -> Settings:
+    """Return the settings of the peer. `bound_to` is the address at which it listens."""
+    quarantine_ms = round(config.quarantine_s * 1000)
+    return Settings(
+        peer=stored.meta["peer"],
+        ranges=config.ranges,
+        subnet=config.default_subnet,
+        address=_address(config, bound_to),
+        init=parse_init(config.init, config.peers),
+        dial=tuple(peer_endpoint(peer) for peer in config.peers),
+        excluded=config.excluded,
+        tags=config.tags,
+        quarantine_ms=quarantine_ms,
+        strict_rest_ms=max(STRICT_REST_MS, quarantine_ms),
+        older_ring_ms=0 if is_loopback(parse_endpoint(config.listen_on)[0]) else OLDER_RING_MS,
+        verify=config.on_restart == "verify",
+        copies=config.copies,
+        routes=config.routes or "off",
+        boot_id=boot_id,
+    )
+
+
+def _address(config: Config, bound_to: tuple[str, int]) -> str:
+    """Return the address at which others reach this node. If it has no host, they use the one they see."""
+    if config.advertise is not None:
+        return format_endpoint(*parse_endpoint(config.advertise))
+    host, port = bound_to
+    return format_endpoint("" if host in WILDCARDS else host, port)

@@ -1,0 +1,262 @@
+"""A node: a peer with its disk, its connections and its clock."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import AsyncIterator, Callable, Sequence
+from contextlib import asynccontextmanager, suppress
+from itertools import count
+from typing import Any
+
+import trio
+
+from ringipam.api.host import Farewell
+from ringipam.api.legacy import DualStack
+from ringipam.api.request import Answer, Verb
+from ringipam.api.views import History, StatusReport
+from ringipam.core.durable import Stored
+from ringipam.core.peer import Feature, Peer
+from ringipam.core.rng import Rng
+from ringipam.core.settings import Settings
+from ringipam.errors import NotReadyError, RingIpamError, StoreError
+from ringipam.model.config import Config, format_endpoint
+from ringipam.node.clock import Clock
+from ringipam.node.credentials import Credentials
+from ringipam.node.disk import Disk, open_disk
+from ringipam.node.driver import Driver
+from ringipam.node.environment import Environment
+from ringipam.node.hostroutes import overlaps
+from ringipam.node.identity import initial_changes, settings
+from ringipam.node.past import PastLeases
+from ringipam.node.ratelimit import Log, RateLimitedLog
+from ringipam.node.readonly import ReadOnlyView, is_shown
+from ringipam.node.store.history import history
+from ringipam.node.transport import Transport, bound_to, open_listeners
+
+RETRY_S_MIN = 0.5
+RETRY_S_MAX = 5.0
+FAREWELL_S = 1.0
+DEFAULT_ENVIRONMENT = Environment()
+
+logger = logging.getLogger("ringipam")
+
+
+@asynccontextmanager
+async def open_node(
+    config: Config, environment: Environment = DEFAULT_ENVIRONMENT, log: Log = logger, features: Sequence[Feature] = ()
+) -> AsyncIterator[Node]:
+    """Run a node with these `features` during the `async with` block. `ringipam.open_node` has all of them."""
+    async with open_disk(config.data_dir, environment) as disk:
+        stored = await _identified(config, disk, environment)
+        credentials = await environment.in_thread(Credentials, config, environment.wall_s)
+        listeners = await open_listeners(config.listen_on)
+        try:
+            async with _running(Node(config, disk, listeners, credentials, environment, log, features), stored) as node:
+                yield node
+        finally:
+            for listener in listeners:
+                listener.socket.close()
+
+
+def _shortly() -> trio.CancelScope:
+    """For a last step, also of a node that was cancelled."""
+    return trio.CancelScope(deadline=trio.current_time() + FAREWELL_S, shield=True)
+
+
+async def _identified(config: Config, disk: Disk, environment: Environment) -> Stored:
+    stored = await disk.load()
+    facts = initial_changes(config, stored, environment.random_bits)
+    if facts:
+        await disk.commit(facts)
+        stored = await disk.load()
+    return stored
+
+
+@asynccontextmanager
+async def _running(node: Node, stored: Stored) -> AsyncIterator[Node]:
+    failure: BaseException | None = None
+    async with trio.open_nursery() as nursery:
+        await nursery.start(node.run, stored)
+        try:
+            yield node
+        except trio.Cancelled:
+            raise
+        except BaseException as error:
+            failure = error
+        finally:
+            await node.close()
+            nursery.cancel_scope.cancel()
+    if failure is not None:  # raised here, as the nursery would wrap it in a group
+        raise failure
+
+
+class Node(DualStack):
+    """A running node, created by `open_node`. Its methods may be called from any task of the same `trio.run`."""
+
+    def __init__(
+        self,
+        config: Config,
+        disk: Disk,
+        listeners: Sequence[trio.SocketListener],
+        credentials: Credentials,
+        environment: Environment,
+        log: Log,
+        features: Sequence[Feature],
+    ) -> None:
+        self.config = config
+        self.warning_sources: list[Callable[[], list[str]]] = [credentials.warnings]
+        """Functions that return warnings for `status`. They are called for each `status`."""
+        self._disk = disk
+        self._listeners = listeners
+        self._credentials = credentials
+        self._environment = environment
+        self._clock = Clock(environment.wall_s, environment.suspended_s)
+        self._log = log
+        self._features = features
+        self._limited = RateLimitedLog(log)
+        self._numbers = count(1)
+        self._past = PastLeases(config.data_dir)
+        self._backend: Driver | ReadOnlyView
+        """The running peer, or the read-only view while the disk fails."""
+        self._replaced = trio.Event()
+        """Set when `_backend` changes or the node closes."""
+        self._closing = False
+
+    @property
+    def listening(self) -> str:
+        """`HOST:PORT`, with the actual port if the configured port is 0."""
+        return format_endpoint(*bound_to(self._listeners[0]))
+
+    async def perform(self, kind: type[Verb], /, **arguments: Any) -> Any:
+        return kind.result(await kind.operation.parse(arguments).send(self.ask))
+
+    async def ask(self, verb: Verb) -> Answer:
+        """Return the answer once it is durable. Raises RingIpamError if the answer is an error."""
+        if isinstance(verb, History):  # works even if the disk is full
+            return await self._environment.in_thread(history, self.config.data_dir, verb.address)
+        while not self._closing:
+            answering, replaced = self._backend, self._replaced
+            try:
+                answer = await answering.ask(verb)
+            except StoreError:
+                if isinstance(answering, ReadOnlyView) or not (answering.restarts or is_shown(verb)):
+                    raise
+                await replaced.wait()  # nothing of the request was kept, so it can be repeated
+                continue
+            if isinstance(answer, StatusReport):
+                answer.warnings += self.warnings
+            return await self.answered(verb, answer)
+        raise NotReadyError("this node is shutting down")
+
+    async def run(self, stored: Stored, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
+        """Run one peer after another until cancelled, as a failed commit ends a peer (safety.md S14)."""
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(self._check_routes)
+            nursery.start_soon(self._past.keep_flushed)
+            nursery.start_soon(self._credentials.watch, self._environment.in_thread)
+            pause_s = RETRY_S_MIN
+            while True:
+                began = trio.current_time()
+                failure = await self._run_peer(stored, task_status)
+                task_status = trio.TASK_STATUS_IGNORED
+                if failure is None:
+                    stored = await self._disk.load()
+                    continue
+                # If the peer ran for a while, the disk had recovered.
+                pause_s = RETRY_S_MIN if trio.current_time() - began > RETRY_S_MAX else pause_s
+                view = await self._read_only(stored, failure)
+                self._answer_by(view)
+                stored, pause_s = await self._recovered(view, pause_s)
+
+    async def reconfigure(self, config: Config) -> None:
+        """Go on with another configuration of the same name, addresses and files. Waiting requests go on, too."""
+        self.config = config
+        if isinstance(self._backend, Driver):
+            await self._backend.restart()
+
+    async def close(self) -> None:
+        """Refuse new requests, and wait until all decisions are durable and every caller has an answer."""
+        self._closing = True
+        self._replaced.set()
+        if isinstance(self._backend, Driver):
+            with suppress(RingIpamError), _shortly():
+                await trio.sleep(0)  # callers that share a commit begin it first
+                await self._backend.ask(Farewell())
+            await self._backend.finish()
+            with _shortly():
+                await self._transport.flush("this host is stopping")
+        self._past.close()
+
+    async def _run_peer(self, stored: Stored, task_status: trio.TaskStatus[None]) -> StoreError | None:
+        """Run a peer until a commit fails. Returns the error, or None if this host became a new peer."""
+        peer = Peer(
+            self._settings(stored), stored, Rng(self._environment.random_bits(64)), self._clock.now(), self._features
+        )
+        self._transport = transport = Transport(self._listeners, lambda: self._credentials.pair, self._limited)
+        driver = Driver(peer, self._disk, self._clock, transport, self._numbers, self._past, self._log)
+        async with trio.open_nursery() as nursery:
+            await nursery.start(transport.run, driver.handle)
+            nursery.start_soon(driver.keep_time)
+            nursery.start_soon(driver.look_up)
+            nursery.start_soon(self._watch_files, driver)
+            driver.start()
+            self._answer_by(driver)
+            task_status.started()
+            failure = await driver.failed()
+            if driver.restarts:
+                # The last messages introduce the new peer to others, as a removal must ask it.
+                await transport.flush("this host is becoming a new peer")
+            else:
+                self._log_failure(failure)
+            nursery.cancel_scope.cancel()
+        return None if driver.restarts else failure
+
+    def _answer_by(self, answering: Driver | ReadOnlyView) -> None:
+        self._backend = answering
+        self._replaced.set()
+        self._replaced = trio.Event()
+
+    async def _watch_files(self, driver: Driver) -> None:
+        failure = await self._disk.displaced()
+        if driver.failure is None:
+            driver.fail(failure)
+
+    def _log_failure(self, failure: StoreError) -> None:
+        self._log.error("refusing requests until the disk works again: %s", failure.message)
+
+    def _settings(self, stored: Stored) -> Settings:
+        return settings(self.config, stored, bound_to(self._listeners[0]), self._environment.boot_id())
+
+    async def _read_only(self, stored: Stored, failure: StoreError) -> ReadOnlyView:
+        """Return the view to show until the disk works again.
+
+        `stored` is the state with which the last peer started. It may be outdated, and is used only for the peer id.
+        """
+        try:
+            durable, readable = await self._disk.last_committed(), True
+        except StoreError:
+            durable, readable = Stored({"peer": stored.meta["peer"]}), False
+        return ReadOnlyView(
+            self._settings(durable), durable, self._clock.now(), failure, self._features, readable=readable
+        )
+
+    async def _recovered(self, view: ReadOnlyView, pause_s: float) -> tuple[Stored, float]:
+        """Wait until the disk works again. Returns its state, and how long to wait next time."""
+        while True:
+            await trio.sleep(pause_s)
+            pause_s = min(2 * pause_s, RETRY_S_MAX)
+            try:
+                stored = await self._disk.recover()
+            except StoreError as error:
+                if error.message != view.failure.message:
+                    self._log_failure(error)
+                view.failure = error
+            else:
+                self._log.warning("the disk works again")
+                return stored, pause_s
+
+    async def _check_routes(self) -> None:
+        warnings = await self._environment.in_thread(overlaps, self.config, abandon_on_cancel=True)
+        self.warning_sources.append(lambda: warnings)
+        for text in warnings:
+            self._log.warning("%s", text)

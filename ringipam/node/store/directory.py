@@ -1,0 +1,115 @@
+"""The data directory: locks it for one process, and detects missing files."""
+
+from __future__ import annotations
+
+import fcntl
+import os
+from pathlib import Path
+
+from ringipam.errors import StoreError
+from ringipam.model.config import DATABASE
+from ringipam.node.store.files import replace_file, reporting, sync_directory
+
+LOG = f"{DATABASE}-wal"
+LOCK = "lock"
+MARKER = "initialised"
+
+MARKER_TEXT = """\
+This directory contains a ringipam database, ringipam.db. If that file is missing, the node no longer knows which
+addresses it has issued, and must not start with its old identity: move the whole directory away instead.
+"""
+
+
+def new_peer_advice(directory: Path) -> str:
+    """Return what an operator should do about a database that cannot be used."""
+    return (
+        f"nothing was changed; to continue as a new peer, move {directory} away, start again, and do what"
+        " `ringipam status` says about the old peer"
+    )
+
+
+class Directory:
+    """A data directory, locked until `close` or until the process ends."""
+
+    def __init__(self, path: Path, lock: int) -> None:
+        self.path = path
+        self.database = path / DATABASE
+        self.log = path / LOG
+        self._marker = path / MARKER
+        self.initialised = self._marker.exists()
+        """Whether a peer was ever created in this directory."""
+        self._lock = lock
+        self._in_use: dict[Path, os.stat_result] = {}
+
+    @classmethod
+    def acquire(cls, path: Path, *, existing: bool = False) -> Directory:
+        """Lock the directory, and create it if necessary. With `existing`, it must exist and is not changed.
+
+        Raises StoreError if it cannot be used, or if another process has locked it.
+        """
+        with reporting(f"cannot use the data directory {path}"):
+            if not path.is_dir():
+                if existing:
+                    raise StoreError(f"there is no data directory {path}: name it with --data-dir")
+                path.mkdir(mode=0o700, parents=True)
+                sync_directory(path.parent)
+            if not existing:
+                return cls(path, _locked(path, os.O_CREAT | os.O_RDWR))
+            return cls(path, _locked(path, os.O_RDONLY) if (path / LOCK).exists() else os.open(path, os.O_RDONLY))
+
+    def close(self) -> None:
+        os.close(self._lock)
+
+    def prepare(self) -> None:
+        """Create an empty database file in a new directory.
+
+        Raises StoreError if a database that was in use is missing or empty. SQLite itself would silently create a new
+        database, and would delete the log of an empty one.
+        """
+        size = self.database.stat().st_size if self.database.exists() else None
+        if size:
+            return
+        if self.initialised or (self.log.exists() and self.log.stat().st_size):
+            what = "is missing" if size is None else "is empty"
+            raise StoreError(f"{self.database} {what}, but was in use before: {new_peer_advice(self.path)}")
+        if size is None:
+            self.database.touch(0o600, exist_ok=False)
+
+    def remember_files(self) -> None:
+        """Remember the identity of the open files, for `displaced`."""
+        self._in_use = {file: file.stat() for file in (self.database, self.log)}
+
+    def displaced(self, file: Path) -> bool:
+        """Return whether an open file is no longer at its path: deleted, moved, replaced, or hidden by a mount."""
+        try:
+            return not os.path.samestat(file.stat(), self._in_use[file])
+        except OSError:
+            return True
+
+    def mark(self) -> None:
+        """Record on disk that this directory has a peer. From now on, a missing or empty database means lost data."""
+        sync_directory(self.path)
+        replace_file(self._marker, MARKER_TEXT.encode())
+        self.initialised = True
+
+
+def _locked(path: Path, mode: int) -> int:
+    """Lock the directory and return the file descriptor that holds the lock.
+
+    The lock file is never removed, as that would race with the next process.
+    """
+    lock = os.open(path / LOCK, mode, 0o600)
+    try:
+        fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+    except BlockingIOError:
+        holder = os.pread(lock, 32, 0).decode("ascii", "replace").strip()
+        os.close(lock)
+        who = f"process {holder}" if holder.isdigit() else "another process"
+        raise StoreError(f"the data directory {path} is in use by {who}: stop it, or give another --data-dir") from None
+    except OSError:
+        os.close(lock)
+        raise
+    if mode & os.O_RDWR:
+        os.ftruncate(lock, 0)
+        os.pwrite(lock, f"{os.getpid()}\n".encode(), 0)
+    return lock

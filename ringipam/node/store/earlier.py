@@ -1,0 +1,202 @@
+"""Migrates the data of release a8de303, in which a host had a ring of its own for each address family.
+
+The ring of IPv4 was in the data directory, that of IPv6 in `ipv6` below it, each with a cluster id and a peer id. Today
+one ring has both. The host keeps the ids of its first ring. Its peer of the second ring leaves, and the first one
+inherits what that peer possessed, with the next version of each claim (docs/design.md, "Versions").
+
+The other hosts still run the earlier release, or return one after the other. Nobody can be asked, so everything that
+other peers own stays theirs, until they return and pass it on themselves. `Members.not_upgraded` names them.
+
+The change is one transaction. The earlier databases are kept as `before-upgrade.db`, which no release opens.
+"""
+
+from __future__ import annotations
+
+import os
+from contextlib import closing, nullcontext
+from dataclasses import replace
+from pathlib import Path
+
+from ringipam.core.durable import Membered, PutAcceptor, Recorded, Stored
+from ringipam.core.members import NOT_UPGRADED
+from ringipam.core.ranges import NOT_ADDED
+from ringipam.core.wire.claims import Claim, Segment
+from ringipam.core.wire.election import Ballot
+from ringipam.core.wire.members import Standing
+from ringipam.errors import StoreError
+from ringipam.model.address import ALL_ADDRESSES, Cidr, parse_subnet
+from ringipam.model.config import DATABASE
+from ringipam.node.store import schema
+from ringipam.node.store.connection import opened, pragma
+from ringipam.node.store.directory import Directory, new_peer_advice
+from ringipam.node.store.files import sync_directory
+from ringipam.node.store.tables import TABLES, Reader
+from ringipam.node.store.transaction import write_all
+from ringipam.ring.intervals import difference
+from ringipam.ring.ring import Ring
+
+SCHEMA = 2
+SECOND = "ipv6"
+KEPT = "before-upgrade.db"
+
+EARLIER = {
+    **{name: TABLES[name] for name in ("meta", "tokens", "leases", "peers", "answered", "conflicts", "boots")},
+    **{name: TABLES[name] for name in ("published", "pledges", "rounds", "suspended")},
+    "points": TABLES["positions"],
+    "quarantine": TABLES["quarantine"],
+    "paxos": TABLES["paxos"]._replace(read=lambda key, *row: (key, PutAcceptor(Ballot(*row[:2]), None, None))),
+}
+"""The tables of release a8de303. Of the election, only the promise is read."""
+
+
+def migrate(directory: Directory) -> None:
+    """Bring the data of the earlier release up to date, if there is any. Raises StoreError, and then changes nothing.
+
+    It can be interrupted at any moment. The next start then continues.
+    """
+    first, second = directory.database, directory.path / SECOND / DATABASE
+    if _is_earlier(first):
+        with closing(Directory.acquire(second.parent, existing=True)) if second.exists() else nullcontext():
+            history: list[Recorded] = []
+            stored = _merged([_read(path, directory, history) for path in (first, second) if path.exists()])
+            _keep_copy(first)
+            _replace(first, stored, sorted(history, key=lambda line: line.at_ms))
+    if second.exists() and _is_earlier(second):
+        _retire(second)
+
+
+def _is_earlier(path: Path) -> bool:
+    with opened(path) as db:
+        return schema.is_earlier(db)
+
+
+def _read(path: Path, directory: Directory, history: list[Recorded]) -> Stored:
+    """Return the state, and add the audit log to `history`. Raises StoreError if the database is damaged."""
+    with opened(path) as db:
+        verdict = pragma(db, "quick_check(1)")
+        if not schema.is_earlier(db) or schema.version(db) != SCHEMA:
+            raise StoreError(f"cannot use {path}: it is not a database of the release that wrote {directory.database}")
+        reader = Reader(db)
+        stored = reader.tables(EARLIER)
+        history += reader.history()
+    if verdict != "ok" or reader.faults:
+        what = reader.faults[0] if reader.faults else verdict
+        raise StoreError(f"{path} is damaged ({what}): {new_peer_advice(directory.path)}")
+    return stored
+
+
+# ── one state of two ──────────────────────────────────────────────────────────────────────────────
+
+
+def _merged(rings: list[Stored]) -> Stored:
+    """Return the state of one peer with what this host's peers of all rings had."""
+    first, *others = sorted(rings, key=lambda ring: "cluster" not in ring.meta)  # a ring that was formed comes first
+    me = first.meta["peer"]
+    ring = Ring(ALL_ADDRESSES)
+    merged = replace(first, meta={key: value for key, value in first.meta.items() if key != "universe"}, tokens={})
+    if "cluster" not in first.meta:
+        return merged
+    _add_range(merged, first)
+    ring.join(_segments(first))
+    for other in others:
+        if "cluster" in other.meta:
+            _add_range(merged, other)
+            ring.join(_segments(other))
+            ring.join(_inherited(other, me))
+            _merge(merged, other)
+        elif not merged.members:  # this host is alone, so nobody else can have formed that ring
+            _add_range(merged, other)
+            ring.join([Segment(*_range_of(other).range, Claim(0, 1, me, me))])
+        else:
+            merged.meta[NOT_ADDED] = other.meta["universe"]
+    merged.tokens = dict(ring.tokens())
+    awaited = sorted(peer for peer, one in merged.members.items() if peer != me and not one.standing.gone)
+    if awaited:
+        merged.meta[NOT_UPGRADED] = " ".join(awaited)
+    return merged
+
+
+def _range_of(ring: Stored) -> Cidr:
+    return parse_subnet(ring.meta["universe"])
+
+
+def _add_range(merged: Stored, ring: Stored) -> None:
+    one = _range_of(ring)
+    merged.ranges[one.start] = one.prefix_len
+
+
+def _segments(ring: Stored) -> list[Segment]:
+    """The ranges that somebody owns, with their claims."""
+    segments = Ring.from_tokens(_range_of(ring).range, sorted(ring.tokens.items())).segments()
+    return [segment for segment in segments if segment.claim.owner]
+
+
+def _inherited(ring: Stored, heir: str) -> list[Segment]:
+    """The next versions of all claims that this host's peer of another ring possessed, in the name of `heir`.
+
+    A peer that was fenced possessed nothing. Suspended ranges may belong to somebody else already. Both stay with the
+    peer that leaves, and a removal can take them over.
+    """
+    peer = ring.meta["peer"]
+    if ring.meta.get("fenced") or _standing(ring, peer) is not Standing.MEMBER:
+        return []
+    return [
+        Segment(start, end, Claim(claim.epoch, claim.version + 1, heir, heir))
+        for first, last, claim in _segments(ring)
+        if claim.owner == peer
+        for start, end in difference([(first, last)], ring.suspended.items())
+    ]
+
+
+def _standing(ring: Stored, peer: str) -> Standing:
+    member = ring.members.get(peer)
+    return member.standing if member else Standing.MEMBER
+
+
+def _merge(merged: Stored, other: Stored) -> None:
+    """Add what another ring knew of leases and members. What it promised ends with the peer that promised it."""
+    me, leaver = merged.meta["peer"], other.meta["peer"]
+    merged.leases.update(other.leases)
+    merged.quarantine.update(other.quarantine)
+    merged.conflicts.update(
+        (extent, conflict._replace(peers=tuple(me if peer == leaver else peer for peer in conflict.peers)))
+        for extent, conflict in other.conflicts.items()
+    )
+    # Nobody can dial the peers of the other ring, as the hosts listen at one port only now.
+    merged.members.update((peer, Membered("", one.standing)) for peer, one in other.members.items())
+    merged.members[leaver] = Membered("", max(_standing(other, leaver), Standing.LEFT, key=lambda one: one.value))
+    merged.meta["epoch"] = str(max(int(ring.meta.get("epoch", "0")) for ring in (merged, other)))
+
+
+# ── files ─────────────────────────────────────────────────────────────────────────────────────────
+
+
+def _replace(path: Path, stored: Stored, history: list[Recorded]) -> None:
+    """Replace the content of a database by `stored`, in one transaction."""
+    with opened(path, "rw") as db:
+        db.execute("BEGIN IMMEDIATE")
+        for (table,) in db.execute("SELECT name FROM sqlite_schema WHERE type = 'table'").fetchall():
+            db.execute(f"DROP TABLE {table}")
+        schema.upgrade(db, 0, schema.VERSION)
+        write_all(db, stored, history)
+        db.execute("COMMIT")
+
+
+def _keep_copy(path: Path) -> None:
+    copy = path.with_name(f".{KEPT}")
+    copy.unlink(missing_ok=True)
+    copy.touch(0o600, exist_ok=False)
+    with opened(path) as source, opened(copy, "rw") as target:
+        source.backup(target)
+    _retire(copy)
+
+
+def _retire(path: Path) -> None:
+    """Make a database one file that no release opens, and rename it to `KEPT`."""
+    with opened(path, "rw") as db:
+        pragma(db, f"application_id = {schema.KEPT_ID}")
+        pragma(db, "journal_mode = DELETE")
+    with path.open("rb") as file:
+        os.fsync(file.fileno())
+    path.replace(path.with_name(KEPT))
+    sync_directory(path.parent)

@@ -1,0 +1,223 @@
+"""Connections to peers: listens, dials, and reports events to the core."""
+
+from __future__ import annotations
+
+import os
+import socket
+from collections.abc import Callable, Sequence
+from itertools import count
+
+import trio
+
+from ringipam.core.events import DialFailed
+from ringipam.core.wire.links import Message
+from ringipam.errors import PeerError, RequestError, RingIpamError
+from ringipam.model.config import parse_endpoint
+from ringipam.node.link import Deliver, Link
+from ringipam.node.pending import PendingConnections
+from ringipam.node.ratelimit import RateLimitedLog
+from ringipam.node.tls import Contexts, explain
+
+CONNECT_S = 1.5
+HANDSHAKE_S = 3.0
+LINKS_MAX = 1024
+ACCEPT_PAUSE_S = 0.1
+FLUSH_LOOK_S = 0.01
+SEGMENT_MAX = 1220
+"""Packets then have at most 1,280 bytes, which any IPv6 path carries, and so does a VPN.
+
+Larger ones can be lost without a word: where a firewall drops the ICMP messages that would say that they do not fit.
+"""
+
+
+async def open_listeners(endpoint: str) -> list[trio.SocketListener]:
+    """Listen on `HOST:PORT`. With port 0, any free port is used. Raises RequestError."""
+    host, port = parse_endpoint(endpoint)
+    try:
+        listeners = await trio.open_tcp_listeners(port, host=host or None)
+    except (OSError, ValueError) as error:  # ValueError: an invalid host name
+        raise RequestError(f"cannot listen on {endpoint}: {_first_error_text(error)}") from None
+    for listener in listeners:
+        # This counts for both directions of each accepted connection.
+        listener.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_MAXSEG, SEGMENT_MAX)
+    return listeners
+
+
+def bound_to(listener: trio.SocketListener) -> tuple[str, int]:
+    """Return the actual host and port of a listener."""
+    host, port = listener.socket.getsockname()[:2]
+    return str(host), int(port)
+
+
+class Transport:
+    """All connections of a peer. They end when `run` ends.
+
+    Every link delivers `LinkUp`, the received messages, and one `LinkDown`. Every `dial` leads to one `LinkUp` or
+    `DialFailed`. Events come only from the tasks of `run`, never from inside `dial`, `send` or `close`.
+    """
+
+    def __init__(
+        self,
+        listeners: Sequence[trio.SocketListener],
+        credentials: Callable[[], Contexts | None],
+        log: RateLimitedLog,
+    ) -> None:
+        """`credentials` is called for each new connection. If it returns None, TLS is not used."""
+        self._listeners = listeners
+        self._credentials = credentials
+        self._log = log
+        self._numbers = count(1)
+        self._links: dict[int, Link] = {}
+        self._pending = PendingConnections()
+        self._ended = False
+        self._nursery: trio.Nursery
+        self._deliver: Deliver
+
+    async def run(self, deliver: Deliver, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
+        """Accept and serve connections until cancelled. Call `dial` and `send` only after this has started."""
+        self._deliver = deliver
+        async with trio.open_nursery() as self._nursery:
+            for listener in self._listeners:
+                self._nursery.start_soon(self._accept_all, listener)
+            task_status.started()
+            try:
+                await trio.sleep_forever()
+            finally:
+                self._ended = True
+
+    def dial(self, address: str) -> None:
+        """Connect to `HOST:PORT`. Does nothing once `run` has ended, as a peer's last commit may still ask for it."""
+        if not self._ended:
+            self._nursery.start_soon(self._dial, address)
+
+    def send(self, link: int, message: Message) -> None:
+        """Send a message, best effort: it is lost if the link is gone or congested."""
+        if link in self._links:
+            self._links[link].send(message)
+
+    def close(self, link: int, reason: str) -> None:
+        """Send the queued messages of a link, then close it."""
+        if link in self._links:
+            self._links[link].close(reason)
+
+    async def flush(self, reason: str) -> None:
+        """Close all links like `close`, and wait until they have ended."""
+        closed = set(self._links)
+        for link in self._links.values():
+            link.close(reason)
+        while not closed.isdisjoint(self._links):
+            await trio.sleep(FLUSH_LOOK_S)
+
+    # ── accepting ────────────────────────────────────────────────────────────────────────────────
+
+    async def _accept_all(self, listener: trio.SocketListener) -> None:
+        while True:
+            try:
+                stream = await listener.accept()
+            except OSError as error:  # out of file descriptors or memory, perhaps only for a moment
+                self._log.warning("", f"cannot accept connections: {error.strerror}")
+                await trio.sleep(ACCEPT_PAUSE_S)
+                continue
+            self._nursery.start_soon(self._serve, next(self._numbers), stream)
+
+    async def _serve(self, number: int, stream: trio.SocketStream) -> None:
+        """Serve an accepted connection until it ends."""
+        host = ""
+        try:
+            host = _remote_host(stream)
+            if len(self._links) >= LINKS_MAX:
+                raise PeerError(f"the limit of {LINKS_MAX} links is reached")
+            with self._pending.admitted(number, host) as wait_s:
+                await trio.sleep(wait_s)
+                secured = await self._secure(stream, server=True)
+                await self._run_link(Link(number, secured, host, "", self._deliver))
+        except PeerError as error:
+            self._log.warning(host, f"closed a connection from {host}: {error.message}")
+        except OSError:  # the connection is gone already
+            pass
+        finally:
+            await trio.aclose_forcefully(stream)
+
+    async def _run_link(self, link: Link) -> None:
+        self._links[link.number] = link
+        try:
+            await link.run(first_frame=lambda: self._pending.introduced(link.number))
+        finally:
+            del self._links[link.number]
+
+    async def _secure(self, stream: trio.SocketStream, *, server: bool) -> trio.abc.Stream:
+        """Start TLS on `stream` if there are credentials. Raises PeerError."""
+        _enable_keepalive(stream.socket)
+        if (contexts := self._credentials()) is None:
+            return stream
+        # Frames have a length, so TLS does not need to mark the end of the connection.
+        secured = trio.SSLStream(stream, contexts[0 if server else 1], server_side=server, https_compatible=True)
+        try:
+            with trio.fail_after(HANDSHAKE_S):
+                await secured.do_handshake()
+        except trio.TooSlowError:
+            raise PeerError(f"the TLS handshake took longer than {HANDSHAKE_S:.0f} s") from None
+        except trio.BrokenResourceError as error:
+            raise PeerError(f"the TLS handshake failed: {explain(error.__cause__)}") from None
+        return secured
+
+    # ── dialling ─────────────────────────────────────────────────────────────────────────────────
+
+    async def _dial(self, address: str) -> None:
+        try:
+            stream = await _connect(address)
+        except RingIpamError as error:
+            self._deliver(DialFailed(address, error.message))
+            return
+        try:
+            host = _remote_host(stream)
+            secured = await self._secure(stream, server=False)
+        except (PeerError, OSError) as error:
+            await trio.aclose_forcefully(stream)
+            self._deliver(DialFailed(address, str(error)))
+            return
+        try:
+            await self._run_link(Link(next(self._numbers), secured, host, address, self._deliver))
+        except PeerError as error:
+            self._log.warning(address, f"closed the connection to {address}: {error.message}")
+
+
+async def _connect(address: str) -> trio.SocketStream:
+    """Connect to `HOST:PORT`. Raises PeerError or RequestError."""
+    host, port = parse_endpoint(address)
+    try:
+        with trio.fail_after(CONNECT_S):
+            return await trio.open_tcp_stream(host, port)
+    except trio.TooSlowError:
+        raise PeerError(f"no answer within {CONNECT_S} s") from None
+    except (OSError, ValueError) as error:  # ValueError: an invalid host name
+        raise PeerError(_first_error_text(error)) from None
+
+
+def _first_error_text(error: BaseException) -> str:
+    """Explain a failed connection by the error of the first address tried. trio groups the errors of all addresses."""
+    cause = error.__cause__
+    if isinstance(cause, BaseExceptionGroup):
+        cause = cause.exceptions[0]
+    if isinstance(cause, OSError) and cause.errno:
+        return os.strerror(cause.errno).lower()
+    return (getattr(error, "strerror", None) or str(error)).lower()
+
+
+def _remote_host(stream: trio.SocketStream) -> str:
+    """Return the address at the other end; a link-local one with its interface. Raises OSError."""
+    host, _, *ipv6 = stream.socket.getpeername()
+    return f"{host}%{socket.if_indextoname(ipv6[1])}" if ipv6 and ipv6[1] else str(host)
+
+
+def _enable_keepalive(sock: trio.socket.SocketType) -> None:
+    """Make the kernel end a connection about 3 s after the network path was cut.
+
+    Keep-alive does that for an idle connection, and the user timeout for one with unacknowledged data. Without them it
+    would take many minutes.
+    """
+    sock.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
+    sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, 1)
+    sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPINTVL, 1)
+    sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPCNT, 3)
+    sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, 3000)

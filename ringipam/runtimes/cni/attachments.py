@@ -1,0 +1,87 @@
+"""The leases of attachments (a container's interface in a network): their labels, and whose container is gone."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+
+import trio
+
+from ringipam.errors import RingIpamError
+from ringipam.host.keyedlock import KeyedLock
+from ringipam.model.lease import LABEL_LENGTH_MAX, VIA, Lease
+from ringipam.runtimes.cni.call import Call
+from ringipam.runtimes.cni.netns import Machine
+from ringipam.runtimes.cni.requested import POD_LABELS
+from ringipam.runtimes.leases import RuntimeLeases
+from ringipam.server.routes import Asker
+
+NETWORK = "ringipam.network"
+INTERFACE = "ringipam.api.interface"
+SET = "ringipam.set"
+NETNS = "ringipam.netns"
+NETNS_ID = "ringipam.netns-id"
+SEEN_FROM = "ringipam.seen-from"
+BOOT = "ringipam.boot"
+
+SAME = (NETWORK, INTERFACE, SET)
+"""A repeated ADD finds its lease by these labels and the container."""
+
+
+class Attachments(RuntimeLeases):
+    """The leases that were made through CNI. Whoever changes those of a container holds its lock."""
+
+    def __init__(self, asker: Asker, machine: Machine) -> None:
+        super().__init__(asker, "cni")
+        self.locks = KeyedLock()
+        self.machine = machine
+        self.boot = machine.boot()
+        self.host_netns = machine.own()
+        self.processes = machine.processes()
+        """The process namespace from which containers are seen."""
+
+    def labels(self, call: Call, network: str, args: Mapping[str, str], namespace: str) -> dict[str, str]:
+        """Return all labels except `SET`. Those for people and the reaper are left out if they do not fit."""
+        told = {NETNS: call.netns, NETNS_ID: namespace, SEEN_FROM: self.processes} if namespace else {}
+        if self.boot:
+            told[BOOT] = self.boot
+        told |= {label: args[name] for name, label in POD_LABELS.items() if args.get(name)}
+        fitting = {
+            key: text for key, text in told.items() if len(key + text) <= LABEL_LENGTH_MAX and text.isprintable()
+        }
+        return {VIA: "cni", NETWORK: network, INTERFACE: call.interface, **fitting}
+
+    async def held(self, call: Call, network: str) -> list[Lease]:
+        """Return the leases of the attachment that a call is about."""
+        return [
+            lease
+            for lease in await self.of(call.container)
+            if lease.labels.get(NETWORK) == network and lease.labels.get(INTERFACE) == call.interface
+        ]
+
+    async def release_all(self, leases: Iterable[Lease]) -> None:
+        """Release all leases that can be released. Then raise RingIpamError if one could not."""
+        errors = []
+        for lease in leases:
+            try:
+                await self.release(lease)
+            except RingIpamError as error:
+                errors.append(error)
+        if errors:
+            raise errors[0]
+
+    async def without_container(self, leases: Iterable[Lease]) -> list[Lease]:
+        """Return the leases whose network namespace is not at its path any more and has no thread.
+
+        A namespace that is unknown or the host's own counts as gone. Returns none if not every thread can be seen.
+        """
+        return await trio.to_thread.run_sync(self._without_container, leases)
+
+    def _without_container(self, leases: Iterable[Lease]) -> list[Lease]:
+        own = self.machine.own()
+        gone = []
+        for lease in leases:
+            path, namespace = lease.labels.get(NETNS, ""), lease.labels.get(NETNS_ID, "")
+            if namespace == own or self.machine.is_gone_from(path, namespace):
+                gone.append((lease, namespace))
+        in_use = self.machine.in_use() if gone else None
+        return [] if in_use is None else [lease for lease, namespace in gone if namespace not in in_use - {own}]

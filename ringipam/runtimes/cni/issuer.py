@@ -1,0 +1,131 @@
+"""Leases the addresses of an ADD, and the gateways that this host needs for them."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import replace
+from typing import Any
+
+import trio
+
+from ringipam.api.host import CheckGateway
+from ringipam.api.leases import AllLeased, Allocate, AllocateAll, ClaimAddress, Leased, Source
+from ringipam.errors import InUseError, RequestError
+from ringipam.model.address import Cidr
+from ringipam.model.lease import NAMED, VIA, Lease, gateway_id, network
+from ringipam.runtimes.cni.attachments import SAME, SET, Attachments
+from ringipam.runtimes.cni.ranges import AddressRange, Ipam, RangeSet, range_with
+from ringipam.runtimes.cni.results import Issued
+
+ADD_MS = 10_000
+"""Timeout for space from other hosts. Runtimes give a plugin a minute or more."""
+UNDO_S = 10.0
+
+_Request = Allocate | ClaimAddress
+
+
+def address_request(
+    container: str, ipam: Ipam, ranges: RangeSet, address: int | None, labels: Mapping[str, str], held: Sequence[Lease]
+) -> _Request:
+    """Return the request for `address`, or else for any address of a set. `held` are the attachment's leases."""
+    settle_ms = ipam.settle_ms
+    if address is not None:
+        prefix_len = next(one.subnet.prefix_len for one in ranges if address in one.span)
+        return ClaimAddress(
+            container,
+            address,
+            prefix_len,
+            ADD_MS,
+            labels={**labels, NAMED: "1"},
+            class_="container",
+            same=SAME,
+            settle_ms=settle_ms,
+            is_new=True,
+        )
+    sources = [Source(one.subnet, one.span, (one.gateway,) if one.gateway else ()) for one in ranges]
+    if subnets := [lease.subnet for lease in held if lease.labels.get(SET) == labels[SET]]:
+        sources.sort(key=lambda source: network(source.subnet) not in subnets)  # the attachment keeps its address
+    first, *others = sources
+    pool = ipam.text("pool") if settle_ms else ""
+    return Allocate(
+        container,
+        first.subnet,
+        ADD_MS + 3 * settle_ms,
+        "container",
+        labels,
+        first.span,
+        first.avoid,
+        tuple(others),
+        SAME,
+        pool,
+        0 if pool else settle_ms,
+    )
+
+
+class Issuer:
+    def __init__(self, attachments: Attachments) -> None:
+        self._leases = attachments
+        self._gateways: set[int] = set()
+        """Those that nobody had when an ADD returned them, so that this host took them."""
+
+    async def issue(self, sets: Sequence[RangeSet], requests: Sequence[_Request]) -> Issued:
+        """Lease one address from every set, or none at all. Also lease gateways for this host where it has none."""
+        # If a set has several ranges, the address decides where a gateway is needed. Else one commit stores both.
+        known = [ranges[0] for ranges in sets if len(ranges) == 1]
+        checked = await self._check_gateways(known)
+        first = _gateway_requests(known)
+        leased = await self._ask(*first.values(), *requests)
+        gateways, leased = leased[: len(first)], leased[len(first) :]
+        try:
+            await trio.lowlevel.checkpoint_if_cancelled()  # if the caller has hung up, nobody learns of the addresses
+            chosen = [range_with(ranges, one.lease.at) or ranges[0] for ranges, one in zip(sets, leased, strict=True)]
+            checked |= await self._check_gateways(source for source in chosen if source not in known)
+            if later := [request for subnet, request in _gateway_requests(chosen).items() if subnet not in first]:
+                gateways += await self._ask(*later)
+        except BaseException:
+            with trio.move_on_after(UNDO_S, shield=True):
+                await self._leases.release_all(one.lease for one in leased if one.new)
+            raise
+        self._gateways |= checked
+        own = {one.lease.block: one.lease.at for one in gateways}
+        return [
+            (one.lease, replace(source, gateway=own[source.subnet]) if _needs_gateway(source) else source)
+            for one, source in zip(leased, chosen, strict=True)
+        ]
+
+    async def _ask(self, *requests: _Request) -> tuple[Leased, ...]:
+        answer = await self._leases.asker.ask(AllocateAll(requests, ADD_MS))
+        assert isinstance(answer, AllLeased)
+        return answer.leased
+
+    async def _check_gateways(self, ranges: Iterable[AddressRange]) -> set[int]:
+        """Raise RequestError if somebody has the address that this host is about to get as a gateway.
+
+        Returns those that need no further check if the ADD succeeds. Nobody can get them then, as they are the host's.
+        """
+        certain = set()
+        for one in ranges:
+            if one.host_is_gateway and one.gateway is not None and one.gateway not in self._gateways:
+                try:
+                    answer: Any = await self._leases.asker.ask(CheckGateway(one.gateway))
+                except InUseError as error:
+                    raise RequestError(error.message) from None
+                if answer.is_certain:
+                    certain.add(one.gateway)
+        return certain
+
+
+def _needs_gateway(source: AddressRange) -> bool:
+    return source.host_is_gateway and source.gateway is None
+
+
+def _gateway_requests(ranges: Iterable[AddressRange]) -> dict[Cidr, Allocate]:
+    """Return the requests for this host's own gateways, one for each subnet. It gets the same address each time.
+
+    The lease has no network or boot in its labels, so DEL, GC and the reaper leave it alone.
+    """
+    spans = {one.subnet: one.span.intersect(one.subnet.issuable) for one in ranges if _needs_gateway(one)}
+    return {
+        subnet: Allocate(gateway_id(subnet), subnet, ADD_MS, "static", {VIA: "cni"}, span, same=(VIA,))
+        for subnet, span in spans.items()
+    }

@@ -1,0 +1,244 @@
+"""The verbs of the CNI plugin: what each asks of the node, and what it prints (SPEC, section 4)."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from pathlib import Path
+
+import trio
+
+from ringipam.errors import NoSpaceError, RequestTimeoutError, RingIpamError
+from ringipam.kernel.routes import may_change_routes
+from ringipam.model.address import Cidr, to_address
+from ringipam.model.lease import Lease
+from ringipam.runtimes.cni import results
+from ringipam.runtimes.cni.attachments import BOOT, INTERFACE, NETNS, NETNS_ID, NETWORK, SET, Attachments
+from ringipam.runtimes.cni.call import Call, NetworkConfig, asked_version, brief, check_names, parse_call
+from ringipam.runtimes.cni.errors import (
+    ATTACHED,
+    BAD_CONFIG,
+    BAD_NETNS,
+    DIFFERS,
+    UNAVAILABLE,
+    UNKNOWN_CONTAINER,
+    CniError,
+    cni_error,
+)
+from ringipam.runtimes.cni.issuer import Issuer, address_request
+from ringipam.runtimes.cni.netns import is_quick
+from ringipam.runtimes.cni.ranges import Ipam, RangeSet, range_with, read_ipam, read_sets
+from ringipam.runtimes.cni.requested import read_args, read_requested, valid_attachments
+from ringipam.runtimes.cni.status import check_node
+from ringipam.runtimes.cni.tombstones import Tombstones
+from ringipam.server.connection import caller_process
+from ringipam.server.questions import default_subnets
+
+DEFAULT_S = 10.0
+"""How long the default subnets are cached. They change when a range is added."""
+READS_AT_ONCE = 8
+"""Threads that read files named by calls. They have their own limit, as a disk or network that hangs may block them."""
+EXHAUSTED_S = 30.0
+"""How long STATUS reports that an ADD found no free address, unless one was released or issued since."""
+
+
+class Plugin:
+    """Answers the CNI program. Requests about one container are handled one after another."""
+
+    def __init__(self, attachments: Attachments, tombstones: Path) -> None:
+        self.tombstones = Tombstones(tombstones, self.replay)
+        self._leases = attachments
+        self._issuer = Issuer(attachments)
+        self._reads = trio.CapacityLimiter(READS_AT_ONCE)
+        self._default: tuple[Cidr, ...] = ()
+        self._default_until_s = 0.0
+        self._exhausted: dict[str, tuple[float, str]] = {}
+        """By network: until when STATUS reports the error of the last ADD, and that error."""
+        self._verbs = {
+            "ADD": self._add,
+            "DEL": self._delete,
+            "CHECK": self._check,
+            "STATUS": self._status,
+            "GC": self._collect,
+        }
+
+    async def answer(self, call: Call) -> bytes:
+        """Return what the program prints. Raises CniError."""
+        if call.command == "VERSION":
+            return results.versions(asked_version(call.stdin))
+        network = NetworkConfig(call.stdin)
+        try:
+            network.check(call.command)
+            if call.command not in ("STATUS", "GC"):
+                check_names(call)
+            return await self._verbs[call.command](call, network) or b""
+        except RingIpamError as error:
+            raise cni_error(error, network.version, later=call.command == "DEL") from error
+
+    async def replay(self, body: bytes) -> None:
+        """Carry out a DEL that was stored as a tombstone. Raises CniError."""
+        call = parse_call(body)
+        if call.command != "DEL":
+            raise CniError(BAD_CONFIG, f"only a DEL can be left for later, not {brief(call.command)}")
+        await self.answer(call)
+
+    async def _sets(self, network: NetworkConfig, ipam: Ipam) -> list[RangeSet]:
+        """Return the sets of ranges. Those that are unique by routes need no ring."""
+        if not ipam.settle_ms and trio.current_time() >= self._default_until_s:
+            self._default = await default_subnets(self._leases.asker)
+            self._default_until_s = trio.current_time() + DEFAULT_S
+        return read_sets(network, ipam, self._default)
+
+    # ── ADD ──────────────────────────────────────────────────────────────────────────────────────
+
+    async def _add(self, call: Call, network: NetworkConfig) -> bytes:
+        if not self.tombstones.empty:
+            await self.tombstones.clear()
+        ipam = await read_ipam(network, self._leases.asker)
+        args = read_args(call.args)
+        sets = await self._sets(network, ipam)
+        requested = read_requested(network, args, sets)
+        routes = results.read_routes(ipam)
+        dns = {}
+        if path := ipam.text("resolvConf"):
+            dns = await trio.to_thread.run_sync(results.read_dns, path, abandon_on_cancel=True, limiter=self._reads)
+        labels = self._leases.labels(call, network.name, args, await self._namespace(call))
+        async with self._leases.locks.of(call.container):
+            before = await self._leases.held(call, network.name)
+            _check_unattached(call, before)
+            if NETNS_ID not in labels and is_quick(call.netns) and self._leases.machine.at(call.netns) is None:
+                await self._check_elsewhere(call, before)
+            requests = [
+                address_request(call.container, ipam, ranges, requested[index], {**labels, SET: str(index)}, before)
+                for index, ranges in enumerate(sets)
+            ]
+            try:
+                issued = await self._issuer.issue(sets, requests)
+            except (NoSpaceError, RequestTimeoutError) as error:
+                self._exhausted[network.name] = trio.current_time() + EXHAUSTED_S, error.message
+                raise
+            self._exhausted.pop(network.name, None)
+            kept = {lease.lease for lease, _ in issued}
+            await self._leases.release_all(lease for lease in before if lease.lease not in kept)
+        return results.result(network, issued, routes, dns)
+
+    async def _namespace(self, call: Call) -> str:
+        """Return the container's network namespace, or "" if it cannot be identified for sure.
+
+        Raises CniError 8 if it is the host's.
+        """
+        caller = caller_process()
+        if caller == 0:
+            return ""  # the daemon does not see the caller, so it would not see the container either
+        identify, path = self._leases.machine.identify, call.netns
+        found = identify(path, caller) if is_quick(path) else await trio.to_thread.run_sync(identify, path, caller)
+        if found and found == self._leases.host_netns and not call.shares_netns:
+            raise CniError(BAD_NETNS, f"CNI_NETNS {call.netns} is the network namespace of the host, not a container's")
+        return found
+
+    async def _check_elsewhere(self, call: Call, held: Sequence[Lease]) -> None:
+        """Raise CniError 8 if this ADD's namespace is gone and the container is running in another one.
+
+        Otherwise the lease would name the missing namespace, and would be released while the container is running.
+        """
+        gone = await self._leases.without_container(held)
+        for lease in held:
+            if NETNS_ID in lease.labels and lease not in gone:
+                raise CniError(
+                    BAD_NETNS,
+                    f"CNI_NETNS {call.netns} is gone, and {call.container} runs elsewhere with {lease.address}",
+                )
+
+    # ── DEL ──────────────────────────────────────────────────────────────────────────────────────
+
+    async def _delete(self, call: Call, network: NetworkConfig) -> None:
+        """Release the addresses of an attachment, if it has any (SPEC: "should complete a DEL without error")."""
+        async with self._leases.locks.of(call.container):
+            held = await self._leases.held(call, network.name)
+            await self._leases.release_all(lease for lease in held if not self._is_of_a_later_add(lease, call))
+        self._exhausted.pop(network.name, None)
+
+    def _is_of_a_later_add(self, lease: Lease, call: Call) -> bool:
+        """Return whether the container was added again in this boot, with another namespace. Then this DEL is late.
+
+        That happens if its tombstone was in a directory that this daemon did not read, or if the runtime gave up on the
+        program, which continued.
+        """
+        told, known = _plain(call.netns), _plain(lease.labels.get(NETNS, ""))
+        return lease.labels.get(BOOT) == self._leases.boot != "" and bool(told and known) and told != known
+
+    # ── CHECK, STATUS, GC ────────────────────────────────────────────────────────────────────────
+
+    async def _check(self, call: Call, network: NetworkConfig) -> None:
+        """Compare the leases with prevResult. Addresses from other plugins are ignored."""
+        told = results.read_prev_result(network)
+        sets = await self._sets(network, await read_ipam(network, self._leases.asker))
+        async with self._leases.locks.of(call.container):
+            held = await self._leases.held(call, network.name)
+        if not held:
+            raise CniError(
+                UNKNOWN_CONTAINER, f"{call.container} holds no address of {network.name} on {call.interface}"
+            )
+        ours = [lease.at for lease in held]
+        for lease in held:
+            if lease.at not in told:
+                raise CniError(DIFFERS, f"{call.container} holds {lease.address}, which is missing in prevResult")
+        for address in told:
+            if address not in ours and any(range_with(ranges, address) for ranges in sets):
+                raise CniError(DIFFERS, f"{call.container} does not hold {to_address(address)}, which is in prevResult")
+
+    async def _status(self, call: Call, network: NetworkConfig) -> None:
+        """Check whether an ADD would succeed. Raises CniError 50 or 51 if not, and 7 if the ranges are wrong."""
+        ipam = await read_ipam(network, self._leases.asker)
+        if ipam.settle_ms:
+            await self._sets(network, ipam)
+            if not may_change_routes():
+                raise CniError(UNAVAILABLE, "the daemon may not change routes: start it as root", code="not_ready")
+            return
+        await check_node(self._leases.asker, network, ipam)
+        try:
+            await self.tombstones.clear()
+        except CniError as error:
+            raise CniError(UNAVAILABLE, error.message, code=error.code) from None
+        until_s, why = self._exhausted.get(network.name, (0.0, ""))
+        if trio.current_time() < until_s:
+            raise CniError(UNAVAILABLE, why, code="no_space")
+
+    async def _collect(self, call: Call, network: NetworkConfig) -> None:
+        """Release the leases of this network whose attachments the runtime does not list (GC).
+
+        The runtime's list may be older than a container, and another runtime may use the network too. So an address is
+        kept while its network namespace exists, even if no process is in it yet.
+        """
+        valid = valid_attachments(network)
+        if valid is None:
+            return
+        ours = [lease for lease in await self._leases.of() if lease.labels.get(NETWORK) == network.name]
+        unlisted = [lease for lease in ours if (lease.id, lease.labels.get(INTERFACE)) not in valid]
+        stale = await self._leases.without_container(unlisted)
+        for container in sorted({lease.id for lease in stale}):
+            async with self._leases.locks.of(container):
+                unchanged = [lease for lease in await self._leases.of(container) if lease in stale]
+                # check again, as the container may have started
+                await self._leases.release_all(await self._leases.without_container(unchanged))
+        self._exhausted.pop(network.name, None)
+
+
+def _plain(netns: str) -> str:
+    """Return one spelling for a path below `/run`, as `/var/run` leads there."""
+    return netns.removeprefix("/var") if netns.startswith("/var/run/") else netns
+
+
+def _check_unattached(call: Call, held: Sequence[Lease]) -> None:
+    """Raise CniError 101 if the container is running with one of these addresses.
+
+    If this ADD succeeded, `ptp` would find that the interface exists, fail, and call DEL, which releases the address.
+    After an error no main plugin calls DEL. The interface alone proves nothing, as `bridge` and `macvlan` create it
+    before they request an address. A DEL is never refused, as `ptp` and `macvlan` call it before they remove the
+    interface.
+    """
+    for lease in held:
+        if str(lease.address) in call.addresses:
+            raise CniError(
+                ATTACHED,
+                f"{call.container} already has {lease.address} and keeps it: stop it before you add it again",
+            )

@@ -1,0 +1,183 @@
+"""Reads `ipam` of a configuration: the sets of ranges from which addresses come, with the checks of host-local."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from functools import lru_cache
+from itertools import combinations
+
+from ringipam.errors import NotFoundError, RequestError
+from ringipam.model.address import SUBNET_SIZE_MIN, Cidr, Range, parse_address, parse_cidr, to_address
+from ringipam.model.plan import SETTLE_S, check_settle, pool_named
+from ringipam.runtimes.cni.call import NetworkConfig, Section, wrong
+from ringipam.runtimes.cni.errors import about
+from ringipam.server.questions import planned_pools
+from ringipam.server.routes import Asker
+
+SETS_MAX = 32
+RANGES_MAX = 64
+"""Limited, as every pair of ranges is checked for an overlap."""
+ONE_OF_A_FAMILY = ("0.1.0", "0.2.0")
+"""Versions whose results have room for only one address of each family."""
+ADDRESS_KEYS = ("rangeStart", "rangeEnd", "gateway")
+RANGE_KEYS = ("subnet", *ADDRESS_KEYS, "ipRange")
+"""The keys of a range. nerdctl adds `ipRange`, which says the same as the two bounds."""
+BY_ROUTES = ("uniqueBy", "settle", "excludeEnds")
+"""For networks that hosts share by routes alone (docs/edge.md)."""
+IGNORED = ("resolveConf", "dataDir", "Name")
+"""Other programs write these, and `name`."""
+IPAM_KEYS = (*RANGE_KEYS, *BY_ROUTES, "type", "name", "pool", "ranges", "routes", "resolvConf", *IGNORED)
+
+_HOST, _FIRST, _NONE = "host", "first", "none"
+"""What a range has if no gateway is named: an address that this host leases, the subnet's first address, or none."""
+
+
+@dataclass(frozen=True, slots=True)
+class AddressRange:
+    """The part of a subnet from which addresses are issued, and the gateway."""
+
+    subnet: Cidr
+    span: Range
+    """Without the subnet's first address and the broadcast address of IPv4, unless the configuration names them."""
+    gateway: int | None
+    host_is_gateway: bool
+    """Whether this host takes the gateway, and the ring knows who has that address. If none is named, it leases one."""
+
+
+RangeSet = tuple[AddressRange, ...]
+"""It gives one address, from the first of its ranges that has a free one."""
+
+
+class Ipam(Section):
+    """The part `ipam` of a configuration."""
+
+    def __init__(self, data: object) -> None:
+        super().__init__(data, "ipam")
+        settle = self.data.get("settle", SETTLE_S)
+        if (unique_by := self.text("uniqueBy")) not in ("", "ring", "routes"):
+            raise wrong("ipam.uniqueBy", "ring or routes", unique_by)
+        if type(settle) not in (int, float):
+            raise wrong("ipam.settle", "a number of seconds", settle)
+        with about("ipam"):
+            check_settle(settle)
+        self.settle_ms = max(1, round(settle * 1000)) if unique_by == "routes" else 0
+        """How long to wait for the routes of other hosts, or 0 if the ring decides."""
+
+
+async def read_ipam(network: NetworkConfig, asker: Asker) -> Ipam:
+    """Return `ipam`, with the subnet and gateway of its `pool`."""
+    if network.data.get("ipam") is None:
+        raise RequestError("ipam is missing in the network configuration")
+    ipam = network.section("ipam")
+    ipam.check_keys(IPAM_KEYS)
+    if not (name := ipam.text("pool")):
+        return Ipam(ipam.data)
+    if ipam.text("subnet"):
+        raise RequestError("ipam names a subnet and a pool: remove one of them")
+    try:
+        pool = pool_named(await planned_pools(asker), name)
+    except NotFoundError as error:
+        raise RequestError(f"ipam.pool: {error.message}") from None
+    shared = {"subnet": pool.cidr, "uniqueBy": pool.unique_by, "settle": pool.settle, "excludeEnds": pool.exclude_ends}
+    return Ipam({"gateway": pool.gateway} | ipam.data | shared)
+
+
+def read_sets(network: NetworkConfig, ipam: Ipam, default: Sequence[Cidr]) -> list[RangeSet]:
+    """Return the sets of ranges in order: those of runtimeConfig, the single range, and those of `ranges`.
+
+    If there are none, the default subnets are the only set.
+    """
+    main = network.data.get
+    has_bridge = main("type") == "bridge" and (main("isGateway") or main("isDefaultGateway"))
+    # Without a ring, no host knows which gateways the others have. All can have the same, as no bridge connects them.
+    gateway = _HOST if (has_bridge or main("type") == "ptp") and not ipam.settle_ms else _FIRST
+    sets = _sets(network.section("runtimeConfig"), "ipRanges", gateway)
+    if ipam.text("subnet"):
+        sets.append((_range_of(ipam, gateway),))
+    sets += _sets(ipam, "ranges", gateway)
+    if ipam.settle_ms and (not sets or any(len(ranges) > 1 for ranges in sets)):
+        raise RequestError("with uniqueBy routes, ipam names one subnet for each address")
+    if ends := ipam.get("excludeEnds", int, "a number"):
+        sets = [tuple(_without_ends(one, ends) for one in ranges) for ranges in sets]
+    if not sets:
+        unnamed = _unnamed(ipam, default, _HOST if gateway == _HOST else _NONE)
+        sets = [unnamed[:1] if has_bridge else unnamed]  # a bridge can have only one IPv4 address
+    spans = [one.span for ranges in sets for one in ranges]
+    if len(sets) > SETS_MAX or len(spans) > RANGES_MAX:
+        raise RequestError(f"more than {SETS_MAX} sets or {RANGES_MAX} ranges")
+    for span, other in combinations(spans, 2):
+        if both := span.intersect(other):
+            raise RequestError(f"two ranges overlap: {to_address(both.start)} to {to_address(both.end - 1)} is in both")
+    if network.version in ONE_OF_A_FAMILY and len({ranges[0].subnet.family for ranges in sets}) < len(sets):
+        raise RequestError(f"cniVersion {network.version} allows one address of each family, and these sets give more")
+    return sets
+
+
+def range_with(ranges: RangeSet, address: int) -> AddressRange | None:
+    return next((one for one in ranges if address in one.span), None)
+
+
+def _unnamed(ipam: Ipam, default: Sequence[Cidr], gateway: str) -> RangeSet:
+    """Return the default subnets as one set; if `ipam` names a bound or a gateway, only the subnet that contains it."""
+    subnets = []
+    with suppress(RequestError):  # `_range_of` reports it
+        told = [parse_address(text) for text in map(ipam.text, ADDRESS_KEYS) if text]
+        subnets = [subnet for subnet in default if all(address in subnet.range for address in told)]
+    return tuple(_range_of(ipam, gateway, str(subnet)) for subnet in subnets or default[:1])
+
+
+def _sets(section: Section, key: str, gateway: str) -> list[RangeSet]:
+    sets = []
+    for items, path in section.items(key, "lists of ranges"):
+        if not isinstance(items, list) or not items:
+            raise wrong(path, "a list of ranges", items)
+        ranges = []
+        for index, item in enumerate(items[: RANGES_MAX + 1]):
+            listed = Section(item, f"{path}[{index}]")
+            listed.check_keys(RANGE_KEYS)
+            ranges.append(_range_of(listed, gateway))
+        if len({one.subnet.family for one in ranges}) > 1:
+            raise RequestError(f"{path} has ranges of both families: one set is one address")
+        sets.append(tuple(ranges))
+    return sets
+
+
+def _range_of(section: Section, default_gateway: str, default_subnet: str = "") -> AddressRange:
+    subnet = section.text("subnet") or default_subnet
+    return _parse_range(section.path, default_gateway, subnet, *map(section.text, ADDRESS_KEYS))
+
+
+@lru_cache(maxsize=512)
+def _parse_range(path: str, default_gateway: str, cidr: str, first: str, last: str, gateway: str) -> AddressRange:
+    """Results are cached, as every ADD of a network names the same range."""
+    if not cidr:
+        raise RequestError(f"{path}.subnet is missing")
+    with about(path):
+        subnet = parse_cidr(cidr)
+        if subnet.size < SUBNET_SIZE_MIN:
+            raise RequestError(f"the network {subnet} is too small to allocate from")
+        start = _bound(subnet, "rangeStart", first) if first else subnet.issuable.start
+        end = _bound(subnet, "rangeEnd", last) + 1 if last else subnet.issuable.end
+        if start >= end:
+            raise RequestError(f"rangeStart and rangeEnd leave no address of {subnet}")
+        unnamed = subnet.start + 1 if default_gateway == _FIRST else None
+        address = parse_address(gateway) if gateway else unnamed
+    return AddressRange(subnet, Range(start, end), address, default_gateway == _HOST)
+
+
+def _bound(subnet: Cidr, name: str, value: str) -> int:
+    address = parse_address(value)
+    if address not in subnet.range:
+        raise RequestError(f"{name} {value} is not in {subnet}")
+    return address
+
+
+def _without_ends(whole: AddressRange, count: int) -> AddressRange:
+    """Return a range without the first and the last addresses of its subnet."""
+    start, end = whole.subnet.range
+    span = whole.span.intersect(Range(start + count, end - count))
+    if span is None or count < 0:
+        raise RequestError(f"ipam.excludeEnds leaves no address of {whole.subnet}")
+    return replace(whole, span=span)

@@ -1,0 +1,66 @@
+"""Runs the CNI plugin in the daemon: its route, the tombstones and the reaper."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from http import HTTPStatus
+
+import trio
+
+from ringipam.errors import RingIpamError
+from ringipam.model.config import Config
+from ringipam.runtimes.cni import reaper
+from ringipam.runtimes.cni.attachments import Attachments
+from ringipam.runtimes.cni.call import parse_call
+from ringipam.runtimes.cni.errors import BAD_ENVIRONMENT, BUG, CniError
+from ringipam.runtimes.cni.netns import Machine
+from ringipam.runtimes.cni.plugin import Plugin
+from ringipam.server.connection import came_over_tcp
+from ringipam.server.http import Response
+from ringipam.server.routes import Arguments, Asker, Route
+
+PATH = "/v1/cni"
+MACHINE = Machine()
+
+_log = logging.getLogger(__name__)
+
+
+def route(plugin: Plugin) -> Route:
+    """Return the route for the CNI program, which prints the answer."""
+
+    async def respond(asker: Asker, arguments: Arguments) -> Response:
+        if came_over_tcp():  # a network configuration may name files, which the daemon then opens
+            raise CniError(BAD_ENVIRONMENT, "the CNI plugin is served on the daemon's unix socket only")
+        return Response(HTTPStatus.OK, await plugin.answer(parse_call(arguments.body)))
+
+    about = (
+        "A call of the CNI plugin: the CNI_* variables, each followed by a zero byte, then a zero byte and the input."
+    )
+    return Route("POST", PATH, "cni", about, respond, _refuse, {200: "application/json"}, "allocate", raw=True)
+
+
+def _refuse(error: RingIpamError) -> Response:
+    """Return an error result of CNI. After a 503 the program stores a DEL as a tombstone."""
+    shown = error if isinstance(error, CniError) else CniError(BUG, error.message, code=error.code, later=True)
+    return Response(HTTPStatus.SERVICE_UNAVAILABLE if shown.later else HTTPStatus.BAD_REQUEST, shown.as_json())
+
+
+@asynccontextmanager
+async def open_cni(
+    config: Config, asker: Asker, machine: Machine = MACHINE, check_interval_s: float = reaper.CHECK_INTERVAL_S
+) -> AsyncIterator[tuple[Route, ...]]:
+    """Yield the routes. Until the block ends, carry out tombstones and release leases of containers that are gone."""
+    attachments = Attachments(asker, machine)
+    directory = config.cni_directory
+    plugin = Plugin(attachments, directory)
+    try:
+        directory.mkdir(mode=0o700, parents=True, exist_ok=True)
+    except OSError as error:
+        _log.warning("cannot make %s for releases while the daemon is down: %s", directory, error.strerror)
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(plugin.tombstones.run)
+        nursery.start_soon(reaper.Reaper(attachments, config.reap_after_s, check_interval_s).run)
+        yield (route(plugin),)
+        nursery.cancel_scope.cancel()

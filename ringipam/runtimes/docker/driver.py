@@ -1,0 +1,225 @@
+"""Translates the calls of Docker's IPAM driver into requests to the node.
+
+Nothing that it needs is lost by a restart.
+"""
+
+from __future__ import annotations
+
+import secrets
+from collections.abc import Sequence
+from contextlib import suppress
+
+import trio
+from msgspec.structs import replace
+
+from ringipam.api.leases import Allocate, AllocateBlock, ClaimAddress, Leased, LeaseList, Leases
+from ringipam.errors import InUseError, NoSpaceError, RequestError
+from ringipam.model.address import Cidr, address_text, parse_address
+from ringipam.model.lease import ANONYMOUS, NAMED, ROLE, VIA, Lease, is_own_gateway
+from ringipam.model.plan import pool_named
+from ringipam.runtimes.docker import pools
+from ringipam.runtimes.docker.pools import DockerPool, PoolRequest, parse_pool_id
+from ringipam.runtimes.leases import RuntimeLeases
+from ringipam.server.questions import planned_pools, ranges, release
+from ringipam.server.routes import Asker
+
+TIMEOUT_MS = 30_000
+"""Docker itself has no timeout."""
+UNUSED_BLOCKS_MAX = 32
+"""Maximum number of blocks that were chosen for networks that do not exist yet. If a block overlaps a route of the
+host, Docker refuses it without releasing it, and asks again, endlessly."""
+DOCKER = "docker"
+POOL = "ringipam.pool"
+GATEWAY, SHARED_GATEWAY, ENDPOINT, BLOCK = "gateway", "shared-gateway", "endpoint", "pool"
+"""Values of the label `ROLE`. The user or the address plan has named a shared gateway, and other hosts may use it."""
+GATEWAYS = (GATEWAY, SHARED_GATEWAY)
+
+Gateway = tuple[Cidr, int]
+"""A subnet and its gateway."""
+
+
+class Driver:
+    """The calls of the driver.
+
+    Each raises RingIpamError, which Docker shows to its user. Then nothing was leased or released.
+    """
+
+    def __init__(self, asker: Asker) -> None:
+        self._asker = asker
+        self.leases = RuntimeLeases(asker, DOCKER)
+        self.changed = trio.Event()
+        """Set when Docker has started or released a gateway. Then the reconciler compares soon, and replaces it."""
+        self.unused_blocks: set[str] = set()
+        """Ids of the blocks from which no address was requested yet."""
+        self.gateways: dict[Gateway, float] = {}
+        """Gateways of the networks on this host, and when each was last requested. Another host may hold the lease."""
+        self.released_gateways: set[Gateway] = set()
+        """Gateways that Docker has released. The reconciler releases their leases if no other network uses them."""
+
+    # ── pools ────────────────────────────────────────────────────────────────────────────────────
+
+    async def request_pool(self, request: PoolRequest) -> DockerPool:
+        """Return the pool for a new network: the requested subnet, or a new block that no other network gets."""
+        pools.check_request(request)
+        known = await ranges(self._asker)
+        if name := pools.planned(request):
+            request = replace(request, pool=pool_named(await planned_pools(self._asker), name).cidr)
+        request = pools.without_subnet(request)
+        if request.pool:
+            return pools.named_pool(request, known)
+        wanted = pools.blocks_wanted(request, known)
+        if len(self.unused_blocks) >= UNUSED_BLOCKS_MAX:
+            places = " or ".join(str(whole) for whole, _ in wanted)
+            raise NoSpaceError(
+                f"Docker took none of the last {UNUSED_BLOCKS_MAX} blocks of {places}: routes or networks of this host"
+                " overlap them; name a subnet with --subnet"
+            )
+        holder = f"docker-{secrets.token_hex(8)}"
+        lease = await self._block(holder, wanted)
+        self.unused_blocks.add(holder)
+        return DockerPool(request.address_space, lease.block, block=(holder, lease.lease))
+
+    async def _block(self, holder: str, wanted: Sequence[tuple[Cidr, int]]) -> Lease:
+        """Lease a block from the first of these ranges that has one. If none has, raise the error of the last."""
+        verbs = [
+            AllocateBlock(holder, prefix_len, place, TIMEOUT_MS, {VIA: DOCKER, ROLE: BLOCK})
+            for whole, prefix_len in wanted
+            for place in dict.fromkeys((pools.part_of(whole, prefix_len, len(self.unused_blocks)), whole))
+        ]
+        for verb in verbs[:-1]:
+            with suppress(NoSpaceError):
+                return await self._leased(verb)
+        return await self._leased(verbs[-1])
+
+    async def release_pool(self, pool_id: str) -> None:
+        """Release the lease of a block. A pool whose subnet was named by the user has no lease."""
+        pool = parse_pool_id(pool_id)
+        if pool.block is not None:
+            self.unused_blocks.discard(pool.block[0])
+            await release(self._asker, *pool.block)
+
+    # ── addresses ────────────────────────────────────────────────────────────────────────────────
+
+    async def request_address(self, pool_id: str, wanted: str = "", *, gateway: bool = False, new: bool = True) -> str:
+        """Lease an address for a container or a gateway, or an auxiliary address. Returns `ADDRESS/LEN`."""
+        pool = parse_pool_id(pool_id)
+        address = _inside(pool, wanted) if wanted else None
+        if pool.block is not None:
+            self.unused_blocks.discard(pool.block[0])
+        if gateway:
+            address = await self._planned_gateway(pool) if address is None else address
+            if address is None:
+                return await self._own_gateway(pool)
+            self.released_gateways.discard((pool.subnet, address))
+            await self.hold_gateway(pool, address, TIMEOUT_MS)
+            return f"{address_text(address)}/{pool.subnet.prefix_len}"
+        labels = _labels(pool, ENDPOINT)
+        if address is None:
+            avoid = tuple(gateway for subnet, gateway in self.gateways if subnet == pool.subnet)
+            verb = Allocate(ANONYMOUS, pool.subnet, TIMEOUT_MS, labels=labels, span=pool.issuable, avoid=avoid)
+            return (await self._leased(verb)).interface
+        labels[NAMED] = "1"
+        claim = ClaimAddress(
+            ANONYMOUS, address, pool.subnet.prefix_len, TIMEOUT_MS, labels=labels, class_="container", is_new=new
+        )
+        try:
+            return (await self._leased(claim)).interface
+        except InUseError as error:
+            raise _in_use(address_text(address), address, error) from None
+
+    async def _planned_gateway(self, pool: DockerPool) -> int | None:
+        """Return the gateway that the address plan names for this subnet."""
+        named = [one.gateway for one in (await planned_pools(self._asker)).values() if one.subnet == pool.subnet]
+        return next((parse_address(gateway) for gateway in named if gateway), None)
+
+    async def _own_gateway(self, pool: DockerPool) -> str:
+        """Lease a gateway that only this host uses. It is the same for every request."""
+        labels = _labels(pool, GATEWAY)
+        verb = Allocate(pool.gateway_holder, pool.subnet, TIMEOUT_MS, "static", labels, same=(VIA, ROLE))
+        lease = await self._leased(verb)
+        key = (pool.subnet, lease.at)
+        self.gateways[key] = trio.current_time()
+        self.released_gateways.discard(key)
+        return lease.interface
+
+    async def release_address(self, pool_id: str, text: str) -> None:
+        """Release an address that Docker got from this pool. Other leases of the address stay.
+
+        A gateway is released at once only if the pool is a block. Otherwise the reconciler decides: another network on
+        this host may use it, as Docker also releases the gateway of a network that it refuses because its subnet is
+        taken. Other hosts may use a shared gateway without a lease of their own.
+        """
+        pool = parse_pool_id(pool_id)
+        address = parse_address(text)
+        key = (pool.subnet, address)
+        if key in self.gateways:
+            self.released_gateways.add(key)  # also if another host has the lease
+        for lease in await self.leases.of(address_text(address)):
+            if lease.labels.get(POOL) == str(pool):
+                await self.leases.release(lease)
+        for lease in await self.leases.of(pool.gateway_holder):
+            if lease.at == address:
+                self.released_gateways.add(key)  # after a restart it is not in `gateways` yet
+                if pool.block is None:
+                    self.changed.set()
+                else:
+                    self.gateways.pop(key, None)
+                    await self.leases.release(lease)
+
+    async def hold_gateway(self, pool: DockerPool, address: int, timeout_ms: int) -> None:
+        """Claim a shared gateway, so that it is issued to nobody else. Raises InUseError if somebody has it.
+
+        The first host leases it. The others find it leased under the same id, and use it as well.
+        """
+        key = (pool.subnet, address)
+        self.gateways[key] = trio.current_time()
+        labels = _labels(pool, SHARED_GATEWAY)
+        try:
+            await self._asker.ask(
+                ClaimAddress(pool.gateway_holder, address, pool.subnet.prefix_len, timeout_ms, labels=labels)
+            )
+        except InUseError as error:
+            holder = error.details.get("holder")
+            is_gateway = isinstance(holder, dict) and holder["id"] == pool.gateway_holder
+            if is_gateway and await self._is_shared(pool, address):
+                return
+            self.gateways.pop(key, None)
+            refused = _in_use(f"the gateway {address_text(address)} of {pool.subnet}", address, error)
+            raise InUseError(f"{refused.message}: name another with --gateway", **refused.details) from None
+        if key in self.gateways:  # otherwise Docker has released it meanwhile
+            self.gateways[key] = trio.current_time()
+
+    async def _is_shared(self, pool: DockerPool, address: int) -> bool:
+        """Return whether a gateway was named by a user. One that a host has chosen is only its own."""
+        answer = await self._asker.ask(Leases(pool.gateway_holder, cluster=True))
+        assert isinstance(answer, LeaseList)
+        return not any(is_own_gateway(lease) for lease in answer.leases if lease.at == address)
+
+    async def _leased(self, verb: Allocate | AllocateBlock | ClaimAddress) -> Lease:
+        answer = await self._asker.ask(verb)
+        assert isinstance(answer, Leased)
+        return answer.lease
+
+
+def _labels(pool: DockerPool, role: str) -> dict[str, str]:
+    return {VIA: DOCKER, POOL: str(pool), ROLE: role}
+
+
+def _inside(pool: DockerPool, text: str) -> int:
+    """Return the address in `text`. Raises RequestError if no host in this pool may have it.
+
+    Addresses outside `--ip-range` are allowed, as Docker gives up a whole network if one auxiliary address is refused.
+    """
+    address = parse_address(text)
+    if address not in pool.subnet.issuable:
+        raise RequestError(f"{text} is not a host address in {pool.subnet}")
+    return address
+
+
+def _in_use(what: str, address: int, error: InUseError) -> InUseError:
+    """Return `error` with a message about `what`. A lease whose id is its own address has no holder to name."""
+    holder = error.details.get("holder")
+    if not isinstance(holder, dict):
+        return error
+    whom = "" if holder["id"] == address_text(address) else f" by {holder['id']}"
+    return InUseError(f"{what} is in use{whom} on {holder['host']}", **error.details)

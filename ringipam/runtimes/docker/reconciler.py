@@ -1,0 +1,245 @@
+"""Compares the leases of Docker with Docker's own API: releases what Docker has forgotten, and keeps gateways leased.
+
+Docker reports only once that it no longer needs an address. It does not report it at all if a network was removed while
+this daemon was down, if the engine is killed, or if an answer is lost. In doubt a lease is kept.
+
+The comparison never runs within a call of the plugin, as Docker answers nothing about a network while it waits for the
+plugin.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Sequence
+from contextlib import suppress
+from pathlib import Path
+from typing import Any
+
+import trio
+
+from ringipam.api.views import ShowStatus
+from ringipam.errors import InUseError, RingIpamError
+from ringipam.model.address import Cidr, address_text
+from ringipam.model.lease import Lease
+from ringipam.node.store.files import replace_file
+from ringipam.runtimes.apiclient import ApiError
+from ringipam.runtimes.docker.driver import BLOCK, GATEWAY, GATEWAYS, POOL, Driver, Gateway
+from ringipam.runtimes.docker.pools import LOCAL, DockerPool
+from ringipam.runtimes.engine import Engine, Snapshot
+from ringipam.runtimes.leases import AbandonedLeases
+
+DRIVER = "ringipam"
+"""The name of this driver in Docker's networks, unless the plugin's socket has another name."""
+CHECK_INTERVAL_S = 60.0
+RETRY_S = 5.0
+"""Retry interval if Docker does not answer."""
+SOON_S = 1.0
+"""Delay after a gateway was released. By then the network is removed, unless Docker is busy."""
+GRACE_S = 120.0
+"""Longer than it takes until Docker lists a newly leased address. Containers that are starting, networks with many
+addresses, and requests that waited for other hosts take a while."""
+HOLD_TIMEOUT_MS = 5_000
+HOLD_S = 10.0
+"""Gateway re-claim interval. It is shorter than the rest of a released address, as the host with the lease may be
+removed."""
+
+_log = logging.getLogger(__name__)
+
+
+class Reconciler:
+    """Compares every minute while `run` is running, and soon after the driver has seen a change."""
+
+    def __init__(self, driver: Driver, engine: Engine, name: str, engine_file: Path) -> None:
+        self._driver = driver
+        self._leases = driver.leases
+        self._engine = engine
+        self._engine_file = engine_file
+        self._names = (DRIVER, name)
+        self._abandoned = AbandonedLeases()
+        self._problem = ""
+        self._concerned = False
+        """Whether Docker has answered or has leases. On a host without Docker there is no problem to report."""
+        self._disputed: set[str] = set()
+        self._held: dict[Gateway, DockerPool] = {}
+        self.other_engine_notice = ""
+        """Notice for the operator while another engine answers than the one whose containers have the leases."""
+
+    async def run(self) -> None:
+        """Compare until cancelled. What fails is tried again."""
+        while True:
+            began = trio.current_time()
+            compared = await self._try_to_compare()
+            due = began + (CHECK_INTERVAL_S if compared else RETRY_S)
+            while trio.current_time() < due and not self._driver.changed.is_set():
+                with trio.move_on_at(min(due, trio.current_time() + HOLD_S)):
+                    await self._driver.changed.wait()
+                    await trio.sleep(SOON_S)
+                await self._hold_again()
+            self._driver.changed = trio.Event()
+
+    async def _try_to_compare(self) -> bool:
+        """Compare once. Returns False if Docker did not answer or not everything could be done."""
+        compared, problem = False, ""
+        try:
+            await self.compare()
+            compared = True
+        except ApiError as error:
+            if self._concerned:
+                problem = f"Docker's API does not answer: {error}; the addresses of its containers are kept"
+        except RingIpamError as error:
+            problem = f"the leases of Docker cannot be compared with its containers: {error.message}"
+        if problem != self._problem:
+            _log.info("%s", problem or "Docker's API answers again")
+        self._problem = problem
+        return compared
+
+    async def compare(self) -> None:
+        """Compare once. Raises ApiError or RingIpamError if not everything could be done."""
+        given_back = set(self._driver.released_gateways)
+        # The leases are read before Docker is asked, so that newer ones are not judged.
+        leases = await self._leases.of()
+        self._concerned |= bool(leases)
+        snapshot = await self._engine.snapshot()
+        self._concerned = True
+        its_own = await self._recognise(snapshot, held=bool(leases))
+        unknown = [lease for lease in leases if not _is_known(lease, snapshot)]
+        self._driver.unused_blocks -= {lease.id for lease in leases if _role(lease) == BLOCK and lease not in unknown}
+        await self._release_given_back(given_back, [] if self.other_engine_notice else unknown)
+        await self._release_forgotten(unknown if its_own else [])
+        await self._claim_forgotten(snapshot)
+        await self._hold_gateways(snapshot, leases)
+
+    async def _recognise(self, snapshot: Snapshot, *, held: bool) -> bool:
+        """Return whether this engine's containers have the leases. It is the first engine that had a network of this
+        driver.
+
+        A second dockerd, one with another data directory, or Podman in its place knows none of the leases. All of them
+        would be released while they are in use.
+        """
+        try:
+            file = self._engine_file
+            known = owner = await trio.to_thread.run_sync(
+                lambda: file.read_text(errors="replace").strip() if file.exists() else ""
+            )
+            if not (held and known):
+                owner = snapshot.engine if self._subnets(snapshot) else ""
+            if owner != known:
+                await trio.to_thread.run_sync(replace_file, file, f"{owner}\n".encode())
+        except OSError as error:
+            raise ApiError(f"{self._engine_file}: {error.strerror}") from None
+        if owner in ("", snapshot.engine):
+            self.other_engine_notice = ""
+        elif not self.other_engine_notice:
+            self.other_engine_notice = (
+                "another Docker engine answers than the one whose containers have addresses from this host, so"
+                f" their addresses are not released; if the old engine is gone for good, remove {self._engine_file}"
+            )
+            _log.warning("%s", self.other_engine_notice)
+        return owner == snapshot.engine
+
+    # ── releasing ────────────────────────────────────────────────────────────────────────────────
+
+    async def _release_given_back(self, given_back: set[Gateway], unknown: Sequence[Lease]) -> None:
+        """Release the gateways that Docker has released and that none of its networks uses."""
+        for lease in unknown:
+            key = (lease.block, lease.at)
+            if _role(lease) not in GATEWAYS or key not in given_back or not await self._is_unshared(lease):
+                continue
+            if key in self._driver.released_gateways:  # otherwise another network has requested it since
+                await self._leases.release(lease)
+        self._driver.released_gateways -= given_back
+
+    async def _release_forgotten(self, unknown: Sequence[Lease]) -> None:
+        """Release what Docker has not known in any check of the last `GRACE_S` seconds."""
+        for lease in self._abandoned.update(unknown, GRACE_S):
+            if _role(lease) in GATEWAYS:
+                asked_s = self._driver.gateways.get((lease.block, lease.at), -GRACE_S)
+                if trio.current_time() - asked_s < GRACE_S or not await self._is_unshared(lease):
+                    continue
+            _log.info("released %s: no container or network of Docker uses it any more", lease.interface)
+            await self._leases.release(lease)
+            self._driver.unused_blocks.discard(lease.id)
+
+    async def _is_unshared(self, gateway: Lease) -> bool:
+        """Return whether no other host can use this gateway.
+
+        Other hosts may use a shared gateway without a lease of their own. So on a ring of several hosts it stays leased
+        until `ringipam release` frees it.
+        """
+        if _role(gateway) == GATEWAY or "#" in gateway.labels.get(POOL, ""):  # no other host uses a block
+            return True
+        status: Any = await self._leases.asker.ask(ShowStatus())
+        return not any(status["peers"].values())
+
+    # ── claiming ─────────────────────────────────────────────────────────────────────────────────
+
+    async def _claim_forgotten(self, snapshot: Snapshot) -> None:
+        """Lease addresses again that Docker has released although running containers have them."""
+        if not snapshot.unknown_addresses:
+            return
+        # Read the leases again: Docker releases such addresses when it starts, before it answers.
+        leases = await self._leases.of()
+        for address in sorted(snapshot.unknown_addresses - {lease.at for lease in leases}):
+            for subnet in {subnet for subnet, _ in self._subnets(snapshot) if address in subnet.range}:
+                text = address_text(address)
+                try:
+                    await self._driver.request_address(str(_pool_of(subnet, leases)), text, new=False)
+                    _log.info("leased %s again: a running container has it, but Docker released it", text)
+                except RingIpamError as error:
+                    _log.warning(
+                        "Docker has forgotten a running container's address, restart the container: %s", error.message
+                    )
+
+    async def _hold_gateways(self, snapshot: Snapshot, leases: Sequence[Lease]) -> None:
+        """Claim the gateways that Docker names for the networks on this host.
+
+        This keeps shared ones reserved if the host that leased them leaves.
+        """
+        named = [(subnet, gateway) for subnet, gateway in self._subnets(snapshot) if gateway is not None]
+        self._held = {key: _pool_of(key[0], leases) for key in named}
+        disputed = set()
+        for key, pool in self._held.items():
+            if key in self._driver.released_gateways:
+                continue  # Docker has released it since it was asked
+            try:
+                await self._driver.hold_gateway(pool, key[1], HOLD_TIMEOUT_MS)
+            except InUseError as error:
+                disputed.add(error.message)
+                if error.message not in self._disputed:
+                    _log.warning("the gateway of a Docker network is leased to something else: %s", error.message)
+            except RingIpamError as error:
+                _log.info("a gateway of Docker is not held here yet: %s", error.message)
+        self._disputed = disputed
+        old = trio.current_time() - GRACE_S
+        self._driver.gateways = {key: at for key, at in self._driver.gateways.items() if key in named or at >= old}
+
+    async def _hold_again(self) -> None:
+        """Claim the gateways of the last comparison again, except those that Docker has released since."""
+        for key, pool in self._held.items():
+            if key in self._driver.gateways and key not in self._driver.released_gateways:
+                with suppress(RingIpamError):  # the next comparison reports it
+                    await self._driver.hold_gateway(pool, key[1], HOLD_TIMEOUT_MS)
+
+    def _subnets(self, snapshot: Snapshot) -> set[tuple[Cidr, int | None]]:
+        """Return the subnets of this driver's networks, each with its gateway if Docker names one."""
+        ours = [network for network in snapshot.networks if network.ipam in self._names]
+        return {pair for network in ours for pair in network.gateways.items()}
+
+
+def _is_known(lease: Lease, snapshot: Snapshot) -> bool:
+    """Return whether Docker has what the lease is for, or may have it, as a host sees only its own part of a swarm."""
+    if not lease.labels.get(POOL, f"{LOCAL}:").startswith(f"{LOCAL}:"):
+        return True
+    if _role(lease) in (*GATEWAYS, BLOCK):
+        return any(lease.block in network.gateways for network in snapshot.networks)
+    return lease.at in snapshot.addresses
+
+
+def _pool_of(subnet: Cidr, leases: Sequence[Lease]) -> DockerPool:
+    """Return the pool of a network on this host, with the lease of its block if there is one."""
+    blocks = ((lease.id, lease.lease) for lease in leases if _role(lease) == BLOCK and lease.block == subnet)
+    return DockerPool(LOCAL, subnet, block=next(blocks, None))
+
+
+def _role(lease: Lease) -> str | None:
+    return lease.role

@@ -1,0 +1,64 @@
+"""Runs the Docker plugin in the daemon: opens its socket and starts the reconciler."""
+
+from __future__ import annotations
+
+import logging
+import os
+from collections.abc import AsyncIterator, Callable
+from contextlib import ExitStack, asynccontextmanager
+from pathlib import Path
+
+import trio
+
+from ringipam.errors import StoreError
+from ringipam.model.config import SYSTEM_SOCKET, Config
+from ringipam.runtimes.docker.driver import Driver
+from ringipam.runtimes.docker.plugin import Plugin
+from ringipam.runtimes.docker.reconciler import Reconciler
+from ringipam.runtimes.engine import Engine
+from ringipam.server.connection import Endpoint, Server
+from ringipam.server.listener import unix_listener
+from ringipam.server.routes import Asker
+
+SOCKET = Path("/run/docker/plugins/ringipam.sock")
+"""Docker looks for the driver `ringipam` at this path."""
+NONE = Path("none")
+DRAIN_S = 1.0
+Notices = Callable[[], list[str]]
+ENGINE_FILE = "docker-engine"
+"""File in the data directory that names the engine whose containers have addresses from this host."""
+
+_log = logging.getLogger(__name__)
+
+
+@asynccontextmanager
+async def open_docker(asker: Asker, config: Config) -> AsyncIterator[Notices]:
+    """Serve Docker until the block ends, if the configuration says so or this is the host's main daemon.
+
+    Yields a function that returns notices for the operator. Raises StoreError if the socket cannot be opened.
+    """
+    with ExitStack() as stack:
+        # A second daemon on the host, for example a trial, must not serve Docker while the first one is down.
+        is_usual = os.geteuid() == 0 and config.socket == SYSTEM_SOCKET
+        path = config.docker_plugin or (SOCKET if is_usual else NONE)
+        listener = None
+        try:
+            if path != NONE:
+                listener = stack.enter_context(unix_listener(path, option="--docker-plugin"))
+        except StoreError as error:
+            if config.docker_plugin is not None:
+                raise
+            _log.info("Docker is not served: %s", error.message)
+        if listener is None:
+            yield list
+            return
+        driver = Driver(asker)
+        reconciler = Reconciler(driver, Engine(config.docker_api), path.stem, config.data_dir / ENGINE_FILE)
+        server = Server()
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(server.serve, [Endpoint(listener, Plugin(driver).handle)])
+            if config.docker_api != NONE:
+                nursery.start_soon(reconciler.run)
+            yield lambda: [reconciler.other_engine_notice] if reconciler.other_engine_notice else []
+            await server.drain(DRAIN_S)
+            nursery.cancel_scope.cancel()

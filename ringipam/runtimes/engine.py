@@ -1,0 +1,225 @@
+"""Reads the containers and networks of Docker or Podman from Docker's Engine API.
+
+An answer that is not understood in full is an error, as an address that is overlooked here would be released.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import AsyncIterator, Iterator
+from contextlib import AbstractAsyncContextManager, suppress
+from dataclasses import dataclass
+from datetime import datetime
+from http import HTTPStatus
+from pathlib import Path
+from typing import TypeVar
+from urllib.parse import quote
+
+import trio
+from msgspec import DecodeError
+from msgspec.json import decode
+
+from ringipam.errors import RequestError
+from ringipam.model.address import Cidr, enclosing, parse_address, parse_interface
+from ringipam.runtimes.apiclient import ApiClient, ApiError, RefusedError
+from ringipam.runtimes.cni.netns import PROC, listed_addresses
+
+CONTAINER_ID = re.compile(r"[0-9a-f]{64}")
+STOPPED = frozenset({"exited", "stopped", "dead"})
+"""States of a container that has run and is stopped. In all other states it is running, or will run."""
+JOINS = "container:"
+"""The network mode of a container that uses the network of another one begins with it. The full id follows."""
+NEVER = "0001-01-01T00:00:00Z"
+EVENTS = "/events?filters=%7B%22type%22%3A%5B%22container%22%5D%7D"
+
+T = TypeVar("T")
+
+
+@dataclass(frozen=True, slots=True)
+class State:
+    status: str
+    ended_s: float  # Unix time
+
+
+@dataclass(frozen=True, slots=True)
+class Network:
+    name: str
+    ipam: str
+    """The name of its IPAM driver."""
+    gateways: dict[Cidr, int | None]
+    """The gateway of each subnet, or None if the IPAM driver chose it."""
+    addresses: set[int]
+    """Those of containers, of endpoints without a running container (listed as `ep-…`), and the reserved ones."""
+
+
+@dataclass(frozen=True, slots=True)
+class Snapshot:
+    networks: list[Network]
+    addresses: set[int]
+    """Addresses of endpoints and containers, and those that networks reserve."""
+    unknown_addresses: set[int]
+    """Addresses of running containers that the engine does not know."""
+    engine: str
+    """The engine's `root`."""
+
+
+class Engine:
+    """The engine that answers at the unix socket `path`. Every method raises ApiError."""
+
+    def __init__(self, path: Path) -> None:
+        self.path = path
+        self._api = ApiClient(path)
+
+    async def root(self) -> str:
+        """Return the directory in which the engine keeps its containers. It identifies the engine.
+
+        The engine's ID is not used: Podman makes up a new one for each answer, and Docker's may be lost at a reboot.
+        """
+        if root := _get(await self._find("/info"), "DockerRootDir", str):
+            return root
+        raise _unexpected("its information")
+
+    async def containers(self) -> dict[str, str]:
+        """Return the states of all containers, by id."""
+        listed = await self._list("/containers/json?all=1")
+        states = {_get(container, "Id", str): _get(container, "State", str) for container in listed}
+        if not all(CONTAINER_ID.fullmatch(container) and state for container, state in states.items()):
+            raise _unexpected("its list of containers")
+        return states
+
+    async def joined_networks(self) -> set[str]:
+        """Return the containers in whose network namespace another one is running (`--net container:ID`).
+
+        The namespace keeps its addresses, also if the container that it was made for is stopped or removed.
+        """
+        listed = await self._list("/containers/json?all=1")
+        modes = {_get(one, "Id", str): _get(_get(one, "HostConfig", dict), "NetworkMode", str) for one in listed}
+        joins = {one: mode.removeprefix(JOINS) for one, mode in modes.items() if mode.startswith(JOINS)}
+        joined: set[str] = set()
+        for one in listed:
+            if _get(one, "State", str) not in (*STOPPED, "created"):
+                container = _get(one, "Id", str)
+                while container := joins.pop(container, ""):  # that one may have joined a third
+                    joined.add(container)
+        return joined
+
+    async def state(self, container: str) -> State | None:
+        """Return the state of a container, or None if it does not exist."""
+        shown = await self._find(f"/containers/{container}/json")
+        if shown is None:
+            return None
+        state = _get(shown, "State", dict)
+        status = _get(state, "Status", str)
+        if status and _get(shown, "Id", str) == container:
+            with suppress(ValueError):
+                ended = datetime.fromisoformat(_get(state, "FinishedAt", str) or NEVER)
+                return State(status, ended.timestamp())
+        raise _unexpected("its answer about a container")
+
+    async def snapshot(self) -> Snapshot:
+        networks: list[Network] = []
+        addresses: set[int] = set()
+        forgotten: set[int] = set()
+        try:
+            for listed in await self._list("/networks"):
+                network = await self._find(f"/networks/{quote(_get(listed, 'Id', str), safe='')}")
+                if network is not None:  # otherwise it was removed meanwhile
+                    networks.append(_network(network))
+                    addresses |= networks[-1].addresses
+            for container in await self._list("/containers/json"):
+                shown = _get(_get(container, "NetworkSettings", dict), "Networks", dict)
+                known = {name: set(_addresses(shown[name], "IPAddress", "GlobalIPv6Address")) for name in shown}
+                addresses.update(*known.values())
+                if any(network.gateways and known.get(network.name) == set() for network in networks):
+                    forgotten |= await self._real_addresses(_get(container, "Id", str))
+        except RequestError as error:
+            raise ApiError(error.message) from None
+        return Snapshot(networks, addresses | forgotten, forgotten, await self.root())
+
+    async def _real_addresses(self, container: str) -> set[int]:
+        """Return the addresses in the container's network namespace.
+
+        If Docker is killed while it starts a container, with `--live-restore`, it finds the container running
+        afterwards. But it does not know the container's address, and releases it.
+        """
+        shown = await self._find(f"/containers/{quote(container, safe='')}/json")
+        directory = PROC / str(_get(_get(shown or {}, "State", dict), "Pid", int)) / "net"
+        files = [directory / name for name in ("fib_trie", "if_inet6")]
+        try:
+            texts = await trio.to_thread.run_sync(lambda: [file.read_text() for file in files if file.exists()])
+        except OSError:
+            return set()  # the container has ended
+        return set(map(parse_address, listed_addresses("".join(texts))))
+
+    def events(self) -> AbstractAsyncContextManager[AsyncIterator[bytes]]:
+        """Yield the events of containers from now on. `read_event` decodes them."""
+        return self._api.stream(EVENTS)
+
+    async def _list(self, target: str) -> list[object]:
+        return _parse(list, await self._api.get(target))
+
+    async def _find(self, target: str) -> dict[str, object] | None:
+        """Return the object at `target`, or None if the engine says that it does not exist."""
+        try:
+            return _parse(dict, await self._api.get(target))
+        except RefusedError as error:
+            if error.status == HTTPStatus.NOT_FOUND:
+                return None
+            raise
+
+
+def read_event(line: bytes) -> tuple[str, str]:
+    """Return the container of an event and the engine's term for what happened to it.
+
+    Both are empty if the event is about something else.
+    """
+    match _parse(dict, line):
+        case {"Type": "container", "Action": str(action), "Actor": {"ID": str(container)}}:
+            return (container, action) if CONTAINER_ID.fullmatch(container) else ("", "")
+        case _:
+            return "", ""
+
+
+def _network(shown: object) -> Network:
+    ipam = _get(shown, "IPAM", dict)
+    if not ipam:
+        raise _unexpected("IPAM")
+    gateways = {}
+    addresses: set[int] = set()
+    for config in _get(ipam, "Config", list):
+        if subnet := _get(config, "Subnet", str):
+            whole = enclosing(*parse_interface(subnet))  # users may set host bits
+            gateways[whole] = next(_addresses(config, "Gateway"), None)
+        reserved = _get(config, "AuxiliaryAddresses", dict)
+        addresses.update(_addresses(reserved, *reserved))
+    for endpoint in _get(shown, "Containers", dict).values():
+        addresses.update(_addresses(endpoint, "IPv4Address", "IPv6Address"))
+    return Network(_get(shown, "Name", str), _get(ipam, "Driver", str), gateways, addresses)
+
+
+def _addresses(data: object, *names: str) -> Iterator[int]:
+    for name in names:
+        if text := _get(data, name, str):
+            yield parse_address(text.partition("/")[0])
+
+
+def _get(data: object, name: str, kind: type[T]) -> T:
+    """Return a member of an object, or an empty value if it is missing or null."""
+    if isinstance(data, dict):
+        value = data.get(name)
+        if value is None:
+            return kind()
+        if isinstance(value, kind):
+            return value
+    raise _unexpected(name)
+
+
+def _parse(kind: type[T], body: bytes) -> T:
+    try:
+        return decode(body, type=kind)
+    except (DecodeError, UnicodeDecodeError, RecursionError):
+        raise _unexpected("its answer") from None
+
+
+def _unexpected(what: str) -> ApiError:
+    return ApiError(f"cannot read {what}: Docker and Podman do not answer like this")

@@ -1,0 +1,48 @@
+"""What all runtimes do with their leases: list them, release them, and find those that seem abandoned."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+import trio
+
+from ringipam.model.lease import Lease
+from ringipam.server.questions import leases_of, release
+from ringipam.server.routes import Asker
+
+
+class RuntimeLeases:
+    """The leases on this host that were made through `via`, or through no driver if that is None.
+
+    A runtime sees only its own leases, so it cannot release those of another one.
+    """
+
+    def __init__(self, asker: Asker, via: str | None) -> None:
+        self.asker = asker
+        self._via = via
+
+    async def of(self, holder: str | None = None) -> list[Lease]:
+        """Return the leases of `holder`, or of all holders."""
+        return [lease for lease in await leases_of(self.asker, holder) if lease.via == self._via]
+
+    async def release(self, lease: Lease) -> bool:
+        """Release a lease by its number (safety.md S22). Returns False if it was released already."""
+        return await release(self.asker, lease.id, lease.lease)
+
+
+class AbandonedLeases:
+    """Remembers since when each lease has seemed abandoned in every check."""
+
+    def __init__(self) -> None:
+        self._since_s: dict[tuple[object, ...], float] = {}
+
+    def update(self, leases: Iterable[Lease], grace_s: float) -> list[Lease]:
+        """Return those of `leases` that have seemed abandoned for more than `grace_s`.
+
+        `leases` are all that seem abandoned now. The time of a lease starts again if its labels change, as somebody has
+        requested it since.
+        """
+        now_s = trio.current_time()
+        found = {(lease.lease, *lease.labels.items()): lease for lease in leases}
+        self._since_s = {key: self._since_s.get(key, now_s) for key in found}
+        return [lease for key, lease in found.items() if self._since_s[key] < now_s - grace_s]

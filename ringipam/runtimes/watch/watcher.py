@@ -1,0 +1,297 @@
+"""Releases the addresses of containers that are gone, if they got them without a driver (docs/watcher.md).
+
+`ringipam allocate $(docker create …)` ties a lease to a container, and only the container's engine knows when the
+container is gone. Each engine has a watch. It follows the engine's events and, as events can be lost, also reads its
+list of containers. The rules:
+
+* While an engine does not answer, no lease of its containers is released.
+* A container counts as gone only if this engine has reported it before.
+* A container keeps its leases while another one is running in its network namespace.
+* Just before a release, the engine is asked about the container once more.
+* A lease is released by its number (safety.md S22), and only if it has no label `ringipam.via`.
+"""
+
+from __future__ import annotations
+
+import logging
+import time
+from collections.abc import AsyncIterator, Sequence
+from contextlib import asynccontextmanager
+from itertools import chain, repeat
+from pathlib import Path
+from typing import NoReturn
+
+import trio
+
+from ringipam.api.leases import Allocate, AllocateAll, ClaimAddress
+from ringipam.api.request import Answer, Verb
+from ringipam.errors import RingIpamError
+from ringipam.model.lease import SHORT_ID_LENGTH, Lease
+from ringipam.runtimes.apiclient import ApiError, RefusedError
+from ringipam.runtimes.engine import STOPPED, Engine, State, read_event
+from ringipam.runtimes.leases import RuntimeLeases
+from ringipam.runtimes.watch.sightings import FILE, SeenContainers
+from ringipam.server.routes import Asker
+
+GRACE_S = 30.0
+"""How long a container may be stopped before its addresses are released. A restart takes less."""
+CLOCKS_DIFFER_S = 1.0
+"""An engine records the end of a container a moment before or after it sends the event."""
+FIRST_LOOK_S = 5.0
+"""Time between the first and the second reading of the list. The event stream may lack what happened while it
+started."""
+CHECK_INTERVAL_S = 60.0
+RETRY_S = 3.0
+
+logger = logging.getLogger("ringipam")
+
+
+@asynccontextmanager
+async def open_watcher(asker: Asker, sockets: Sequence[Path], data_dir: Path) -> AsyncIterator[Watcher]:
+    """Watch the engines at `sockets`, also those that start later, until the block ends. Never raises.
+
+    `data_dir` must exist.
+    """
+    sightings = await trio.to_thread.run_sync(SeenContainers, data_dir / FILE)
+    watches = [_Watch(asker, Engine(path), sightings) for path in sockets]
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(sightings.keep)
+        for watch in watches:
+            nursery.start_soon(watch.run)
+        yield Watcher(asker, watches)
+        nursery.cancel_scope.cancel()
+
+
+class Watcher:
+    """Passes each request on to another asker, and notes for which containers addresses are requested.
+
+    A request for a stopped container restarts its grace period. Otherwise its address could be released between the
+    answer and the container's start.
+    """
+
+    def __init__(self, asker: Asker, watches: Sequence[_Watch]) -> None:
+        self._asker = asker
+        self._watches = watches
+
+    async def ask(self, verb: Verb) -> Answer:
+        holders = _holders(verb)
+        for holder in holders:
+            for watch in self._watches:
+                if holder in watch.releasing:
+                    await watch.releasing[holder].wait()
+            self._mark(holder)
+        try:
+            return await self._asker.ask(verb)
+        finally:
+            for holder in holders:
+                self._mark(holder)
+
+    def notices(self) -> list[str]:
+        """Return which engines exist but cannot be watched, for the operator."""
+        return [watch.notice for watch in self._watches if watch.notice]
+
+    def _mark(self, holder: str) -> None:
+        for watch in self._watches:
+            watch.asked(holder)
+
+
+def _holders(verb: Verb) -> set[str]:
+    """Return the ids for which a verb requests addresses."""
+    requests = verb.requests if isinstance(verb, AllocateAll) else [verb]
+    return {request.id for request in requests if isinstance(request, (Allocate, ClaimAddress))}
+
+
+class _Watch:
+    """Watches the containers of one engine."""
+
+    def __init__(self, asker: Asker, engine: Engine, sightings: SeenContainers) -> None:
+        self.notice = ""
+        """Why the containers are not watched although the engine's socket is there."""
+        self.releasing: dict[str, trio.Event] = {}
+        """An event for each holder whose lease is being released. New requests for the holder wait for it."""
+        self._leases = RuntimeLeases(asker, via=None)
+        self._engine = engine
+        self._sightings = sightings
+        self._identity = ""
+        """The engine's socket and data directory, which are the key of its sightings."""
+        self._present: dict[str, str] = {}
+        """Full ids of the existing containers, by full and by short id."""
+        self._ends_s: dict[str, float] = {}
+        """When the grace period of each stopped container ends, soonest first."""
+        self._stopped = trio.Event()
+
+    def asked(self, holder: str) -> None:
+        """Note that an address is requested for `holder`."""
+        container = self._present.get(holder)
+        if container is not None:
+            self._sightings.add(self._identity, [container])
+            if container in self._ends_s:
+                self._begin_grace(container)
+
+    # ── the connection to the engine ─────────────────────────────────────────────────────────────
+
+    async def run(self) -> NoReturn:
+        while True:
+            why = ""  # stays empty if the engine is not installed
+            try:
+                if self._engine.path.is_socket():
+                    await self._follow()
+            except* Exception as failed:
+                match error := failed.exceptions[0]:
+                    case OSError():
+                        why = error.strerror or str(error)
+                    case ApiError() | RingIpamError():
+                        why = str(error)
+                    case _:  # a bug here must not end the daemon
+                        logger.exception("the watch over %s failed", self._engine.path)
+                        why = f"internal error: {error!r}"
+            notice = why and f"the containers of {self._engine.path} are not watched: {why}"
+            if notice not in ("", self.notice):
+                logger.warning("%s", notice, extra={"kind": "not watched"})
+            self.notice = notice
+            await trio.sleep(RETRY_S)
+
+    async def _follow(self) -> None:
+        """Watch until the engine is lost, then raise the reason."""
+        self._identity = await self._identify()
+        self._ends_s.clear()  # grace periods start again, as the engine could not be asked
+        self._present.clear()
+        async with trio.open_nursery() as nursery:
+            for task in (self._listen, self._look_regularly, self._wait_for_graces):
+                nursery.start_soon(task)
+
+    async def _identify(self) -> str:
+        return f"{self._engine.path} {await self._engine.root()}"
+
+    async def _check_engine(self) -> None:
+        """Raise ApiError if another engine answers now. That can happen while the event stream is still open."""
+        if await self._identify() != self._identity:
+            raise ApiError("another engine answers there now")
+
+    async def _listen(self) -> None:
+        try:
+            async with self._engine.events() as events:
+                await self._check_engine()  # otherwise containers would be noted for the engine that answered before
+                async for event in events:
+                    await self._handle_event(event)
+        except RefusedError as error:  # Podman does that with `events_logger = "none"`
+            logger.warning(
+                "%s sends no events, so its containers are listed every %s s: %s",
+                self._engine.path,
+                CHECK_INTERVAL_S,
+                error,
+            )
+            await trio.sleep_forever()
+        raise ApiError("it ended its stream of events")
+
+    async def _look_regularly(self) -> None:
+        for pause_s in chain([FIRST_LOOK_S], repeat(CHECK_INTERVAL_S)):
+            await self._look()
+            if self.notice or pause_s == FIRST_LOOK_S:
+                logger.info("watching the containers of %s", self._engine.path)
+                self.notice = ""
+            await trio.sleep(pause_s)
+
+    # ── containers ───────────────────────────────────────────────────────────────────────────────
+
+    async def _handle_event(self, event: bytes) -> None:
+        container, action = read_event(event)
+        if action in ("create", "start"):
+            self._ends_s.pop(container, None)
+            self._present |= _names(container)
+            if await self._leases_of(container):
+                self._sightings.add(self._identity, [container])
+        elif action in ("die", "died"):  # Docker's term, and that of Podman's own API
+            self._present |= _names(container)
+            self._begin_grace(container)
+        elif action in ("destroy", "remove"):  # Docker's term, and Podman's
+            self._ends_s.pop(container, None)
+            for name in _names(container):
+                self._present.pop(name, None)
+            await self._release_all(container)
+
+    async def _look(self) -> None:
+        """Catch up with missed events."""
+        states = await self._engine.containers()
+        await self._check_engine()
+        self._present = {name: container for container in states for name in _names(container)}
+        seen = self._sightings.of(self._identity)
+        holders = {lease.id for lease in await self._leases.of()}
+        held = {container for container in {*states, *seen} if not holders.isdisjoint(_names(container))}
+        self._sightings.add(self._identity, held & states.keys())
+        for container in sorted(held):
+            if container in states:
+                if states[container] in STOPPED and container not in self._ends_s:
+                    self._begin_grace(container)
+            elif await self._state(container) is None:  # otherwise it is newer than the list
+                await self._release_all(container)
+        self._sightings.discard(self._identity, seen - held)
+
+    def _begin_grace(self, container: str) -> None:
+        self._ends_s.pop(container, None)  # to move it to the end
+        self._ends_s[container] = trio.current_time() + GRACE_S
+        self._stopped.set()
+
+    async def _wait_for_graces(self) -> None:
+        while True:
+            while not self._ends_s:
+                self._stopped = trio.Event()
+                await self._stopped.wait()
+            container, end_s = next(iter(self._ends_s.items()))
+            await trio.sleep_until(end_s)
+            await self._end_grace(container, end_s)
+            if self._ends_s.get(container) == end_s:
+                del self._ends_s[container]
+
+    async def _end_grace(self, container: str, end_s: float) -> None:
+        """Release the leases of a container if it is still stopped. Claimed ones stay until it is removed."""
+        leases = await self._leases_of(container)
+        if not leases or container in await self._engine.joined_networks():
+            return  # if it has leases, a later check finds it again
+        state = await self._state(container)
+        if state is not None and time.time() - state.ended_s < GRACE_S - CLOCKS_DIFFER_S:
+            self._begin_grace(container)  # it was started again, and the events were lost
+            return
+        for lease in leases:
+            if self._ends_s.get(container) != end_s:
+                return  # meanwhile it was started or removed, or an address was requested for it
+            if state is None or (state.status in STOPPED and lease.class_ == "container"):
+                await self._release(lease, f"is {state.status if state else 'gone'}")
+
+    async def _state(self, container: str) -> State | None:
+        """Return the container's state, or None if it is gone. Raises ApiError if another engine answers."""
+        state = await self._engine.state(container)
+        if state is None:
+            await self._check_engine()
+        return state
+
+    async def _release_all(self, container: str) -> None:
+        """Release the leases of a container that is gone. If any is left, the next check tries again."""
+        leases = await self._leases_of(container)
+        if leases:
+            self._sightings.add(self._identity, [container])
+            if container in await self._engine.joined_networks():
+                return
+        for lease in leases:
+            await self._release(lease, "is gone")
+        self._sightings.discard(self._identity, [container])
+
+    async def _leases_of(self, container: str) -> list[Lease]:
+        return [lease for name in _names(container) for lease in await self._leases.of(name)]
+
+    async def _release(self, lease: Lease, why: str) -> None:
+        self.releasing[lease.id] = trio.Event()
+        try:
+            released = await self._leases.release(lease)
+        finally:
+            self.releasing.pop(lease.id).set()
+        if released:
+            logger.info("released %s: the container %s %s", lease.address, lease.id, why)
+
+
+def _names(container: str) -> dict[str, str]:
+    """Return the ids under which a container may have leases, each with the full one.
+
+    The container's name is not one of them, as another container may get the same name a moment later.
+    """
+    return {container: container, container[:SHORT_ID_LENGTH]: container}
