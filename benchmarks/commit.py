@@ -18,9 +18,9 @@ from statistics import median, quantiles
 from time import perf_counter
 
 from ringipam.core.durable import Change, DropLease, PutLease
+from ringipam.core.ring.quarantine import Resting, Rows
 from ringipam.model.lease import Lease
 from ringipam.node.store.store import Store
-from ringipam.ring.quarantine import Resting, Rows
 
 ROUNDS = 3_000
 FRAME_BYTES = 4096 + 24

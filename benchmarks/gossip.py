@@ -23,8 +23,9 @@ from ringipam.api.leases import Allocate, Leased
 from ringipam.api.request import Verb
 from ringipam.core.durable import Membered, Stored
 from ringipam.core.events import Asked, DeadlinePassed, Effect, Event, LinkDown, LinkUp, Received, Reply, Send
-from ringipam.core.identity import ring_id_of
+from ringipam.core.members.identity import ring_id_of
 from ringipam.core.peer import Peer
+from ringipam.core.ring.ring import Ring
 from ringipam.core.rng import Rng
 from ringipam.core.settings import Settings
 from ringipam.core.wire.claims import NOBODY, Claim, Segment
@@ -37,7 +38,6 @@ from ringipam.core.wire.members import Health, Member, Standing
 from ringipam.core.wire.space import Grant, SpaceRequest
 from ringipam.model.address import ALL_ADDRESSES, Cidr, parse_cidr
 from ringipam.model.config import parse_init
-from ringipam.ring.ring import Ring
 
 IPRANGE = parse_cidr("10.32.0.0/12")
 TOKENS = 10_000

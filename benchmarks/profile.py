@@ -30,8 +30,8 @@ SAMPLES_A_SECOND = 400
 VERBS = ("allocate", "release")
 PARTS = {
     "ringipam/core/": "core",
-    "ringipam/ring/": "core",
-    "ringipam/gossip/": "core",
+    "ringipam/core/ring/": "core",
+    "ringipam/core/gossip/": "core",
     "sortedcontainers/": "core",
     "ringipam/model/lease.py": "core",
     "ringipam/model/address.py": "core",

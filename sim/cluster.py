@@ -10,12 +10,12 @@ from typing import TYPE_CHECKING, Protocol
 from ringipam.api.request import Answer, Verb, as_json
 from ringipam.core.durable import Change, Stored
 from ringipam.core.events import Asked, Cancelled, Effect, Event, Persist, Reply
+from ringipam.core.ring.intervals import Intervals
 from ringipam.core.rng import Rng
 from ringipam.core.settings import Settings
 from ringipam.model.address import ALL_ADDRESSES, Cidr, Range, parse_address, parse_cidr
 from ringipam.model.config import Init, parse_init
 from ringipam.model.lease import Lease
-from ringipam.ring.intervals import Intervals
 from sim.checkers import Checker, all_checkers
 from sim.checkers.base import frees, parts, releases
 from sim.doubts import Doubts

@@ -16,8 +16,8 @@ ROOT = Path(__file__).parents[1]
 SINGLE = ("ringipam/model/address.py", "ringipam/model/lease.py", "ringipam/core/wire/kinds.py")
 """Modules with messages are left out: their encoding follows from annotations, which mypyc erases."""
 PACKAGES = (
-    "ringipam/ring",
-    "ringipam/gossip",
+    "ringipam/core/ring",
+    "ringipam/core/gossip",
     "ringipam/core",
     "sim/checkers",
     "sim/faults",

@@ -11,8 +11,8 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
 from ringipam.core.durable import Change, PutLease, PutRound
+from ringipam.core.ring.intervals import Intervals, to_ranges
 from ringipam.model.address import Range
-from ringipam.ring.intervals import Intervals, to_ranges
 
 if TYPE_CHECKING:
     from sim.cluster import World

@@ -2,18 +2,24 @@
 
 from __future__ import annotations
 
-from ringipam.core.identity import ring_id_of
+from ringipam.core.gossip.antientropy import (
+    find_differences,
+    first_message,
+    newer_segments,
+    part_fingerprints,
+    segments_in,
+)
+from ringipam.core.gossip.ringparts import RingParts
+from ringipam.core.gossip.roster import Roster
+from ringipam.core.members.identity import ring_id_of
+from ringipam.core.ring.ring import Ring
 from ringipam.core.rng import Rng
 from ringipam.core.wire.claims import Claim
 from ringipam.core.wire.codec import encode
 from ringipam.core.wire.fields import Body
 from ringipam.core.wire.gossip import Compare, Digest, Ranges
 from ringipam.core.wire.links import Envelope
-from ringipam.gossip.antientropy import find_differences, first_message, newer_segments, part_fingerprints, segments_in
-from ringipam.gossip.ringparts import RingParts
-from ringipam.gossip.roster import Roster
 from ringipam.model.address import Cidr, parse_cidr
-from ringipam.ring.ring import Ring
 from sim.standing import CLUSTER
 
 ADDRESS_RANGE = parse_cidr("10.32.0.0/12")

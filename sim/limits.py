@@ -9,22 +9,14 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from types import ModuleType
 
-from ringipam.core import (
-    donor,
-    groupleases,
-    leaving,
-    listing,
-    members,
-    outcomes,
-    pledges,
-    possession,
-    rounds,
-    spares,
-    spreading,
-    voters,
-)
-from ringipam.gossip import antientropy, rumours
-from ringipam.ring import space
+from ringipam.core.gossip import antientropy, rumours
+from ringipam.core.leases import listing
+from ringipam.core.members import leaving, members, outcomes, pledges, rounds, spreading
+from ringipam.core.ring import space
+from ringipam.core.space import donor, possession
+from ringipam.features.spares import rules as spares
+from ringipam.features.virtual import leases as groupleases
+from ringipam.features.virtual import voters
 
 SMALL: tuple[tuple[ModuleType, str, int], ...] = (
     (listing, "PAGE", 3),

@@ -22,7 +22,6 @@ from ringipam.api.leases import (
     Release,
 )
 from ringipam.api.request import Answer, Verb
-from ringipam.core import donor, possession
 from ringipam.core.durable import (
     BeginAnew,
     Change,
@@ -38,6 +37,9 @@ from ringipam.core.durable import (
     Suspensions,
 )
 from ringipam.core.events import Cancelled, Close, DeadlinePassed, Effect, Event, Persist, Received, Reply, Send
+from ringipam.core.gossip import antientropy
+from ringipam.core.ring.quarantine import Rows
+from ringipam.core.space import donor, possession
 from ringipam.core.wire.election import Accept, Promise, Rejected, StartElection
 from ringipam.core.wire.fields import Body
 from ringipam.core.wire.gossip import Compare, Ranges, Rumour
@@ -47,10 +49,8 @@ from ringipam.core.wire.members import Health, Introduce, Introduced, PingReques
 from ringipam.core.wire.rounds import AskRemoval
 from ringipam.core.wire.space import Denial, Denied, Dispute, Grant, SpaceRequest
 from ringipam.errors import InUseError, NoSpaceError, NotFoundError, NotReadyError, RequestError, RequestTimeoutError
-from ringipam.gossip import antientropy
 from ringipam.model.address import ALL_ADDRESSES, Range
 from ringipam.model.lease import BLOCK
-from ringipam.ring.quarantine import Rows
 from sim.checkers.base import Checker, frees
 from sim.checkers.idempotence import NETWORK
 from sim.checkers.offered import sources

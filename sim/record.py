@@ -12,12 +12,12 @@ from typing import TYPE_CHECKING, Literal
 
 from ringipam.core.durable import Change, DropLease, PutConflict, PutLease, PutMeta, PutTokens
 from ringipam.core.events import Effect, Event, LinkUp, Received
+from ringipam.core.ring.intervals import Intervals
+from ringipam.core.ring.ring import Ring
 from ringipam.core.wire.claims import Claim
 from ringipam.core.wire.links import Message
 from ringipam.model.address import ALL_ADDRESSES
 from ringipam.model.lease import Lease
-from ringipam.ring.intervals import Intervals
-from ringipam.ring.ring import Ring
 from sim.checkers.base import Checker
 from sim.checkers.possession import NOTHING, Possession, durable_possession
 from sim.host import persisted

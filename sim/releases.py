@@ -25,13 +25,13 @@ from typing import Any
 
 from ringipam.core.durable import Stored
 from ringipam.core.events import Asked, Effect, Event, Received, Reply, Send
+from ringipam.core.ring.ring import Ring
 from ringipam.core.rng import Rng
 from ringipam.core.settings import Settings
 from ringipam.core.wire.codec import decode, encode
 from ringipam.errors import PeerError, RequestError
 from ringipam.model.address import ALL_ADDRESSES, Cidr, Range
 from ringipam.model.lease import Lease
-from ringipam.ring.ring import Ring
 
 DOWNGRADES = True
 """Whether a host can go back to the release on its disk: only while both have the same schema version.

@@ -12,9 +12,9 @@ import sys
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
+from ringipam.core.ring.ring import Ring
 from ringipam.core.rng import Rng
 from ringipam.errors import RequestError
-from ringipam.ring.ring import Ring
 from sim.exchange import exchange, ring_of, with_news
 from sim.matrix import FACTORS, Measured, Row, measure, pairwise_rows
 from sim.plots import draw

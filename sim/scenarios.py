@@ -10,10 +10,10 @@ from functools import partial
 
 from ringipam.api.leases import Allocate, Leased
 from ringipam.api.request import Verb
+from ringipam.core.ring.ring import Ring
 from ringipam.core.wire.links import Envelope, Message
 from ringipam.core.wire.space import Grant, SpaceRequest
 from ringipam.errors import NoSpaceError, RequestError, RequestTimeoutError
-from ringipam.ring.ring import Ring
 from sim.checkers import Violation
 from sim.cluster import Request, World
 from sim.faults import KINDS, Fault

@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 
 from ringipam.core.durable import Membered, Stored
+from ringipam.core.ring.shares import split
 from ringipam.core.settings import Settings
 from ringipam.core.wire.claims import NOBODY
 from ringipam.core.wire.members import Standing
 from ringipam.model.address import ALL_ADDRESSES
-from ringipam.ring.shares import split
 from sim.checkers import Checker, all_checkers
 from sim.cluster import World
 from sim.trace import Trace

@@ -16,10 +16,10 @@ from typing import Any
 
 from ringipam.api.cluster import Apply, Leave, Prime, RemovePeers
 from ringipam.core.rng import Rng
-from ringipam.core.voters import LOST_MS
 from ringipam.errors import RingIpamError
 from ringipam.features.virtual.messages import SUPPORT_MS
 from ringipam.features.virtual.requests import GroupsToKeep, KeepGroups
+from ringipam.features.virtual.voters import LOST_MS
 from ringipam.model.address import address_text
 from ringipam.model.plan import Group, Plan
 from sim.checkers import Checker, Violation

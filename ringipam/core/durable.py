@@ -10,6 +10,7 @@ from typing import NamedTuple, assert_never, dataclass_transform
 
 from msgspec import Struct
 
+from ringipam.core.ring.quarantine import Resting, Rows
 from ringipam.core.wire.claims import Claim
 from ringipam.core.wire.election import Ballot, FirstRing
 from ringipam.core.wire.gossip import DocumentVersion
@@ -18,7 +19,6 @@ from ringipam.core.wire.links import Position
 from ringipam.core.wire.members import Standing
 from ringipam.model.address import Cidr, Range
 from ringipam.model.lease import Lease
-from ringipam.ring.quarantine import Resting, Rows
 
 
 class Conflict(NamedTuple):

@@ -9,9 +9,9 @@ from functools import lru_cache
 from ringipam.api.request import Answer
 from ringipam.core.durable import Change
 from ringipam.core.events import Effect, Log, Persist, Reply
+from ringipam.core.ring.quarantine import Rows
 from ringipam.core.wire.fields import Body
 from ringipam.model.address import Range
-from ringipam.ring.quarantine import Rows
 
 CORRECTION_MS = 1_000
 """Smaller differences are due to the rate of the clock."""
@@ -42,7 +42,7 @@ class Effects:
         self.registered: set[int] = set()
         """Addresses whose lasting lease changed in this step."""
         self.send: Callable[[str, Body], None]
-        """Sends a message to a peer, over relays if there is no link to it (core/routing.py). Best effort: a caller
+        """Sends a message to a peer, over relays if there is no link to it (core/members/routing.py). Best effort: a caller
         that needs an answer sets a deadline."""
         self.whence: Callable[[], str] = str
         """Describes the connection of the current message, for logs."""

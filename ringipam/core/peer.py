@@ -10,14 +10,7 @@ from collections.abc import Callable, Iterable, Mapping
 from typing import Any, assert_never
 
 from ringipam.api.request import Verb
-from ringipam.core.allocator import Allocator
-from ringipam.core.brought import Brought
-from ringipam.core.confirmations import Confirmations
-from ringipam.core.demand import Demand
-from ringipam.core.disputes import Disputes
-from ringipam.core.donor import Donor
 from ringipam.core.durable import PutMeta, Stored
-from ringipam.core.election import Election
 from ringipam.core.events import (
     Asked,
     Cancelled,
@@ -31,31 +24,39 @@ from ringipam.core.events import (
     PastLeasesFound,
     Received,
 )
-from ringipam.core.explaining import Explaining
-from ringipam.core.lasting import Lasting
-from ringipam.core.leaving import Leaving
-from ringipam.core.links import Links
-from ringipam.core.listing import Listings
-from ringipam.core.lookout import Lookout
-from ringipam.core.obstacles import Obstacles
-from ringipam.core.outcomes import Outcomes
+from ringipam.core.leases.allocator import Allocator
+from ringipam.core.leases.brought import Brought
+from ringipam.core.leases.confirmations import Confirmations
+from ringipam.core.leases.explaining import Explaining
+from ringipam.core.leases.lasting import Lasting
+from ringipam.core.leases.listing import Listings
+from ringipam.core.leases.recovery import Recovery
+from ringipam.core.leases.releases import Releases
+from ringipam.core.leases.replication import Replication
+from ringipam.core.members.election import Election
+from ringipam.core.members.leaving import Leaving
+from ringipam.core.members.links import Links
+from ringipam.core.members.outcomes import Outcomes
+from ringipam.core.members.pledges import Pledges
+from ringipam.core.members.rejoin import Rejoins
+from ringipam.core.members.removalplan import RemovalPlans
+from ringipam.core.members.rounds import Rounds
+from ringipam.core.members.routing import Router
+from ringipam.core.members.spreading import Spreading
 from ringipam.core.part import Part
-from ringipam.core.planner import Planner
-from ringipam.core.pledges import Pledges
-from ringipam.core.recovery import Recovery
-from ringipam.core.rejoin import Rejoins
-from ringipam.core.releases import Releases
-from ringipam.core.removalplan import RemovalPlans
-from ringipam.core.replication import Replication
-from ringipam.core.resolutions import Resolutions
+from ringipam.core.ring.ring import Ring
 from ringipam.core.rng import Rng
-from ringipam.core.rounds import Rounds
-from ringipam.core.routing import Router
-from ringipam.core.search import Searches
 from ringipam.core.settings import Settings
-from ringipam.core.spreading import Spreading
+from ringipam.core.space.demand import Demand
+from ringipam.core.space.disputes import Disputes
+from ringipam.core.space.donor import Donor
+from ringipam.core.space.lookout import Lookout
+from ringipam.core.space.obstacles import Obstacles
+from ringipam.core.space.planner import Planner
+from ringipam.core.space.resolutions import Resolutions
+from ringipam.core.space.search import Searches
+from ringipam.core.space.usage import Usage
 from ringipam.core.state import State
-from ringipam.core.usage import Usage
 from ringipam.core.views import Views
 from ringipam.core.wire.election import Accept, Accepted, Prepare, Promise, Rejected, StartElection
 from ringipam.core.wire.fields import Body
@@ -64,7 +65,6 @@ from ringipam.core.wire.members import Introduce
 from ringipam.errors import RequestError, RingIpamError
 from ringipam.model.address import Cidr, Range
 from ringipam.model.lease import Lease
-from ringipam.ring.ring import Ring
 
 BEFORE_THE_RING = frozenset((Prepare, Accept, StartElection, Promise, Accepted, Rejected, Introduce))
 """The messages that a host without a ring accepts."""

@@ -9,19 +9,19 @@ from collections.abc import Callable
 
 from ringipam.core.durable import Stored
 from ringipam.core.effects import Effects
-from ringipam.core.history import History
-from ringipam.core.leases import LeaseBook
-from ringipam.core.members import Members
-from ringipam.core.possession import Possession
-from ringipam.core.ranges import Ranges
-from ringipam.core.register import Register
-from ringipam.core.replicas import Replicas
+from ringipam.core.leases.book import LeaseBook
+from ringipam.core.leases.register import Register
+from ringipam.core.leases.replicas import Replicas
+from ringipam.core.members.history import History
+from ringipam.core.members.members import Members
+from ringipam.core.members.shared import SharedDocuments
 from ringipam.core.rng import Rng
 from ringipam.core.settings import Settings
-from ringipam.core.shared import SharedDocuments
-from ringipam.core.strangers import Strangers
+from ringipam.core.space.possession import Possession
+from ringipam.core.space.ranges import Ranges
+from ringipam.core.space.strangers import Strangers
+from ringipam.core.space.use import Use
 from ringipam.core.timers import Timers
-from ringipam.core.use import Use
 
 
 class State:

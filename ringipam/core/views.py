@@ -27,21 +27,21 @@ from ringipam.api.views import (
     StatusReport,
     TokenReport,
 )
-from ringipam.core.allocator import Allocator
-from ringipam.core.disputes import Disputes
 from ringipam.core.durable import Conflict
-from ringipam.core.election import FOUNDED_ALONE, Election
-from ringipam.core.leaving import Leaving
-from ringipam.core.links import Links
-from ringipam.core.needs import OWN
-from ringipam.core.obstacles import Obstacles
+from ringipam.core.leases.allocator import Allocator
+from ringipam.core.leases.replication import Replication
+from ringipam.core.members.election import FOUNDED_ALONE, Election
+from ringipam.core.members.leaving import Leaving
+from ringipam.core.members.links import Links
 from ringipam.core.part import Part, Verbs
-from ringipam.core.planner import Planner
-from ringipam.core.replication import Replication
-from ringipam.core.resolutions import Resolutions
 from ringipam.core.settings import name_of
+from ringipam.core.space.disputes import Disputes
+from ringipam.core.space.needs import OWN
+from ringipam.core.space.obstacles import Obstacles
+from ringipam.core.space.planner import Planner
+from ringipam.core.space.resolutions import Resolutions
+from ringipam.core.space.usage import Usage
 from ringipam.core.state import State
-from ringipam.core.usage import Usage
 from ringipam.core.wire.members import Health, Member, Standing
 from ringipam.model.address import ALL_ADDRESSES, Cidr, Range, address_text
 from ringipam.model.lease import STATIC, is_device

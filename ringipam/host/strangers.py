@@ -13,7 +13,7 @@ from socket import if_indextoname, if_nameindex
 import trio
 
 from ringipam.api.host import LookAround
-from ringipam.core.needs import OWN
+from ringipam.core.space.needs import OWN
 from ringipam.errors import RequestError
 from ringipam.host.announcements import Announcements
 from ringipam.host.upkeep import answer_to, going_on, now_s, running

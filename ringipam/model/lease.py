@@ -30,7 +30,7 @@ BLOCK = "block"
 GATEWAY = "gateway:"
 """Ids of the gateways of container networks start with it."""
 SPARE = "spare:"
-"""Ids of the spare addresses of a host start with it (core/spares.py)."""
+"""Ids of the spare addresses of a host start with it (features/spares/rules.py)."""
 RESERVED, STANDBY, ACTIVE, UNMANAGED, UNALLOCATED = "reserved", "standby", "active", "unmanaged", "unallocated"
 """The states of spare addresses."""
 

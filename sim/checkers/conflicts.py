@@ -9,8 +9,8 @@ from typing import TYPE_CHECKING
 
 from ringipam.core.durable import Change, DropConflict, PutConflict
 from ringipam.core.events import Effect, Event
+from ringipam.core.ring.intervals import Intervals
 from ringipam.model.address import address_text
-from ringipam.ring.intervals import Intervals
 from sim.checkers.base import Checker
 
 if TYPE_CHECKING:

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 from ringipam.core.durable import Change, PutTokens
 from ringipam.core.events import Effect, Event
-from ringipam.ring.ring import Ring
+from ringipam.core.ring.ring import Ring
 from sim.checkers.base import Checker
 
 if TYPE_CHECKING:

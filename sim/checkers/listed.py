@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from ringipam.core.disputes import Disputes
 from ringipam.core.peer import Peer
+from ringipam.core.space.disputes import Disputes
 from ringipam.model.address import address_text
 from sim.checkers.base import Checker
 

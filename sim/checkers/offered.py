@@ -6,10 +6,10 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
 from ringipam.api.leases import Allocate, Source
+from ringipam.core.ring.intervals import difference
 from ringipam.model.address import Cidr, Range
 from ringipam.model.lease import BLOCK
 from ringipam.model.plan import Plan, read_documents
-from ringipam.ring.intervals import difference
 from sim.planners import pool_subnet
 
 if TYPE_CHECKING:

@@ -13,9 +13,9 @@ from typing import TYPE_CHECKING
 
 from ringipam.core.durable import BeginAnew, Change, DropConflict, PutConflict, PutMeta, PutTokens, Stored, Suspensions
 from ringipam.core.events import Effect, Event
+from ringipam.core.ring.intervals import Intervals
 from ringipam.core.wire.claims import Claim
 from ringipam.model.address import ALL_ADDRESSES, Range, address_text
-from ringipam.ring.intervals import Intervals
 from sim.checkers.base import Checker
 
 if TYPE_CHECKING:

@@ -7,9 +7,9 @@ from typing import TYPE_CHECKING
 from ringipam.api.leases import Allocate
 from ringipam.core.durable import Change, DropLease, PutLease, PutRegistration
 from ringipam.core.events import Effect, Event
+from ringipam.core.ring.quarantine import Resting, Rows
 from ringipam.model.address import address_text
 from ringipam.model.lease import Lease, network
-from ringipam.ring.quarantine import Resting, Rows
 from sim.checkers.base import Checker, restored
 from sim.checkers.offered import offered, sources
 

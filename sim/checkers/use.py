@@ -24,15 +24,15 @@ from ringipam.api.cluster import RemovePeers, Resolve
 from ringipam.api.leases import ClaimAddress, Release
 from ringipam.core.durable import BeginAnew, Change, Conflict, PutConflict, PutMeta, PutRound
 from ringipam.core.events import Asked, Effect, Event, Received, Reply
+from ringipam.core.ring.intervals import Intervals
 from ringipam.core.settings import name_of
-from ringipam.core.virtual import CHANGING
 from ringipam.core.wire.links import Envelope
 from ringipam.core.wire.space import Dispute
 from ringipam.features.machines.requests import RemoveMachine
+from ringipam.features.virtual.addresses import CHANGING
 from ringipam.model.address import Range, address_text
 from ringipam.model.lease import BLOCK, MODE, SPARE, STATIC, lasting_class, machine_of
 from ringipam.model.plan import AVAILABLE
-from ringipam.ring.intervals import Intervals
 from sim.checkers.base import Checker, answers, frees, releases
 from sim.checkers.lasting import ends
 from sim.workload import PRINTER

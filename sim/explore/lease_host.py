@@ -14,18 +14,18 @@ from msgspec.structs import replace
 
 from ringipam.core.durable import Stored
 from ringipam.core.events import Persist, Reply
-from ringipam.core.groups import Groups, _Bid
 from ringipam.core.part import Part
 from ringipam.core.settings import Settings
 from ringipam.core.state import State
-from ringipam.core.support import Supporter
 from ringipam.core.timers import Timer
-from ringipam.core.virtual import VirtualAddresses
-from ringipam.core.voters import NO_VOTE, Voters
 from ringipam.core.wire.fields import Body
 from ringipam.core.wire.gossip import DocumentVersion, Seen
+from ringipam.features.virtual.addresses import VirtualAddresses
+from ringipam.features.virtual.groups import Groups, _Bid
 from ringipam.features.virtual.messages import SUPPORT_MS, VOTERS, Beat, GiveUp, Support, VoterSet
 from ringipam.features.virtual.requests import KeepGroups
+from ringipam.features.virtual.support import Supporter
+from ringipam.features.virtual.voters import NO_VOTE, Voters
 from ringipam.model.config import parse_init
 from ringipam.model.plan import Group
 from sim.cluster import START_MS

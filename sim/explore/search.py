@@ -14,12 +14,12 @@ from itertools import combinations
 from typing import NamedTuple
 
 from ringipam.core.durable import Membered, Stored
+from ringipam.core.ring.ring import Ring
 from ringipam.core.settings import name_of
 from ringipam.core.wire.claims import Claim, Segment
 from ringipam.core.wire.members import Standing
 from ringipam.model.address import ALL_ADDRESSES, address_text
 from ringipam.model.lease import lasting_class
-from ringipam.ring.ring import Ring
 from sim.checkers.possession import overlap
 from sim.explore.lease_worlds import LeaseWorld
 from sim.explore.node import (

@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 from ringipam.core.effects import Effects
-from ringipam.core.election import Election
+from ringipam.core.members.election import Election
+from ringipam.core.members.spreading import Spreading
 from ringipam.core.outbox import Outbox
-from ringipam.core.possession import Possession
-from ringipam.core.spreading import Spreading
+from ringipam.core.space.possession import Possession
+from ringipam.core.space.use import Use
 from ringipam.core.state import State
-from ringipam.core.use import Use
 from sim.host import Host
 from sim.mutants.mutant import Edit, Explored, Mutant, Shown
 

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from ringipam.core.election import Election
-from ringipam.core.greetings import Greetings
-from ringipam.core.links import Links
+from ringipam.core.members.election import Election
+from ringipam.core.members.greetings import Greetings
+from ringipam.core.members.links import Links
+from ringipam.core.members.routing import Router
 from ringipam.core.peer import Peer
-from ringipam.core.routing import Router
 from sim.mutants.mutant import Edit, Explored, Mutant, Shown
 
 _TWO_RINGS = (

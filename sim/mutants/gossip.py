@@ -2,15 +2,15 @@
 
 from __future__ import annotations
 
-from ringipam.core.dialler import Dialler
-from ringipam.core.donor import Donor
-from ringipam.core.links import Links
-from ringipam.core.members import Members
-from ringipam.core.possession import Possession
-from ringipam.core.spreading import Spreading
-from ringipam.gossip.membership import Membership
-from ringipam.gossip.rumours import Rumours
-from ringipam.ring.fingerprint import encode_range, salted_hash
+from ringipam.core.gossip.membership import Membership
+from ringipam.core.gossip.rumours import Rumours
+from ringipam.core.members.dialler import Dialler
+from ringipam.core.members.links import Links
+from ringipam.core.members.members import Members
+from ringipam.core.members.spreading import Spreading
+from ringipam.core.ring.fingerprint import encode_range, salted_hash
+from ringipam.core.space.donor import Donor
+from ringipam.core.space.possession import Possession
 from sim.mutants.mutant import Edit, Mutant, Shown
 
 _PARTLY_LINKED = "slow-link,pair,split,bridge,swizzle-clog,slow-network,one-way,delay-tail"

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from ringipam.core.groups import Groups
-from ringipam.core.history import History
-from ringipam.core.support import Supporter
-from ringipam.core.voters import Voters
+from ringipam.core.members.history import History
+from ringipam.features.virtual.groups import Groups
+from ringipam.features.virtual.support import Supporter
+from ringipam.features.virtual.voters import Voters
 from sim.mutants.mutant import Edit, Explored, Mutant, caught_by_tests
 
 

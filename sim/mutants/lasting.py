@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from functools import partial
 
-from ringipam.core.confirmations import Confirmations
-from ringipam.core.donor import Donor
-from ringipam.core.leaving import Leaving
-from ringipam.core.pledges import Pledges
-from ringipam.core.possession import Possession
-from ringipam.core.register import Register
-from ringipam.core.rounds import Rounds
+from ringipam.core.leases.confirmations import Confirmations
+from ringipam.core.leases.register import Register
+from ringipam.core.members.leaving import Leaving
+from ringipam.core.members.pledges import Pledges
+from ringipam.core.members.rounds import Rounds
+from ringipam.core.space.donor import Donor
+from ringipam.core.space.possession import Possession
 from sim.mutants.mutant import Edit, caught_by_tests
 
 _mutant = partial(caught_by_tests, "S29")

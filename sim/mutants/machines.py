@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from ringipam.core.confirmations import Confirmations
-from ringipam.core.dhcp import Dhcp
-from ringipam.core.lasting import Lasting
+from ringipam.core.leases.confirmations import Confirmations
+from ringipam.core.leases.lasting import Lasting
+from ringipam.features.machines.dhcp import Dhcp
 from sim.mutants.mutant import Edit, caught_by_tests
 
 MUTANTS = (

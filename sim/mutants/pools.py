@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from ringipam.core.donor import Donor
-from ringipam.core.planner import Planner
-from ringipam.core.pools import Pools
-from ringipam.core.shared import SharedDocuments
+from ringipam.core.members.shared import SharedDocuments
+from ringipam.core.space.donor import Donor
+from ringipam.core.space.planner import Planner
+from ringipam.core.space.pools import Pools
 from ringipam.model.plan import ForHosts
 from sim.mutants.mutant import Edit, caught_by_tests
 

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from ringipam.core.allocator import Allocator
-from ringipam.core.outcomes import Outcomes
-from ringipam.core.pledges import Pledges
-from ringipam.core.rounds import Rounds
+from ringipam.core.leases.allocator import Allocator
+from ringipam.core.members.outcomes import Outcomes
+from ringipam.core.members.pledges import Pledges
+from ringipam.core.members.rounds import Rounds
 from sim.mutants.mutant import Edit, Explored, Mutant, Shown
 
 MUTANTS = (

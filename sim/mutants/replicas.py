@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from functools import partial
 
-from ringipam.core.history import History
-from ringipam.core.holders import Holders
-from ringipam.core.recovery import Recovery
-from ringipam.core.replication import Replication
-from ringipam.core.scopes import Scopes
+from ringipam.core.leases.recovery import Recovery
+from ringipam.core.leases.replication import Replication
+from ringipam.core.members.history import History
+from ringipam.core.members.scopes import Scopes
+from ringipam.core.space.holders import Holders
 from sim.mutants.mutant import Edit, caught_by_tests
 
 _mutant = partial(caught_by_tests, "S27")

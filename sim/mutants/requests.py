@@ -2,17 +2,17 @@
 
 from __future__ import annotations
 
-from ringipam.core.allocator import Allocator
-from ringipam.core.donor import Donor
 from ringipam.core.exchange import Exchanges
-from ringipam.core.finder import Finder
-from ringipam.core.history import History
-from ringipam.core.leases import matches
-from ringipam.core.listing import Listings
+from ringipam.core.leases.allocator import Allocator
+from ringipam.core.leases.book import matches
+from ringipam.core.leases.finder import Finder
+from ringipam.core.leases.listing import Listings
+from ringipam.core.leases.releases import orphaned
+from ringipam.core.members.history import History
+from ringipam.core.members.routing import Router
 from ringipam.core.peer import Peer
-from ringipam.core.releases import orphaned
-from ringipam.core.routing import Router
-from ringipam.core.search import Searches
+from ringipam.core.space.donor import Donor
+from ringipam.core.space.search import Searches
 from sim.mutants.mutant import Edit, Mutant, Shown
 
 _COPIES = "copies,stale-copies,disorder,slow-network"

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from ringipam.core.donor import Donor
-from ringipam.core.nexthops import NextHops
-from ringipam.core.possession import Possession
-from ringipam.ring import ring
-from ringipam.ring.ring import Ring
+from ringipam.core.ring import ring
+from ringipam.core.ring.ring import Ring
+from ringipam.core.space.donor import Donor
+from ringipam.core.space.possession import Possession
+from ringipam.features.routes.rules import NextHops
 from sim.mutants.mutant import Edit, Mutant, Shown
 
 MUTANTS = (

@@ -2,25 +2,25 @@
 
 from __future__ import annotations
 
-from ringipam.core.commits import CommitHistory
-from ringipam.core.disputes import Disputes
-from ringipam.core.donor import Donor
-from ringipam.core.election import Election
-from ringipam.core.finder import Finder
-from ringipam.core.history import History
-from ringipam.core.holders import Holders
-from ringipam.core.leases import LeaseBook
-from ringipam.core.leaving import Leaving
-from ringipam.core.links import Links
-from ringipam.core.members import Members
+from ringipam.core.leases.book import LeaseBook
+from ringipam.core.leases.finder import Finder
+from ringipam.core.members.commits import CommitHistory
+from ringipam.core.members.election import Election
+from ringipam.core.members.history import History
+from ringipam.core.members.leaving import Leaving
+from ringipam.core.members.links import Links
+from ringipam.core.members.members import Members
+from ringipam.core.members.pledges import Pledges
+from ringipam.core.members.rounds import Rounds
+from ringipam.core.members.scopes import Scopes
+from ringipam.core.members.spreading import Spreading
 from ringipam.core.peer import Peer
-from ringipam.core.pledges import Pledges
-from ringipam.core.possession import Possession
-from ringipam.core.rounds import Rounds
-from ringipam.core.scopes import Scopes
-from ringipam.core.search import Searches
-from ringipam.core.spreading import Spreading
-from ringipam.core.use import Use
+from ringipam.core.space.disputes import Disputes
+from ringipam.core.space.donor import Donor
+from ringipam.core.space.holders import Holders
+from ringipam.core.space.possession import Possession
+from ringipam.core.space.search import Searches
+from ringipam.core.space.use import Use
 from sim.mutants.mutant import Edit, Mutant
 
 

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from ringipam.core.releases import Releases
-from ringipam.core.spares import Spares
+from ringipam.core.leases.releases import Releases
+from ringipam.features.spares.rules import Spares
 from sim.mutants.mutant import Edit, caught_by_tests
 
 MUTANTS = (

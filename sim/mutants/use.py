@@ -2,21 +2,21 @@
 
 from __future__ import annotations
 
-from ringipam.core.brought import Brought
-from ringipam.core.confirmations import Confirmations
-from ringipam.core.groups import Groups
-from ringipam.core.holders import Holders
-from ringipam.core.leaving import Leaving
-from ringipam.core.links import Links
-from ringipam.core.members import Members
-from ringipam.core.pools import Pools
-from ringipam.core.possession import Possession
-from ringipam.core.recovery import Recovery
-from ringipam.core.resolutions import Resolutions
-from ringipam.core.spreading import Spreading
-from ringipam.core.strangers import Strangers
-from ringipam.core.use import Use
-from ringipam.core.virtual import VirtualAddresses
+from ringipam.core.leases.brought import Brought
+from ringipam.core.leases.confirmations import Confirmations
+from ringipam.core.leases.recovery import Recovery
+from ringipam.core.members.leaving import Leaving
+from ringipam.core.members.links import Links
+from ringipam.core.members.members import Members
+from ringipam.core.members.spreading import Spreading
+from ringipam.core.space.holders import Holders
+from ringipam.core.space.pools import Pools
+from ringipam.core.space.possession import Possession
+from ringipam.core.space.resolutions import Resolutions
+from ringipam.core.space.strangers import Strangers
+from ringipam.core.space.use import Use
+from ringipam.features.virtual.addresses import VirtualAddresses
+from ringipam.features.virtual.groups import Groups
 from sim.mutants.mutant import Edit, Mutant, Shown, caught_by_tests
 
 

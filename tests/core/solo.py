@@ -22,11 +22,11 @@ from ringipam.core.events import (
     Reply,
     Send,
 )
-from ringipam.core.identity import ring_id_of
+from ringipam.core.members.identity import ring_id_of
 from ringipam.core.peer import Peer
-from ringipam.core.resolutions import SILENT_MS
 from ringipam.core.rng import Rng
 from ringipam.core.settings import Settings
+from ringipam.core.space.resolutions import SILENT_MS
 from ringipam.core.wire.fields import Body
 from ringipam.core.wire.limits import PROTOCOL_MAX, PROTOCOL_MIN
 from ringipam.core.wire.links import Envelope, Hello, Position

@@ -17,9 +17,9 @@ from ringipam.api.host import CheckGateway, GatewayAllowed, LookAround
 from ringipam.api.leases import Allocate, AllocateBlock, ClaimAddress, Leased, Release
 from ringipam.api.request import Verb
 from ringipam.api.views import ShowConflicts, ShowStatus
-from ringipam.core.needs import HAD_MS, OWN
 from ringipam.core.settings import name_of
-from ringipam.core.strangers import AGAIN_MS, AHEAD, SILENT_MS, VALID_MS
+from ringipam.core.space.needs import HAD_MS, OWN
+from ringipam.core.space.strangers import AGAIN_MS, AHEAD, SILENT_MS, VALID_MS
 from ringipam.core.wire.gossip import DocumentVersion, Members
 from ringipam.core.wire.members import Health, Member, Standing
 from ringipam.errors import InUseError, NoSpaceError, NotFoundError, NotReadyError, RingIpamError

@@ -8,19 +8,19 @@ import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
-from ringipam.core.wire.claims import Claim, Segment
-from ringipam.core.wire.members import Health, Member
-from ringipam.gossip.antientropy import (
+from ringipam.core.gossip.antientropy import (
     Comparable,
     find_differences,
     newer_segments,
     part_fingerprints,
     segments_in,
 )
-from ringipam.gossip.ringparts import BLOCK_TOKENS, RingParts
-from ringipam.gossip.roster import MEMBERS_SENT_MAX, POSITIONS, Roster, position
+from ringipam.core.gossip.ringparts import BLOCK_TOKENS, RingParts
+from ringipam.core.gossip.roster import MEMBERS_SENT_MAX, POSITIONS, Roster, position
+from ringipam.core.ring.ring import Ring
+from ringipam.core.wire.claims import Claim, Segment
+from ringipam.core.wire.members import Health, Member
 from ringipam.model.address import Range
-from ringipam.ring.ring import Ring
 
 SALT = b"8 bytes!"
 ADDRESS_RANGE = Range(0, 4096)
@@ -91,7 +91,7 @@ def test_a_list_looks_different_under_another_salt() -> None:
 
 
 def test_members_at_one_position_are_told_together(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("ringipam.gossip.roster.position", lambda peer: 7)
+    monkeypatch.setattr("ringipam.core.gossip.roster.position", lambda peer: 7)
     one, other = (roster([member(n) for n in range(count)]) for count in (20, 21))
 
     found = differing(one, other, POSITIONS)
@@ -138,7 +138,7 @@ spans = st.tuples(st.integers(0, 4095), st.integers(1, 4096)).filter(lambda span
 
 @pytest.fixture
 def small_blocks(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("ringipam.gossip.ringparts.BLOCK_TOKENS", 4)
+    monkeypatch.setattr("ringipam.core.gossip.ringparts.BLOCK_TOKENS", 4)
 
 
 @pytest.mark.usefixtures("small_blocks")
@@ -178,9 +178,9 @@ def test_one_change_in_a_long_ring_does_not_cost_the_whole_ring(monkeypatch: pyt
     before = RingParts(held)
     held.join([Segment(640, 704, Claim(0, 9, "h.1", "w.2"))])
     hashed: list[int] = []
-    counted = "ringipam.gossip.ringparts.encode_range"
+    counted = "ringipam.core.gossip.ringparts.encode_range"
     monkeypatch.setattr(counted, lambda r, lo, hi: hashed.append(len(r.columns(lo, hi)[0])))
-    monkeypatch.setattr("ringipam.gossip.ringparts.blake2b", lambda *_, **__: blake2b())
+    monkeypatch.setattr("ringipam.core.gossip.ringparts.blake2b", lambda *_, **__: blake2b())
 
     after = RingParts(held, before)
     after.fingerprint(*address_range, SALT)

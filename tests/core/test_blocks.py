@@ -10,16 +10,16 @@ from test_weave_defects import B
 from ringipam.api.cluster import Apply
 from ringipam.api.leases import Allocate, AllocateBlock, Leased, LeaseList, Leases, Release
 from ringipam.api.request import Answer
-from ringipam.core.demand import FRAGMENTS_COUNTED
 from ringipam.core.durable import PutTokens
-from ringipam.core.leases import LeaseBook
+from ringipam.core.leases.book import LeaseBook
+from ringipam.core.ring.space import Space
+from ringipam.core.space.demand import FRAGMENTS_COUNTED
 from ringipam.core.wire.claims import Claim
 from ringipam.core.wire.space import Denial, Denied, Grant, SpaceRequest
 from ringipam.errors import InUseError, NoSpaceError, OutOfRangeError
 from ringipam.model.address import Range, address_text, parse_cidr
 from ringipam.model.lease import Lease
 from ringipam.model.plan import Plan, Pool
-from ringipam.ring.space import Space
 
 
 def block(solo: Solo, holder: str, prefix_len: int, subnet: str | None = None, timeout_ms: int = 1_000) -> Answer:

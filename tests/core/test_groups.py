@@ -12,11 +12,11 @@ from test_hostile_and_rare import C
 from test_weave_defects import B
 
 from ringipam.api.cluster import Apply, Leave, Prime, RemovePeers
-from ringipam.core.groups import HELD, HOLD_MS, KEPT_MS, LATE_MS
 from ringipam.core.wire.election import Ballot
 from ringipam.core.wire.gossip import DocumentVersion, Members, Seen
 from ringipam.core.wire.members import Health, Member, Serving
 from ringipam.errors import RingIpamError
+from ringipam.features.virtual.groups import HELD, HOLD_MS, KEPT_MS, LATE_MS
 from ringipam.features.virtual.messages import (
     SUPPORT_MS,
     VOTERS,

@@ -14,7 +14,7 @@ from test_replicas import world_of
 from ringipam.api.cluster import RemovePeers
 from ringipam.api.leases import Allocate, Leased
 from ringipam.api.views import ShowStatus
-from ringipam.core.history import TRUST_MS
+from ringipam.core.members.history import TRUST_MS
 from ringipam.core.wire.links import Recall
 from sim.cluster import World
 

@@ -20,7 +20,7 @@ from ringipam.api.host import LookAround
 from ringipam.api.leases import Allocate, ClaimAddress, Leased, Release
 from ringipam.api.request import Answer, Verb
 from ringipam.core.durable import PutDocument
-from ringipam.core.needs import OWN
+from ringipam.core.space.needs import OWN
 from ringipam.core.wire.gossip import DocumentVersion
 from ringipam.errors import InUseError, NoSpaceError, RequestError, RingIpamError, StoreError
 from ringipam.features.by_routes.holdings import Holdings

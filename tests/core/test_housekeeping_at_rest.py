@@ -7,9 +7,9 @@ from typing import Any
 import pytest
 from solo import Solo, ip
 
+from ringipam.core.ring.ring import Ring
 from ringipam.core.wire.claims import Claim, Segment
 from ringipam.core.wire.gossip import Ranges
-from ringipam.ring.ring import Ring
 
 B = "b.00000000bbbb"
 ADDRESS_RANGE = ip("10.0.0.0")

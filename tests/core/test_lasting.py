@@ -16,7 +16,7 @@ from ringipam.api.leases import Allocate, ClaimAddress, Leased, LeaseList, Lease
 from ringipam.api.views import ShowConflicts, Why
 from ringipam.core.durable import Stored
 from ringipam.core.effects import Effects
-from ringipam.core.register import Register
+from ringipam.core.leases.register import Register
 from ringipam.core.wire.claims import Claim
 from ringipam.core.wire.gossip import CompareRegister
 from ringipam.core.wire.leases import ChangeLasting, Registration

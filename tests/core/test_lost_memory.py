@@ -14,12 +14,12 @@ from ringipam.api.cluster import Rejoin, RemovePeers, Resolve
 from ringipam.api.leases import Allocate, Leased, LeaseList, Leases, Release
 from ringipam.api.request import Answer, Verb
 from ringipam.api.views import ShowConflicts, ShowStatus
-from ringipam.core.commits import PUBLISHED_MAX
-from ringipam.core.disputes import REPEAT_MS, TELL_INTERVAL_MS
 from ringipam.core.durable import PutBoot
 from ringipam.core.events import Close, Effect, LinkDown, LinkUp, Persist, Rebuild, Received, Send
-from ringipam.core.history import TRUST_MS
-from ringipam.core.links import GREETING_TIMEOUT_MS
+from ringipam.core.members.commits import PUBLISHED_MAX
+from ringipam.core.members.history import TRUST_MS
+from ringipam.core.members.links import GREETING_TIMEOUT_MS
+from ringipam.core.space.disputes import REPEAT_MS, TELL_INTERVAL_MS
 from ringipam.core.wire.claims import Claim, Segment
 from ringipam.core.wire.fields import Body
 from ringipam.core.wire.gossip import Members, Rumour

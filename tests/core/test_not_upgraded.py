@@ -9,7 +9,7 @@ from test_removal import A, B, X, asking
 from ringipam.api.cluster import RemovePeers
 from ringipam.api.views import ShowStatus
 from ringipam.core.durable import PutMember
-from ringipam.core.members import NOT_UPGRADED
+from ringipam.core.members.members import NOT_UPGRADED
 from ringipam.core.wire.gossip import Members
 from ringipam.core.wire.members import Health, Member
 from ringipam.core.wire.rounds import AskRemoval, DenyRemoval, PromiseRemoval

@@ -1,4 +1,4 @@
-"""One place in the core decides who may begin to use an address, and when it is free again: ringipam/core/use.py."""
+"""One place in the core decides who may begin to use an address, and when it is free again: ringipam/core/space/use.py."""
 
 from __future__ import annotations
 

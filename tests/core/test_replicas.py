@@ -15,8 +15,8 @@ from ringipam.api.host import Farewell
 from ringipam.api.leases import Allocate, ClaimAddress, Leased, LeaseList, Leases, Release
 from ringipam.api.request import Answer, Verb
 from ringipam.api.views import ShowConflicts, ShowStatus
+from ringipam.core.leases.replication import COPY_INTERVAL_MS
 from ringipam.core.peer import Peer
-from ringipam.core.replication import COPY_INTERVAL_MS
 from ringipam.core.rng import Rng
 from ringipam.core.wire.claims import Claim, Segment
 from ringipam.core.wire.gossip import Members, Rumour

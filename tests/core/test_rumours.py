@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from math import log2
 
+from ringipam.core.gossip.rumours import FETCH_TIMEOUT_MS, FETCHABLE_MS, OFFERS_MAX, Rumours
 from ringipam.core.rng import Rng
 from ringipam.core.wire.claims import Claim, Segment
 from ringipam.core.wire.gossip import Offer, Want
-from ringipam.gossip.rumours import FETCH_TIMEOUT_MS, FETCHABLE_MS, OFFERS_MAX, Rumours
 
 NEWS = (Segment(0, 8, Claim(0, 2, "a.1", "b.2")),)
 PEERS = 256

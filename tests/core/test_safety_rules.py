@@ -14,7 +14,7 @@ from ringipam.api.views import ShowStatus
 from ringipam.core.events import Asked, Cancelled, Persist, Received, Reply, Send
 from ringipam.core.outbox import Outbox
 from ringipam.core.peer import BEFORE_THE_RING
-from ringipam.core.search import range_fingerprint
+from ringipam.core.space.search import range_fingerprint
 from ringipam.core.wire.claims import Claim, Segment
 from ringipam.core.wire.election import Accept, Accepted, Ballot, FirstRing, Prepare, Promise, Rejected, Terms
 from ringipam.core.wire.fields import Body

@@ -14,9 +14,10 @@ from ringipam.api.cluster import Apply, ShowPlan
 from ringipam.api.views import ShowStatus
 from ringipam.core.durable import Stored
 from ringipam.core.effects import Effects
-from ringipam.core.history import History
-from ringipam.core.members import Members
-from ringipam.core.shared import DOCUMENTS_MAX, SharedDocuments
+from ringipam.core.gossip.roster import POSITIONS
+from ringipam.core.members.history import History
+from ringipam.core.members.members import Members
+from ringipam.core.members.shared import DOCUMENTS_MAX, SharedDocuments
 from ringipam.core.wire.codec import decode, encode
 from ringipam.core.wire.gossip import DocumentVersion, Rumour
 from ringipam.core.wire.gossip import Members as MemberPage
@@ -24,7 +25,6 @@ from ringipam.core.wire.limits import COUNTER_MAX
 from ringipam.core.wire.links import Envelope
 from ringipam.errors import OutOfRangeError, RequestError
 from ringipam.features.virtual.messages import VOTERS
-from ringipam.gossip.roster import POSITIONS
 from ringipam.model.address import parse_address
 from ringipam.model.plan import DOCUMENT_LENGTH_MAX, Plan, Pool
 from sim.cluster import World

@@ -14,9 +14,9 @@ from solo import Solo, ip
 from ringipam.api.cluster import Apply, Leave, Prime
 from ringipam.api.leases import Allocate, AllocateBlock, ClaimAddress, Leased, Release
 from ringipam.core.events import LeaseEnded
-from ringipam.core.spares import CONFIRM_S, RETRY_MS
 from ringipam.errors import NotFoundError, RequestError
 from ringipam.features.spares.requests import KeepSpares, UseSpare
+from ringipam.features.spares.rules import CONFIRM_S, RETRY_MS
 from ringipam.model.address import parse_address, parse_subnet
 from ringipam.model.lease import ACTIVE, RESERVED, STANDBY, STATE, UNALLOCATED, UNMANAGED
 from ringipam.model.plan import Plan, Pool, read_plan

@@ -13,13 +13,13 @@ from ringipam.api.cluster import Prime, RemovePeers
 from ringipam.api.leases import Allocate, Leased, LeaseList, Leases
 from ringipam.api.views import ShowConflicts, ShowPeers, ShowStatus
 from ringipam.core.durable import DropLease, PutTokens
+from ringipam.core.ring.intervals import Intervals
 from ringipam.core.wire.claims import Claim, Segment
 from ringipam.core.wire.gossip import Rumour
 from ringipam.core.wire.members import Health, Member
 from ringipam.core.wire.space import Grant, SpaceRequest
 from ringipam.errors import FencedError, RequestError
 from ringipam.model.address import Range, address_text
-from ringipam.ring.intervals import Intervals
 from sim.cluster import Request, World
 
 B = "b.00000000bbbb"
@@ -280,8 +280,8 @@ def test_none_of_many_leases_of_a_live_host_that_was_removed_is_issued_by_its_ne
 ) -> None:
     """The host leases every second address of its share, so that each lease is a range of its own. There are more
     ranges than fit into one message."""
-    monkeypatch.setattr("ringipam.core.possession.RANGES_PER_MESSAGE_MAX", ranges_told_max)
-    monkeypatch.setattr("ringipam.core.pledges.RANGES_PER_MESSAGE_MAX", ranges_told_max)
+    monkeypatch.setattr("ringipam.core.space.possession.RANGES_PER_MESSAGE_MAX", ranges_told_max)
+    monkeypatch.setattr("ringipam.core.members.pledges.RANGES_PER_MESSAGE_MAX", ranges_told_max)
     world = ring_of(3, address_range="10.0.0.0/20", checked=False)
     start = possessed(world, "h3")[0].start + 1
     held = range(start, start + 1_200, 2)

@@ -19,14 +19,14 @@ import pytest
 
 from ringipam.api.leases import Allocate
 from ringipam.cli import launch
-from ringipam.core.donor import Donor
 from ringipam.core.durable import PutMeta
-from ringipam.core.spreading import Spreading
+from ringipam.core.members.spreading import Spreading
+from ringipam.core.ring.ring import Ring
+from ringipam.core.space.donor import Donor
 from ringipam.core.wire import codec
 from ringipam.core.wire.gossip import Offer
 from ringipam.errors import PeerError, RequestError
 from ringipam.model.address import ALL_ADDRESSES
-from ringipam.ring.ring import Ring
 from ringipam.runtimes.cni import plugin, ranges, requested, results
 from ringipam.server import v1
 from ringipam.server.routes import Route

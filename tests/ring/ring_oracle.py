@@ -6,9 +6,9 @@ from random import Random
 
 from hypothesis import strategies as st
 
+from ringipam.core.ring.ring import Changed, Joined, Ring
 from ringipam.core.wire.claims import NOBODY, Claim, Segment
 from ringipam.model.address import Range
-from ringipam.ring.ring import Changed, Joined, Ring
 
 SIZE = 24
 """The size of an address range, small enough to compare every address."""

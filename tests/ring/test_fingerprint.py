@@ -9,10 +9,10 @@ from hypothesis import given
 from hypothesis import strategies as st
 from ring_oracle import BASES, address_ranges, copy, ranges, rings
 
+from ringipam.core.ring.fingerprint import FINGERPRINT_SIZE, fingerprint, split_range
+from ringipam.core.ring.ring import Ring
 from ringipam.core.wire.claims import Claim, Segment
 from ringipam.model.address import Range
-from ringipam.ring.fingerprint import FINGERPRINT_SIZE, fingerprint, split_range
-from ringipam.ring.ring import Ring
 
 SALT = b"one exchange"
 

@@ -9,8 +9,8 @@ from hypothesis.stateful import rule
 from ring_oracle import SIZE
 from test_intervals import IntervalsMatchASet, offsets
 
+from ringipam.core.ring.freeranges import FreeRanges
 from ringipam.model.address import Range
-from ringipam.ring.freeranges import FreeRanges
 
 sizes = st.sampled_from([1 << order for order in range(SIZE.bit_length() + 1)])
 

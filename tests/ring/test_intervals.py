@@ -11,8 +11,8 @@ from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, rule
 from ring_oracle import BASES, SIZE
 
+from ringipam.core.ring.intervals import Intervals, to_ranges
 from ringipam.model.address import Range
-from ringipam.ring.intervals import Intervals, to_ranges
 
 offsets = st.integers(0, SIZE)
 

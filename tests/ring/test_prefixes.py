@@ -9,9 +9,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from ringipam.core.ring.shares import split
+from ringipam.features.routes.prefixes import Stretch, fewest_prefixes
 from ringipam.model.address import Cidr, parse_cidr
-from ringipam.ring.prefixes import Stretch, fewest_prefixes
-from ringipam.ring.shares import split
 
 NETWORK = parse_cidr("10.32.0.0/27")
 hosts = st.lists(st.sampled_from(["", "a", "b", "c"]), min_size=NETWORK.size, max_size=NETWORK.size)

@@ -5,9 +5,9 @@ from __future__ import annotations
 import pytest
 from ring_oracle import BASES, joined
 
+from ringipam.core.ring.ring import Changed, Ring
 from ringipam.core.wire.claims import NOBODY, Claim, Segment
 from ringipam.model.address import Range
-from ringipam.ring.ring import Changed, Ring
 
 ADDRESS_RANGE = Range(0, 256)
 

@@ -25,9 +25,9 @@ from ring_oracle import (
     values,
 )
 
+from ringipam.core.ring.ring import Changed, Joined, Ring
 from ringipam.core.wire.claims import NOBODY, Claim, Segment
 from ringipam.model.address import Range
-from ringipam.ring.ring import Changed, Joined, Ring
 
 # Joins
 

@@ -8,10 +8,10 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from ringipam.core.ring.ring import Ring
+from ringipam.core.ring.shares import split
 from ringipam.core.wire.claims import Claim
 from ringipam.model.address import Range, parse_cidr
-from ringipam.ring.ring import Ring
-from ringipam.ring.shares import split
 
 
 def peers(count: int) -> list[str]:

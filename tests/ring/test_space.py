@@ -10,9 +10,9 @@ from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, rule
 from ring_oracle import BASES, SIZE
 
+from ringipam.core.ring.quarantine import Quarantine, Resting, Rows
+from ringipam.core.ring.space import Space
 from ringipam.model.address import Range
-from ringipam.ring.quarantine import Quarantine, Resting, Rows
-from ringipam.ring.space import Space
 
 offsets = st.integers(0, SIZE)
 times = st.integers(0, 9)

@@ -32,11 +32,11 @@ from ringipam.core.durable import (
 from ringipam.core.events import Asked, Effect, Event
 from ringipam.core.outbox import Outbox, Visible
 from ringipam.core.peer import Peer
+from ringipam.core.ring.quarantine import Rows
 from ringipam.core.rng import Rng
 from ringipam.core.settings import Settings
 from ringipam.errors import PeerError
 from ringipam.model.address import Cidr, Range
-from ringipam.ring.quarantine import Rows
 
 
 @dataclass(frozen=True)

@@ -10,11 +10,11 @@ from world import Host, Process, Request, Violation, Watcher, World
 from ringipam.api.leases import Allocate, ClaimAddress, Leased, LeaseList, Leases, Release
 from ringipam.core.durable import Change, PutConflict, PutLease, PutTokens
 from ringipam.core.events import Effect
+from ringipam.core.ring.intervals import Intervals
+from ringipam.core.ring.ring import Ring
 from ringipam.errors import RingIpamError, StoreError
 from ringipam.model.address import ALL_ADDRESSES, Address, Range
 from ringipam.model.lease import Lease
-from ringipam.ring.intervals import Intervals
-from ringipam.ring.ring import Ring
 from sim.host import persisted
 
 GRACE_S = 2.0

@@ -9,14 +9,14 @@ import pytest
 
 import sim.cluster
 import sim.run
-from ringipam.core.commits import CommitHistory
-from ringipam.core.confirmations import Confirmations
-from ringipam.core.disputes import Disputes
-from ringipam.core.donor import Donor
 from ringipam.core.durable import Change, Conflict, DropConflict, PutConflict, PutMeta
-from ringipam.core.history import History
-from ringipam.core.pledges import Pledges
-from ringipam.core.possession import Possession
+from ringipam.core.leases.confirmations import Confirmations
+from ringipam.core.members.commits import CommitHistory
+from ringipam.core.members.history import History
+from ringipam.core.members.pledges import Pledges
+from ringipam.core.space.disputes import Disputes
+from ringipam.core.space.donor import Donor
+from ringipam.core.space.possession import Possession
 from ringipam.core.wire.space import Dispute, Disputed
 from sim.checkers import Checker, all_checkers
 from sim.checkers.agreement import OneRingIsFormed

@@ -12,10 +12,15 @@ import pytest
 from msgspec import structs
 
 from ringipam.api.leases import Allocate, ClaimAddress, Release
-from ringipam.core import allocator, donor, effects, election, outbox, possession
+from ringipam.core import effects, outbox
 from ringipam.core.durable import Change, PutAcceptor, PutMember, PutTokens
 from ringipam.core.events import Persist, Send
+from ringipam.core.leases import allocator
+from ringipam.core.members import election
+from ringipam.core.ring import ring
+from ringipam.core.ring.ring import Ring
 from ringipam.core.settings import Settings
+from ringipam.core.space import donor, possession
 from ringipam.core.wire.claims import Claim, Segment
 from ringipam.core.wire.election import Promise, Rejected
 from ringipam.core.wire.fields import Body
@@ -25,8 +30,6 @@ from ringipam.core.wire.members import Introduced
 from ringipam.core.wire.rounds import DenyRemoval, LeaveConfirmed, LeaveNotice, RoundOver
 from ringipam.core.wire.space import Denial, Denied, Grant, SpaceRequest
 from ringipam.model.address import Range, enclosing
-from ringipam.ring import ring
-from ringipam.ring.ring import Ring
 from sim.__main__ import main
 from sim.explore.node import Hosts, Node, Wait
 from sim.explore.search import Result, Search, explore

@@ -9,7 +9,7 @@ import json
 
 import pytest
 
-from ringipam.core.voters import Voters
+from ringipam.features.virtual.voters import Voters
 from sim.__main__ import main
 from sim.explore.lease_worlds import LEASES, LeaseWorld
 from sim.explore.leases import explore

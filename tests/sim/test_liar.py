@@ -7,7 +7,7 @@ import pytest
 from ringipam.api.cluster import RemovePeers
 from ringipam.api.leases import Allocate, Leased
 from ringipam.api.views import ShowConflicts
-from ringipam.ring.intervals import Intervals
+from ringipam.core.ring.intervals import Intervals
 from sim.checkers import Checker
 from sim.checkers.leases import NoAddressLeasedTwice
 from sim.checkers.possession import NoAddressPossessedTwice

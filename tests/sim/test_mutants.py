@@ -9,7 +9,7 @@ from itertools import chain
 
 import pytest
 
-from ringipam.core.donor import Donor
+from ringipam.core.space.donor import Donor
 from ringipam.errors import RequestError
 from sim.__main__ import main
 from sim.checkers import all_checkers

@@ -13,7 +13,7 @@ import pytest
 
 import sim.shrink
 from ringipam.api.leases import Allocate
-from ringipam.core import allocator
+from ringipam.core.leases import allocator
 from sim.__main__ import main
 from sim.faults import KINDS, Fault
 from sim.mutants import applied

@@ -7,7 +7,7 @@ from contextlib import suppress
 import pytest
 
 from ringipam.api.leases import Allocate, Leased
-from ringipam.core import listing
+from ringipam.core.leases import listing
 from ringipam.core.rng import Rng
 from sim.cluster import World
 from sim.limits import SMALL, small_limits

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from ringipam.core.groups import Groups
+from ringipam.features.virtual.groups import Groups
 from sim.checkers import Violation
 from sim.mutants import Edit
 from sim.mutants.mutant import edited

@@ -50,6 +50,7 @@ from ringipam.core.durable import (
     Stored,
     Suspensions,
 )
+from ringipam.core.ring.quarantine import Resting, Rows
 from ringipam.core.wire.claims import NOBODY, Claim
 from ringipam.core.wire.election import Ballot, FirstRing
 from ringipam.core.wire.gossip import DocumentVersion, Seen
@@ -59,7 +60,6 @@ from ringipam.core.wire.members import Standing
 from ringipam.model.address import ALL_ADDRESSES, IPV4, IPV4_END, Range, parse_address, parse_cidr, to_address
 from ringipam.model.lease import Lease
 from ringipam.node.store.store import Store
-from ringipam.ring.quarantine import Resting, Rows
 
 
 class Keeper(Protocol):

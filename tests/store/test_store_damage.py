@@ -40,6 +40,7 @@ from ringipam.core.durable import (
     Stored,
     Suspensions,
 )
+from ringipam.core.ring.quarantine import Resting, Rows
 from ringipam.core.wire.claims import NOBODY, Claim
 from ringipam.core.wire.election import Ballot, FirstRing
 from ringipam.core.wire.gossip import DocumentVersion
@@ -52,7 +53,6 @@ from ringipam.node.store import schema
 from ringipam.node.store.connection import prepare_to_write
 from ringipam.node.store.store import Store
 from ringipam.node.store.tables import TABLES, row_sum
-from ringipam.ring.quarantine import Resting, Rows
 
 SUBNET = IPv4Network("10.32.0.0/12")
 RANGE = parse_cidr(str(SUBNET))

@@ -13,7 +13,6 @@ from pathlib import Path
 import pytest
 from test_store_damage import CLAIM, DEFINITIONS, ME, START, directory, fill, forge, lease, loaded, spoil
 
-from ringipam.core.commits import CommitHistory
 from ringipam.core.durable import (
     BeginAnew,
     Change,
@@ -32,6 +31,8 @@ from ringipam.core.durable import (
     Stored,
     Suspensions,
 )
+from ringipam.core.members.commits import CommitHistory
+from ringipam.core.ring.quarantine import Resting, Rows
 from ringipam.core.wire.claims import Claim
 from ringipam.errors import StoreError
 from ringipam.model.address import Range, address_text, parse_cidr
@@ -43,7 +44,6 @@ from ringipam.node.store.invariants import breaches
 from ringipam.node.store.repair import repair
 from ringipam.node.store.store import Store
 from ringipam.node.store.transaction import HISTORY_ROWS_MAX
-from ringipam.ring.quarantine import Resting, Rows
 
 __all__ = ["directory"]  # the fixture
 

@@ -18,7 +18,7 @@ class Seen(NamedTuple):
 
 
 class DocumentVersion(NamedTuple):
-    """A version of a document that all hosts share. The greatest one is in effect (core/shared.py)."""
+    """A version of a document that all hosts share. The greatest one is in effect (core/members/shared.py)."""
 
     name: Annotated[str, limits.DOCUMENT_NAME_LENGTH_MAX]
     number: Count
@@ -119,7 +119,7 @@ class Compare(Body):
 
 @message(22)
 class CompareMembers(Body):
-    """The same for parts of the member list, which are ranges of positions (gossip/roster.py)."""
+    """The same for parts of the member list, which are ranges of positions (core/gossip/roster.py)."""
 
     salt: Hash
     prints: Prints

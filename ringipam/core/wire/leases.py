@@ -227,7 +227,7 @@ class ReplicaQuery(Body):
 
 @Check("a lease of that address", lambda change: change.lease.at == change.address)
 class Registration(NamedTuple):
-    """The last change of a lasting lease. Every host has the latest one for each address (core/register.py)."""
+    """The last change of a lasting lease. Every host has the latest one for each address (core/leases/register.py)."""
 
     address: Wide
     claim: Claim

@@ -6,10 +6,10 @@ from collections.abc import Collection, Mapping, Sequence
 from typing import NamedTuple
 
 from ringipam.api.leases import Allocate, ClaimAddress
+from ringipam.core.ring.intervals import difference
 from ringipam.features.by_routes.tickets import TICKETS, Ticket, encoded, read_ticket
 from ringipam.model.address import Cidr, Range, enclosing
 from ringipam.model.plan import Pool
-from ringipam.ring.intervals import difference
 
 Single = Allocate | ClaimAddress
 

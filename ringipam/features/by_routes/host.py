@@ -26,6 +26,7 @@ from ringipam.api.leases import (
     Release,
 )
 from ringipam.api.request import Answer, Verb
+from ringipam.core.ring.intervals import difference
 from ringipam.errors import (
     InUseError,
     NoSpaceError,
@@ -46,7 +47,6 @@ from ringipam.kernel.routes import may_change_routes
 from ringipam.model.address import Range, address_text
 from ringipam.model.lease import TICKET, Lease, lasting_class
 from ringipam.model.plan import Plan, Pool
-from ringipam.ring.intervals import difference
 from ringipam.server.questions import leases_of, ranges
 from ringipam.server.routes import Asker
 

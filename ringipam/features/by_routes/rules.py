@@ -5,9 +5,9 @@ from __future__ import annotations
 from msgspec.structs import replace
 
 from ringipam.api.leases import Allocate, Leased
-from ringipam.core.allocator import Allocator
 from ringipam.core.durable import Stored
-from ringipam.core.finder import Vacancy, in_use, is_address
+from ringipam.core.leases.allocator import Allocator
+from ringipam.core.leases.finder import Vacancy, in_use, is_address
 from ringipam.core.part import Part, Verbs
 from ringipam.core.peer import Peer
 from ringipam.core.state import State

@@ -7,12 +7,12 @@ import socket
 from collections.abc import Callable, Collection
 from contextlib import suppress
 
+from ringipam.core.ring.intervals import difference
 from ringipam.features.by_routes.choices import Source, nth
 from ringipam.features.by_routes.tickets import Ticket, encoded, read_ticket
 from ringipam.kernel.netlink import Netlink
 from ringipam.kernel.routes import Route, RouteChanges, delete_route, leads_elsewhere, parts_elsewhere, routes
 from ringipam.model.address import Cidr, enclosing, family_of
-from ringipam.ring.intervals import difference
 
 READS_MAX = 5
 """How often all routes are read until none changes meanwhile."""

@@ -1,3 +1,219 @@
-"""The rules."""
+"""Knows the machines of the cluster: their MAC addresses, and the floating addresses that they use (docs/machines.md).
 
-from ringipam.core.machines import parts as parts
+A machine's own addresses are lasting leases, so they survive the loss of any host.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from itertools import islice
+
+from msgspec import json
+
+from ringipam.api.leases import Allocate
+from ringipam.core.durable import Stored
+from ringipam.core.leases.allocator import Allocator
+from ringipam.core.leases.confirmations import OnResult
+from ringipam.core.leases.lasting import Lasting, after_all
+from ringipam.core.leases.servers import Servers
+from ringipam.core.part import Part, Verbs
+from ringipam.core.peer import Peer
+from ringipam.core.settings import name_of
+from ringipam.core.state import State
+from ringipam.errors import InUseError, NotFoundError, NotReadyError, RingIpamError
+from ringipam.features.machines.dhcp import Dhcp
+from ringipam.features.machines.requests import (
+    AddressMachine,
+    AssociateMachine,
+    MachineReport,
+    MachinesReport,
+    NoteUse,
+    PutMachine,
+    RemoveMachine,
+    ShowMachines,
+    Unseen,
+)
+from ringipam.model.address import address_text
+from ringipam.model.lease import LAST_USE, USED_BY, Lease, lasting_class, machine_id
+from ringipam.model.machine import MACHINE, Machine
+
+LOOKED_MAX = 256
+"""How many addresses a host looks for on its networks at a time."""
+NOTE_MS = 3_000
+"""How long this host tries to note the last use of an address."""
+CHANGE_MS = 10_000
+"""How long DHCP servers may take to learn of another MAC address."""
+
+
+def parts(peer: Peer, stored: Stored) -> list[Part]:
+    dhcp = peer.confirmations.users["machine"] = Dhcp(peer.state)
+    return [dhcp, Machines(peer.state, peer.allocator, peer.lasting)]
+
+
+class Machines(Part):
+    def __init__(self, state: State, allocator: Allocator, lasting: Lasting) -> None:
+        super().__init__(state)
+        self._servers = Servers(state)
+        self._allocator = allocator
+        self._lasting = lasting
+        self._changing: set[str] = set()
+        """Machines whose addresses are about to get another MAC address."""
+
+    def verbs(self) -> Verbs:
+        return {
+            PutMachine: self._put,
+            AddressMachine: self._address,
+            AssociateMachine: self._associate,
+            RemoveMachine: self._remove,
+            NoteUse: self._note_use,
+            ShowMachines: self._show,
+        }
+
+    def _known(self, name: str) -> Machine:
+        machine = self.shared.machines.get(name)
+        if machine is None:
+            raise NotFoundError(f"there is no machine {name}: `ringipam machine add {name} --mac MAC` adds it")
+        return machine
+
+    def _store(self, name: str, machine: Machine | None) -> None:
+        self.shared.change({f"{MACHINE}{name}": json.encode(machine).decode() if machine else ""})
+
+    def _put(self, request: int, verb: PutMachine) -> None:
+        """Add a machine, or change the MAC address of its first interface, which keeps its addresses."""
+        holder = machine_id(verb.name)
+        self._servers.check_mac(holder, verb.mac)
+        if any(lease.id != holder for lease in self.register.of_mac(verb.mac)):
+            raise InUseError(f"{verb.mac} is another interface of {verb.name}: release its address first")
+        if verb.name in self._changing:
+            raise NotReadyError(f"the machine {verb.name} is being changed by another request: repeat yours")
+        former = self.shared.machines.get(verb.name)
+        for lease in () if former else (*self.register.of(holder), *self.leases.of(holder)):  # from another ring
+            if lease.mac not in ("", verb.mac):
+                raise InUseError(
+                    f"a machine {verb.name} has {lease.address} with {lease.mac}: add that one, or choose another name"
+                )
+        leases = self.register.of(machine_id(verb.name)) if former and former.mac != verb.mac else []
+        self._lasting.check_servers(leases)
+        self._store(verb.name, Machine(verb.mac, former.floating if former else ()))
+
+        def done(error: RingIpamError | None) -> None:
+            self._changing.discard(verb.name)
+            if error is not None:
+                self._store(verb.name, former)
+                for lease in leases:
+                    self._lasting.confirm(lease, self.effects.now + CHANGE_MS)
+            self.effects.reply(request, error)
+
+        self._changing.add(verb.name)
+        after = after_all(len(leases), done)
+        for lease in leases:
+            self._lasting.confirm(lease, self.effects.now + CHANGE_MS, after)
+
+    def _address(self, request: int, verb: AddressMachine) -> None:
+        """Allocate the address of the first interface, or of another one. Repeated, it is the same."""
+        first = self._known(verb.name).mac
+        holder = machine_id(verb.name, verb.mac if verb.mac not in ("", first) else None)
+        self._allocator.ask(request, Allocate(holder, None, verb.timeout_ms, pool=verb.pool))
+
+    def _associate(self, request: int, verb: AssociateMachine) -> None:
+        """Note that a machine uses a floating address, or end that.
+
+        The owner of the address has to know first, as it releases none that is in use.
+        """
+        lease = self.register.at(verb.address)
+        shown = address_text(verb.address)
+        is_marked = lease is not None and verb.name in lease.used_by  # perhaps by a request that failed
+        if verb.on:
+            self._known(verb.name)
+        if verb.on and (lease is None or lasting_class(lease.id) != "user"):
+            raise NotFoundError(f"{shown} belongs to no user: `ringipam allocate --user` gives one")
+        if not verb.on and not is_marked and verb.address not in self._known(verb.name).floating:
+            raise NotFoundError(f"the machine {verb.name} does not use {shown}")
+
+        def done(error: RingIpamError | None) -> None:
+            known = self.shared.machines.get(verb.name)
+            if error is None and known is not None:
+                floating = {*known.floating, verb.address} if verb.on else {*known.floating} - {verb.address}
+                self._store(verb.name, Machine(known.mac, tuple(sorted(floating))))
+            self.effects.reply(request, error)
+
+        self._mark([lease] if lease is not None else [], verb.name, "1" if verb.on else "", done)
+
+    def _mark(self, leases: Sequence[Lease], name: str, mark: str, done: OnResult) -> None:
+        """Note with the leases of floating addresses whether a machine uses them."""
+        after = after_all(len(leases), done)
+        for lease in leases:
+            self._lasting.note(lease, {f"{USED_BY}{name}": mark}, self.effects.now + CHANGE_MS, after)
+
+    def _remove(self, request: int, verb: RemoveMachine) -> None:
+        """Release the addresses of a machine, and forget it."""
+        leases = self.register.of_all(machine_id(verb.name), held=True)
+        if not leases:  # otherwise, another host may have removed it while this one was cut off
+            self._known(verb.name)
+        self._lasting.check_servers(leases)
+        machine = self.shared.machines.get(verb.name)
+        floating = [
+            lease for at in (machine.floating if machine else ()) if (lease := self.register.at(at)) is not None
+        ]
+
+        def done(error: RingIpamError | None) -> None:
+            if error is None:
+                self._store(verb.name, None)
+            self.effects.reply(request, error)
+
+        def unmarked(error: RingIpamError | None) -> None:
+            if error is None:
+                self._lasting.end(leases, done)
+            else:
+                done(error)
+
+        self._mark(floating, verb.name, "", unmarked)
+
+    def _note_use(self, request: int, verb: NoteUse) -> None:
+        """Note the day of use with each lease, where all hosts see it."""
+        today = self.effects.date().date().isoformat()
+        for lease in filter(None, map(self.register.at, verb.seen)):
+            if lease.last_use < today:
+                self._lasting.note(lease, {LAST_USE: today}, self.effects.now + NOTE_MS, lambda _: None)
+        unseen = (
+            lease.at
+            for network in verb.networks
+            for lease in self.register.held_within(*network.range)
+            if lease.class_ != "group" and lease.last_use < today
+        )
+        self.effects.reply(request, Unseen(list(islice(self.rng.drawn(list(unseen)), LOOKED_MAX))))
+
+    def _show(self, request: int, _: ShowMachines) -> None:
+        """All machines, as in `ringipam machine list --json`."""
+        self.effects.reply(
+            request,
+            MachinesReport(
+                [
+                    MachineReport(
+                        machine=name,
+                        mac=machine.mac,
+                        addresses=[str(one.address) for one in self.register.of_all(machine_id(name), held=True)],
+                        floating=list(map(address_text, machine.floating)),
+                    )
+                    for name, machine in sorted(self.shared.machines.items())
+                ],
+                {
+                    name_of(peer): list(map(str, subnets))
+                    for peer, subnets in self.shared.dhcp.items()
+                    if subnets and not self.members.gone(peer)
+                },
+            ),
+        )
+
+    def warnings(self) -> list[str]:
+        """Interfaces with two addresses in a network. They got them on two sides of a partition."""
+        found = []
+        for leases in self.register.doubled():
+            by_subnet: dict[object, list[Lease]] = {}
+            for lease in leases:
+                by_subnet.setdefault(lease.subnet, []).append(lease)
+            for same in by_subnet.values():
+                if len(same) > 1:
+                    both = " and ".join(f"{one.address} ({one.id})" for one in same)
+                    found.append(f"one interface has {both}: find out which one it uses, and release the other one")
+        return found

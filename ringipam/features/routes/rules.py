@@ -1,3 +1,131 @@
-"""The rules."""
+"""Possession is a route: says which host forwards packets to which addresses (docs/design.md, "Routes")."""
 
-from ringipam.core.nexthops import parts as parts
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Mapping
+
+from ringipam.core.durable import Stored
+from ringipam.core.part import Part, Verbs
+from ringipam.core.peer import Peer
+from ringipam.core.ring.intervals import difference, merged, to_ranges
+from ringipam.core.settings import name_of
+from ringipam.core.space.disputes import Disputes
+from ringipam.core.space.needs import OWN
+from ringipam.core.state import State
+from ringipam.core.wire.limits import STRAYS_MAX
+from ringipam.core.wire.members import Member
+from ringipam.features.routes.prefixes import Stretch, fewest_prefixes
+from ringipam.features.routes.requests import FindRoutes, FoundRoutes, PrefixOwner
+from ringipam.model.address import Cidr, Range
+
+
+def parts(peer: Peer, stored: Stored) -> list[Part]:
+    return [NextHops(peer.state, peer.disputes)]
+
+
+class NextHops(Part):
+    def __init__(self, state: State, disputes: Disputes) -> None:
+        super().__init__(state)
+        self._disputes = disputes
+        self._found = FoundRoutes()
+        self._found_for: object = None
+        """What `_found` was computed from."""
+        self._foreign: frozenset[int] = frozenset()
+        """Addresses of hosts, and of those that this host talks to outside the cluster."""
+        self._near: tuple[Cidr, ...] = ()
+        self._claimed: set[int] = set()
+        self._claimed_for: object = None
+        """What `_claimed` was computed from."""
+
+    def verbs(self) -> Verbs:
+        return {FindRoutes: self._find}
+
+    def _find(self, request: int, verb: FindRoutes) -> None:
+        if verb.next_hops is not None:
+            self._publish(verb.next_hops)
+            self.strangers.talked_to = verb.foreign
+        members = {member.peer: member for member in self.members.all()}
+        at = (
+            self.possession.ring_changes,
+            self.members.departures,
+            [(member.peer, member.address, member.next_hops, member.strays) for member in members.values()],
+            list(self.ranges.excluded),
+            self.pools.all,
+            verb.near,
+            foreign := verb.foreign | {at for at, need in self.strangers.needed.items() if need.use == OWN},
+        )
+        if at != self._found_for:
+            self._foreign, self._near = foreign, verb.near
+            self._found, self._found_for = self._routes(members), at
+        self.effects.reply(request, self._found)
+
+    def _publish(self, hops: tuple[int, ...]) -> None:
+        """Tell all hosts where to send packets for this host's containers, also for those at addresses of others."""
+        excluded = to_ranges(sorted(self._leased_and_excluded()))
+        strays = tuple(Range(*one) for one in merged(sorted((*self._disputes.strays, *excluded))))[:STRAYS_MAX]
+        if (hops, strays) != (self.members.me.next_hops, self.members.me.strays):
+            self.members.spread((), (self.members.publish(next_hops=hops, strays=strays),), self.me)
+
+    def _leased_and_excluded(self) -> set[int]:
+        """Return the excluded addresses that were claimed here. No route covers the others, which are not ours."""
+        excluded = list(self.ranges.excluded)
+        at = excluded, len(self.leases), self.leases.by_number.keys()[-1:]  # the newest lease
+        if at != self._claimed_for:
+            leased = self.leases.addresses() if excluded else ()
+            self._claimed = {address for address in leased if address in self.ranges.excluded}
+            self._claimed_for = at
+        return self._claimed
+
+    def _routes(self, members: Mapping[str, Member]) -> FoundRoutes:
+        mine: dict[Cidr, str] = {}
+        others: dict[Cidr, str] = {}
+        part_of_ring = self.possession.cluster and not self.members.gone(self.me)
+        for one in self.ranges.all if part_of_ring else ():
+            hosts = self._hosts(one, members)
+            mine |= fewest_prefixes(_only(hosts, lambda hop: hop == self.me), one)
+            others |= fewest_prefixes(_only(hosts, lambda hop: hop != self.me), one)
+        return FoundRoutes(
+            self.ranges.all,
+            tuple(members[peer].address for peer in self.members.others()),
+            tuple(mine),
+            tuple(PrefixOwner(prefix, name_of(peer), members[peer].next_hops) for prefix, peer in others.items()),
+        )
+
+    def _hosts(self, one: Cidr, members: Mapping[str, Member]) -> list[Stretch]:
+        """Return which member has the containers at each address of a range: its owner, except for strays.
+        Excluded addresses belong to something else, such as a network behind a router."""
+        strays: list[Stretch] = []
+        for member in members.values():
+            within = [piece for stray in member.strays if (piece := stray.intersect(one.range)) is not None]
+            known = [at[:2] for at in strays]
+            if member.peer != self.me:  # packets for containers of this host never leave it
+                known += [(lease.at, lease.at + 1) for piece in within for lease in self.use.leases_within(*piece)]
+            strays += [Stretch(*piece, member.peer) for piece in difference(within, known)]
+        local = [pool.subnet.range for pool in self.pools.all.values() if pool.announce]
+        local += [network.range for network in self._near if one.range.covers(network.range)]
+        foreign = to_ranges(sorted(address for address in self._foreign if address in one.range))
+        around = (*self.ranges.excluded.within(*one.range), *filter(None, map(one.range.intersect, local)), *foreign)
+        reached = merged(sorted(around))
+        excluded = difference(reached, [at[:2] for at in strays])
+        strays += [Stretch(*piece, "") for piece in excluded]
+        alive = {name_of(peer): peer for peer in members if self.members.reachable(peer)}
+        found = list(strays)
+        for start, end, claim in self.possession.ring.segments(*one.range):
+            # The containers of a former peer are on the same machine as its successor.
+            owner = claim.owner if self.members.reachable(claim.owner) else alive.get(name_of(claim.owner), claim.owner)
+            found += [
+                Stretch(*piece, owner if owner in members else "")
+                for piece in difference([(start, end)], [at[:2] for at in strays])
+            ]
+        return sorted(found)
+
+
+def _only(hosts: Iterable[Stretch], wanted: Callable[[str], bool]) -> list[Stretch]:
+    """Return the same addresses, without the next hops that are not wanted. Neighbours with one next hop are merged."""
+    found: list[Stretch] = []
+    for start, end, hop in hosts:
+        hop = hop if wanted(hop) else ""
+        if found and found[-1].hop == hop:
+            start = found.pop().start
+        found.append(Stretch(start, end, hop))
+    return found

@@ -1,3 +1,248 @@
-"""The rules."""
+"""Decides which spare addresses this host has, and in which state each of them is (docs/spares.md)."""
 
-from ringipam.core.spares import parts as parts
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Mapping
+from datetime import UTC, datetime
+
+from msgspec.structs import replace
+
+from ringipam.api.views import ConflictReport
+from ringipam.core.durable import Stored
+from ringipam.core.events import LeaseEnded
+from ringipam.core.leases.releases import Releases
+from ringipam.core.part import Part, Verbs
+from ringipam.core.peer import Peer
+from ringipam.core.state import State
+from ringipam.core.wire.members import Standing
+from ringipam.errors import NotFoundError, RequestError
+from ringipam.features.spares.requests import KeepSpares, SparesToKeep, UseSpare
+from ringipam.model.address import Range, address_text
+from ringipam.model.lease import (
+    ACTIVE,
+    BLOCK,
+    FOREIGN,
+    MARKED,
+    NO_LABELS,
+    RESERVED,
+    SINCE,
+    STANDBY,
+    STATE,
+    STATIC,
+    UNALLOCATED,
+    UNMANAGED,
+    Lease,
+    as_claimed,
+    spare_id,
+    spare_pool,
+    time_text,
+)
+from ringipam.model.plan import Pool
+
+STEPS = {
+    (UNALLOCATED, RESERVED),
+    (RESERVED, STANDBY),
+    (STANDBY, ACTIVE),
+    (UNALLOCATED, UNMANAGED),
+}
+"""The neighbours in the diagram of docs/spares.md. A state only ever changes to a neighbour, in both directions."""
+CONFIRM_S = 20
+"""How long a host may take to confirm that a reserved address works. Then it gives the address up."""
+RETRY_MS = 30_000
+"""How long it then waits before it takes another one."""
+RELEASE_AFTER_S = 600
+"""After this time, an unused address of a pool that no longer exists is given up."""
+
+
+def parts(peer: Peer, stored: Stored) -> list[Part]:
+    return [Spares(peer.state, peer.releases)]
+
+
+class Spares(Part):
+    """Each spare address or block is a lease of this host, so nobody else frees it. Its state is a label."""
+
+    def __init__(self, state: State, releases: Releases) -> None:
+        super().__init__(state)
+        self._releases = releases
+        self._ids = {lease.id for lease in self.leases if spare_pool(lease.id)}
+        """The holders of spare addresses, and those that the daemon was asked to create."""
+        self._former = self.history.former
+        self._ending: set[str] = set()
+        """Leases that are given up as soon as their addresses are no longer configured."""
+        self._surplus_ms: dict[str, int] = {}
+        """Pool → since when it has more standby addresses than wanted, or when one was given up last."""
+        self._retry_ms: dict[str, int] = {}
+        self._kept: dict[str, tuple[Pool, Range]] = {}
+        """The pools of which this host keeps spare addresses, with their addresses."""
+
+    def verbs(self) -> Verbs:
+        return {KeepSpares: self._keep, UseSpare: self._use}
+
+    def _all(self) -> list[Lease]:
+        if self._former != self.history.former:  # leases were restored from a copy
+            self._former = self.history.former
+            self._ids |= {lease.id for lease in self.leases if spare_pool(lease.id)}
+        return [lease for holder in sorted(self._ids) for lease in self.leases.of(holder) if lease.state]
+
+    def conflicts(self) -> Iterator[ConflictReport]:
+        """The addresses that another host on the network uses."""
+        for lease in self._all():
+            if lease.state == UNMANAGED:
+                advice = (
+                    f"{lease.foreign} uses it without a lease, so it is issued to nobody. Exclude it from the pool, or"
+                    f" once it is unused, run `ringipam release {lease.id}` on {lease.host}"
+                )
+                yield ConflictReport.of(lease.span, [lease], lease.state_since, advice)
+
+    # ── the daemon ───────────────────────────────────────────────────────────────────────────────
+
+    def _keep(self, request: int, verb: KeepSpares) -> None:
+        """Note what the daemon has seen, and answer which addresses it configures, and which it should lease."""
+        able = self.members.me.standing is Standing.MEMBER and not self.history.fenced
+        self._kept = {
+            name: (pool, pool.subnet.range)
+            for name, pool in self.pools.all.items()
+            if able and pool.standby and pool.admits(self.settings.tags)
+        }
+        for lease in self._all():
+            self._advance(lease, verb)
+        by_pool: dict[str, list[Lease]] = {}
+        for lease in self._all():
+            by_pool.setdefault(spare_pool(lease.id), []).append(lease)
+        for name, leases in by_pool.items():
+            self._end_surplus(name, leases)
+        places = [
+            (lease.at, lease.block.size if lease.class_ == BLOCK else 1, lease.state, spare_pool(lease.id))
+            for lease in self._all()
+            if lease.lease not in self._ending
+            and lease.state != UNMANAGED
+            # After its removal, a host that was off must not bring addresses back that others have now.
+            and (lease.at in verb.configured or self.use.may_return(lease))
+        ]
+        tests = {name: pool.tested for name, pool in self.pools.all.items() if pool.standby}
+        claimed = sorted(filter(self._is_claimed, verb.configured))
+        self.effects.reply(
+            request, SparesToKeep(places=places, tests=tests, wanted=self._wanted(by_pool), claimed=claimed)
+        )
+
+    def _is_claimed(self, address: int) -> bool:
+        """Whether a service has claimed an address that was a spare one. It keeps it on the interface."""
+        lease = self.leases.at(address) or self.register.at(address)
+        return lease is not None and as_claimed(lease).class_ == STATIC and lease.host == self.settings.name
+
+    def _advance(self, lease: Lease, seen: KeepSpares) -> None:
+        """Change the state of an address if what the daemon has seen demands it."""
+        state, address = lease.state, lease.at
+        is_used = bool(lease.marked) or (seen.used is not None and address in seen.used)
+        is_used &= self.members.me.standing is not Standing.LEAVING  # the operator has said that nothing uses it
+        if state == RESERVED and lease.lease in self._ending:
+            if seen.configured.isdisjoint(range(*lease.span)):
+                self._release(lease)
+            elif is_used:  # a service was faster than the daemon
+                self._ending.discard(lease.lease)
+                self._change(lease, STANDBY)
+        elif state == RESERVED and address in seen.foreign:
+            # The lease stays, so that no other host tries this address.
+            self._change(self._change(lease, UNALLOCATED), UNMANAGED, {FOREIGN: seen.foreign[address]})
+        elif state == RESERVED and address in seen.confirmed:
+            self._change(lease, STANDBY)
+        elif state == RESERVED and (
+            self._age_s(lease) >= CONFIRM_S or not self._fits(lease) or self._is_doubtful(lease)
+        ):
+            self._ending.add(lease.lease)
+            self._retry_ms[spare_pool(lease.id)] = self.effects.now + RETRY_MS
+        elif state == STANDBY and is_used:
+            self._change(lease, ACTIVE)
+        elif state == STANDBY and self._is_doubtful(lease):
+            self._ending.add(self._change(lease, RESERVED).lease)
+        elif state == ACTIVE and not is_used and seen.used is not None:
+            self._change(lease, STANDBY)
+
+    def _end_surplus(self, name: str, leases: Iterable[Lease]) -> None:
+        """Give up one of too many standby addresses after each `release_after_s`: the newest one unused for so long."""
+        wanted = self._kept[name][0].standby if name in self._kept else 0
+        ready = [lease for lease in leases if lease.state == STANDBY]
+        unfit = [lease for lease in ready if not self._fits(lease)]
+        if len(ready) - len(unfit) > wanted:
+            unfit = ready
+        known = self.pools.all.get(name)
+        patience_s = known.release_after_s if known else RELEASE_AFTER_S
+        if self.members.me.standing is not Standing.MEMBER:
+            patience_s = 0  # the host is leaving
+        if not unfit:
+            self._surplus_ms.pop(name, None)
+        elif self.effects.now >= self._surplus_ms.setdefault(name, self.effects.now) + 1000 * patience_s:
+            unused = [lease for lease in unfit if self._age_s(lease) >= patience_s]
+            if unused:
+                self._surplus_ms[name] = self.effects.now
+                self._ending.add(self._change(max(unused, key=lambda lease: lease.lease), RESERVED).lease)
+
+    def _wanted(self, by_pool: dict[str, list[Lease]]) -> list[tuple[str, str, int]]:
+        """Return the holder, pool and block length of each address that the daemon should lease."""
+        found = []
+        for name, (pool, _) in self._kept.items():
+            if self.effects.now < self._retry_ms.get(name, 0):
+                continue
+            leases = by_pool.get(name, [])
+            ready = sum(
+                lease.state in (RESERVED, STANDBY) and lease.lease not in self._ending and self._fits(lease)
+                for lease in leases
+            )
+            taken, number = {lease.id for lease in leases}, 0
+            while ready < pool.standby:
+                number += 1
+                if (holder := spare_id(name, number)) not in taken:
+                    ready += 1
+                    self._ids.add(holder)
+                    found.append((holder, name, pool.block))
+        return found
+
+    def _is_doubtful(self, lease: Lease) -> bool:
+        """Whether another host may use an address, too. Then this one gives it up, unless a service uses it."""
+        return self.possession.in_conflict.first(*lease.span) is not None
+
+    def _fits(self, lease: Lease) -> bool:
+        """Whether an address is one of those that its pool has now."""
+        kept = self._kept.get(spare_pool(lease.id))
+        length = lease.prefix_len if lease.class_ == BLOCK else 0
+        return kept is not None and lease.at in kept[1] and length == kept[0].block
+
+    def _age_s(self, lease: Lease) -> float:
+        """Return for how long an address has been in its state."""
+        return self.effects.now / 1000 - lease.state_since.timestamp()
+
+    # ── the state ────────────────────────────────────────────────────────────────────────────────
+
+    def _change(self, lease: Lease, state: str, more: Mapping[str, str] = NO_LABELS) -> Lease:
+        """Store the next state of an address. Raises RequestError if it is not a neighbour of the current one."""
+        before = lease.state
+        if not {(before, state), (state, before)} & STEPS:
+            raise RequestError(f"{lease.address} is {before}, and cannot become {state} at once")
+        self._record(lease)
+        since = time_text(datetime.fromtimestamp(self.effects.now // 1000, UTC))
+        changed = replace(lease, labels={STATE: state, SINCE: since, **more})
+        self.use.relabel(changed)
+        return changed
+
+    def _release(self, lease: Lease) -> None:
+        self._ending.discard(lease.lease)
+        self._releases.drop(lease)
+
+    def _record(self, lease: Lease) -> None:
+        """Add a line to the history of the address: for how long it was in its state."""
+        phase = replace(lease, id=f"{lease.id} ({lease.state})", since=lease.state_since)
+        self.effects.emit(LeaseEnded(phase, self.effects.now))
+
+    # ── use by hand ──────────────────────────────────────────────────────────────────────────────
+
+    def _use(self, request: int, verb: UseSpare) -> None:
+        """Mark an address as used, although no socket of this host uses it, or end that."""
+        lease = self.leases.at(verb.address) or self.leases.block_over(verb.address)
+        if lease is None or not spare_pool(lease.id) or not lease.state:
+            raise NotFoundError(
+                f"{address_text(verb.address)} is no spare address of this host: see `ringipam addresses`"
+            )
+        if verb.on and lease.state != ACTIVE:
+            lease = self._change(lease, ACTIVE)
+        self.use.relabel(lease.changed({MARKED: "by hand" if verb.on else ""}))
+        self.effects.reply(request, None)

@@ -3,16 +3,16 @@
 from __future__ import annotations
 
 from ringipam.core.durable import Stored
-from ringipam.core.groupleases import GroupLeases
-from ringipam.core.groupreports import GroupReports
-from ringipam.core.groups import Groups
-from ringipam.core.modes import Modes
-from ringipam.core.neighbours import NeighbourExchange
 from ringipam.core.part import Part
 from ringipam.core.peer import Peer
-from ringipam.core.support import Supporter
-from ringipam.core.virtual import VirtualAddresses
-from ringipam.core.voters import FirstVoters, Voters
+from ringipam.features.virtual.addresses import VirtualAddresses
+from ringipam.features.virtual.groups import Groups
+from ringipam.features.virtual.leases import GroupLeases
+from ringipam.features.virtual.modes import Modes
+from ringipam.features.virtual.neighbours import NeighbourExchange
+from ringipam.features.virtual.reports import GroupReports
+from ringipam.features.virtual.support import Supporter
+from ringipam.features.virtual.voters import FirstVoters, Voters
 
 
 def parts(peer: Peer, stored: Stored) -> list[Part]:

@@ -18,8 +18,10 @@ from dataclasses import replace
 from pathlib import Path
 
 from ringipam.core.durable import Membered, PutAcceptor, Recorded, Stored
-from ringipam.core.members import NOT_UPGRADED
-from ringipam.core.ranges import NOT_ADDED
+from ringipam.core.members.members import NOT_UPGRADED
+from ringipam.core.ring.intervals import difference
+from ringipam.core.ring.ring import Ring
+from ringipam.core.space.ranges import NOT_ADDED
 from ringipam.core.wire.claims import Claim, Segment
 from ringipam.core.wire.election import Ballot
 from ringipam.core.wire.members import Standing
@@ -32,8 +34,6 @@ from ringipam.node.store.directory import Directory, new_peer_advice
 from ringipam.node.store.files import sync_directory
 from ringipam.node.store.tables import TABLES, Reader
 from ringipam.node.store.transaction import write_all
-from ringipam.ring.intervals import difference
-from ringipam.ring.ring import Ring
 
 SCHEMA = 2
 SECOND = "ipv6"

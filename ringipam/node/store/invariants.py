@@ -7,9 +7,9 @@ from itertools import pairwise
 from typing import NamedTuple
 
 from ringipam.core.durable import Change, PutMember, PutTokens, Stored
+from ringipam.core.ring.intervals import Intervals
+from ringipam.core.ring.quarantine import Quarantine, Rows
 from ringipam.model.address import ALL_ADDRESSES, address_text
-from ringipam.ring.intervals import Intervals
-from ringipam.ring.quarantine import Quarantine, Rows
 
 SHOWN_MAX = 5
 """The number of names listed in one message."""

@@ -22,6 +22,7 @@ from msgspec import DecodeError
 from msgspec.json import Decoder, encode
 
 from ringipam.core.durable import Conflict, Membered, Pledge, PutAcceptor, Recorded, Replica, Round, Stored
+from ringipam.core.ring.quarantine import Resting
 from ringipam.core.wire.claims import NOBODY, Claim
 from ringipam.core.wire.election import Ballot, FirstRing
 from ringipam.core.wire.gossip import DocumentVersion
@@ -31,7 +32,6 @@ from ringipam.core.wire.members import Standing
 from ringipam.errors import RequestError
 from ringipam.model.address import ALL_ADDRESSES, Address, Range, address_text, number_of, parse_subnet
 from ringipam.model.lease import NO_LABELS, Lease, network_text, parse_network, parse_time, time_text
-from ringipam.ring.quarantine import Resting
 
 Row = tuple[Any, ...]
 

@@ -1,0 +1,289 @@
+"""The member list, and the probes that detect unreachable members.
+
+The protocol is SWIM (Das, Gupta and Motivala, DSN 2002) with the local health of Lifeguard. Health is a hint to choose
+donors and to inform operators. It is never used for safety, and nothing here removes a member.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+from dataclasses import dataclass
+
+from ringipam.core.gossip.roster import Roster
+from ringipam.core.wire.fields import Body
+from ringipam.core.wire.limits import COUNTER_MAX
+from ringipam.core.wire.links import Position
+from ringipam.core.wire.members import Ack, AreaUsage, Free, Health, Member, Ping, PingRequest, Serving, Standing
+from ringipam.model.address import Range
+
+Sends = list[tuple[str, Body]]
+"""Messages, each with its receiver."""
+
+HELPERS = 3
+"""How many other peers are asked to ping a member that did not answer (k in SWIM)."""
+LOCAL_HEALTH_MAX = 8
+
+
+def suspicion_ms(members: int, probe_ms: int) -> int:
+    """Return how long a suspect has to refute before it is declared dead. Grows with log(members) (SWIM, 4.2)."""
+    return max(3, members.bit_length()) * probe_ms
+
+
+@dataclass(slots=True)
+class _Probe:
+    peer: str
+    sequence: int
+    ask_others_ms: int
+    give_up_ms: int
+    asked_others: bool = False
+
+
+class Membership:
+    """All members that this peer has ever heard of, and its own record."""
+
+    def __init__(self, me: Member, probe_ms: int, timeout_ms: int, shuffle: Callable[[list[str]], list[str]]) -> None:
+        self._me = me.peer
+        self._known: dict[str, Member] = {}
+        self.since_ms: dict[str, int] = {}
+        """When each member last changed from alive to not alive, or back."""
+        self.roster = Roster()
+        self.departures = 0
+        """How many members have left or were removed. Caches that depend on them compare this number."""
+        self._others: list[str] | None = None
+        """The cached result of `others`."""
+        self._store(me, 0)
+        self._probe_ms = probe_ms
+        self._timeout_ms = timeout_ms
+        self._shuffle = shuffle
+        self._round: list[str] = []
+        self._doubted: dict[str, None] = {}
+        self._probe: _Probe | None = None
+        self._next_probe_ms = 0
+        self._sequence = 0
+        self._local_health = 0  # Lifeguard: the higher, the less this peer trusts its own probes
+        self._helping: dict[int, tuple[str, int]] = {}  # own sequence → the peer that asked, its sequence
+        self._suspected: dict[str, int] = {}  # suspect → when it is declared dead
+        self.position: Position | None = None
+        """This peer's position in its own history. It is sent with probes and with this peer's published record."""
+
+    def __contains__(self, peer: str) -> bool:
+        return peer in self._known
+
+    def __len__(self) -> int:
+        return len(self._known)
+
+    @property
+    def me(self) -> Member:
+        return self._known[self._me]
+
+    def get(self, peer: str) -> Member | None:
+        return self._known.get(peer)
+
+    def all(self) -> list[Member]:
+        return list(self._known.values())
+
+    def within(self, spans: Iterable[Range]) -> list[Member]:
+        """Return the members in these ranges of positions, in order."""
+        found = (key for span in spans for key in self.roster.within(*span))
+        return [self._known[key] for key in found if key in self._known]
+
+    def others(self) -> list[str]:
+        """Return all other members that have neither left nor been removed."""
+        if self._others is None:
+            self._others = [peer for peer, known in self._known.items() if peer != self._me and not known.standing.gone]
+        return list(self._others)
+
+    def gone(self, peer: str) -> bool:
+        """Return whether a peer has left or was removed, which is final (safety.md S10)."""
+        return self.standing(peer).gone
+
+    def standing(self, peer: str) -> Standing:
+        known = self._known.get(peer)
+        return known.standing if known else Standing.MEMBER
+
+    def tags(self, peer: str) -> tuple[str, ...]:
+        known = self._known.get(peer)
+        return known.tags if known else ()
+
+    def reachable(self, peer: str) -> bool:
+        known = self._known.get(peer)
+        return known is not None and known.health is not Health.DEAD and not known.standing.gone
+
+    def alive_ms(self, peer: str, now: int) -> int:
+        """Return for how long a peer has been alive, or 0 if it is not."""
+        known = self._known.get(peer)
+        is_alive = known is not None and known.health is Health.ALIVE and not known.standing.gone
+        return now - self.since_ms[peer] if is_alive else 0
+
+    def unreachable_s(self, peer: str, now: int) -> int:
+        """Return for how many seconds a peer has been suspected or dead. It must not be alive."""
+        return max(0, now - self.since_ms.get(peer, 0)) // 1000
+
+    def publish(
+        self,
+        *,
+        free: Free | None = None,
+        standing: Standing | None = None,
+        position: Position | None = None,
+        usage: tuple[AreaUsage, ...] | None = None,
+        next_hops: tuple[int, ...] | None = None,
+        strays: tuple[Range, ...] | None = None,
+        serving: Serving | None = None,
+    ) -> Member:
+        """Update this peer's own record. Its higher incarnation replaces older records everywhere."""
+        me = self.me
+        renewed = me._replace(
+            incarnation=me.incarnation + 1,
+            free=me.free if free is None else free,
+            standing=me.standing if standing is None else standing,
+            position=position or me.position,
+            usage=me.usage if usage is None else usage,
+            next_hops=me.next_hops if next_hops is None else next_hops,
+            strays=me.strays if strays is None else strays,
+            serving=serving or me.serving,
+        )
+        self._store(renewed, 0)
+        return renewed
+
+    def _store(self, member: Member, now: int) -> None:
+        """Store a record. All changes of members go through here."""
+        known = self._known.get(member.peer)
+        departs = member.standing.gone and not (known and known.standing.gone)
+        self.departures += departs
+        if known is None or departs:
+            self._others = None
+        if known is None or departs or (member.health is Health.ALIVE) is not (known.health is Health.ALIVE):
+            self.since_ms[member.peer] = now
+        self._known[member.peer] = member
+        self.roster.put(member)
+
+    def merge(self, member: Member, now: int) -> Member | None:
+        """Store a record if it is newer. Returns the record to pass on, or None if there is no news.
+
+        If others have a newer record of this peer itself, such as a suspicion, the returned record refutes it.
+        """
+        if member.incarnation > COUNTER_MAX:
+            return None
+        if member.peer == self._me:
+            if member.stamp > self.me.stamp:
+                # The standing is not adopted here: core/members/members.py compares it, and may fence this peer.
+                self._store(self.me._replace(incarnation=max(member.incarnation, self.me.incarnation)), 0)
+                return self.publish()
+            return None
+        known = self.get(member.peer)
+        if known is not None:
+            if member.stamp <= known.stamp:
+                return None
+            if not member.address or member.address.startswith(":"):
+                member = member._replace(address=known.address)
+        self._store(member, now)
+        self._watch(member, now)
+        return member
+
+    def set_address(self, peer: str, address: str) -> bool:
+        """Note the address of a peer. Returns whether it is a new one."""
+        member = self._known[peer]
+        if member.address == address:
+            return False
+        self._store(member._replace(address=address), 0)
+        return True
+
+    def _watch(self, member: Member, now: int) -> None:
+        if member.health is not Health.SUSPECT or member.standing.gone:
+            self._suspected.pop(member.peer, None)
+        elif member.peer not in self._suspected:
+            self._suspected[member.peer] = now + suspicion_ms(len(self._known), self._probe_ms)
+
+    # ── probing ──────────────────────────────────────────────────────────────────────────────────
+
+    @property
+    def deadline(self) -> int:
+        """When to call `tick` next."""
+        if self._probe is None:
+            due = self._next_probe_ms
+        else:
+            due = self._probe.give_up_ms if self._probe.asked_others else self._probe.ask_others_ms
+        return min(due, *self._suspected.values()) if self._suspected else due
+
+    def probe_soon(self, peer: str) -> None:
+        """Probe a peer before the others, as a link to it broke or could not be established."""
+        if peer in self._known:
+            self._doubted[peer] = None
+
+    def tick(self, now: int, linked: list[str]) -> tuple[Sends, list[Member]]:
+        """Return the messages to send, and the changed members to spread."""
+        sends: Sends = []
+        news: list[Member] = []
+        for peer in [peer for peer, due in self._suspected.items() if due <= now]:
+            news += self._declare(peer, Health.DEAD, now)
+        probe = self._probe
+        if probe is not None and not probe.asked_others and now >= probe.ask_others_ms:
+            probe.asked_others = True
+            helpers = [peer for peer in self._shuffle(linked) if peer != probe.peer]
+            sends += [(helper, PingRequest(probe.sequence, probe.peer)) for helper in helpers[:HELPERS]]
+        if probe is not None and now >= probe.give_up_ms:
+            self._probe = None
+            self._local_health = min(LOCAL_HEALTH_MAX, self._local_health + 1)
+            if self._known[probe.peer].health is Health.ALIVE:
+                news += self._declare(probe.peer, Health.SUSPECT, now)
+        if self._probe is None and now >= self._next_probe_ms:
+            sends += self._begin_probe(now, linked)
+        return sends, news
+
+    def _declare(self, peer: str, health: Health, now: int) -> list[Member]:
+        """Change the health of another member. Returns its record, if that is news."""
+        news = self.merge(self._known[peer]._replace(health=health), now)
+        return [news] if news else []
+
+    def _begin_probe(self, now: int, linked: list[str]) -> Sends:
+        """Probe the next member. Dead members are not probed. They refute that once there is a link to them again."""
+        self._next_probe_ms = now + self._probe_ms
+        peer = self._next_to_probe(linked)
+        if peer is None:
+            return []
+        self._sequence += 1
+        patience = self._timeout_ms * (1 + self._local_health)
+        self._probe = _Probe(peer, self._sequence, now + patience, now + 2 * patience)
+        return [(peer, Ping(self._sequence, self.position))]
+
+    def _next_to_probe(self, linked: list[str]) -> str | None:
+        """Return the next member to probe: the doubtful ones first, then linked ones and those without an address.
+
+        Other peers probe the rest.
+        """
+        while self._doubted:
+            peer = next(iter(self._doubted))
+            del self._doubted[peer]
+            if self.reachable(peer) and peer != self._me:
+                return peer
+        if not self._round:
+            unmet = [peer for peer in self.others() if not self._known[peer].address]
+            self._round = self._shuffle([*linked, *unmet])
+        here = set(linked)
+        while self._round:
+            peer = self._round.pop()
+            if self.reachable(peer) and (peer in here or not self._known[peer].address):
+                return peer
+        return None
+
+    def received(self, sender: str, message: Ping | Ack | PingRequest) -> Sends:
+        """Return the answers to a message."""
+        match message:
+            case Ping(sequence):
+                return [(sender, Ack(sequence, self.position))]
+            case PingRequest(_, peer) if peer == self._me or peer not in self._known:
+                return []
+            case PingRequest(sequence, peer):
+                self._sequence += 1
+                self._helping[self._sequence] = (sender, sequence)
+                if len(self._helping) > 100:
+                    del self._helping[next(iter(self._helping))]
+                return [(peer, Ping(self._sequence, self.position))]
+            case Ack(sequence):
+                if self._probe is not None and self._probe.sequence == sequence:
+                    self._probe = None
+                    self._local_health = max(0, self._local_health - 1)
+                if sequence in self._helping:
+                    asker, theirs = self._helping.pop(sequence)
+                    return [(asker, Ack(theirs))]
+                return []

@@ -1,0 +1,98 @@
+"""A list of all members and shared documents with hashes, so that it can be compared with another one part by part.
+
+The position of an entry is a hash of its id or name. So a part of the list is a range of positions, as a part of a ring
+is a range of addresses (antientropy.py).
+"""
+
+from __future__ import annotations
+
+from bisect import bisect_left
+from hashlib import blake2b
+from itertools import pairwise
+
+from ringipam.core.ring.fingerprint import FINGERPRINT_SIZE
+from ringipam.core.wire.members import Member
+from ringipam.model.address import Range
+
+POSITIONS = Range(0, 1 << 32)
+HASH_SIZE = 32
+MEMBERS_SENT_MAX = 8
+"""At most this many members are sent as they are, instead of comparing smaller parts."""
+
+
+class Roster:
+    """The entries in the order of their positions. A member has its id, incarnation, health and standing here.
+
+    Its other fields are not compared. Peers may know a member by different addresses, and a change of its free space
+    always raises its incarnation.
+    """
+
+    __slots__ = ("_position", "_positions", "_texts", "_whole")
+
+    def __init__(self) -> None:
+        self._position: dict[str, tuple[int, str]] = {}
+        self._positions: list[tuple[int, str]] = []
+        """The position and the id of each member, as two members can have the same position."""
+        self._texts: list[bytes] = []
+        self._whole: bytes | None = None
+        """A hash of the whole list, without salt. Cached until the list changes."""
+
+    def put(self, member: Member) -> None:
+        self.put_entry(member.peer, f"{member.incarnation} {member.health.value} {member.standing.value}")
+
+    def put_entry(self, key: str, stamp: str) -> None:
+        """Add or update an entry. O(log n), plus the time to shift the lists for a new one."""
+        text = f"{key} {stamp}\n".encode()
+        place = self._position.get(key)
+        if place is not None:
+            index = bisect_left(self._positions, place)
+            if self._texts[index] != text:
+                self._texts[index] = text
+                self._whole = None
+            return
+        self._whole = None
+        place = self._position[key] = position(key), key
+        index = bisect_left(self._positions, place)
+        self._positions.insert(index, place)
+        self._texts.insert(index, text)
+
+    def within(self, lo: int, hi: int) -> list[str]:
+        """Return the ids of the members and the names of the documents in `[lo, hi)`, in order."""
+        first, last = self._slice(lo, hi)
+        return [key for _, key in self._positions[first:last]]
+
+    # ── comparison (antientropy.py) ──────────────────────────────────────────────────────────────
+
+    def fingerprint(self, lo: int, hi: int, salt: bytes) -> bytes:
+        if (lo, hi) == POSITIONS:
+            if self._whole is None:
+                self._whole = _hash(self._texts)
+            said = self._whole
+        else:
+            first, last = self._slice(lo, hi)
+            said = _hash(self._texts[first:last])
+        return blake2b(said, digest_size=FINGERPRINT_SIZE, key=salt).digest()
+
+    def pieces(self, lo: int, hi: int, parts: int) -> list[Range]:
+        """Split `[lo, hi)` into up to `parts` pieces with about the same number of members."""
+        first, last = self._slice(lo, hi)
+        inner = [self._positions[first + index * (last - first) // parts][0] for index in range(1, parts)]
+        bounds = sorted({lo, hi, *inner})
+        return [Range(*ends) for ends in pairwise(bounds)]
+
+    def few(self, lo: int, hi: int) -> bool:
+        first, last = self._slice(lo, hi)
+        # Members with the same position cannot be separated.
+        return last - first <= MEMBERS_SENT_MAX or self._positions[first][0] == self._positions[last - 1][0]
+
+    def _slice(self, lo: int, hi: int) -> tuple[int, int]:
+        first = bisect_left(self._positions, (lo, ""))
+        return first, bisect_left(self._positions, (hi, ""), first)
+
+
+def _hash(texts: list[bytes]) -> bytes:
+    return blake2b(b"".join(texts), digest_size=HASH_SIZE).digest()
+
+
+def position(peer: str) -> int:
+    return int.from_bytes(blake2b(peer.encode(), digest_size=4).digest(), "big")

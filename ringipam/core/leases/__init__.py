@@ -1,0 +1,1 @@
+"""Who has what: the allocator, lasting leases, replicas, recovery and lists."""

@@ -1,0 +1,275 @@
+"""Issues leases. Requests that need a ring or more space wait here; core/leases/finder.py finds their addresses."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from functools import partial
+
+from ringipam.api.cluster import Prime
+from ringipam.api.leases import AllLeased, Allocate, AllocateAll, AllocateBlock, ClaimAddress, Leased
+from ringipam.api.views import PendingReport
+from ringipam.core.leases.finder import Finder, Item, SingleRequest, Vacancy, claimed_by
+from ringipam.core.leases.lasting import Lasting
+from ringipam.core.leases.servers import Servers
+from ringipam.core.members.election import Election
+from ringipam.core.part import Part, Verbs
+from ringipam.core.settings import name_of
+from ringipam.core.space.demand import Demand
+from ringipam.core.space.obstacles import Obstacles, holders_text
+from ringipam.core.space.search import Searches, Waiter
+from ringipam.core.state import State
+from ringipam.core.waiting import Waiting
+from ringipam.errors import (
+    NotReadyError,
+    RequestError,
+    RequestTimeoutError,
+    RingIpamError,
+)
+from ringipam.model.address import to_address
+from ringipam.model.lease import (
+    ANONYMOUS,
+    DEVICE,
+    ENDING,
+    FOREIGN,
+    LAST_USE,
+    LASTING,
+    MAC_LABEL,
+    NO_LABELS,
+    STATIC,
+    USED_BY,
+    WITHHELD,
+    Lease,
+    as_claimed,
+    lasting_class,
+    network,
+)
+
+RETRY_MS = 250
+"""How often a request that waits for space is tried again, in case time alone has changed something."""
+OURS_ONLY = (MAC_LABEL, WITHHELD, LAST_USE, ENDING)
+"""Labels of lasting leases that users cannot set."""
+
+Request = Allocate | AllocateBlock | ClaimAddress | AllocateAll | Prime
+
+
+@dataclass(slots=True)
+class _Pending:
+    """A request without an answer."""
+
+    verb: Request
+    items: tuple[Item, ...]
+    due_ms: int
+
+
+class Allocator(Part):
+    """Answers every request in time, with a lease or with an error that says why there is none."""
+
+    def __init__(
+        self,
+        state: State,
+        election: Election,
+        searches: Searches,
+        demand: Demand,
+        obstacles: Obstacles,
+        lasting: Lasting,
+    ) -> None:
+        super().__init__(state)
+        self._servers = Servers(state)
+        self._lasting = lasting
+        self._unconfirmed: Waiting[Leased] = Waiting(state)
+        """Requests for lasting leases that wait for other hosts to confirm them."""
+        self._election = election
+        self._searches = searches
+        self._demand = demand
+        self._obstacles = obstacles
+        self._finder = Finder(state, searches, demand, obstacles, lasting)
+        self.requests: Waiting[_Pending] = Waiting(state, self._timeout, self._stop_searches)
+        self._retrying = self.timers.new(self._retry_searches)
+
+    def verbs(self) -> Verbs:
+        return {
+            Allocate: self.ask,
+            AllocateAll: self.ask,
+            AllocateBlock: self.ask,
+            ClaimAddress: self.ask,
+            Prime: self.ask,
+        }
+
+    # ── requests ─────────────────────────────────────────────────────────────────────────────────
+
+    def ask(self, request: int, verb: Request) -> None:
+        now = self.effects.now
+        match verb:
+            case Prime():
+                items: tuple[Item, ...] = ()
+            case AllocateAll():
+                items = tuple(Item(one, now) for one in verb.requests)
+                if any(lasting_class(item.verb.id) for item in items):
+                    raise RequestError("a user or machine gets one address per request: send one request per subnet")
+            case _:
+                items = (Item(verb, now),)
+        for item in items:
+            self._finder.set_sources(item)
+        pending = _Pending(verb, items, now + verb.timeout_ms)
+        if not self._attempt(request, pending):
+            self.requests.add(request, pending, verb.timeout_ms)
+        if not self.possession.cluster:
+            self._election.need()
+
+    def retry(self) -> None:
+        """Try all waiting requests again, after a change that may let them succeed."""
+        self._demand.prefetch_empty_ranges()
+        for request, pending in self.requests.items():
+            self._attempt(request, pending)
+
+    def _attempt(self, request: int, pending: _Pending) -> bool:
+        """Answer with leases for all items, made in one record, or with the first error. False means wait."""
+        if not pending.items:
+            # A newcomer has a ring before it has learned it.
+            return self.possession.complete() and self._finish(request, pending, None)
+        found: list[Leased | Vacancy] = []
+        claimed = [item.verb.address for item in pending.items if isinstance(item.verb, ClaimAddress)]
+        for item in pending.items:
+            taken = claimed + [each.address if isinstance(each, Vacancy) else each.lease.at for each in found]
+            try:
+                one = self._finder.find(item, taken, len(self.requests.open) + 1)
+            except RingIpamError as error:
+                return self._finish(request, pending, error)
+            if item.waiter is not None:
+                item.waiter.found = one is not None
+                self._retrying.within(RETRY_MS)
+            if one is not None:
+                found.append(one)
+        if len(found) < len(pending.items):
+            return False
+        leased = tuple(
+            self.save_labels(one)
+            if isinstance(one, Leased)
+            else self.issue(item.verb, one, alone=item.verb is pending.verb)
+            for item, one in zip(pending.items, found, strict=True)
+        )
+        return self._finish(request, pending, AllLeased(leased) if isinstance(pending.verb, AllocateAll) else leased[0])
+
+    def _finish(self, request: int, pending: _Pending, answer: Leased | AllLeased | RingIpamError | None) -> bool:
+        self.requests.cancel(request)
+        self._stop_searches(pending)
+        if isinstance(answer, Leased) and answer.lease.class_ in LASTING:
+            self._unconfirmed.add(request, answer)
+            self._lasting.confirm(answer.lease, pending.due_ms, partial(self._confirmed, request))
+        else:
+            self.effects.reply(request, answer)
+        return True
+
+    def _confirmed(self, request: int, error: RingIpamError | None) -> None:
+        if (answer := self._unconfirmed.open.get(request)) is None:
+            return
+        lease = self.register.at(answer.lease.at) or answer.lease
+        if error is None:
+            unreached = tuple(map(name_of, self._servers.unreached(lease)))
+            self._unconfirmed.answer(request, Leased(as_claimed(lease), answer.new, unreached))
+        elif answer.new and self._servers.is_served(lease):  # the machine cannot get the address
+            self._lasting.end([lease], partial(self._undone, request, lease, error))
+        else:
+            self._unconfirmed.answer(request, error)
+
+    def _undone(self, request: int, lease: Lease, why: RingIpamError, failed: RingIpamError | None) -> None:
+        """Refuse a request for the address of a machine, which was released again if possible."""
+        left = f"; {lease.address} stays reserved for it: repeat the request to get it, or release it" if failed else ""
+        self._unconfirmed.answer(request, NotReadyError(f"{why.message}{left}"))
+
+    def save_labels(self, leased: Leased) -> Leased:
+        """Store an existing lease if `_existing` changed its labels."""
+        if leased.lease.class_ not in LASTING and leased.lease is not self.leases.by_number[leased.lease.lease]:
+            self.use.relabel(leased.lease)
+        return leased
+
+    def issue(self, verb: SingleRequest, found: Vacancy, *, alone: bool = True) -> Leased:
+        address, subnet, issuable = found
+        shown = to_address(address)
+        labels, class_ = verb.labels or NO_LABELS, self._finder.class_of(verb)
+        if class_ == DEVICE and not alone:  # all or none are stored here, and other hosts learn of it in a moment
+            class_ = STATIC
+        if class_ in LASTING:  # these labels are ours
+            labels = {
+                key: value for key, value in labels.items() if key not in OURS_ONLY and not key.startswith(USED_BY)
+            }
+        if mac := self.shared.mac_of(verb.id):
+            labels = {**labels, MAC_LABEL: mac}
+        if answer := self.use.stranger(address):  # something uses it already, and the claim is for that
+            labels = {**labels, FOREIGN: answer}
+        lease = Lease(
+            lease=self.rng.number(self.effects.now),
+            id=str(shown) if verb.id == ANONYMOUS else verb.id,
+            address=shown,
+            prefix_len=subnet.prefix_len,
+            subnet=network(subnet),
+            class_=class_,
+            host=self.settings.name,
+            since=self.effects.date(),
+            labels=labels,
+        )
+        if lease.class_ in LASTING:
+            self._lasting.issue(lease)
+        else:
+            self.use.begin(lease)
+        if issuable is not None:
+            self._demand.note_use(issuable)
+        return Leased(lease, new=True)
+
+    # ── time ─────────────────────────────────────────────────────────────────────────────────────
+
+    def _retry_searches(self) -> None:
+        for request, pending in self.requests.items():
+            if any(item.waiter for item in pending.items):
+                self._attempt(request, pending)
+
+    def _timeout(self, pending: _Pending) -> RingIpamError:
+        seconds = f"{pending.verb.timeout_ms / 1000:g} s"
+        if not self.possession.cluster:
+            return NotReadyError(f"no ring yet after {seconds}: {self._election.explain()}")
+        if self.history.on_hold:
+            return NotReadyError(f"nothing was issued within {seconds}: {self.history.on_hold}")
+        for item in pending.items:
+            if item.waiter is not None:
+                return self._search_timeout(item, item.waiter, seconds)
+            if self._finder.class_of(item.verb) in LASTING and (obstacle := self._lasting.obstacle()):
+                return NotReadyError(f"{item.verb.id} got no address within {seconds}: {obstacle}")
+            if (claimed := claimed_by(item.verb)) is not None and self.use.must_rest(*claimed):
+                text = f"{to_address(claimed.start)} had another user, who may not have stopped yet"
+                return RequestTimeoutError(f"{text}: try again later (waited {seconds})")
+        return RequestTimeoutError(f"not answered within {seconds}")
+
+    def _search_timeout(self, item: Item, waiter: Waiter, seconds: str) -> RequestTimeoutError:
+        if isinstance(item.verb, AllocateBlock):
+            return RequestTimeoutError(f"no free block of /{item.verb.prefix_len} within {seconds}")
+        holders = self._obstacles.holders(waiter.key.wanted, waiter)
+        if isinstance(item.verb, Allocate):
+            text = f"no free address in {_asked_subnet_text(item)} within {seconds}: {holders_text(holders)}"
+        else:
+            owner = ", ".join(f"{h['host']} owns it ({h['state']})" for h in holders) or "its owner is not known yet"
+            text = f"{to_address(item.verb.address)} could not be claimed within {seconds}: {owner}"
+        return RequestTimeoutError(text, holders=holders)
+
+    def _stop_searches(self, pending: _Pending) -> None:
+        for item in pending.items:
+            self._finder.stop_search(item)
+
+    def describe_requests(self) -> list[PendingReport]:
+        """The requests for addresses without an answer, and what they wait for, as `status` shows them."""
+        shown = []
+        for pending in self.requests.open.values():
+            for item in pending.items:
+                if item.waiter is not None:
+                    subnet, reason = _asked_subnet_text(item), self._searches.waiting_for(item.waiter)
+                else:
+                    subnet = str(getattr(item.verb, "subnet", None) or self.ranges)
+                    reason = self._election.explain()
+                shown.append(PendingReport(item.verb.id, subnet, reason))
+        return shown
+
+
+def _asked_subnet_text(item: Item) -> str:
+    """The subnet that other hosts are asked for, or the claimed address with its prefix length."""
+    if isinstance(item.verb, ClaimAddress):
+        return f"{to_address(item.verb.address)}/{item.verb.prefix_len}"
+    return str(item.sources[item.source_index].subnet)

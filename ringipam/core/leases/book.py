@@ -1,0 +1,206 @@
+"""The leases of this host, indexed by number, id and address."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from hashlib import blake2b
+
+from sortedcontainers import SortedDict
+
+from ringipam.api.leases import Release, Source
+from ringipam.core.ring.intervals import Intervals
+from ringipam.core.wire.leases import LeaseSpan
+from ringipam.errors import NotFoundError
+from ringipam.model.address import Range, to_address
+from ringipam.model.lease import BLOCK, LASTING, Lease, LeaseFilter, spare_pool
+
+DIGEST_SIZE = 8
+SCANNED_MAX = 2_000
+
+
+def leases_after(leases: SortedDict, after: str, size: int) -> list[Lease]:
+    """Up to `size` leases with a number above `after`, in order; O(size + log n)."""
+    first = leases.bisect_right(after)
+    return [leases[number] for number in leases.islice(first, first + size)]
+
+
+def scan(leases: SortedDict, after: str, where: LeaseFilter, size: int) -> tuple[list[Lease], str]:
+    """Up to `size` leases that `where` accepts, with a number above `after`, in order.
+
+    At most `SCANNED_MAX` leases are considered, so that a host with many goes on answering. Also returns the last one
+    that was considered, or "" if none is left.
+    """
+    accepts = where.predicate()
+    found: list[Lease] = []
+    first = leases.bisect_right(after)
+    for number in leases.islice(first, first + SCANNED_MAX):
+        if len(found) == size:
+            return found, after
+        lease, after = leases[number], number
+        if accepts(lease):
+            found.append(lease)
+    return found, after if leases.bisect_right(after) < len(leases) else ""
+
+
+def leases_within(leases: SortedDict, span: LeaseSpan) -> list[Lease]:
+    """The leases of a span, in order."""
+    return [leases[number] for number in leases.irange(span.after, span.last or None, inclusive=(False, True))]
+
+
+def digest(leases: Iterable[Lease]) -> bytes:
+    """A hash of the numbers and labels of these leases. Everything else of a lease never changes."""
+    text = "\n".join(f"{lease.lease} {sorted(lease.labels.items()) if lease.labels else ''}" for lease in leases)
+    return blake2b(text.encode(), digest_size=DIGEST_SIZE).digest()
+
+
+def matches(lease: Lease, verb: Release) -> bool:
+    """Whether `verb` releases this lease of its id."""
+    return verb.address in (None, lease.at) and verb.lease in (None, lease.lease)
+
+
+def no_such_lease(verb: Release) -> NotFoundError:
+    """The error for a request that matches no lease."""
+    if verb.lease is not None:
+        return NotFoundError(f"{verb.id} does not hold the lease {verb.lease}")
+    if verb.address is not None:
+        return NotFoundError(f"{verb.id} does not hold {to_address(verb.address)}")
+    return NotFoundError(f"no addresses for {verb.id}")
+
+
+def exclude_each_other(one: Lease, other: Lease) -> bool:
+    """Whether two leases cover a common address.
+
+    A container of a block may have an address in it. It has asked for one of the block, after that was leased.
+    """
+    if Range(*one.span).intersect(Range(*other.span)) is None:
+        return False
+    return not any(
+        block.class_ == BLOCK
+        and single.class_ != BLOCK
+        and single.class_ not in LASTING
+        and single.lease > block.lease
+        and block.block.range.covers(single.block.range)
+        for block, single in ((one, other), (other, one))
+    )
+
+
+class LeaseBook:
+    def __init__(self, leases: Iterable[Lease] = ()) -> None:
+        found = list(leases)
+        # The daemon's start waits for this. To build whole indexes is twice as fast as to add each lease.
+        self.by_number: SortedDict = SortedDict({lease.lease: lease for lease in found})
+        self.changed: dict[str, bool] = {}
+        """Leases that began, ended or got other labels since the last copy: number → whether it began since then."""
+        self.asked: dict[str, int] = {}
+        """Number of a lease → when a repeated request last got it. It is not stored, as that would cost a commit."""
+        self._by_id: dict[str, tuple[Lease, ...]] = {}
+        """Oldest first. Nearly every id has one lease, for which a tuple takes the least memory."""
+        self._by_address: dict[int, Lease] = {lease.at: lease for lease in found}
+        self.lasting = {lease.lease: lease for lease in found if lease.class_ in LASTING}
+        """Leases of a user, machine or device that only this host knows yet (core/leases/brought.py)."""
+        self._blocks = SortedDict()
+        """Start of each leased block → its lease."""
+        self._blocked = Intervals()
+        """The addresses of all blocks. These intervals are few, as most blocks are neighbours."""
+        assert len(self._by_address) == len(found), "no address is leased twice"
+        for lease in found:
+            self._by_id[lease.id] = (*self._by_id[lease.id], lease) if lease.id in self._by_id else (lease,)
+            if lease.class_ == BLOCK:
+                self._index_block(lease)
+
+    def __len__(self) -> int:
+        return len(self.by_number)
+
+    def __iter__(self) -> Iterator[Lease]:
+        yield from self.by_number.values()
+
+    @property
+    def last(self) -> str:
+        """The number of the latest lease, or "0"."""
+        return self.by_number.peekitem()[0] if self.by_number else "0"
+
+    def add(self, lease: Lease) -> None:
+        address = lease.at
+        assert address not in self._by_address, f"{lease.address} is leased already"
+        self.by_number[lease.lease] = self._by_address[address] = lease
+        self._by_id[lease.id] = (*self._by_id.get(lease.id, ()), lease)
+        self.changed[lease.lease] = True
+        if lease.class_ in LASTING:
+            self.lasting[lease.lease] = lease
+        if lease.class_ == BLOCK:
+            self._index_block(lease)
+
+    def _index_block(self, lease: Lease) -> None:
+        self._blocks[lease.at] = lease
+        self._blocked.add(*lease.block.range)
+
+    def replace(self, lease: Lease) -> None:
+        """Replace the lease that has the same number, address, id and class."""
+        self.by_number[lease.lease] = self._by_address[lease.at] = lease
+        self._by_id[lease.id] = tuple(lease if of.lease == lease.lease else of for of in self._by_id[lease.id])
+        self.changed.setdefault(lease.lease, False)
+
+    def remove(self, lease: Lease) -> None:
+        del self.by_number[lease.lease]
+        del self._by_address[lease.at]
+        self.lasting.pop(lease.lease, None)
+        self.asked.pop(lease.lease, None)
+        if not self.changed.pop(lease.lease, False):  # a lease that is not copied yet costs nothing
+            self.changed[lease.lease] = False
+        left = tuple(other for other in self._by_id[lease.id] if other.lease != lease.lease)
+        if left:
+            self._by_id[lease.id] = left
+        else:
+            del self._by_id[lease.id]
+        if lease.class_ == BLOCK:
+            del self._blocks[lease.at]
+            self._blocked.discard(*lease.block.range)
+
+    def of(self, holder: str) -> list[Lease]:
+        """The leases of one id, oldest first."""
+        return list(self._by_id.get(holder, ()))
+
+    def not_asked_after(self, at_ms: int) -> Iterator[Lease]:
+        """The leases that no repeated request has got after this time."""
+        return (lease for lease in self if self.asked.get(lease.lease, at_ms) <= at_ms)
+
+    def addresses(self) -> Iterable[int]:
+        """All leased addresses, unordered."""
+        return self._by_address
+
+    def at(self, address: int) -> Lease | None:
+        return self._by_address.get(address)
+
+    # ── blocks ───────────────────────────────────────────────────────────────────────────────────
+
+    def blocks_within(self, lo: int, hi: int) -> list[Lease]:
+        """The leases of the blocks that overlap `[lo, hi)`, in order; O(log n + blocks found)."""
+        if not self._blocks:
+            return []
+        first = max(0, self._blocks.bisect_right(lo) - 1)
+        starts = self._blocks.irange(minimum=self._blocks.keys()[first], maximum=hi - 1)
+        return [lease for lease in map(self._blocks.__getitem__, starts) if lease.block.range.end > lo]
+
+    def in_blocks(self, lo: int, hi: int) -> list[Range]:
+        """The addresses of `[lo, hi)` that lie in leased blocks, as merged ranges; O(log n + ranges found)."""
+        return list(self._blocked.within(lo, hi))
+
+    def in_other_blocks(self, subnet: Range) -> list[Range]:
+        """The addresses of a subnet that lie in blocks, and are issued only for the block or a subnet inside it.
+
+        A host has the whole of a spare block on its interface, so nothing of that is issued.
+        """
+        over = self.block_over(subnet.start)
+        is_its = over is not None and over.block.range.covers(subnet) and not spare_pool(over.id)
+        return [] if is_its else self.in_blocks(*subnet)
+
+    def unavailable(self, source: Source, taken: Iterable[int] = ()) -> list[Range]:
+        """The addresses of a source that a request must not get: those in blocks, excluded by it, or `taken`."""
+        avoid = (*source.avoid, *taken)
+        within = source.subnet.range
+        blocks = self.in_blocks(*within) if source.pooled else self.in_other_blocks(within)
+        return [*blocks, *(Range(address, address + 1) for address in avoid)]
+
+    def block_over(self, address: int) -> Lease | None:
+        """The lease of the block that contains an address."""
+        return next(iter(self.blocks_within(address, address + 1)), None)

@@ -1,0 +1,139 @@
+"""Asks for the addresses of users, machines and devices of a ring that this host has left ("Two rings").
+
+All hosts of the old ring know these leases, and the first one that comes asks for all of them:
+
+    brought ── nobody has the address ────────────────────────▶ a lasting lease again
+       └────── somebody has it, or its owner cannot be asked ──▶ a conflict
+
+In a conflict, the host keeps the lease as one of its own, until an operator has resolved it (core/space/disputes.py). It says
+so in a shared document, so that hosts that come later do not raise the conflict again while it is a member.
+"""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from itertools import chain
+
+from msgspec import json
+from msgspec.structs import replace
+
+from ringipam.core.durable import Stored
+from ringipam.core.leases.lasting import Lasting
+from ringipam.core.members.rejoin import BROUGHT, brought
+from ringipam.core.members.shared import KEPT
+from ringipam.core.part import Part
+from ringipam.core.space.search import Searches, Waiter
+from ringipam.core.state import State
+from ringipam.errors import RequestError
+from ringipam.model.address import Range
+from ringipam.model.lease import DEVICE, FIRST_MAC, Lease, is_device, machine_of
+
+CHECK_MS = 1_000
+CONFIRM_MS = 10_000
+ASKED_MAX = 64
+"""How many addresses are asked for at the same time."""
+
+
+class Brought(Part):
+    def __init__(self, state: State, stored: Stored, searches: Searches, lasting: Lasting) -> None:
+        super().__init__(state)
+        self._searches = searches
+        self._lasting = lasting
+        data = json.decode(stored.meta.get(BROUGHT) or "[]")
+        listed = chain.from_iterable(data.values()) if isinstance(data, dict) else data  # older data has them by host
+        self._leases = list(map(Lease.from_json, listed))
+        for lease in self._leases:
+            self.use.reserve(lease)
+        self._asked: dict[int, Waiter] = {}
+        """Address → the search for it."""
+
+    def enter(self) -> None:
+        if self._leases:
+            self.timers.every(CHECK_MS, self._check)
+
+    def _check(self) -> None:
+        is_known = (self.register.compared and self.shared.compared) or not self.members.others()
+        if not self.possession.complete() or not is_known or self.history.on_hold or self._lasting.obstacle():
+            return
+        left = [lease for lease in self._leases if not self._is_settled(lease)]
+        if left != self._leases:
+            self._leases = left
+            self.effects.change(brought(left))
+
+    def _as_here(self, lease: Lease) -> Lease:
+        """A machine whose name another one has in this ring becomes a device: it keeps the address, without DHCP."""
+        first, here = lease.first_mac, self.shared.mac_of(machine_of(lease.id) or lease.id)
+        if first and here and first != here:
+            return replace(
+                lease, id=f"{lease.id.partition(':')[2]}.{first.replace(':', '-')}", class_=DEVICE, labels={}
+            )
+        return lease.changed({FIRST_MAC: ""})
+
+    def _is_settled(self, brought: Lease) -> bool:
+        """Take the next step for a lease. Returns whether there is none left."""
+        lease = self._as_here(brought)
+        known = self.register.changes.get(lease.at)
+        is_lasting = known is not None and (
+            known.lease.lease == lease.lease or (known.held and known.lease.id == lease.id)
+        )
+        keeper = self.shared.contents.get(f"{KEPT}{lease.lease}")
+        if is_lasting or (keeper is not None and not self.members.gone(keeper)):
+            self._stop(lease.at)  # another host was faster
+            self.use.end_reservation(lease.at)
+            return True
+        if self.ranges.of(lease.at) is None:
+            self.effects.warn(
+                f"brought {lease.address}",
+                f"{lease.id} has {lease.address} from another ring, and this one does not manage that: add a range that"
+                " contains it (`ringipam range add`)",
+            )
+            return False
+        self.effects.warnings.pop(f"brought {lease.address}", None)
+        waiter = self._asked.get(lease.at)
+        if self.possession.possesses(*lease.span) and self._is_free(lease):
+            self._lasting.issue(lease)
+            self._lasting.confirm(lease, self.effects.now + CONFIRM_MS)
+        elif self._is_out_of_reach(lease, waiter):
+            self._insist_on(lease)
+        else:
+            if waiter is None and len(self._asked) < ASKED_MAX:
+                self._asked[lease.at] = self._searches.add_waiter(Range(*lease.span), 1, exact=True)
+            return False
+        self._stop(lease.at)
+        return True
+
+    def _is_free(self, lease: Lease) -> bool:
+        """End the reservation, which counts as a holder, and return whether nobody else has the address."""
+        self.use.end_reservation(lease.at)
+        return self.use.holder(lease.at) is None
+
+    def _is_out_of_reach(self, lease: Lease, waiter: Waiter | None) -> bool:
+        """Whether the owner has refused, cannot be asked, or is this host.
+
+        A refusal that names the same holder does not count: the owner is bringing the lease itself.
+        """
+        refusals = waiter.refused.values() if waiter is not None else ()
+        is_refused = any(denied.holder != lease.id for denied in refusals)
+        owner = self.possession.ring.at(lease.at).owner
+        return is_refused or owner == self.me or not self.members.reachable(owner)
+
+    def _stop(self, address: int) -> None:
+        if (waiter := self._asked.pop(address, None)) is not None:
+            self._searches.remove_waiter(waiter)
+
+    def _insist_on(self, lease: Lease) -> None:
+        """Keep a lease even if somebody else has the address. Then that is a conflict."""
+        self.use.end_reservation(lease.at)
+        with suppress(RequestError):  # with too many documents, later hosts keep the lease, too
+            self.shared.change({f"{KEPT}{lease.lease}": self.me})
+        rival = self.leases.at(lease.at)
+        if rival is None:
+            # An operator has to release it here, and finds this host in the list.
+            self.use.begin(lease if is_device(lease) else replace(lease, host=self.settings.name))
+            self.use.compare_with_lasting(lease)
+            if (block := self.leases.block_over(lease.at)) is not None:
+                self.possession.add_conflict(*lease.span, (self.me,), self.me, (lease.id, block.id))
+            return
+        self.possession.add_conflict(*lease.span, (self.me,), self.me, (lease.id, rival.id))
+        text = f"{lease.id} has lost {lease.address}, which {rival.id} has here: allocate another address"
+        self.effects.log("error", text)

@@ -1,0 +1,453 @@
+"""Confirms changes of lasting leases: other hosts have stored them before anybody is told (docs/design.md).
+
+The owner of the address decides. It answers only after other members have stored the change, so that every removal
+finds it (safety.md S29).
+"""
+
+from __future__ import annotations
+
+from collections import OrderedDict
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, field
+from functools import partial
+
+from msgspec.structs import replace
+
+from ringipam.core.gossip.antientropy import compare_register
+from ringipam.core.leases.servers import Servers
+from ringipam.core.leases.users import Users
+from ringipam.core.part import Messages, Part
+from ringipam.core.settings import name_of
+from ringipam.core.space.donor import Donor
+from ringipam.core.state import State
+from ringipam.core.wire.leases import ChangeLasting, LastingAnswer, Registration, StoreLasting
+from ringipam.core.wire.members import Standing
+from ringipam.errors import NotReadyError, PeerError, RingIpamError
+from ringipam.model.lease import ENDING, MAC_LABEL, NO_LABELS, WITHHELD, Lease
+
+RETRY_MS = 500
+COMPARE_MS = 1_000
+FORWARDED_MS = 3_000
+"""How long the owner tries to get a change confirmed that another host has asked for."""
+ANSWERED_MAX = 1_000
+TASKS_MAX = 10_000
+"""Requests of other hosts are ignored while this many are open."""
+NO_COPIES = "this host was launched with --copies 0, so an address cannot outlive it: restart it without that option"
+NOT_COMPARED = "this host has just started, and has not yet learned all leases of users and machines: try again"
+GONE_OR_BACK = "start it again, or remove it if it is off for good"
+
+OnResult = Callable[[RingIpamError | None], None]
+
+
+@dataclass(slots=True, eq=False)
+class _Task:
+    """A lease to be confirmed or released. Its holder gets the answer once other members have stored that."""
+
+    lease: Lease
+    release: bool
+    due_ms: int
+    on_result: OnResult
+    known: int
+    """The number of the latest change when it was asked for. A release must not end a lease that was confirmed
+    since."""
+    request: int = 0
+    """The user's request, for a release."""
+    labels: Mapping[str, str] = field(default_factory=lambda: NO_LABELS)
+    """Labels that the lease gets. An empty value deletes one."""
+    asker: tuple[str, int] | None = None
+    """The host that forwarded it, and its number there."""
+    number: int = 0
+    """The number of the question to other hosts, which is the same when it is repeated."""
+    ask_ms: int = 0
+    change: Registration | None = None
+    """What other members have to store, once this host has decided."""
+    confirmed: set[str] = field(default_factory=set)
+    refused: dict[str, str] = field(default_factory=dict)
+    """Host → why it did not confirm."""
+
+    @property
+    def withdraws(self) -> bool:
+        """Whether an interface loses the address. Then all DHCP servers must have stopped offering it (S30)."""
+        return self.labels.get(MAC_LABEL) == ""
+
+    @property
+    def wanted(self) -> Mapping[str, str]:
+        """The labels that the others have to store. A lease is marked before it ends."""
+        return {ENDING: "1"} if self.release else self.labels
+
+    @property
+    def title(self) -> str:
+        if self.release or self.withdraws:
+            return f"the release of {self.lease.address} by {self.lease.id} is not confirmed"
+        return f"{self.lease.address} for {self.lease.id} is not confirmed, so it must not be used yet"
+
+
+class Confirmations(Part):
+    def __init__(self, state: State, donor: Donor) -> None:
+        super().__init__(state)
+        self._donor = donor
+        self._servers = Servers(state)
+        self.users: dict[str, Users] = {}
+        """Class of lasting leases → the part of the feature that uses them."""
+        self._nobody = Users(state)
+        self._counter = self.history.boot << 32
+        self._tasks: list[_Task] = []
+        self._withdrawn: dict[int, int] = {}
+        """Address that no DHCP server offers → the number of the change that ended that."""
+        self._answered: OrderedDict[tuple[str, int], str] = OrderedDict()
+        """The latest requests of other hosts that were answered, with the reason for a refusal or ""."""
+        self._timer = self.timers.new(self._go_on)
+        self._comparing = self.timers.new(self._compare, COMPARE_MS)
+        state.cancellers.append(self.cancel)
+
+    def messages(self) -> Messages:
+        return {StoreLasting: self.store, ChangeLasting: self.asked, LastingAnswer: self.answered}
+
+    # ── this host's requests ─────────────────────────────────────────────────────────────────────
+
+    def obstacle(self) -> str:
+        """Why no change of a lasting lease can be confirmed now, or ""."""
+        if not self.settings.copies:
+            return NO_COPIES
+        if self._reachable() or not self._members():
+            return NOT_COMPARED if self.may_lack_leases() else ""
+        names = ", ".join(map(self.members.title, self._members()))
+        return f"another host must store it, and {names} cannot be reached: {GONE_OR_BACK}"
+
+    def may_lack_leases(self) -> bool:
+        return bool(self.settings.copies and not self.register.compared and self._members())
+
+    def label(self, lease: Lease, labels: Mapping[str, str], due_ms: int, on_result: OnResult) -> None:
+        """Change labels of a lease, or only have it confirmed. Calls `on_result` then, or with an error if that fails.
+
+        An empty value deletes a label.
+        """
+        self._add(_Task(lease, False, due_ms, on_result, self.register.changes[lease.at].number, labels=labels))
+
+    def end(self, lease: Lease, due_ms: int, on_result: OnResult, request: int) -> None:
+        """End a lease for the user's `request`, or for 0. If it has ended already, that is confirmed again."""
+        self._add(_Task(lease, True, due_ms, on_result, self.register.changes[lease.at].number, request))
+
+    def users_of(self, lease: Lease) -> Users:
+        return self.users.get(lease.class_, self._nobody)
+
+    def addresses(self) -> set[int]:
+        """The addresses with a change that is not confirmed yet."""
+        return {task.lease.at for task in self._tasks}
+
+    def cancel(self, request: int) -> None:
+        """A release whose caller has gone must not take effect later, when the holder has asked for the lease again."""
+        self._tasks = [task for task in self._tasks if task.request != request]
+
+    def _add(self, task: _Task) -> None:
+        self._tasks.append(task)
+        self._advance(task)
+
+    def _finish(self, task: _Task, error: RingIpamError | None = None) -> None:
+        self._tasks.remove(task)
+        if task.withdraws and task.change is not None and error is None:
+            self._withdrawn[task.lease.at] = task.change.number
+        task.on_result(error)
+
+    def _members(self) -> list[str]:
+        return [peer for peer in self.members.others() if self.members.standing(peer) is Standing.MEMBER]
+
+    def _reachable(self) -> list[str]:
+        return list(filter(self.members.reachable, self._members()))
+
+    def _needed(self) -> int:
+        """How many other hosts must have stored a change: all `--copies` that can be reached, but never none (S29)."""
+        return min(self.settings.copies, len(self._members()), max(1, len(self._reachable())))
+
+    def _advance(self, task: _Task) -> None:
+        """Take the next step: decide if this host owns the address, else ask the owner."""
+        address = task.lease.at
+        owner = self.possession.ring.at(address).owner
+        if owner == self.me:
+            ends = (task.release or task.withdraws) and self.possession.may_end_leases(address)
+            able = ends or self.possession.possesses(address, address + 1)
+            if able and self.members.me.standing is Standing.MEMBER:
+                self._decide(task)
+        elif self.effects.now >= task.ask_ms and self.members.reachable(owner):
+            if task.asker is not None:  # it asks again, and may know the owner by then
+                self._tasks.remove(task)
+                return
+            if task.change is not None:
+                task.change, task.number = None, 0
+            lease, known, release = task.lease.lease, task.known, task.release
+            self._ask(task, [owner], lambda number: ChangeLasting(number, address, lease, known, release, task.labels))
+        if task.ask_ms <= self.effects.now:  # nothing can be done now
+            task.ask_ms = self.effects.now + RETRY_MS
+        self._timer.within(min(task.ask_ms, task.due_ms) - self.effects.now)
+
+    def _ask(self, task: _Task, peers: Sequence[str], question: Callable[[int], ChangeLasting | StoreLasting]) -> None:
+        if not task.number:
+            self._counter += 1
+            task.number = self._counter
+        task.ask_ms = self.effects.now + RETRY_MS
+        for peer in peers:
+            self.effects.send(peer, question(task.number))
+
+    def _decide(self, task: _Task) -> None:
+        """Store the change, unless there is a reason against it."""
+        address = task.lease.at
+        known, claim = self.register.changes[address], self.possession.ring.at(address)
+        if known.claim > claim:
+            return  # this host does not own the address any more, and is about to learn that
+        current = known.lease.lease == task.lease.lease
+        if task.change is None:
+            if error := self._objection_to(task, known):
+                self._finish(task, error)
+                return
+            returned = task.labels.get(MAC_LABEL, "") == known.lease.mac_withheld != ""
+            if self.obstacle() and not returned:
+                return  # nothing was sent yet, so the request can still be refused
+        elif not task.release and not (current and known.held):
+            self._finish(task, _released_meanwhile(task))
+            return
+        elif current and known.held and any(known.lease.labels.get(key, "") != one for key, one in task.wanted.items()):
+            self._finish(task, _changed_meanwhile(task))
+            return
+        if task.change is None and task.wanted and current and known.held:
+            withheld = {WITHHELD: known.lease.mac} if task.withdraws and known.lease.mac else {}
+            known = known._replace(lease=known.lease.changed({**task.wanted, **withheld}))
+        # A repeated confirmation is a new change, so that no earlier request can release the lease any more.
+        again = task.change is None and not task.release and all(other.change != known for other in self._tasks)
+        if again or known.claim != claim or known.lease != self.register.changes[address].lease:
+            self.register.put(known._replace(claim=claim, number=known.number + 1))
+            self._withdrawn.pop(address, None)
+            known = self.register.changes[address]
+        if task.change != known:
+            task.change, task.number, task.ask_ms = known, 0, self.effects.now
+            task.confirmed.clear()
+            task.refused.clear()
+        self._collect(task, known)
+
+    def _collect(self, task: _Task, change: Registration) -> None:
+        """Finish the task if enough other members have stored its change, else ask them.
+
+        A member without a witness does not count, as a removal might not ask it for its copy (S4). DHCP servers also
+        have to offer the address as the change says. Only if an interface gets an address, some may learn it later.
+        """
+        address = change.address
+        unready = set() if task.release else set(self._servers.of(change.lease))
+        if not task.withdraws:
+            unready.difference_update(self._servers.unreached(change.lease))
+        unready |= set(self.users_of(change.lease).must_stop(change.lease) if change.held else ())
+        unready -= task.confirmed
+        members = self._members()
+        witnessed = list(filter(self._donor.has_witness, members))
+        is_stored = len(task.confirmed.intersection(witnessed)) >= self._needed()
+        if change.held and not task.release and self._servers.lacks_server(change.lease):
+            is_stored = False
+        if is_stored and not unready:
+            if task.release and change.held and change.lease.lease == task.lease.lease:
+                self._free(change)
+            self._finish(task)
+        elif is_stored and unready <= task.refused.keys():
+            self._finish(task, self._too_late(task))
+        elif self.effects.now >= task.ask_ms:
+            segments = tuple(self.possession.ring.segments(address, address + 1))
+            missing = [
+                peer for peer in filter(self.members.reachable, self.members.others()) if peer not in task.confirmed
+            ]
+            self._ask(task, missing, lambda number: StoreLasting(number, segments, (change,)))
+            for peer in members:
+                if peer not in witnessed:
+                    self._donor.request_witness(peer)
+            if self.me in unready:
+                self._when_done_here([change], partial(self._done_here, task, change))
+
+    def _free(self, change: Registration) -> None:
+        """The end of a lease was confirmed: from now on, others can get the address."""
+        ended = self.use.end_lasting(change)
+        self.effects.retry_requests = True
+        for peer in self.members.others():
+            self.effects.send(peer, StoreLasting(0, (), (ended,)))
+
+    def _when_done_here(
+        self, changes: Sequence[Registration], on_result: Callable[[str], None], problem: str = ""
+    ) -> None:
+        """Call `on_result` once this host uses these addresses as the changes say, or with the reason why not."""
+        if problem or not changes:
+            on_result(problem)
+            return
+        first = changes[0].lease
+        later = partial(self._when_done_here, [one for one in changes if one.lease.class_ != first.class_], on_result)
+        self.users_of(first).when_done([one.lease for one in changes if one.lease.class_ == first.class_], later)
+
+    def _done_here(self, task: _Task, change: Registration, problem: str) -> None:
+        """This host uses or offers the address as a change says, or does not."""
+        if task in self._tasks and task.change == change:
+            self._note_answer(task, self.me, problem)
+
+    def _note_answer(self, task: _Task, peer: str, problem: str) -> None:
+        if problem:
+            task.refused[peer] = problem
+        else:
+            task.confirmed.add(peer)
+            task.refused.pop(peer, None)
+        self._advance(task)
+
+    def _objection_to(self, task: _Task, known: Registration) -> RingIpamError | None:
+        """Why a request is refused before anything is changed."""
+        current = known.lease.lease == task.lease.lease
+        if not task.release and not (current and known.held):
+            return _released_meanwhile(task)
+        if task.release and current and known.held and known.number > task.known:
+            return NotReadyError(f"{task.lease.id} has asked for {task.lease.address} again: repeat the release")
+        users = known.lease.used_by
+        if task.release and current and known.held and users:
+            first = f"`ringipam machine detach {users[0]} {known.lease.address}`"
+            return NotReadyError(f"{known.lease.address} is used by the machines {', '.join(users)}: first run {first}")
+        mac = task.labels.get(MAC_LABEL)
+        if mac and mac != known.lease.mac and self._servers.of(known.lease):
+            # Only an address that no server offers to anybody else may get another MAC address (S30).
+            is_free = self._withdrawn.get(known.address) == known.number or known.lease.mac_withheld == mac
+            return None if is_free else _changed_meanwhile(task)
+        return None
+
+    # ── other hosts ──────────────────────────────────────────────────────────────────────────────
+
+    def asked(self, sender: str, message: ChangeLasting) -> None:
+        """Another host forwards a request about an address that this host owns."""
+        known = self.register.changes.get(message.address)
+        if any(task.asker == (sender, message.number) for task in self._tasks):
+            return
+        if (reason := self._answered.get((sender, message.number))) is not None:  # that answer was lost, or is late
+            self._answer(sender, message.number, message.address, reason)
+            return
+        if sender not in self.members or len(self._tasks) >= TASKS_MAX:
+            return  # it asks again
+        if known is None:
+            self._answer(sender, message.number, message.address, "nobody has this address: repeat the request")
+            return
+
+        def on_result(error: RingIpamError | None) -> None:
+            reason = self._answered[sender, message.number] = error.message if error else ""
+            if len(self._answered) > ANSWERED_MAX:
+                self._answered.popitem(last=False)
+            self._answer(sender, message.number, message.address, reason)
+
+        due_ms = self.effects.now + FORWARDED_MS
+        lease = replace(known.lease, lease=message.lease)
+        asker = sender, message.number
+        self._add(_Task(lease, message.release, due_ms, on_result, message.known, asker=asker, labels=message.labels))
+
+    def _answer(self, asker: str, number: int, address: int, reason: str) -> None:
+        known = self.register.changes.get(address)
+        self.effects.send(asker, LastingAnswer(number, not reason, (known,) if known else (), reason))
+
+    def store(self, sender: str, message: StoreLasting) -> None:
+        """Store changes. Confirm that only if every removal of the sender will find them here (S29)."""
+        self.possession.check_segments(message.segments)
+        if message.number and any(change.claim.owner != sender for change in message.changes):
+            raise PeerError(f"{sender} changes lasting leases of addresses that it does not own")
+        self.possession.join(message.segments, sender)
+        self.use.learn_lasting(message.changes)
+        if message.number and sender in self.members:
+            newer = tuple(
+                known for change in message.changes if (known := self.register.changes[change.address]) != change
+            )
+
+            def answer(reason: str) -> None:
+                self.effects.send(sender, LastingAnswer(message.number, not reason, newer, reason))
+
+            if reason := self._objection(sender, message, newer):
+                answer(reason)
+            else:
+                self._when_done_here(message.changes, answer)
+
+    def _objection(self, sender: str, message: StoreLasting, newer: Sequence[Registration]) -> str:
+        """Why this member does not confirm that it has stored these changes, or ""."""
+        if self.history.on_hold or self.members.me.standing is not Standing.MEMBER:
+            return "cannot keep a copy now"
+        if self.members.may_be_removed(sender):
+            return f"does not know whether {name_of(sender)} was removed: {self._advice(sender)}"
+        if newer or any(self.possession.ring.at(change.address) > change.claim for change in message.changes):
+            return "knows a later change"
+        return ""
+
+    def _advice(self, target: str) -> str:
+        """Say which host knows whether `target` was removed, and what to do about that host."""
+        pledges = (*self.members.pledges.items(), *self.members.awaited.items())
+        coordinators = {name_of(coordinator) for coordinator, pledge in pledges if target in pledge.targets}
+        names = " and ".join(sorted(coordinators)) or "another host"
+        return f"{names} coordinated the removal, so {GONE_OR_BACK}"
+
+    def answered(self, sender: str, answer: LastingAnswer) -> None:
+        self.use.learn_lasting(answer.changes)
+        for task in [task for task in self._tasks if task.number == answer.number]:
+            if task.change is not None:
+                self._note_answer(task, sender, "" if answer.done else answer.reason)
+            elif sender == self.possession.ring.at(task.lease.at).owner:
+                if answer.done:
+                    self._finish(task)
+                elif not task.release and (number := self.register.changes[task.lease.at].number) > task.known:
+                    task.known, task.number, task.ask_ms = number, 0, self.effects.now  # the owner knew more: ask again
+                    self._advance(task)
+                else:
+                    self._finish(task, NotReadyError(answer.reason))
+
+    # ── time ─────────────────────────────────────────────────────────────────────────────────────
+
+    def enter(self) -> None:
+        if self.settings.copies:
+            self._comparing.within()
+
+    def _compare(self) -> None:
+        """Compare the register with another member's, until this host is known to lack nothing."""
+        reachable = self._reachable()
+        if self._members() and not reachable:  # the others may give addresses to users without this host
+            self.register.compared = False
+        if reachable and not self.register.compared:
+            salt = self.rng.bits64().to_bytes(8, "big")
+            self.effects.send(self.rng.pick(reachable), compare_register(self.register, salt))
+            self._comparing.within(RETRY_MS)
+
+    def _go_on(self) -> None:
+        for task in list(self._tasks):
+            if task not in self._tasks:
+                continue  # the end of another one has ended it
+            if self.effects.now >= task.due_ms:
+                self._finish(task, self._too_late(task))
+            else:
+                self._advance(task)
+
+    def _too_late(self, task: _Task) -> NotReadyError:
+        """Say who did not answer, and what to do."""
+        owner = self.possession.ring.at(task.lease.at).owner
+        if owner != self.me:
+            return NotReadyError(f"{task.title}: {self._why_silent(owner)}")
+        if task.change is None:
+            leaving = "this host is leaving" if self.members.me.standing is not Standing.MEMBER else ""
+            doubt = "the address is in doubt: see `ringipam conflicts`"
+            return NotReadyError(f"{task.title}: {self.history.on_hold or leaving or self.obstacle() or doubt}")
+        if self._servers.lacks_server(task.change.lease):
+            where = self.pools.all[self.pools.of(task.lease.at)].cidr
+            return NotReadyError(f"{task.title}: no host serves {where} by DHCP: launch one with --dhcp own")
+        silent = [self.members.title(peer) for peer in self._members() if peer not in {*task.confirmed, *task.refused}]
+        reasons = [f"{self.members.title(peer)} {reason}" for peer, reason in task.refused.items()]
+        if silent:
+            reasons.append(f"{', '.join(silent)} did not answer")
+        return NotReadyError(f"{task.title}: {'; '.join(reasons)}. Repeat the request")
+
+    def _why_silent(self, owner: str) -> str:
+        """Why the owner of an address did not answer, and what to do."""
+        name = name_of(owner) or "the host"
+        if self.members.reachable(owner):
+            return f"{name}, which owns the address, has not answered. Repeat the request"
+        if after := self.shared.successor_of(owner):
+            return (
+                f"{owner}, which owns the address, came back as {after}. Once `ringipam list` there shows all that runs"
+                f" there, run `ringipam remove-peer {owner} --off`, and repeat the request"
+            )
+        return f"{name}, which owns the address, cannot be reached: {GONE_OR_BACK}"
+
+
+def _changed_meanwhile(task: _Task) -> NotReadyError:
+    return NotReadyError(f"{task.lease.id} was changed by another request: repeat yours")
+
+
+def _released_meanwhile(task: _Task) -> NotReadyError:
+    return NotReadyError(f"{task.lease.address} of {task.lease.id} was released meanwhile: repeat the request")

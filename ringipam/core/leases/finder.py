@@ -1,0 +1,398 @@
+"""Finds the address or block that a request gets: an existing lease, a free address here, or space of another host."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import NamedTuple
+
+from msgspec.structs import replace
+
+from ringipam.api.leases import Allocate, AllocateBlock, ClaimAddress, Leased, Source
+from ringipam.core.leases.confirmations import NO_COPIES
+from ringipam.core.leases.lasting import Lasting
+from ringipam.core.leases.servers import Servers
+from ringipam.core.part import Part
+from ringipam.core.ring.intervals import difference
+from ringipam.core.settings import name_of
+from ringipam.core.space.demand import Demand
+from ringipam.core.space.obstacles import LEAVING, Obstacles, holders_text
+from ringipam.core.space.search import Searches, Waiter
+from ringipam.core.state import State
+from ringipam.core.wire.members import Standing
+from ringipam.core.wire.space import Denial
+from ringipam.errors import FencedError, InUseError, NoSpaceError, NotReadyError, OutOfRangeError, RequestError
+from ringipam.model.address import Cidr, Range, address_text, enclosing, parse_address, to_address
+from ringipam.model.lease import (
+    ANONYMOUS,
+    BLOCK,
+    DEVICE,
+    GATEWAY,
+    LASTING,
+    VIA,
+    Lease,
+    is_device,
+    lasting_class,
+    machine_of,
+    network,
+)
+from ringipam.model.plan import Pool, pool_named
+
+RELINK_MS = 3_000
+"""How long a request waits for the link to an unreachable owner to return, before it fails for lack of space."""
+
+
+SingleRequest = Allocate | AllocateBlock | ClaimAddress
+"""A request for one address or block."""
+
+
+class Vacancy(NamedTuple):
+    """An address or block that can be leased now."""
+
+    address: int
+    subnet: Cidr
+    issuable: Range | None = None
+    """For an allocation: the range that it was chosen from."""
+
+
+@dataclass(slots=True)
+class Item:
+    """One address or block of a request."""
+
+    verb: SingleRequest
+    since_ms: int
+    sources: tuple[Source, ...] = ()
+    """Where it may come from; empty until the cluster's ranges are known."""
+    ranges: tuple[Cidr, ...] = ()
+    """The cluster's ranges when `sources` was set."""
+    pools: Mapping[str, Pool] = field(default_factory=dict)
+    """The pools at that time."""
+    source_index: int = 0
+    """The source that other hosts are asked for."""
+    blocks: list[Range] | None = None
+    """Blocks of other hosts to ask for. The last one is asked for first."""
+    waiter: Waiter | None = None
+
+
+class Finder(Part):
+    def __init__(
+        self, state: State, searches: Searches, demand: Demand, obstacles: Obstacles, lasting: Lasting
+    ) -> None:
+        super().__init__(state)
+        self._searches = searches
+        self._demand = demand
+        self._obstacles = obstacles
+        self._lasting = lasting
+        self._servers = Servers(state)
+
+    def set_sources(self, item: Item) -> None:
+        """Set the sources of an item. Raise an error if no address could ever fit."""
+        verb = item.verb
+        if is_address(verb.id):
+            raise RequestError(f"the id {verb.id} is an IP address: use the container's id, or `_` if it has none")
+        if lasting_class(verb.id) and not self.settings.copies:
+            raise RequestError(NO_COPIES)
+        if mac := self.shared.mac_of(verb.id):
+            self._servers.check_mac(machine_of(verb.id), mac)
+        item.sources, item.ranges, item.pools = (), (), self.pools.all
+        if not self.ranges.all:  # not known until this host has joined a ring
+            return
+        if not isinstance(verb, ClaimAddress) and verb.pool:
+            learned = self.shared.compared or (self.possession.complete() and not self.members.others())
+            if verb.pool not in self.pools.all and not learned:
+                return  # this host has just joined its ring
+            verb = replace(verb, subnet=pool_named(self.pools.all, verb.pool).subnet)
+        item.ranges = self.ranges.all
+        if isinstance(verb, ClaimAddress):
+            item.sources = (Source(enclosing(verb.address, verb.prefix_len)),)
+            if not verb.outside and self.ranges.of(verb.address) is None:
+                raise OutOfRangeError(f"the address {to_address(verb.address)} does not lie inside {self.ranges}")
+        elif isinstance(verb, AllocateBlock):
+            item.sources = tuple(map(Source, self.ranges.with_blocks(verb.subnet, verb.prefix_len)))
+            if not item.sources:
+                raise OutOfRangeError(f"there are no blocks of /{verb.prefix_len} in {verb.subnet or self.ranges}")
+        else:
+            item.sources = self.ranges.sources(verb)
+            if not item.sources:
+                outside = f"the subnet {verb.subnet} does not lie inside {self.ranges}"
+                raise OutOfRangeError(self._obstacles.wrong_default() if verb.subnet is None else outside)
+
+    def find(self, item: Item, taken: list[int], waiting: int) -> Leased | Vacancy | None:
+        """Find what can be leased now, except `taken`; None means wait. Creates no lease yet.
+
+        Raises an error if waiting is of no use. `waiting` is the number of requests.
+        """
+        named = getattr(item.verb, "pool", "") and item.pools is not self.pools.all
+        if named or item.ranges != self.ranges.all:  # a pool or the ranges have changed meanwhile
+            self.stop_search(item)
+            item.source_index, item.blocks = 0, None
+            self.set_sources(item)
+            if not item.sources:
+                return None
+        match item.verb:
+            case Allocate() as verb:
+                return self._find_address(item, verb, taken, waiting)
+            case AllocateBlock() as verb:
+                return self._find_block(item, verb)
+            case ClaimAddress() as verb:
+                return self._find_claimed(item, verb)
+
+    def _find_address(self, item: Item, verb: Allocate, taken: list[int], waiting: int) -> Leased | Vacancy | None:
+        if verb.id != ANONYMOUS:
+            for lease in self.leases.of(verb.id) or self._lasting.of(verb.id):
+                in_subnet = any(
+                    lease.subnet == network(source.subnet) or (verb.pool and lease.at in source.subnet.range)
+                    for source in item.sources
+                )
+                if in_subnet and lease.class_ != BLOCK and _same_labels(lease, verb) and lease.at not in taken:
+                    return self._existing(lease, verb)
+        if self._must_wait(verb):
+            return None
+        self._check_pools(item.sources)
+        space, resting, must_wait = self.use.space, None, False
+        for source in item.sources:
+            issuable = self.ranges.issuable(source)
+            if item.waiter is not None and space.pick(*issuable) is None:
+                continue  # a request that waits is tried often, and this test is cheap
+            address, searches = self.use.choose(self._available(source, taken), waiting)
+            must_wait |= searches
+            if address is not None:
+                found = Vacancy(address, source.subnet, issuable)
+                if len(item.sources) == 1 or space.free.first(address, address + 1) is not None:
+                    return found
+                resting = resting or found  # issued only if no other source has a free address
+        if must_wait:
+            return None
+        if resting is None:
+            self._search(item, taken)
+        return resting
+
+    def _search(self, item: Item, taken: list[int]) -> None:
+        """Ask other hosts for space, one source after the other. Raise an error when no source has any."""
+        while True:
+            issuable = self.ranges.issuable(item.sources[item.source_index])
+            last = item.source_index + 1 == len(item.sources)
+            if not last and not self._is_open(item.sources[item.source_index]):
+                item.source_index += 1
+                continue
+            if item.waiter is None:
+                item.waiter = self._searches.add_waiter(issuable, self._demand.of(issuable), exact=False)
+            if self._searches.open_donors(item.waiter) or not self._searches.owners(issuable).complete:
+                return
+            reached = all(map(self.members.reachable, self._searches.owners(issuable).others))
+            if not reached and self.effects.now < item.since_ms + RELINK_MS:
+                return
+            if last:
+                if any(self._has_withheld(one, taken) for one in item.sources):
+                    return
+                text, holders = _all_subnets_text(item), self._obstacles.holders(issuable, item.waiter)
+                raise NoSpaceError(f"no free address in {text}: {holders_text(holders)}", holders=holders)
+            self.stop_search(item)
+            item.source_index += 1
+
+    def _check_pools(self, sources: Sequence[Source]) -> None:
+        """Raise an error if pools forbid this host to issue any address of these sources, whoever owns it."""
+        if self.pools.all and not any(map(self._is_open, sources)):
+            raise OutOfRangeError(self.pools.refusal(sources[0].subnet))
+
+    def _is_open(self, source: Source) -> bool:
+        return bool(self.pools.available(source.subnet.range, self.ranges.issuable(source)))
+
+    def _available(self, source: Source, taken: Iterable[int]) -> list[Range]:
+        """The addresses of a source that a request may get, if this host possesses them."""
+        pieces = self.pools.available(source.subnet.range, self.ranges.issuable(source))
+        unavailable = self.leases.unavailable(source, taken)
+        return difference(pieces, unavailable) if unavailable else pieces
+
+    def _has_withheld(self, source: Source, taken: list[int]) -> bool:
+        """Whether this host has addresses there that it may issue later."""
+        issuable = self.ranges.issuable(source)
+        resting = any(self.use.space.has_strict_rest(*piece) for piece in self._available(source, taken))
+        return bool(resting or self.possession.count_withheld(*issuable))
+
+    def _existing(self, lease: Lease, verb: SingleRequest) -> Leased | None:
+        """Answer with an existing lease, with updated labels if the request names labels to match; None means wait."""
+        if lease.lease not in self.leases.by_number:  # all hosts know it, and the owner of the address decides
+            return Leased(lease, new=False)
+        if self.ranges.of(lease.at) is not None and not self.use.may_return(lease):
+            # A container may be about to start with this address, and another host may have issued it too.
+            if (self.history.on_hold or not self.possession.cluster) and self._must_wait():
+                return None
+            owner = self.possession.ring.at(lease.at).owner
+            if not owner or owner in self.history.former:
+                return None  # until this host knows the ring, and others have noticed that the former peer is gone
+            raise NotReadyError(f"{lease.id} has {lease.address}, which is in doubt: see `ringipam conflicts`")
+        if lease.class_ in LASTING:
+            return None  # all hosts will know it in a moment
+        if not isinstance(verb, AllocateBlock) and verb.same and lease.labels != verb.labels:
+            lease = replace(lease, labels=verb.labels)
+        self.leases.asked[lease.lease] = self.effects.now  # it may be for a new container with the same id
+        return Leased(lease, new=False)
+
+    def class_of(self, verb: SingleRequest) -> str:
+        """The class of a new lease."""
+        if isinstance(verb, AllocateBlock):
+            return BLOCK
+        if class_ := lasting_class(verb.id):
+            return class_
+        is_for_device = isinstance(verb, ClaimAddress) and self._lasting.is_for_device(verb, verb.address)
+        return DEVICE if is_for_device else verb.class_
+
+    def _must_wait(self, verb: SingleRequest | None = None) -> bool:
+        """Whether this host cannot issue a new lease yet. Raise an error if it never will."""
+        if self.history.fenced:
+            raise FencedError(f"this host issues nothing: {self.history.fenced}")
+        if self.history.on_hold or not self.possession.cluster:
+            return True
+        if self.members.me.standing is not Standing.MEMBER:
+            raise NotReadyError(LEAVING)
+        return bool(verb is not None and self.class_of(verb) in LASTING and self._lasting.obstacle())
+
+    def _find_block(self, item: Item, verb: AllocateBlock) -> Leased | Vacancy | None:
+        """Find a free block here, else ask other hosts for blocks of theirs, one at a time."""
+        for lease in self.leases.of(verb.id):
+            inside = any(source.subnet.range.covers(lease.block.range) for source in item.sources)
+            if lease.class_ == BLOCK and lease.prefix_len == verb.prefix_len and inside:
+                return self._existing(lease, verb)
+        if self._must_wait():
+            return None
+        self._check_pools(item.sources)
+        if (found := self._free_block(item, verb)) is not None:
+            span = found.address, found.address + found.subnet.size
+            return None if self.use.must_search(*span) or self.use.must_rest(*span) else found
+        if item.blocks is None:
+            item.blocks = []
+            for source in item.sources:
+                size = 1 << (source.subnet.bits - verb.prefix_len)
+                for piece in self.pools.available(source.subnet.range):
+                    item.blocks = [*self._searches.blocks_elsewhere(piece, size), *item.blocks]
+        while item.blocks:
+            block = item.blocks[-1]
+            if item.waiter is None:
+                item.waiter = self._searches.add_waiter(block, block.size, exact=True)
+            if self._searches.open_donors(item.waiter):
+                return None
+            self.stop_search(item)
+            item.blocks.pop()
+        where = _all_subnets_text(item)
+        raise NoSpaceError(f"no free block of /{verb.prefix_len} in {where}, here or on a host that can be reached")
+
+    def _free_block(self, item: Item, verb: AllocateBlock) -> Vacancy | None:
+        if (exactly := claimed_by(verb)) is not None:
+            is_taken = self.use.held(*exactly) or self.pools.unavailable(exactly)
+            if self.possession.possesses(*exactly) and not is_taken:
+                return Vacancy(exactly.start, Cidr(exactly.start, verb.prefix_len))
+        for source in item.sources:
+            within = source.subnet
+            size = 1 << (within.bits - verb.prefix_len)
+            taken = [*self.leases.in_blocks(*within.range), *self.pools.unavailable(within.range)]
+            start = self.use.choose_block(within.range, size, taken)
+            if start is not None:
+                return Vacancy(start, Cidr(start, verb.prefix_len))
+        return None
+
+    def _find_claimed(self, item: Item, verb: ClaimAddress) -> Leased | Vacancy | None:
+        shown = to_address(verb.address)
+        subnet = enclosing(verb.address, verb.prefix_len)
+        within = None if self.class_of(verb) in LASTING else subnet.range
+        if (holder := self.use.holder(verb.address, within)) is not None:
+            lease = holder.lease
+            is_same = holder.id == verb.id and (lease is None or self._is_for(lease, verb))
+            if not is_same:
+                raise in_use(verb.address, holder.id, holder.host)
+            if lease is not None:
+                return self._existing(lease, verb)
+        if self.ranges.all and self.ranges.of(verb.address) is None:
+            if self.ranges.may_contain(verb.address):
+                return None  # until this host knows whether that range was added
+            if lasting_class(verb.id):
+                raise OutOfRangeError(
+                    f"{shown} lies outside {self.ranges}: users and machines can only claim addresses inside"
+                )
+            self.effects.warn(
+                f"outside {shown}", f"{shown} was claimed for {verb.id} outside {self.ranges}: no other host was asked"
+            )
+            return Vacancy(verb.address, subnet)
+        if refusal := self.pools.refusal_of_host(verb.address):
+            raise OutOfRangeError(refusal)
+        if self._must_wait(verb):
+            return None
+        return self._find_possessed(item, verb, subnet)
+
+    def _find_possessed(self, item: Item, verb: ClaimAddress, subnet: Cidr) -> Vacancy | None:
+        """Find a claimed address that nobody is known to have here, or ask its owner for it."""
+        exactly = Range(verb.address, verb.address + 1)
+        if self.possession.possesses(*exactly):
+            return self._without_stranger(verb, subnet)
+        if item.waiter is None:
+            item.waiter = self._searches.add_waiter(exactly, 1, exact=True)
+        for peer in self._searches.owners(exactly).others:
+            denied = item.waiter.refused.get(peer)
+            if denied is not None and denied.reason is Denial.IN_USE:
+                raise in_use(verb.address, denied.holder, name_of(peer))
+        return None
+
+    def _without_stranger(self, verb: ClaimAddress, subnet: Cidr) -> Vacancy | None:
+        """Only what begins to use an address is refused if something else answers for it (S37)."""
+        if self.use.must_search(verb.address, verb.address + 1):
+            return None
+        is_new = verb.is_new or (verb.id.startswith("group:") and verb.address not in self.use.configured)
+        gateways = (name for name, pool in self.pools.all.items() if pool.gateway == address_text(verb.address))
+        if verb.is_new and (name := next(gateways, "")):
+            raise InUseError(f"{to_address(verb.address)} is the gateway of the pool {name}")
+        if not verb.id.startswith(("group:", GATEWAY)) and (need := self.use.own_of_another(verb.address)) is not None:
+            raise InUseError(f"{to_address(verb.address)} is used by {need}: claim it on that host")
+        if is_new and (user := self.use.stranger(verb.address)):
+            raise InUseError(
+                f"{to_address(verb.address)} is used by {user}, which has no lease: see `ringipam conflicts`"
+            )
+        if lasting_class(verb.id) and (machine := self.use.last_offered_to(verb.address)) not in ("", verb.id):
+            raise InUseError(f"{machine} may still use {to_address(verb.address)} by DHCP: see `ringipam why`")
+        if is_new and self.use.must_rest(verb.address, verb.address + 1):
+            return None
+        return Vacancy(verb.address, subnet)
+
+    def _is_for(self, lease: Lease, verb: ClaimAddress) -> bool:
+        """Whether a lease of this id answers a claim (S7). Devices of two hosts can have one id."""
+        is_here = not is_device(lease) or lease.host == self.settings.name
+        if is_device(lease) and self.settings.name in self.shared.namesakes:
+            is_here &= self.possession.ring.at(lease.at).owner == self.me
+        return is_here and lease.class_ != BLOCK and _same_labels(lease, verb)
+
+    def stop_search(self, item: Item) -> None:
+        if item.waiter is not None:
+            self._searches.remove_waiter(item.waiter)
+            item.waiter = None
+
+
+def claimed_by(verb: SingleRequest) -> Range | None:
+    """The addresses that a request names; None if it takes any."""
+    match verb:
+        case ClaimAddress():
+            return Range(verb.address, verb.address + 1)
+        case AllocateBlock(subnet=Cidr() as subnet) if subnet.prefix_len == verb.prefix_len and VIA not in verb.labels:
+            return subnet.range
+    return None
+
+
+def is_address(holder: str) -> bool:
+    if "." not in holder and ":" not in holder:  # true of nearly all ids, and faster than parsing
+        return False
+    try:
+        parse_address(holder)
+    except RequestError:
+        return False
+    return True
+
+
+def _same_labels(lease: Lease, verb: Allocate | ClaimAddress) -> bool:
+    return all(lease.labels.get(key) == verb.labels.get(key) for key in verb.same)
+
+
+def in_use(address: int, holder: str, host: str) -> InUseError:
+    text = f"{to_address(address)} is in use by {holder} on {host}"
+    return InUseError(text, holder={"id": holder, "host": host})
+
+
+def _all_subnets_text(item: Item) -> str:
+    return " or ".join(dict.fromkeys(str(source.subnet) for source in item.sources))

@@ -1,0 +1,223 @@
+"""Lasting leases, which belong to a user or a machine and outlive every host (docs/design.md, "Lasting leases").
+
+A machine's address is given to one interface at a time: before another one gets it, no DHCP server offers it to anybody
+(safety.md S30).
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping, Sequence
+
+from msgspec.structs import replace
+
+from ringipam.api.leases import ClaimAddress, LeaseList, Release
+from ringipam.core.leases.book import matches, no_such_lease
+from ringipam.core.leases.confirmations import GONE_OR_BACK, NOT_COMPARED, Confirmations, OnResult
+from ringipam.core.leases.servers import Servers
+from ringipam.core.part import Part
+from ringipam.core.settings import name_of
+from ringipam.core.state import State
+from ringipam.core.waiting import Waiting
+from ringipam.core.wire.leases import Registration
+from ringipam.errors import NotFoundError, NotReadyError, RingIpamError
+from ringipam.model.lease import DEVICE, ENDING, EXPOSED, MAC_LABEL, PASSED, STATIC, VIA, WITHHELD, Lease, is_device
+from ringipam.model.plan import Pool
+
+RELEASE_MS = 4_000
+"""How long the release of a lasting lease may take."""
+REPAIR_MS = 10_000
+SHARE_MS = 2_000
+
+
+class Lasting(Part):
+    def __init__(self, state: State, confirmations: Confirmations) -> None:
+        super().__init__(state)
+        self._confirmations = confirmations
+        self._servers = Servers(state)
+        self._odd: dict[int, int] = {}
+        """Addresses of machines with a wrong MAC address, and the number of their last change."""
+        self._releases: Waiting[Release] = Waiting(state)
+
+    def obstacle(self) -> str:
+        """Why no lasting lease can be given now, or ""."""
+        return self._confirmations.obstacle()
+
+    def is_for_device(self, claim: Lease | ClaimAddress, address: int) -> bool:
+        """Whether somebody claims an address by hand that no host issues. That lasts longer than this host."""
+        pool = self.pools.all.get(self.pools.of(address))
+        is_by_hand = claim.class_ == STATIC and VIA not in claim.labels and claim.id != EXPOSED
+        return is_by_hand and pool is not None and not pool.managed and self.settings.copies > 0
+
+    def issue(self, lease: Lease) -> None:
+        """Record a new lease of an address that this host possesses. Call `confirm` before anybody is told."""
+        known = self.register.changes.get(lease.at)
+        number = known.number + 1 if known else 1
+        self.use.begin_lasting(Registration(lease.at, self.possession.ring.at(lease.at), number, lease, held=True))
+
+    def pass_on(self, lease: Lease, holder: str) -> None:
+        """Give an address to another holder, without a moment in which nobody has it."""
+        number, since = self.rng.number(self.effects.now), self.effects.date()
+        new = replace(lease, lease=number, id=holder, since=since, labels={**lease.labels, PASSED: "1"})
+        self.issue(new)
+        self.confirm(new, self.effects.now + RELEASE_MS)
+
+    def confirm(self, lease: Lease, due_ms: int, on_result: OnResult = lambda _: None) -> None:
+        """Have a lease confirmed, and call `on_result` then, or with an error if that fails.
+
+        If a machine has another MAC address than the lease, no server offers the address to anybody for a moment.
+        """
+        current = self.register.at(lease.at) or lease
+        mac, users = self.shared.mac_for(current), self._confirmations.users_of(lease)
+
+        def label(error: RingIpamError | None = None) -> None:
+            if error is None:
+                labels = {MAC_LABEL: mac, WITHHELD: ""} if mac else users.first_labels(current)
+                self._confirmations.label(current, {ENDING: "", **labels}, due_ms, settle)
+            else:
+                on_result(error)
+
+        def settle(error: RingIpamError | None) -> None:
+            changed = self.register.at(lease.at)
+            if error is None and changed is not None and users.labels(changed):
+                self._confirmations.label(changed, users.labels(changed), due_ms, on_result)
+            else:
+                on_result(error)
+
+        # Some server may still offer it to the former interface.
+        known = current.mac, current.mac_withheld
+        if mac and mac not in known and self._servers.of(lease):
+            self._confirmations.label(current, {MAC_LABEL: ""}, due_ms, label)
+        else:
+            label()
+
+    def note(self, lease: Lease, labels: Mapping[str, str], due_ms: int, on_result: OnResult) -> None:
+        """Change labels that do not concern the holder. An empty value deletes one."""
+        self._confirmations.label(lease, labels, due_ms, on_result)
+
+    def of(self, holder: str) -> list[Lease]:
+        """The lasting leases that a request for `holder` on this host means. Devices of two hosts can have one id."""
+        return [one for one in self.register.of(holder) if not is_device(one) or one.host == self.settings.name]
+
+    # ── release ──────────────────────────────────────────────────────────────────────────────────
+
+    def release(self, request: int, verb: Release) -> None:
+        """Release the leases of a user, or of a machine and its interfaces, and answer once that is confirmed.
+
+        If they were released already, that is confirmed again: the answer to the first request may have been lost.
+        """
+        held = [lease for lease in self.register.of_all(verb.id, held=True) if matches(lease, verb)]
+        if verb.address is None and verb.lease is None:
+            # Each host can have claimed a device under the same id, and then releases its own.
+            elsewhere = [lease for lease in held if is_device(lease) and lease.host != self.settings.name]
+            held = [lease for lease in held if lease not in elsewhere]
+            if elsewhere and not held:
+                one = elsewhere[0]
+                raise NotFoundError(f"{one.id} was claimed on {one.host}: name its address, {one.address}")
+        released = [lease for lease in self.register.of_all(verb.id, held=False) if matches(lease, verb)]
+        if not (held or released):
+            raise NotReadyError(NOT_COMPARED) if self._confirmations.may_lack_leases() else no_such_lease(verb)
+
+        def done(error: RingIpamError | None) -> None:
+            self._releases.answer(request, error or (LeaseList(tuple(held)) if held else no_such_lease(verb)))
+
+        self.check_servers(held)
+        self._releases.add(request, verb)
+        self.end(held or released, done, request)
+
+    def check_servers(self, leases: Iterable[Lease]) -> None:
+        """Raise an error if a DHCP server may go on offering one of these addresses, as it cannot be reached."""
+        for lease in leases:
+            if names := ", ".join(map(name_of, self._servers.unreached(lease))):
+                raise NotReadyError(
+                    f"{lease.id} keeps {lease.address}: {names} may still offer that by DHCP, and cannot be reached:"
+                    f" {GONE_OR_BACK}"
+                )
+
+    def end(self, leases: Sequence[Lease], done: OnResult, request: int = 0) -> None:
+        """Release leases for the user's `request`. Calls `done` once all are confirmed, with the first error if any."""
+        after = after_all(len(leases), done)
+        for lease in leases:
+            self._end(lease, after, request)
+
+    def _end(self, lease: Lease, on_result: OnResult, request: int) -> None:
+        """First, all DHCP servers stop offering the address (S30). If that fails, its holder keeps the address."""
+        due_ms = self.effects.now + RELEASE_MS
+        known = self.register.at(lease.at)
+        is_offered = known is not None and known.lease == lease.lease and bool(self._servers.of(lease))
+
+        def ended(error: RingIpamError | None) -> None:
+            if error is not None and is_offered:
+                self.confirm(lease, self.effects.now + RELEASE_MS)
+            on_result(error)
+
+        def release(error: RingIpamError | None = None) -> None:
+            if error is None and (not request or request in self._releases.open):
+                self._confirmations.end(lease, due_ms, ended, request)
+            else:
+                ended(error or NotReadyError("its caller has gone"))
+
+        if is_offered:
+            self._confirmations.label(lease, {MAC_LABEL: ""}, due_ms, release)
+        else:
+            release()
+
+    # ── time ─────────────────────────────────────────────────────────────────────────────────────
+
+    def enter(self) -> None:
+        self.timers.every(REPAIR_MS, self._repair)
+        self.timers.every(REPAIR_MS, self.use.end_offers)
+        self.timers.every(SHARE_MS, self._share)
+
+    def _unmanaged(self) -> list[Pool]:
+        return [pool for pool in self.pools.all.values() if not pool.managed] if self.settings.copies else []
+
+    def _share(self) -> None:
+        """Let all hosts know leases that must outlive this host.
+
+        They were brought from another ring, or claimed for devices.
+        """
+        if self.obstacle():
+            return
+        found = list(self.leases.lasting.values())
+        for pool in self._unmanaged():
+            claimed = self.use.leases_within(*pool.subnet.range)
+            found += [replace(one, class_=DEVICE) for one in claimed if self.is_for_device(one, one.at)]
+        for lease in found:
+            if self.possession.possesses(*lease.span) and self.register.at(lease.at) is None:
+                self.use.share(lease)
+                self.confirm(lease, self.effects.now + SHARE_MS)
+
+    def _repair(self) -> None:
+        """Confirm leases of machines again that have another MAC address than their machine, or none.
+
+        A request that changes it can fail half-way, and hosts that coordinate one can be lost. Running requests are
+        given time.
+        """
+        odd: dict[int, int] = {}
+        busy = self._confirmations.addresses()
+        for lease in self.register.of_machines():
+            mac = self.shared.mac_for(lease)
+            is_mine = self.possession.ring.at(lease.at).owner == self.me and lease.at not in busy
+            is_possible = lease.mac_withheld == mac or not self._servers.unreached(lease)
+            if mac and lease.mac != mac and is_mine and is_possible:
+                number = odd[lease.at] = self.register.changes[lease.at].number
+                if self._odd.get(lease.at) == number:
+                    self.confirm(lease, self.effects.now + REPAIR_MS)
+        self._odd = odd
+
+
+def after_all(count: int, done: OnResult) -> OnResult:
+    """Return a function that is called for each of `count` results, and then calls `done` with the first error."""
+    errors: list[RingIpamError] = []
+    left = count
+
+    def one_more(error: RingIpamError | None) -> None:
+        nonlocal left
+        left -= 1
+        errors.extend(filter(None, [error]))
+        if left == 0:
+            done(errors[0] if errors else None)
+
+    if not count:
+        done(None)
+    return one_more

@@ -1,0 +1,244 @@
+"""Lists leases. For `list --cluster` it asks every member, page by page, or a host that has a replica of its leases."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Sequence
+from dataclasses import dataclass, field
+from functools import partial
+
+from sortedcontainers import SortedDict
+
+from ringipam.api.leases import Copied, LeaseList, Leases
+from ringipam.core.exchange import Exchange, Exchanges
+from ringipam.core.leases.book import scan
+from ringipam.core.part import Messages, Part, Verbs
+from ringipam.core.settings import name_of
+from ringipam.core.state import State
+from ringipam.core.waiting import Waiting
+from ringipam.core.wire.leases import FindReplicas, LeasePage, LeaseQuery, ReplicaInfo, ReplicaQuery, ReplicasFound
+from ringipam.model.lease import EVERY_LEASE, Lease, LeaseFilter, as_claimed
+from ringipam.model.plan import pool_named
+
+PAGE = 100
+"""Leases in one message. With the longest ids and labels they still fit a frame."""
+MEMBER_LEASES_MAX = 1_000_000
+SILENT_MS = 2_000
+"""A member that sends nothing for this long is taken for unreachable."""
+
+
+@dataclass(slots=True, eq=False)
+class Found:
+    """Which replicas the reachable members have."""
+
+    waiting: list[str]
+    """The members that have not answered, including those that cannot be reached."""
+    replicas: dict[str, tuple[ReplicaInfo, str]] = field(default_factory=dict)
+    """Peer → its newest replica, and the host that has it."""
+    linked: dict[str, set[str]] = field(default_factory=dict)
+    """Peer → the members that have a connection with it."""
+
+    def add(self, member: str, replicas: Iterable[ReplicaInfo], linked: Iterable[str]) -> None:
+        for peer in linked:
+            self.linked.setdefault(peer, set()).add(member)
+        for replica in replicas:
+            known = self.replicas.get(replica.peer)
+            if known is None or replica.commit > known[0].commit:
+                self.replicas[replica.peer] = replica, member
+
+
+@dataclass(slots=True, eq=False)
+class _Fetch:
+    """Fetches the leases of one peer, page by page, from that peer or from its replica."""
+
+    peer: str
+    source: str
+    where: LeaseFilter
+    done: Callable[[list[Lease] | None], None]
+    leases: list[Lease] = field(default_factory=list)
+
+
+@dataclass(slots=True)
+class _Listing:
+    id: str | None
+    where: LeaseFilter
+    leases: dict[str, Lease]
+    """By number, as a restored lease is also in the replica that it came from."""
+    open: set[str]
+    """The members whose leases have not arrived."""
+    asked: set[str]
+    """Those whose leases are on their way."""
+    asked_ms: int
+    found: Found | None = None
+    missing: list[str] = field(default_factory=list)
+    copied: dict[str, ReplicaInfo] = field(default_factory=dict)
+    """The replicas that were used."""
+
+    def add(self, peer: str, leases: Iterable[Lease]) -> None:
+        self.open.discard(peer)
+        accepts = self.where.predicate()
+        self.leases.update((lease.lease, lease) for lease in leases if self.id in (None, lease.id) and accepts(lease))
+
+
+class Listings(Part):
+    def __init__(self, state: State) -> None:
+        super().__init__(state)
+        self._replicas = state.replicas
+        self._listings: Waiting[_Listing] = Waiting(state, self._result)
+        self._searches: Exchanges[ReplicasFound] = Exchanges(state)
+        self._pages: Exchanges[LeasePage] = Exchanges(state)
+
+    def messages(self) -> Messages:
+        return {
+            LeaseQuery: self.asked,
+            ReplicaQuery: self.asked_for_replica,
+            LeasePage: self._pages.answered,
+            ReplicasFound: self._searches.answered,
+        }
+
+    def verbs(self) -> Verbs:
+        return {Leases: self.ask}
+
+    # ── users ────────────────────────────────────────────────────────────────────────────────────
+
+    def ask(self, request: int, verb: Leases) -> None:
+        """Answer with the leases of this host, or begin to ask the other members.
+
+        Every host knows all lasting leases. Those of addresses that this host owns count as its own.
+        """
+        lasting = self.register.of(verb.id) if verb.id is not None else self.register.held_within()
+        if verb.id is None and not verb.cluster:
+            lasting = [lease for lease in lasting if self.possession.ring.at(lease.at).owner == self.me]
+        own = [*(self.leases.of(verb.id) if verb.id is not None else self.leases), *map(as_claimed, lasting)]
+        if (where := self._where(verb)) != EVERY_LEASE:
+            own = list(filter(where.predicate(), own))
+        if not verb.cluster:
+            self.effects.reply(request, LeaseList(tuple(own), recovering=verb.id is None and self._recovering()))
+            return
+        others = self.members.others()
+        reachable = [peer for peer in others if self.members.reachable(peer)]
+        by_number = {lease.lease: lease for lease in own}
+        listing = _Listing(verb.id, where, by_number, set(others), set(reachable), self.effects.now)
+        self._listings.add(request, listing, verb.timeout_ms)
+        for peer in reachable:
+            self.fetch(peer, peer, partial(self._take, request, peer), where)
+        self.find(partial(self._use_replicas, request))
+
+    def _recovering(self) -> bool:
+        """Whether leases of this host may become known that it does not have now."""
+        is_empty = not self.possession.cluster and not self.leases  # a ring that it was in may find it again
+        return is_empty or self.history.unconfirmed or self.history.recovering or self.history.lost_data
+
+    def _where(self, verb: Leases) -> LeaseFilter:
+        """The conditions of a request, with the addresses of its pool and the time instead of the age."""
+        where = verb.where
+        if verb.pool:
+            start, end = pool_named(self.pools.all, verb.pool).subnet.range
+            where = where._replace(start=start, end=end)
+        if verb.older_than_ms:
+            where = where._replace(made_by_s=(self.effects.now + self.effects.behind_ms - verb.older_than_ms) // 1000)
+        return where
+
+    def _take(self, request: int, peer: str, leases: list[Lease] | None) -> None:
+        """The leases of a member have arrived, or cannot be had from where they were asked for."""
+        listing = self._listings.open.get(request)
+        if listing is None:
+            return
+        listing.asked.discard(peer)
+        if leases is None:
+            listing.copied.pop(peer, None)
+        else:
+            listing.add(peer, leases)
+        self._advance(request, listing)
+
+    def _use_replicas(self, request: int, found: Found) -> None:
+        listing = self._listings.open.get(request)
+        if listing is not None:
+            listing.found = found
+            self._advance(request, listing)
+
+    def _advance(self, request: int, listing: _Listing) -> None:
+        """Use the replicas of members that do not answer, and answer the request when nothing more can arrive."""
+        if listing.found is not None:
+            while silent := listing.open - listing.asked:
+                peer = min(silent)
+                replica, source = listing.found.replicas.pop(peer, (None, ""))
+                dropped = source == self.me and peer not in self._replicas.known  # meanwhile
+                if replica is None or dropped:
+                    listing.open.discard(peer)
+                    listing.missing.append(self.members.title(peer))
+                    continue
+                listing.copied[peer] = replica
+                if source == self.me:
+                    listing.add(peer, self._replicas.of(peer).values())
+                else:
+                    listing.asked.add(peer)
+                    self.fetch(peer, source, partial(self._take, request, peer), listing.where)
+        if not listing.open:
+            self._listings.answer(request, self._result(listing))
+
+    def _result(self, listing: _Listing) -> LeaseList:
+        """What has arrived. If the time is over, the connection with some host is slow."""
+        waited_ms = self.effects.now - listing.asked_ms  # the replicas were that much younger
+        copied = (Copied(name_of(peer), (one.age_ms + waited_ms) // 1000) for peer, one in listing.copied.items())
+        missing = sorted([*listing.missing, *map(self.members.title, listing.open)])
+        return LeaseList(tuple(listing.leases.values()), tuple(missing), tuple(copied))
+
+    # ── questions of other hosts ─────────────────────────────────────────────────────────────────
+
+    def asked(self, sender: str, query: LeaseQuery) -> None:
+        """Send a page of this host's leases, in the order of their numbers."""
+        self._send_page(sender, query, self.leases.by_number)
+
+    def asked_for_replica(self, sender: str, query: ReplicaQuery) -> None:
+        if query.peer in self._replicas.known:
+            self._send_page(sender, query, self._replicas.of(query.peer))
+
+    def _send_page(self, sender: str, query: LeaseQuery | ReplicaQuery, leases: SortedDict) -> None:
+        page, reached = scan(leases, query.after, query.where, PAGE)
+        self.effects.send(sender, LeasePage(query.number, tuple(page), reached))
+
+    # ── replicas ─────────────────────────────────────────────────────────────────────────────────
+
+    def find(self, done: Callable[[Found], None], *, without: Sequence[str] = ()) -> None:
+        """Find out which replicas this host and the reachable members have, then call `done`.
+
+        Members in `without` are not asked.
+        """
+        asked = [peer for peer in self.members.others() if peer not in without] if self.settings.copies else []
+        self._searches.ask(asked, FindReplicas, SILENT_MS, partial(self._found, done))
+
+    def _found(self, done: Callable[[Found], None], search: Exchange[ReplicasFound]) -> None:
+        found = Found(search.silent)
+        found.add(self.me, self._replicas.infos(), ())
+        for member, answer in search.answers.items():
+            found.add(member, answer.replicas, answer.linked)
+        done(found)
+
+    def fetch(
+        self,
+        peer: str,
+        source: str,
+        done: Callable[[list[Lease] | None], None],
+        where: LeaseFilter = EVERY_LEASE,
+    ) -> None:
+        """Fetch the leases of `peer` from `source`, then call `done` with them, or with None if that failed."""
+        self._ask_for_page(_Fetch(peer, source, where, done), "")
+
+    def _ask_for_page(self, fetch: _Fetch, after: str) -> None:
+        def query(number: int) -> LeaseQuery | ReplicaQuery:
+            if fetch.peer == fetch.source:
+                return LeaseQuery(number, after, fetch.where)
+            return ReplicaQuery(number, fetch.peer, after, fetch.where)
+
+        self._pages.ask([fetch.source], query, SILENT_MS, partial(self._received, fetch, after))
+
+    def _received(self, fetch: _Fetch, after: str, exchange: Exchange[LeasePage]) -> None:
+        page = exchange.answers.get(fetch.source)
+        if page is None or "" < page.reached <= after:  # otherwise, a hostile host could send pages without end
+            fetch.done(None)
+            return
+        fetch.leases.extend(page.leases)
+        if page.reached and len(fetch.leases) < MEMBER_LEASES_MAX:
+            self._ask_for_page(fetch, page.reached)
+        else:
+            fetch.done(fetch.leases)

@@ -1,0 +1,184 @@
+"""Gets the leases of a lost or old disk back from replicas, before this host issues anything (safety.md S27).
+
+Its containers may still be running. What no replica contains stays with the former peer until that is removed.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from functools import partial
+
+from ringipam.core.leases.book import exclude_each_other
+from ringipam.core.leases.listing import Found, Listings
+from ringipam.core.members.links import Links
+from ringipam.core.members.rejoin import Rejoins
+from ringipam.core.part import Part
+from ringipam.core.settings import name_of
+from ringipam.core.state import State
+from ringipam.core.wire.members import Health, Standing
+from ringipam.model.lease import BLOCK, Lease
+
+INTERVAL_MS = 1_000
+HOLD_MS = 5_000
+"""How long a host with an empty disk issues nothing, if the members that may have a replica do not answer."""
+
+
+class Recovery(Part):
+    def __init__(self, state: State, links: Links, listings: Listings, rejoins: Rejoins) -> None:
+        super().__init__(state)
+        self._links = links
+        self._listings = listings
+        self._rejoins = rejoins
+        self._timer = self.timers.new(self._look, INTERVAL_MS)
+        self._hold_until_ms: int | None = None
+        self._searching = False
+        self._earlier = frozenset({*self.members.others(), self.history.formerly})
+        """The peers that the disk knew at the start. With an old disk, later peers of this host are not among them."""
+        self._commit = self.history.commits.number
+        """The last commit that the disk had at the start."""
+        self._settled: set[str] = set()
+        """Former peers whose leases cannot be restored."""
+        self._reported: set[str] = set()
+
+    def start(self) -> None:
+        self.rng.continue_after(self.leases.last)
+        self.history.begin()
+        if not self.settings.copies:
+            self.history.recover(needed=False)
+
+    def enter(self) -> None:
+        self._timer.within()
+
+    def note_changes(self) -> None:
+        """Begin at once if it has just turned out that the disk is old."""
+        if self.history.lost_data and self._hold_until_ms is None and self._is_needed():
+            self._timer.within()
+
+    def _is_needed(self) -> bool:
+        went_back = self.history.lost_data or (self.history.fenced and self.members.me.standing is Standing.REMOVED)
+        needed = self.history.recovering or (went_back and self._former_peers(self.members.others()))
+        return bool(needed and self.settings.copies and self.possession.cluster and not self._searching)
+
+    def _look(self) -> None:
+        self._report_former_peers()
+        if not self._is_needed():
+            return
+        if self._hold_until_ms is None:
+            self._hold_until_ms = self.effects.now + HOLD_MS
+        if former := self._former_peers(self.members.others()):
+            self._searching = True
+            self._listings.find(self._found, without=former)
+        elif self.possession.complete():  # so the owners of all addresses are known, and none is a former peer
+            self.history.recover(needed=False)
+        if self.effects.now >= self._hold_until_ms:
+            self.history.recover(needed=False)
+
+    def _report_former_peers(self) -> None:
+        """Tell the others that former peers of this host are dead, as they may not have noticed yet.
+
+        A peer that is alive after all refutes that.
+        """
+        for peer in self.history.former:
+            if peer not in self._reported and (member := self.members.get(peer)) is not None:
+                self._reported.add(peer)
+                self.members.learn([member._replace(health=Health.DEAD)], self.me)
+
+    def _former_peers(self, known: Iterable[str]) -> list[str]:
+        """The peers that this host was before its disk was lost. With an old disk, that is also this peer itself."""
+        done = {*self.history.former, *self._settled, self.me, *(self._earlier if self.history.fenced else ())}
+        found = [peer for peer in known if name_of(peer) == self.settings.name and peer not in done]
+        return [self.me, *found] if self.history.lost_data and self.me not in self._settled else found
+
+    def _found(self, found: Found) -> None:
+        """Fetch the newest replica of each former peer, unless that peer is running.
+
+        After a reboot or on another machine, the containers of the former peer are not running here. They may be
+        running elsewhere, if that machine is only cut off.
+        """
+        self._searching = False
+        usable: list[tuple[int, str, str]] = []
+        # A host with an old disk may not know a later peer of its own yet.
+        for peer in self._former_peers(dict.fromkeys([*self.members.others(), *found.replicas])):
+            replica, source = found.replicas.get(peer, (None, ""))
+            if peer in found.linked and (peer != self.me or self._may_run_elsewhere(found)):
+                if self.effects.now < (self._hold_until_ms or 0):
+                    return  # the links of its former process may be about to end
+                continue
+            elsewhere = replica is not None and (not replica.machine or replica.machine != self.settings.boot_id)
+            if elsewhere or (replica is None and peer != self.me and not found.waiting):
+                self._settled.add(peer)
+                self._timer.within()
+            elif replica is not None:
+                usable.append((replica.age_ms, peer, source))
+        # The latest peer had the leases of the earlier ones, too. What these had besides only fills gaps.
+        usable = sorted(usable, key=lambda one: (one[1] == self.me, one[0]))[:1]
+        for _, peer, source in usable:
+            self._searching = True
+            is_newer = peer != self.me or found.replicas[peer][0].commit > self._commit
+            self._listings.fetch(peer, source, partial(self._restore, peer, is_newer))
+
+    def _may_run_elsewhere(self, found: Found) -> bool:
+        """Whether another process of this peer may be running, from a copy of its data.
+
+        Then a member is linked with that one and not with this, and the answers of others may reach only that one.
+        """
+        return any(self._links.link_to(member) is None for member in found.linked[self.me]) or any(
+            map(self.members.reachable, found.waiting)
+        )
+
+    def _restore(self, peer: str, is_newer: bool, leases: list[Lease] | None) -> None:
+        self._searching = False
+        self._timer.after(INTERVAL_MS if leases is None else 0)
+        if leases is None:
+            return
+        restored, lost = self._restorable(peer, leases, replaces=is_newer and bool(self.history.fenced))
+        owners = (self.possession.ring.at(lease.at).owner for lease in restored)
+        earlier = (owner for owner in owners if name_of(owner) == self.settings.name)
+        mine = [self.me] if self.history.fenced else []
+        former = tuple(dict.fromkeys([*self.history.former, *mine, peer, *earlier]))
+        if self.history.fenced:
+            self._searching = True  # until this host is the new peer
+            self._rejoins.restore(restored, former, lost)
+            return
+        new = [lease for lease in restored if self.leases.at(lease.at) is None]
+        for lease in new:
+            self.use.begin(lease)
+            self.use.compare_with_lasting(lease)
+        for rival in lost:
+            self.possession.add_conflict(*rival.span, (self.me, peer), peer)
+            self.history.add_rival(rival)
+        self.history.add_former(former)
+        self.effects.log("warning", f"restored {len(new)} leases of {peer} from a copy on another host")
+
+    def _restorable(self, peer: str, leases: list[Lease], *, replaces: bool) -> tuple[list[Lease], list[Lease]]:
+        """The leases of a replica and those that this host made later, none of which excludes another; and those that
+        were left out although a container may have them.
+
+        The replica may lack the last second, in which `peer` can have released an address, and granted it to another
+        host or issued it to a user. Such leases are left out. Others are kept even if somebody else has the address, as
+        is what this host issued later, so that a conflict becomes known. Only a replica that is newer than an old disk
+        `replaces` the earlier leases there.
+        """
+        latest = self.history.issued_after or max((lease.lease for lease in leases), default="")
+        own = [lease for lease in self.leases if lease.lease > latest or not replaces]
+        # Of a block that was made again, the first lease stays: the containers of both are younger than that.
+        blocks = {(lease.id, lease.span): lease for lease in leases if lease.class_ == BLOCK}
+        own = [blocks.get((lease.id, lease.span), lease) for lease in own]
+
+        def is_current(lease: Lease) -> bool:
+            claims = self.possession.ring.columns(*lease.span)[1]
+            granted = any(one.writer == peer and name_of(one.owner) != self.settings.name for one in claims)
+            lasting = (one for one in self.register.within(*lease.span) if one.held and one.claim.owner == peer)
+            later = (one.lease for one in lasting if one.lease.lease > lease.lease)
+            return not granted and not any(exclude_each_other(lease, one) for one in later)
+
+        numbers = {lease.lease for lease in own}
+
+        def is_rival(lease: Lease) -> bool:
+            found = (other for other in self.use.held(*lease.span) if other.lease in numbers)
+            return any(exclude_each_other(lease, other) for other in found)
+
+        known = [lease for lease in leases if lease.lease not in numbers and is_current(lease)]
+        rivals = list(filter(is_rival, known))
+        left_out = {lease.lease for lease in rivals}
+        return [*(lease for lease in known if lease.lease not in left_out), *own], rivals

@@ -1,0 +1,102 @@
+"""Ends the leases of this host: on request, or if their holder is gone. Their addresses rest, and then are free."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from ringipam.api.leases import LeaseList, Reconcile, Release
+from ringipam.core.leases.allocator import Allocator
+from ringipam.core.leases.book import matches, no_such_lease
+from ringipam.core.leases.lasting import Lasting
+from ringipam.core.part import Part, Verbs
+from ringipam.core.space.demand import Demand
+from ringipam.core.state import State
+from ringipam.errors import RequestError
+from ringipam.model.lease import ACTIVE, STANDBY, Lease, is_listed, lasting_class, spare_pool
+
+SINCE_MS = 999
+"""`since` is in whole seconds, so a lease may be younger by this much."""
+
+
+QUARANTINE_CHECK_MS = 1_000
+"""The interval of checks for ended rests, so that one commit covers many addresses."""
+
+
+class Releases(Part):
+    def __init__(self, state: State, allocator: Allocator, demand: Demand, lasting: Lasting) -> None:
+        super().__init__(state)
+        self._allocator = allocator
+        self._demand = demand
+        self._lasting = lasting
+        self._waking = self.timers.new(self.use.wake)
+
+    def verbs(self) -> Verbs:
+        return {Release: self.release, Reconcile: self.reconcile}
+
+    def enter(self) -> None:
+        self.timers.every(QUARANTINE_CHECK_MS, self._check_rests)
+
+    def _check_rests(self) -> None:
+        wake_ms = self.use.space.next_wake
+        if wake_ms is not None and wake_ms <= self.effects.now:
+            self.use.wake()
+        elif wake_ms is not None and wake_ms < self.effects.now + QUARANTINE_CHECK_MS:
+            self._waking.at(wake_ms)
+
+    def release(self, request: int, verb: Release) -> None:
+        """Release leases. Their addresses rest before they are issued again (S20, S22)."""
+        leases = [lease for lease in self.leases.of(verb.id) if matches(lease, verb)]
+        if not leases and (lasting_class(verb.id) or self.register.of_all(verb.id, held=True)):
+            for lease in self.register.of(verb.id):
+                if matches(lease, verb) and (users := self.shared.machines_with(lease.at)):
+                    first = f"`ringipam machine detach {users[0]} {lease.address}`"
+                    raise RequestError(f"{lease.address} is used by the machines {', '.join(users)}: first run {first}")
+            self._lasting.release(request, verb)
+            return
+        if not leases:
+            raise no_such_lease(verb)
+        for lease in leases:
+            if (state := lease.state) in (STANDBY, ACTIVE) and spare_pool(lease.id):
+                raise RequestError(f"{lease.address} is {state}: this host gives it up when it has one too many")
+        for lease in leases:
+            self.drop(lease)
+        self.effects.reply(request, LeaseList(tuple(leases)))
+
+    def reconcile(self, request: int, verb: Reconcile) -> None:
+        """Release leases without a holder, in one step, so that no lease made meanwhile is released (S22)."""
+        # After a correction of the clock, the dates do not tell how old the leases are.
+        knows_ages = self.effects.now >= self.effects.corrected_ms + verb.older_than_ms
+        leases = self.leases.not_asked_after(self.effects.now - verb.older_than_ms)
+        found = orphaned(leases, verb, self.effects.now + self.effects.behind_ms) if knows_ages else []
+        if not verb.dry_run:
+            for lease in found:
+                self.drop(lease)
+        self.effects.reply(request, LeaseList(tuple(found)))
+
+    def drop(self, lease: Lease) -> None:
+        """Delete a lease. Its address rests before it is issued again, if this peer may issue it (S20)."""
+        self.effects.warnings.pop(f"outside {lease.address}", None)
+        if self.use.end(lease) and (self._allocator.requests.open or self._demand.is_short):
+            self.effects.retry_requests = True
+
+
+def orphaned(leases: Iterable[Lease], verb: Reconcile, now_ms: int) -> list[Lease]:
+    """The leases that `verb` releases: those of containers that are not in its list; O(number of leases).
+
+    These stay:
+    - leases younger than `older_than_ms`, as their container may have started after the list was made
+    - leases without an id (`ANONYMOUS`), which no list can name
+    - claimed addresses and blocks, which somebody chose on purpose
+    - leases with the label `ringipam.via`, which the integration that made them releases
+    """
+    made_ms = now_ms - verb.older_than_ms - (SINCE_MS if verb.older_than_ms else 0)
+    return [
+        lease
+        for lease in leases
+        if lease.class_ == "container"
+        and not lease.via
+        and lease.id != str(lease.address)
+        and lease.labels.items() >= verb.labels.items()
+        and lease.since.timestamp() * 1000 <= made_ms
+        and not is_listed(lease.id, verb.live)
+    ]

@@ -1,0 +1,1 @@
+"""Who is there: links, the election, gossip, rounds, leaving and rejoining."""

@@ -1,0 +1,189 @@
+"""Decides which addresses this host dials, and when again."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+
+from ringipam.api.cluster import Connect
+from ringipam.core.durable import Stored
+from ringipam.core.events import Dial
+from ringipam.core.members.wishes import Wishes
+from ringipam.core.part import Part
+from ringipam.core.settings import NEVER
+from ringipam.core.state import State
+from ringipam.core.wire.members import Member
+
+
+@dataclass(slots=True)
+class _Target:
+    """An address to dial."""
+
+    configured: bool
+    due_ms: int
+    delay_ms: int
+    dialling: bool = False
+    peer: str = ""
+    """The peer that last answered there."""
+    logged: set[str] = field(default_factory=set)
+    """Failures that were logged since a peer last answered. Each is logged only once."""
+    silent: bool = False
+    """Whether the last connection ended without a greeting."""
+
+
+class Dialler(Part):
+    def __init__(self, state: State, stored: Stored, linked: Mapping[str, int]) -> None:
+        super().__init__(state)
+        self._by_peer = linked
+        """The peers with a usable link, which are not dialled."""
+        self._timer = self.timers.new(self._dial)
+        self.targets: dict[str, _Target] = {}
+        self.configured = dict.fromkeys(self.settings.dial, "")
+        """The addresses that this host was launched with → the peer that answered there, or "".
+
+        They elect a new ring, so `connect` and `forget` do not change them (safety.md S5).
+        """
+        self._wishes = Wishes(stored, state.effects)
+        for address in (*self.settings.dial, *self._wishes.connected):
+            if address not in self._wishes.forgotten:  # a member there is dialled all the same
+                self.add_target(address, configured=True)
+        for address in stored.meta.get("dial", "").split():  # hosts that this one knew before a rejoin
+            self.add_target(address, configured=False)
+
+    def connect(self, request: int, verb: Connect) -> None:
+        self.add_target(verb.address, configured=True)
+        self._wishes.connect(verb.address)
+        self._dial()
+        self.effects.reply(request, None)
+
+    def add_target(self, address: str, *, configured: bool) -> None:
+        target = self.targets.setdefault(address, _Target(configured, self.effects.now, self.settings.redial_min_ms))
+        if configured:
+            target.configured, target.due_ms = True, self.effects.now
+        if self._idle(target):
+            self._timer.within(target.due_ms - self.effects.now)
+
+    def forget(self, peer: str, *, is_refused: bool) -> bool:
+        """Stop dialling a peer, an address, or all ports of a host. Returns False if it was unknown."""
+        at = self._address_of(peer)
+        addresses = [
+            a for a, t in self.targets.items() if peer in (a, t.peer, a.rpartition(":")[0].strip("[]")) or a == at
+        ]
+        for address in addresses:
+            del self.targets[address]
+            self.effects.warnings.pop(f"dial {address}", None)
+        if not addresses and peer not in self.members and not is_refused:
+            return False
+        self._wishes.forget((peer, *addresses))
+        return True
+
+    def _address_of(self, peer: str) -> str:
+        member = self.members.get(peer)
+        return member.address if member else ""
+
+    def follow(self, member: Member) -> None:
+        """Dial a host without a ring, to which another such host introduced this one."""
+        known = (self.me, *self._by_peer, *self._wishes.forgotten)
+        full = len(self.targets) >= self.settings.links_dialled_max
+        if member.peer not in known and member.address not in self._wishes.forgotten and not full:
+            self.add_target(member.address, configured=False)
+
+    def follow_members(self) -> None:
+        """Dial members without a link, up to `links_dialled_max` targets."""
+        full = len(self.targets) >= self.settings.links_dialled_max
+        idle = [a for a, t in self.targets.items() if not t.configured and self._idle(t)]
+        addresses = {self._address_of(peer) for peer in self.members.others()} if idle else ()
+        for address in idle:
+            # Replace targets that do not answer, so that many dead members do not hide a live one.
+            tried = self.targets[address].delay_ms >= self.settings.redial_max_ms
+            if address not in addresses or (full and tried):
+                del self.targets[address]
+                self.effects.warnings.pop(f"dial {address}", None)
+        if len(self.targets) >= self.settings.links_dialled_max:
+            return
+        for peer in self.rng.drawn([peer for peer in self.members.others() if peer not in self._by_peer]):
+            if len(self.targets) >= self.settings.links_dialled_max:
+                return
+            address = self._address_of(peer)
+            unknown = not address or address.startswith(":")
+            if address in self.targets and self.targets[address].peer in self._by_peer:
+                self.members.probe_soon(peer)  # another peer answers at its address: the host has a new identity
+            elif not unknown:
+                self.add_target(address, configured=False)
+
+    def _idle(self, target: _Target) -> bool:
+        return not target.dialling and target.peer not in self._by_peer
+
+    def _dial(self) -> None:
+        for address, target in self.targets.items():
+            if self._idle(target) and target.due_ms <= self.effects.now:
+                target.dialling = True
+                self.effects.emit(Dial(address))
+        self._timer.at(min((target.due_ms for target in self.targets.values() if self._idle(target)), default=NEVER))
+
+    def _back_off(self, target: _Target) -> None:
+        """Dial again after a while, which is longer after each failure, with jitter."""
+        target.dialling = False
+        delay = target.delay_ms
+        target.due_ms = self.effects.now + delay // 2 + self.rng.below(delay // 2 + 1)
+        target.delay_ms = min(self.settings.redial_max_ms, delay * 2)
+
+    def dial_failed(self, address: str, reason: str) -> None:
+        target = self.targets.get(address)
+        if target is not None:
+            self._back_off(target)
+            self._timer.within(target.due_ms - self.effects.now)
+            self._warn(address, target, f"cannot reach {address}: {reason}")
+            if target.peer:
+                self.members.probe_soon(target.peer)
+            else:
+                for member in self.members.all():
+                    if member.address == address:
+                        self.members.probe_soon(member.peer)
+
+    def answered(self, peer: str, dialled: str, listens_at: str) -> None:
+        """The greeting of a peer was accepted. `dialled` is "" if it has dialled this host."""
+        if (target := self.targets.get(dialled)) is not None:
+            target.peer, target.delay_ms = peer, self.settings.redial_min_ms
+        # Linked peers are not dialled, so the warnings about the peer's other addresses must end here.
+        elsewhere = [address for address, other in self.targets.items() if other.peer == peer]
+        for address in (dialled, listens_at, *elsewhere):
+            self._reached(address)
+            if address in self.configured:
+                self.configured[address] = peer
+        self._wishes.heard(peer, dialled, listens_at)
+
+    def refused(self, dialled: str, peer: str) -> None:
+        """This host refuses `peer`, or, if that is "", was refused."""
+        if (target := self.targets.get(dialled)) is not None:
+            target.delay_ms = self.settings.refused_redial_ms
+            if peer:
+                self._reached(dialled)
+                target.peer = peer
+
+    def ended(self, dialled: str, reason: str, *, has_greeted: bool) -> None:
+        """A connection has ended. Its peer may be dialled at other addresses, too."""
+        self._timer.within()
+        if (target := self.targets.get(dialled)) is not None:
+            self._back_off(target)
+            if not has_greeted and target.silent:
+                text = f"{dialled} accepts connections, but does not greet ({reason}): do both hosts run with"
+                self._warn(dialled, target, f"{text} the same credentials?")
+            target.silent = not has_greeted  # warn the second time only, as a stopping daemon does this once
+
+    def _warn(self, address: str, target: _Target, text: str) -> None:
+        """Show in `status` why `address` does not answer, and log each reason once, unless it was forgotten."""
+        if address in self._wishes.forgotten:
+            return
+        if text in target.logged:
+            self.effects.warnings[f"dial {address}"] = text
+        else:
+            target.logged.add(text)
+            self.effects.warn(f"dial {address}", text)
+
+    def _reached(self, address: str) -> None:
+        target = self.targets.get(address)
+        if target is not None:
+            target.logged.clear()
+            target.silent = False
+        self.effects.warnings.pop(f"dial {address}", None)

@@ -1,0 +1,217 @@
+"""Whether this peer's data is current, and what others remember of its history (docs/design.md, "Identity").
+
+A peer is *unconfirmed* after its start, and after it has lost all links. It then possesses nothing until every other
+member has said which position of this peer's history it remembers. A position that is not in the history fences the
+peer for good. So it does not matter whether a member that answers is itself unconfirmed, or was off for long: the one
+that remembers more has to answer, too.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Sequence
+
+from msgspec import json
+
+from ringipam.core.durable import DropMeta, PutMeta, PutPosition, Stored
+from ringipam.core.effects import Effects
+from ringipam.core.members.commits import CommitHistory
+from ringipam.core.settings import name_of
+from ringipam.core.wire.links import Position
+from ringipam.model.lease import Lease
+
+TRUST_MS = 2_000
+"""How long a host waits for the others to confirm its data, without `--on-restart verify`."""
+ISSUED_AFTER = "issued after"
+"""The key in `meta` of `History.issued_after`."""
+RIVAL = "rival "
+"""A key in `meta` begins with it for each of `History.rivals`."""
+NAMES_MAX = 5
+"""How many of the hosts that have not answered are named."""
+
+
+class History:
+    """This peer's commits, the last known positions of other peers, and why it may issue nothing (S12, S13, S23)."""
+
+    def __init__(self, stored: Stored, nonce: str, effects: Effects) -> None:
+        self._effects = effects
+        self.boot = int(stored.meta.get("boots", "0")) + 1
+        """The number of this start."""
+        self.commits = CommitHistory(stored, nonce)
+        self.positions = dict(stored.positions)
+        """The furthest known position of each other peer's history."""
+        self._unsaved: dict[str, None] = {}
+        self.formerly = stored.meta.get("formerly", "")
+        """The peer that this host was before this one."""
+        self.rejoining = "formerly" in stored.meta
+        """This host was another peer before. It joins an existing ring, and never forms one."""
+        self.given_up = stored.meta.get("given up", "")
+        """The ring that this host left for another. It does not join that ring again."""
+        self.returns_to = stored.meta.get("returns to", "")
+        """The ring that this host was in before it became a new peer. It joins no other one, whoever dials it first."""
+        self.successor = stored.meta.get("successor", "")
+        """The peer id that a rejoin gives this host. It is kept between attempts, as members store it."""
+        self.fenced = stored.meta.get("fenced", "")
+        """Why this peer never issues anything again, while it still serves its leases; "" if it is not fenced."""
+        self.lost_data = "lost" in stored.meta
+        """This peer is fenced because its disk has lost data. Replicas may have its leases (core/leases/recovery.py)."""
+        self.former = tuple(stored.meta.get("former", "").split())
+        """Former peers of this host whose leases were restored from replicas (safety.md S27)."""
+        rivals = (Lease.from_json(json.decode(text)) for key, text in stored.meta.items() if key.startswith(RIVAL))
+        self.rivals = {lease.at: lease for lease in rivals}
+        """Leases from before the data was lost whose addresses were issued again, by address."""
+        self.continues = stored.meta.get("continues", "")
+        """The peer that this host was before it was removed and rejoined."""
+        self.recovering = bool(stored.meta.get("recovering"))
+        """The disk was empty, and this host does not know yet whether replicas have leases of a former peer."""
+        self.unconfirmed = False
+        """Not all members have confirmed that this host's data is current."""
+        self.trusts_from_ms: int | None = None
+        """When this host begins to issue even if some members are silent; None with `--on-restart verify`."""
+        self.heard: set[str] = set()
+        """The peers that have said since then what they remember of this host."""
+        self.issued_after = stored.meta.get(ISSUED_AFTER, "")
+        """The last lease from before the data became doubtful; "" once all members have confirmed it. If it is
+        old, this host has made the later leases without knowing that (core/leases/recovery.py)."""
+        self.last_lease: Callable[[], str] = str
+        """Returns the number of the latest lease."""
+        self.continue_apart: Callable[[], bool] = bool
+        """Makes this host a new peer without data, if it has none (core/members/rejoin.py)."""
+        self.others: Callable[[], list[str]] = list
+        """Returns the other members (core/members/members.py)."""
+
+    @property
+    def on_hold(self) -> str:
+        """Why this peer issues and grants nothing at the moment; "" if it may."""
+        return self.on_hold_without(())
+
+    @property
+    def hold_passes(self) -> bool:
+        """Whether this peer is only on hold for the moment in which others can object."""
+        return self.unconfirmed and self.trusts_from_ms is not None and not self.fenced and not self.recovering
+
+    def on_hold_without(self, removed: Sequence[str]) -> str:
+        """As `on_hold`, for a removal of these peers, which an operator has switched off: they need not confirm."""
+        is_doubted = self.unconfirmed and not self.fenced
+        silent = self.silent(removed) if is_doubted else []
+        if is_doubted and (silent or not removed):
+            names = ", ".join(map(name_of, silent[:NAMES_MAX])) or "another host"
+            more = f" and {len(silent) - NAMES_MAX} more" if len(silent) > NAMES_MAX else ""
+            advice = " (--on-restart verify; remove hosts that are off for good)"
+            verify = advice if self.trusts_from_ms is None else ""
+            return f"waiting for {names}{more} to confirm that this host's data is current{verify}"
+        if self.recovering and not self.fenced:
+            return "asking the other hosts for leases that this host had before its disk was lost"
+        return self.fenced
+
+    def fence(self, reason: str, *, asked: bool = False, lost_data: bool = False) -> None:
+        """Possess nothing from now on, but continue to serve existing leases (safety.md S23)."""
+        if not self.fenced:
+            if lost_data:
+                self.lost_data = True
+                self._effects.change(PutMeta("lost", "1"))
+            self.fenced = reason
+            self._effects.retry_requests = True  # waiting requests are refused at once
+            self._effects.change(PutMeta("fenced", reason))
+            if not asked:
+                self._effects.log("error", f"this host has fenced itself off and issues nothing: {reason}")
+
+    def meet_copy(self, what: str) -> None:
+        """Another process has this peer's identity (safety.md S13)."""
+        if not self.continue_apart():
+            self.fence(
+                f"{what}: one runs from a copy of the other's data. Stop the copy and move its data away; then"
+                " `ringipam rejoin` brings the original back as a new peer"
+            )
+
+    def begin(self) -> None:
+        """From now on, this host may make leases from old data."""
+        if not self.issued_after:
+            self.issued_after = self.last_lease()
+            self._effects.change(PutMeta(ISSUED_AFTER, self.issued_after))
+
+    def hear(self, peer: str, reachable: Callable[[str], bool]) -> None:
+        """A member has said what it remembers of this host."""
+        self.heard.add(peer)
+        if self.issued_after and not self.fenced and not self.unheard(reachable):
+            self.issued_after = ""
+            self._effects.change(PutMeta(ISSUED_AFTER, ""))
+
+    def unheard(self, reachable: Callable[[str], bool]) -> list[str]:
+        """The members that can say what they remember of this host, and have not, while that matters."""
+        return list(filter(reachable, self.silent())) if self.issued_after else []
+
+    def doubt(self, *, verify: bool) -> None:
+        """Possess nothing until the other members have confirmed this host's data."""
+        self.begin()
+        if not self.unconfirmed:  # links that break again and again must not prolong the wait
+            self.unconfirmed = True
+            self.trusts_from_ms = None if verify else self._effects.now + TRUST_MS
+        self.heard.clear()
+
+    def silent(self, removed: Sequence[str] = ()) -> list[str]:
+        """The members that have not said yet what they remember of this host, except those that are being removed."""
+        return [peer for peer in self.others() if peer not in self.heard and peer not in removed]
+
+    def confirm(self, by: str) -> None:
+        """`by` confirms that this host's data is current; "" if some members have not answered in time."""
+        if not self.fenced:
+            self.unconfirmed = False
+            self._effects.retry_requests = True
+            by_itself = "not every host has confirmed in time that this host's data is current: it is taken to be"
+            self._effects.log("info", f"{by} confirms that this host's data is current" if by else by_itself)
+
+    def add_rival(self, lease: Lease) -> None:
+        """The address of a restored lease was issued again, so two containers may use it."""
+        self.rivals[lease.at] = lease
+        self._effects.change(PutMeta(f"{RIVAL}{lease.address}", json.encode(lease.as_json()).decode()))
+        text = f"{lease.address} may be used twice here: {lease.id} had it before the data was lost"
+        self._effects.log("error", text)
+
+    def end_rival(self, lease: Lease) -> None:
+        """It has its lease again, or another address, or an operator has resolved the conflict."""
+        del self.rivals[lease.at]
+        self._effects.change(DropMeta(f"{RIVAL}{lease.address}"))
+
+    def add_former(self, peers: Iterable[str]) -> None:
+        """This host has leases at addresses of these former peers of its own."""
+        former = tuple(dict.fromkeys([*self.former, *peers]))
+        if former == self.former:
+            return
+        self.former = former
+        self._effects.change(PutMeta("former", " ".join(self.former)))
+
+    def recover(self, *, needed: bool) -> None:
+        """Begin or end the search for leases of a former peer."""
+        if self.recovering is not needed:
+            self.recovering = needed
+            self._effects.change(PutMeta("recovering", "1" if needed else ""))
+            self._effects.retry_requests = True
+
+    def confront(self, position: Position | None, source: str) -> None:
+        """Fence this peer if its history lacks a position that `source` remembers (safety.md S12)."""
+        objection = self.commits.objection(position) if position is not None else ""
+        if objection:
+            text = f"{objection} (reported by {source}): `ringipam rejoin` brings it back as a new peer"
+            self.fence(text, lost_data=True)
+
+    def note_position(self, peer: str, position: Position, *, confronted: bool) -> None:
+        """Remember the furthest position of another peer's history; `save_positions` stores it.
+
+        A position of a new process counts only if the peer was `confronted` with the remembered one. Otherwise a peer
+        that lost data could get past that position again, and nobody would notice (safety.md S12, S13).
+        """
+        known = self.positions.get(peer)
+        if known is None or (position.number > known.number and (confronted or position.nonce == known.nonce)):
+            self.positions[peer] = position
+            self._unsaved[peer] = None
+
+    def save_positions(self) -> bool:
+        """Store the noted positions, and this peer's own. Returns whether its own is a new one."""
+        for peer in self._unsaved:
+            self._effects.change(PutPosition(peer, self.positions[peer]))
+        self._unsaved.clear()
+        published = self.commits.publish()
+        if published is None:
+            return False
+        self._effects.change(published)
+        return True

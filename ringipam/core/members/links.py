@@ -1,0 +1,406 @@
+"""Connections to other peers: greetings, refusals, and one usable link for each peer."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import dataclass
+
+from msgspec.structs import replace
+
+from ringipam.api.cluster import Connect, Forget
+from ringipam.core.durable import Stored
+from ringipam.core.events import Close, LinkUp, Send
+from ringipam.core.members.dialler import Dialler
+from ringipam.core.members.greetings import Greetings
+from ringipam.core.members.naming import matching, only
+from ringipam.core.part import Part, Verbs
+from ringipam.core.settings import name_of
+from ringipam.core.state import State
+from ringipam.core.wire.fields import Body
+from ringipam.core.wire.limits import PROTOCOL_MAX, PROTOCOL_MIN
+from ringipam.core.wire.links import DuplicateIdentity, Envelope, Hello, Recall, Refused
+from ringipam.core.wire.members import Ack, Health, Member, Ping
+from ringipam.errors import NotFoundError, PeerError, RequestError
+from ringipam.model.config import PORT_DEFAULT, format_endpoint, parse_endpoint
+
+REFUSALS_MAX = 100
+REFUSAL_VALID_MS = 60_000
+"""A refused host dials again every few seconds, so after this time it is gone or repaired."""
+OLDER_RING_VALID_MS = 15_000
+"""After meeting a ring that it cannot join, a host does not form another one for this long."""
+GREETING_TIMEOUT_MS = 5_000
+
+
+@dataclass(slots=True)
+class _Link:
+    dialled: str
+    host: str
+    greet_by_ms: int
+    """The link is closed at this time if there was no greeting, or no answer to a challenge."""
+    peer: str = ""
+    """The peer id of the other end; "" before its greeting."""
+    hello: Hello | None = None
+    """The greeting, if it was accepted."""
+    challenge: int = 0
+    """The number of a ping to a process that may be a duplicate; 0 if there was none."""
+    ignored: int = 0
+    """The number of messages of unknown kinds."""
+
+
+@dataclass(slots=True)
+class _Refusal:
+    """Why a peer is refused, or refuses this host."""
+
+    reason: str
+    alone: bool
+    """Only the other host has a problem: it has no ring, and was launched with a wrong range."""
+    seen_ms: int
+    has_ring: bool = False
+    """The other host has a ring, and this one has none."""
+    foreign: bool = False
+    """The two hosts belong to different rings."""
+
+
+class Links(Part):
+    """A link is usable after its `Hello` was accepted. Each peer has at most one usable link."""
+
+    def __init__(self, state: State, stored: Stored) -> None:
+        super().__init__(state)
+        self._greetings = Greetings(state)
+        self._links: dict[int, _Link] = {}
+        self._by_peer: dict[str, int] = {}
+        self.dialler = Dialler(state, stored, self._by_peer)
+        self._refusals: dict[str, _Refusal] = {}
+        self._newer: set[str] = set()
+        """Peers for which this was logged: their newer messages are ignored."""
+        self._neighbours: list[str] | None = None
+        """The cached neighbours in the ring `_neighbours_of`."""
+        self._neighbours_of = ""
+        self.owes_report: Callable[[str], bool] = lambda _: False
+        """Returns whether a peer has yet to learn of leases of this host in its ranges (core/space/disputes.py)."""
+        self._timer = self.timers.new(self._close_silent)
+
+    # ── queries of other parts ───────────────────────────────────────────────────────────────────
+
+    def link_to(self, peer: str) -> int | None:
+        return self._by_peer.get(peer)
+
+    def linked(self) -> list[str]:
+        """All peers with a usable link."""
+        return list(self._by_peer)
+
+    def neighbours(self) -> list[str]:
+        """The linked peers in the same ring, which take part in gossip. Do not change the list."""
+        cluster = self.possession.cluster
+        if self._neighbours is None or self._neighbours_of != cluster:
+            self._neighbours_of = cluster
+            self._neighbours = [peer for peer in self._by_peer if cluster and self.hello(peer).cluster == cluster]
+        return self._neighbours
+
+    def hello(self, peer: str) -> Hello:
+        """The latest greeting of a linked peer."""
+        hello = self._links[self._by_peer[peer]].hello
+        assert hello is not None
+        return hello
+
+    def without_ring(self) -> list[str]:
+        """The linked peers that had no ring at their last greeting."""
+        return [peer for peer in self._by_peer if not self.hello(peer).cluster]
+
+    def member(self, peer: str) -> Member:
+        """A record of a linked peer, to introduce it to others."""
+        return Member(peer, self.address_at(self._by_peer[peer], self.hello(peer)), 0, Health.ALIVE, ())
+
+    def protocol(self, peer: str) -> int:
+        """The protocol version of a link: the newest that both ends know."""
+        return min(PROTOCOL_MAX, self.hello(peer).protocol_max)
+
+    def ignored(self, peer: str) -> int:
+        """How many messages of unknown kinds a linked peer has sent."""
+        return self._links[self._by_peer[peer]].ignored
+
+    def whence(self, link: int) -> str:
+        """Describes a link, for logs."""
+        entry = self._links.get(link)
+        return f"over the connection with {entry.peer} at {entry.host}" if entry is not None else "here"
+
+    def counts(self) -> dict[str, int]:
+        return {"links": len(self._links), "addresses to dial": len(self.dialler.targets)}
+
+    # ── operators ──────────────────────────────────────────────────────────────────────────────────
+
+    def verbs(self) -> Verbs:
+        return {Connect: self.dialler.connect, Forget: self._forget}
+
+    def _forget(self, request: int, verb: Forget) -> None:
+        """Forget a peer, given by id, unique name, `name.uid-prefix` or address."""
+        known = {*self.members.others(), *self.refusals(alone=False), *self.refusals(alone=True)}
+        gone = [member.peer for member in self.members.all() if member.standing.gone]
+        chosen = only(matching(known, verb.peer) or matching(gone, verb.peer), verb.peer)
+        if chosen in gone:
+            self.members.hide(chosen)
+        elif not self.dialler.forget(chosen or verb.peer, is_refused=self._refusals.pop(chosen, None) is not None):
+            raise NotFoundError(f"no peer and no address {verb.peer} is known")
+        self.effects.reply(request, None)
+
+    # ── links come and go ────────────────────────────────────────────────────────────────────────
+
+    def up(self, event: LinkUp) -> None:
+        self._links[event.link] = _Link(event.dialled, event.host, self.effects.now + GREETING_TIMEOUT_MS)
+        self._timer.within(GREETING_TIMEOUT_MS)
+        self._say_hello(event.link)
+
+    def _close_silent(self) -> None:
+        """Close the links that have not greeted in time, or have not answered a challenge."""
+        for number, link in self._links.items():
+            if link.hello is None or link.challenge:
+                if link.greet_by_ms <= self.effects.now:
+                    link.greet_by_ms = self.effects.now + GREETING_TIMEOUT_MS
+                    reason = "a later start of this peer is linked" if link.challenge else "no greeting"
+                    self.effects.emit(Close(number, reason))
+                self._timer.within(link.greet_by_ms - self.effects.now)
+
+    def down(self, link: int, reason: str) -> str:
+        """A connection has ended. Returns the peer that has no usable link any more, or ""."""
+        self._neighbours = None
+        gone = self._links.pop(link, None)
+        if gone is None:
+            return ""
+        self.dialler.ended(gone.dialled, reason, has_greeted=bool(gone.peer))
+        if gone.hello is not None and self._by_peer.get(gone.hello.peer) == link:
+            del self._by_peer[gone.hello.peer]
+            self.members.probe_soon(gone.hello.peer)
+            return gone.hello.peer
+        return ""
+
+    def peer_of(self, link: int) -> str | None:
+        """The peer at the other end, if its greeting was accepted.
+
+        A link that is being replaced still counts, as a grant may arrive over it.
+        """
+        entry = self._links.get(link)
+        return entry.hello.peer if entry is not None and entry.hello is not None else None
+
+    def note_ring(self, peer: str) -> None:
+        """`peer` sent a message of this ring, so it has joined since its greeting."""
+        link = self._by_peer.get(peer)
+        if link is not None and self.hello(peer).cluster != self.possession.cluster:
+            self._links[link].hello = replace(self.hello(peer), cluster=self.possession.cluster)
+            self._neighbours = None
+
+    def greet_all(self) -> None:
+        """Greet all links again, after this peer's ring or ranges changed."""
+        for link in self._links:
+            self._say_hello(link)
+
+    def greet(self, peer: str) -> None:
+        """Greet a linked peer again, to tell it the ranges."""
+        if peer in self._by_peer:
+            self._say_hello(self._by_peer[peer])
+
+    def greet_without_ring(self) -> None:
+        """Greet peers without a ring again, in case they missed that there is one."""
+        for peer in self.without_ring():
+            self._say_hello(self._by_peer[peer])
+
+    def _say_hello(self, link: int) -> None:
+        hello = Hello(
+            PROTOCOL_MIN,
+            PROTOCOL_MAX,
+            self.me,
+            self.ranges.all,
+            self.possession.cluster,
+            self.settings.address,
+            self.members.me.incarnation,
+            self.settings.observes,
+            self.history.boot,
+            self.history.commits.nonce,
+        )
+        self.effects.emit(Send(link, hello))
+
+    def greeted(self, link: int, hello: Hello) -> bool:
+        """Accept or refuse a greeting. Returns whether its link is usable now."""
+        self._neighbours = None
+        entry = self._links.get(link)
+        if entry is None:
+            return False
+        if entry.peer and entry.peer != hello.peer:
+            raise PeerError(f"{entry.peer} now says it is {hello.peer}")
+        if hello.cluster and not hello.ranges:
+            raise PeerError(f"{hello.peer} says that it has a ring, and names no ranges")
+        entry.peer = hello.peer
+        if hello.peer == self.me:
+            # The list of peers to dial contains this host's own address (weave #1881).
+            self.dialler.targets.pop(entry.dialled, None)
+            self.dialler.configured.pop(entry.dialled, None)
+            if hello.nonce not in ("", self.history.commits.nonce):
+                # An earlier process of this host would have no connection any more, so this one is a copy (S13).
+                self.history.meet_copy(f"the host at {entry.host} has this host's identity")
+            self.effects.emit(Close(link, "this host dialled itself"))
+            return False
+        reason = self._greetings.objection(hello)
+        if reason is not None:
+            here, there = bool(self.possession.cluster), bool(hello.cluster)
+            # A host of the ring that this one has given up has to change, not this one.
+            is_left = there and hello.cluster == self.history.given_up
+            alone = is_left or (here and not there and not self._greetings.manages(hello.ranges))
+            refusal = _Refusal(reason, alone, self.effects.now, there and not here, self._greetings.foreign(hello))
+            self._refuse(link, hello.peer, refusal)
+            return False
+        self.dialler.answered(hello.peer, entry.dialled, self.address_at(link, hello))
+        entry.hello = hello
+        for known in [peer for peer in self._refusals if name_of(peer) == name_of(hello.peer)]:
+            del self._refusals[known]  # the host was repaired, and may be a new peer now
+        if self.possession.cluster and hello.cluster == self.possession.cluster:
+            # The peer may have lost data. It must learn that before it gets any other message (safety.md S12).
+            self._send(link, self.recall(hello.peer))
+        return self._admit(link, hello)
+
+    def recall(self, peer: str) -> Recall:
+        """What this peer remembers of the history of `peer`."""
+        hellos = [link.hello for link in self._links.values() if link.hello and link.peer == peer]
+        processes = {(hello.boot, hello.nonce) for hello in hellos}
+        return Recall(self.history.positions.get(peer), len(processes) > 1 or self.owes_report(peer), len(self.members))
+
+    def _send(self, link: int, body: Body) -> None:
+        """Send over a link that may not be usable."""
+        self.effects.emit(Send(link, Envelope(self.possession.ring_id, body)))
+
+    def refusals(self, *, alone: bool) -> dict[str, str]:
+        """Recent refusals, peer → reason: those where only the other host has a problem, or all others."""
+        oldest_ms = self.effects.now - REFUSAL_VALID_MS
+        self._refusals = {peer: refusal for peer, refusal in self._refusals.items() if refusal.seen_ms >= oldest_ms}
+        return {peer: refusal.reason for peer, refusal in self._refusals.items() if refusal.alone is alone}
+
+    def older_ring(self) -> str:
+        """Why this host cannot join a ring that it has met, and so must not form another; "" if it met none."""
+        oldest_ms = self.effects.now - OLDER_RING_VALID_MS
+        recent = (refusal for refusal in self._refusals.values() if refusal.has_ring and refusal.seen_ms >= oldest_ms)
+        return next((refusal.reason for refusal in recent), "")
+
+    def other_ring(self) -> list[str] | None:
+        """The dialled addresses at which hosts of another ring answered; None if no such host was met."""
+        foreign = [peer for peer, refusal in self._refusals.items() if refusal.foreign]
+        return (
+            [address for address, target in self.dialler.targets.items() if target.peer in foreign] if foreign else None
+        )
+
+    def _refuse(self, link: int, peer: str, refusal: _Refusal) -> None:
+        reason = refusal.reason
+        known = self._refusals.get(peer)
+        if known is None or known.reason != reason:
+            self.effects.log("warning" if refusal.alone else "error", f"refusing {peer}: {reason}", peer, "refusing")
+        self._refusals[peer] = refusal
+        if len(self._refusals) > REFUSALS_MAX:
+            del self._refusals[next(iter(self._refusals))]
+        self.effects.emit(Send(link, Refused(reason)))
+        entry = self._links[link]
+        if entry.hello is not None and self._by_peer.get(peer) == link:
+            del self._by_peer[peer]
+        entry.hello = None
+        self._timer.within()
+        self.dialler.refused(entry.dialled, peer)
+        self.effects.emit(Close(link, reason))
+
+    def not_understood(self, link: int, kind: int) -> None:
+        """Ignore a message of an unknown kind from a newer peer; raise PeerError if the peer is not newer."""
+        entry = self._links.get(link)
+        if entry is None:
+            return
+        if entry.hello is None or entry.hello.protocol_max <= PROTOCOL_MAX:
+            raise PeerError(f"a message of kind {kind}, which no protocol that it speaks has")
+        entry.ignored += 1
+        if entry.peer not in self._newer:
+            self._newer.add(entry.peer)
+            text = (
+                f"{entry.peer} speaks protocol {entry.hello.protocol_max}, this host {PROTOCOL_MAX}: what is new in it"
+                " is ignored until this host is upgraded too"
+            )
+            self.effects.log("info", text, entry.peer, "newer")
+
+    def refused(self, link: int, reason: str) -> None:
+        """The other side refuses this host. That is ignored before its greeting."""
+        entry = self._links.get(link)
+        if entry is None or not entry.peer:
+            return
+        peer = entry.peer
+        if peer not in self._refusals:
+            text = f"{peer} refuses this host: {reason}"
+            self.effects.log("error", text, peer, "refused")
+            self._refusals[peer] = _Refusal(text, alone=False, seen_ms=self.effects.now)
+        self._refusals[peer].seen_ms = self.effects.now
+        self.dialler.refused(entry.dialled, "")
+
+    def _admit(self, link: int, hello: Hello) -> bool:
+        """Keep one usable link for each peer. Returns whether it is this one.
+
+        Both ends keep the link that the lesser peer id dialled, and of two such links the newer.
+        """
+        peer = hello.peer
+        other = self._by_peer.get(peer)
+        if other == link:
+            return True
+        if other is not None:
+            existing = self.hello(peer)
+            if hello.boot < existing.boot:
+                self._challenge(link)
+                return False
+            if hello.boot == existing.boot and hello.nonce != existing.nonce:
+                self._report_duplicate(link, other)  # each start of a peer has its own number
+                return False
+            if hello.boot > existing.boot:
+                self._challenge(other)
+            elif self._dialler(other, peer) < self._dialler(link, peer):
+                self.effects.emit(Close(link, "this peer is linked already"))
+                return False
+            else:
+                self.effects.emit(Close(other, "replaced by a newer link"))
+        self._by_peer[peer] = link
+        return True
+
+    # ── duplicate identities (safety.md S13) ─────────────────────────────────────────────────────
+
+    def _challenge(self, link: int) -> None:
+        """This link is of an earlier process than another one. Ping it: only a duplicate that is running can answer."""
+        entry = self._links[link]
+        entry.challenge = 1 + (self.rng.bits64() >> 2)
+        entry.greet_by_ms = self.effects.now + GREETING_TIMEOUT_MS
+        self._timer.within(GREETING_TIMEOUT_MS)
+        self._send(link, Ping(entry.challenge))
+
+    def reveals_duplicate(self, link: int, body: Body) -> bool:
+        """Whether a message is the answer to a challenge."""
+        entry = self._links[link]
+        if not isinstance(body, Ack) or not entry.challenge or body.sequence != entry.challenge:
+            return False
+        other = self._by_peer.get(entry.peer)
+        if other is not None and other != link:
+            self._report_duplicate(link, other)
+        return True
+
+    def _report_duplicate(self, link: int, other: int) -> None:
+        """Tell two processes with the same identity of each other."""
+        entry = self._links[link]
+        entry.challenge = 0
+        places = [self._links[one].host for one in (link, other)]
+        text = f"two hosts run as {entry.peer}, at {places[0]} and {places[1]}"
+        self.effects.log("error", text, entry.peer, "duplicate")
+        for receiver, duplicate in ((link, other), (other, link)):
+            hello = self._links[duplicate].hello
+            if hello is not None:
+                self._send(receiver, DuplicateIdentity(hello.nonce))
+        self.effects.emit(Close(link, "another process of this peer is linked"))
+
+    def _dialler(self, link: int, peer: str) -> str:
+        return self.me if self._links[link].dialled else peer
+
+    def address_at(self, link: int, hello: Hello) -> str:
+        """The address at which the sender of a greeting listens. A missing host is taken from the connection."""
+        entry = self._links[link]
+        try:
+            host, port = parse_endpoint(hello.address)
+        except RequestError:
+            host, port = "", PORT_DEFAULT
+        if not host:
+            return entry.dialled or format_endpoint(entry.host, port)
+        return hello.address

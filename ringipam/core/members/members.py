@@ -1,0 +1,228 @@
+"""The members of the cluster: what this peer has stored of them, and the news that it spreads."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Sequence
+
+from ringipam.core.durable import DropPledge, Pledge, PutAwaited, PutMember, PutMeta, PutPledge, Stored
+from ringipam.core.effects import Effects
+from ringipam.core.gossip.membership import Membership
+from ringipam.core.gossip.rumours import Rumours
+from ringipam.core.members.history import History
+from ringipam.core.settings import Settings, name_of
+from ringipam.core.wire.claims import Segment
+from ringipam.core.wire.gossip import Rumour
+from ringipam.core.wire.members import Health, Member, Standing
+from ringipam.errors import RequestError
+
+RUMOUR_MEMBERS_MAX = 20
+"""Larger news is left to anti-entropy, which sends only what the other side lacks."""
+MEMBERS_MAX = 20_000
+"""Including those that are gone. A hostile member could otherwise invent them without end."""
+NOT_UPGRADED = "not upgraded"
+"""The key in `meta` of the peers that this one has not heard since it was upgraded from a release that speaks no common
+protocol."""
+STILL_RUNNING = "still running"
+"""The key in `meta` of `Members.still_running`."""
+
+
+class Members(Membership):
+    """Membership with a disk: a new member is stored before anybody is told of it (safety.md S4)."""
+
+    def __init__(
+        self,
+        settings: Settings,
+        stored: Stored,
+        history: History,
+        effects: Effects,
+        shuffle: Callable[[list[str]], list[str]],
+    ) -> None:
+        me = Member(settings.peer, settings.address, 1, Health.ALIVE, (), tags=settings.tags)
+        super().__init__(me, settings.probe_ms, settings.probe_timeout_ms, shuffle)
+        self._history = history
+        self.has_namesake: Callable[[], bool] = bool
+        """Returns whether another host has the name of this one (core/members/shared.py)."""
+        # Former peers of this host that are not removed yet say nothing.
+        history.others = lambda: [
+            peer
+            for peer in self.others()
+            if name_of(peer) != settings.name or self.reachable(peer) or self.has_namesake()
+        ]
+        self._effects = effects
+        self.rumours = Rumours()
+        self.pledges = dict(stored.pledges)
+        """Coordinator → this peer's pledge to it (core/members/pledges.py)."""
+        self.awaited = dict(stored.awaited)
+        """Coordinator → a pledge to it whose targets were released, although its outcome is not known yet."""
+        self.not_upgraded = stored.meta.get(NOT_UPGRADED, "").split()
+        """Peers that may still run a release which cannot talk to this one, and issue addresses there."""
+        self.still_running = stored.meta.get(STILL_RUNNING, "").split()
+        """Peers that have reported leases after they were removed, so their machines are not off (safety.md S34)."""
+        self.heard_ms: dict[str, int] = {}
+        """When each peer last sent a probe or an answer with confirmed data, directly or by relay."""
+        for peer, (address, standing) in sorted(stored.members.items()):
+            if peer == settings.peer:
+                self.publish(standing=standing)
+            else:
+                health = Health.DEAD if standing.gone else Health.ALIVE
+                self.merge(Member(peer, address, 0, health, (), standing), effects.now)
+
+    def title(self, peer: str) -> str:
+        """The name of a host, or the whole id of a former peer of one that came back without its data."""
+        if self.reachable(peer) or peer == self.me.peer:
+            return name_of(peer)
+        alive = [self.me.peer, *filter(self.reachable, self.others())]
+        return peer if name_of(peer) in map(name_of, alive) else name_of(peer)
+
+    def is_fenced_off(self, peer: str) -> bool:
+        """Whether `peer` is fenced off: it is gone, or the target of a pledge (safety.md S9 to S11).
+
+        Such a peer is granted nothing. If this peer learns only now of a range that such a peer granted to it, it does
+        not possess that range.
+        """
+        return self.gone(peer) or any(peer in pledge.targets for pledge in self.pledges.values())
+
+    def may_be_removed(self, peer: str) -> bool:
+        """Whether `peer` is gone, or may have been removed in a round to which this peer agreed.
+
+        This peer confirms no lasting lease of such a peer, as the removal may have missed it (S29).
+        """
+        return self.is_fenced_off(peer) or any(peer in pledge.targets for pledge in self.awaited.values())
+
+    def note_running(self, peer: str) -> None:
+        """A peer has reported leases."""
+        if self.gone(peer) and peer not in self.still_running:
+            self._store_running([*self.still_running, peer])
+
+    def note_stopped(self, peer: str) -> None:
+        """A peer was removed once more, or its host has become a new one."""
+        if peer in self.still_running:
+            self._store_running([one for one in self.still_running if one != peer])
+
+    def _store_running(self, peers: list[str]) -> None:
+        self.still_running = peers
+        self._effects.change(PutMeta(STILL_RUNNING, " ".join(peers)))
+
+    def await_outcome(self, coordinator: str, pledge: Pledge) -> None:
+        if coordinator not in self.awaited:
+            self.awaited[coordinator] = pledge
+            self._effects.change(PutAwaited(coordinator, pledge))
+
+    def outcome_known(self, coordinator: str) -> None:
+        if self.awaited.pop(coordinator, None) is not None:
+            self._effects.change(PutAwaited(coordinator, None))
+
+    def bind(self, coordinator: str, pledge: Pledge | None) -> None:
+        """Store the pledge to a coordinator; None ends it."""
+        if pledge is None:
+            del self.pledges[coordinator]
+            self._effects.change(DropPledge(coordinator))
+        else:
+            self.pledges[coordinator] = pledge
+            self._effects.change(PutPledge(coordinator, pledge))
+
+    def learn(
+        self, members: Iterable[Member], source: str, rumour: Rumour | None = None, *, owners: bool = False
+    ) -> None:
+        """Merge what `source` says of members. Store new members (safety.md S4), and spread what was news here."""
+        news = []
+        for member in members:
+            known = self.get(member.peer)
+            if known is None and not owners and len(self) >= MEMBERS_MAX:
+                text = f"this host knows {MEMBERS_MAX} members already: new ones named by {source} are ignored"
+                self._effects.warn("members", text)
+                continue
+            self._check_own(member, source)
+            found = self.merge(member, self._effects.now)
+            if found is None:
+                continue
+            if found.peer == self.me.peer:
+                self.spread((), (found,), self.me.peer)  # this peer refutes a suspicion
+                continue
+            if member.position is not None:
+                self._history.note_position(member.peer, member.position, confronted=False)
+            if known is None or (known.address, known.standing) != (found.address, found.standing):
+                self._effects.change(PutMember(found.peer, found.address, found.standing))
+            if found.peer in self.not_upgraded and (found.incarnation or found.standing.gone):
+                self.not_upgraded.remove(found.peer)
+                self._effects.change(PutMeta(NOT_UPGRADED, " ".join(self.not_upgraded)))
+            news.append(found)
+        if news:
+            self._effects.retry_requests = True  # there may be a new donor, or one less
+            if rumour is not None:
+                self.rumours.add(rumour, source)
+            elif len(news) <= RUMOUR_MEMBERS_MAX:
+                self.spread((), tuple(news), source)
+
+    def check_upgraded(self, targets: Sequence[str], *, force: bool) -> None:
+        """Raise an error if a removal could miss what hosts do that still run an earlier release (safety.md S31).
+
+        A target that never returns can be removed with `force`, once all others are back.
+        """
+        others = [peer for peer in self.not_upgraded if peer not in targets]
+        if others or (self.not_upgraded and not force):
+            names = ", ".join(dict.fromkeys(map(name_of, others or self.not_upgraded)))
+            hint = "" if others else ". If that machine is gone for good, add --force"
+            raise RequestError(
+                f"nobody can be removed before {names} is upgraded too: until then it may issue addresses, and cannot"
+                f" say which{hint}"
+            )
+
+    def learn_names(self, peers: Iterable[str], source: str, *, owners: bool = False) -> None:
+        """Add members of which only the id is known. A removal must ask them too (safety.md S4)."""
+        strangers = [Member(peer, "", 0, Health.ALIVE, ()) for peer in peers if peer not in self]
+        if strangers:
+            self.learn(strangers, source, owners=owners)
+
+    def _check_own(self, member: Member, source: str) -> None:
+        """Fence this peer if others know that it was removed, or know more of its history than it does itself."""
+        if member.peer != self.me.peer:
+            return
+        self._history.confront(member.position, source)
+        if member.standing.value > self.me.standing.value:
+            self.set_standing(member.standing)
+            self._history.fence(
+                "it was removed from the ring by an operator: `ringipam rejoin` brings it back as a new peer, and"
+                " `ringipam conflicts` lists which of its addresses are in doubt"
+                if member.standing is Standing.REMOVED
+                else "it was leaving the ring, which it does not remember: its disk was rolled back"
+            )
+
+    def save_positions(self) -> None:
+        """Store the known history positions, and publish this peer's own."""
+        # No position is published until this peer's data is confirmed: others would store it over the older one, of
+        # which they must remind this peer.
+        saved = self._history.save_positions()
+        if not self._history.unconfirmed and (saved or self.position is None):
+            self.position = self._history.commits.position
+
+    def set_standing(self, standing: Standing) -> None:
+        """Change this peer's own standing: store it, and tell everybody."""
+        me = self.publish(standing=standing)
+        self._effects.change(PutMember(me.peer, me.address, standing))
+        self.spread((), (me,), me.peer)
+        self._effects.retry_requests = True
+
+    def meet(self, peer: str, address: str) -> None:
+        """A link to `peer` was established, and it listens at `address`."""
+        if peer not in self:
+            self.learn([Member(peer, address, 0, Health.ALIVE, ())], peer)
+        elif self.set_address(peer, address):
+            self._effects.change(PutMember(peer, address, self.standing(peer)))
+        for member in self.all():
+            if member.address == address and member.peer != peer:
+                # A new peer answers at this address, so no failed dial would reveal that the old one is gone.
+                self.probe_soon(member.peer)
+
+    def hide(self, peer: str) -> None:
+        """Stop showing a departed member. Its record stays for ever (safety.md S10)."""
+        if self.set_address(peer, ""):
+            self._effects.change(PutMember(peer, "", self.standing(peer)))
+
+    def spread(self, segments: tuple[Segment, ...], members: tuple[Member, ...], source: str) -> None:
+        """Start rumours, one for all segments and one for each member, which are not sent back to `source`."""
+        back = "" if source == self.me.peer else source
+        if segments:
+            self.rumours.begin(segments, (), back)
+        for member in members:
+            self.rumours.begin((), (member,), back)

@@ -1,0 +1,101 @@
+"""Stores the rounds of this coordinator, and tells their outcome to members, also long after (safety.md S9, S26)."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from ringipam.core.durable import DropRound, PutRound, Round, Stored
+from ringipam.core.exchange import REPEAT_MS
+from ringipam.core.members.pledges import Pledges
+from ringipam.core.part import Messages, Part
+from ringipam.core.space.possession import RANGES_PER_MESSAGE_MAX
+from ringipam.core.state import State
+from ringipam.core.wire.rounds import QueryRound, RangeStored, RoundOver
+from ringipam.model.address import Range
+
+
+class Outcomes(Part):
+    def __init__(self, state: State, pledges: Pledges, stored: Stored) -> None:
+        super().__init__(state)
+        self.pledges = pledges
+        self._rounds = dict(stored.rounds)
+        self._withheld_rounds = [
+            epoch
+            for epoch, found in self._rounds.items()
+            if found.done
+            and not found.targets
+            and any(self.possession.suspended.first(*piece) is not None for piece in found.taken)
+        ]
+        """Rounds that added a range which no other member has stored yet."""
+        self._timer = self.timers.new(self._announce_withheld)
+
+    def messages(self) -> Messages:
+        return {QueryRound: self.queried, RangeStored: self._range_stored}
+
+    def enter(self) -> None:
+        self._timer.within()
+
+    def store(self, epoch: int, found: Round) -> None:
+        self._rounds[epoch] = found
+        self.effects.change(PutRound(epoch, found))
+
+    def start(self) -> None:
+        """Abort the rounds that were open before the restart (safety.md S9)."""
+        for epoch in [epoch for epoch, found in self._rounds.items() if not found.done]:
+            self.drop(epoch)
+
+    def withhold(self, epoch: int, taken: Sequence[Range]) -> None:
+        """Issue nothing from a new range until another member has stored its owner, in case this disk is lost (S26)."""
+        if not self.pledges.electorate(()):
+            return
+        for piece in taken:
+            self.possession.suspend(*piece)
+        self._withheld_rounds.append(epoch)
+        self._timer.after(REPEAT_MS)
+
+    def _announce_withheld(self) -> None:
+        if self._withheld_rounds:
+            self._timer.after(REPEAT_MS)
+            others = self.pledges.electorate(())
+            for epoch in list(self._withheld_rounds):
+                if others:
+                    self.announce(epoch, others)
+                else:  # all other members have gone
+                    self._stop_withholding(epoch)
+
+    def _range_stored(self, member: str, stored: RangeStored) -> None:
+        """A member has stored a range that was added here. Departed members do not count: no removal asks them."""
+        if stored.epoch in self._withheld_rounds and member in self.pledges.electorate(()):
+            self._stop_withholding(stored.epoch)
+
+    def _stop_withholding(self, epoch: int) -> None:
+        """Allow issuing addresses of the range that was added in this round."""
+        self._withheld_rounds.remove(epoch)
+        for piece in self._rounds[epoch].taken:
+            self.possession.release_new_range(*piece)
+        self.effects.retry_requests = True
+
+    def announce(self, epoch: int, peers: Sequence[str]) -> None:
+        outcome = self._outcome(epoch)
+        for peer in peers:
+            self.effects.send(peer, outcome)
+
+    def drop(self, epoch: int) -> None:
+        del self._rounds[epoch]
+        self.effects.change(DropRound(epoch))
+        self.pledges.end(self.me)
+
+    def _outcome(self, epoch: int) -> RoundOver:
+        """The outcome of one of this peer's rounds. A round without a record was aborted."""
+        found = self._rounds.get(epoch)
+        if found is None:
+            return RoundOver(epoch, False, (), (), ())
+        segments = [segment for piece in found.taken for segment in self.possession.ring.segments(*piece)]
+        added = () if found.targets else tuple(one for one in self.ranges.all if one.range in found.taken)
+        return RoundOver(epoch, True, found.targets, added, tuple(segments[:RANGES_PER_MESSAGE_MAX]))
+
+    def queried(self, member: str, query: QueryRound) -> None:
+        # A fenced peer may have lost the record of a round. Its removal releases the members (safety.md S23).
+        found = self._rounds.get(query.epoch)
+        if not self.history.on_hold and (found is None or found.done):
+            self.effects.send(member, self._outcome(query.epoch))

@@ -1,0 +1,282 @@
+"""Pledges: what a member promises to the coordinator of a round, and how it is released again.
+
+The coordinator's side is in ringipam.core.members.rounds. docs/design.md, "Leaving and removal", describes the protocol, and
+safety.md its rules (S1 and S8 to S10).
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from hashlib import blake2b
+from itertools import chain
+
+from ringipam.core.durable import Pledge
+from ringipam.core.members.links import Links
+from ringipam.core.part import Messages, Part
+from ringipam.core.ring.intervals import Intervals, covering_ranges
+from ringipam.core.space.possession import EPOCH_JUMP_MAX, RANGES_PER_MESSAGE_MAX
+from ringipam.core.state import State
+from ringipam.core.wire.claims import Segment
+from ringipam.core.wire.leases import Registration
+from ringipam.core.wire.members import Health, Member, Standing
+from ringipam.core.wire.rounds import AskRemoval, DenyRemoval, PromiseRemoval, QueryRound, RangeStored, RoundOver
+from ringipam.errors import PeerError, RequestError
+from ringipam.model.address import Range
+
+QUERY_INTERVAL_MS = 2_000
+"""How often a member asks for the outcome of a round."""
+WINDOW_MAX = 2_000
+"""Ranges in one round. A removal that concerns more takes several rounds, each for a part of the ring."""
+TARGETS_MAX = 1_000
+ALIVE_MS = 10_000
+"""A peer that sent a probe or an answer within this time is alive."""
+QUERIES_MAX = 5
+"""A coordinator that leaves this many queries unanswered is considered gone."""
+CHANGES_SIZE_MAX = 1_000_000
+"""The size of the lasting leases in one answer to a coordinator, in bytes. A message can have four times as many."""
+LEASE_SIZE = 400
+"""More than a lasting lease needs without its id and labels."""
+
+
+class Pledges(Part):
+    """A coordinator makes a pledge to itself, too."""
+
+    def __init__(self, state: State, links: Links) -> None:
+        super().__init__(state)
+        self._links = links
+        self._queries: dict[str, int] = {}
+        """Coordinator → the number of queries that it has not answered."""
+
+    def messages(self) -> Messages:
+        return {RoundOver: self.over}
+
+    @property
+    def bound(self) -> bool:
+        """Whether this peer has a pledge to a coordinator that is still a member."""
+        return any(not self.members.gone(coordinator) for coordinator in self.members.pledges)
+
+    def linked(self, peers: Sequence[str]) -> tuple[str, ...]:
+        """Those of `peers` that have a link with this one, and so are alive."""
+        return tuple(peer for peer in peers if self._links.link_to(peer) is not None and not self.members.gone(peer))
+
+    def removed_or_target(self, peer: str, targets: Sequence[str]) -> bool:
+        """Whether `peer` is to be removed or has departed. A removal covers both, so it can be repeated (S10)."""
+        return peer in targets or self.members.gone(peer)
+
+    def electorate(self, targets: Sequence[str]) -> list[str]:
+        """The members that a round must ask: all others except the targets."""
+        return [peer for peer in self.members.others() if peer not in targets]
+
+    def electorate_hash(self, targets: Sequence[str]) -> bytes:
+        known = sorted({*self.members.others(), self.me}.difference(targets))
+        return blake2b("\n".join(known).encode(), digest_size=8).digest()
+
+    def other_coordinator(self, coordinator: str, targets: Sequence[str]) -> str:
+        """Another coordinator that has this peer's pledge, or "". A peer is bound to one round at a time (S9).
+
+        A pledge to a coordinator that is itself a target, or gone, does not count.
+        """
+        for other in self.members.pledges:
+            if other != coordinator and not self.removed_or_target(other, targets):
+                return other
+        return ""
+
+    # ── what coordinators ask ────────────────────────────────────────────────────────────────────
+
+    def asked(self, coordinator: str, ask: AskRemoval) -> None:
+        """Store a pledge and answer with this peer's view, or refuse with the reason."""
+        if ask.epoch > self.possession.epoch + EPOCH_JUMP_MAX or len(ask.targets) > TARGETS_MAX:
+            raise PeerError(f"{coordinator} asks for a removal with impossible values")
+        if coordinator not in self.members or self.members.gone(coordinator) or self.me in ask.targets:
+            return
+        self._queries.pop(coordinator, None)  # it is not silent, and counts on the new pledge
+        before = self._awaited(coordinator)
+        if before is not None and before.epoch < ask.epoch:
+            # The outcome of the earlier round must be known before a new pledge replaces the old one.
+            self.effects.send(coordinator, QueryRound(before.epoch))
+            return
+        denial = self._objection(coordinator, ask)
+        if denial is None:
+            self.make(coordinator, Pledge(ask.epoch, ask.targets))
+            if not ask.targets:
+                self.ranges.promise(Range(ask.start, ask.end))
+        self.effects.send(coordinator, denial or self._view(ask))
+
+    def _objection(self, coordinator: str, ask: AskRemoval) -> DenyRemoval | None:
+        if hold := self.history.on_hold_without(ask.targets):
+            # This peer may have lost a part of its view (safety.md S23).
+            return DenyRemoval(ask.epoch, 0, "", f"takes no part: {hold}")
+        if not ask.force and (heard := self.linked(ask.targets)):
+            return DenyRemoval(ask.epoch, 0, "", "", heard)
+        try:
+            if ask.targets:
+                self.members.check_upgraded(ask.targets, force=ask.force)
+        except RequestError as error:
+            return DenyRemoval(ask.epoch, 0, "", f"objects: {error.message}")
+        if self.members.pledges.get(coordinator) == Pledge(ask.epoch, ask.targets):
+            # The same question again. The pledge holds unless a later takeover was seen since.
+            return DenyRemoval(ask.epoch, self.possession.epoch, "", "") if self.possession.epoch > ask.epoch else None
+        new = None if ask.targets else Range(ask.start, ask.end)
+        known = self.ranges.clash(new) if new else None
+        if known is not None and known.range != new:
+            # The coordinator does not know this range yet, and would add one that overlaps it.
+            return DenyRemoval(ask.epoch, 0, "", f"says that the cluster manages {known} already")
+        bound = self.other_coordinator(coordinator, ask.targets)
+        if bound == self.me and coordinator < self.me:
+            self.end(self.me)  # the coordinator with the lesser id has priority
+            bound = self.other_coordinator(coordinator, ask.targets)
+        if bound:
+            return DenyRemoval(ask.epoch, 0, bound, "")
+        if ask.epoch <= self.possession.epoch:
+            return DenyRemoval(ask.epoch, self.possession.epoch, "", "")
+        return None
+
+    def _view(self, ask: AskRemoval) -> PromiseRemoval:
+        """What this peer knows of the wanted ranges, and of all that a target or a departed peer owns or wrote."""
+        wanted = Intervals((max(start, ask.start), min(end, ask.end)) for start, end in ask.ranges)
+        told: list[Segment] = []
+        until = ask.end
+        for segment in self.possession.ring.segments(ask.start):
+            if segment.start >= until:
+                break
+            if len(told) >= 2 * WINDOW_MAX:
+                until = segment.start
+                break
+            if self.removed_or_target(segment.claim.owner, ask.targets) or self.removed_or_target(
+                segment.claim.writer, ask.targets
+            ):
+                told.append(segment)
+            else:
+                told += [segment._replace(start=s, end=e) for s, e in wanted.within(segment.start, segment.end)]
+        changes: list[Registration] = []
+        if self.register.digest(wanted) != ask.register:
+            changes = [change for piece in wanted for change in self.register.within(*piece) if change.address < until]
+            if (fitting := _count_fitting(changes)) < len(changes):
+                until = changes[fitting].address
+                del changes[fitting:]
+        ranges = tuple(Range(start, min(end, until)) for start, end in wanted if start < until)
+        same = self.electorate_hash(ask.targets) == ask.electorate
+        leased = Intervals(chain.from_iterable(self.use.leased_not_owned().values()))
+        return PromiseRemoval(
+            ask.epoch,
+            until,
+            ranges,
+            tuple(told),
+            tuple(piece for within in ranges for piece in self.possession.owned_not_suspended(*within)),
+            () if same else tuple(self.members.others()),
+            covering_ranges(list(leased), RANGES_PER_MESSAGE_MAX),
+            ask.asked_ms,
+            tuple(changes),
+        )
+
+    def over(self, coordinator: str, message: RoundOver) -> None:
+        """A round has ended: join its takeover, if there was one, and end the pledge (safety.md S9)."""
+        self.possession.check_segments(message.segments)
+        pledge = self._awaited(coordinator)
+        if pledge is not None and pledge.epoch == message.epoch:
+            if message.done:
+                if self.ranges.learn(message.ranges):
+                    self._links.greet_all()
+                self.possession.join(message.segments, coordinator)
+                self.mark_removed(pledge.targets)
+            self.end(coordinator)
+            self.members.outcome_known(coordinator)
+            self._forget_range()
+        if message.ranges and all(self.possession.ring.owners(*one.range) for one in message.ranges):
+            self.effects.send(coordinator, RangeStored(message.epoch))
+
+    def awaits(self, coordinator: str) -> bool:
+        """Whether only this coordinator can tell the outcome of a round."""
+        return self._awaited(coordinator) is not None
+
+    def _awaited(self, coordinator: str) -> Pledge | None:
+        """The pledge to a coordinator whose outcome is not known here."""
+        return self.members.awaited.get(coordinator) or self.members.pledges.get(coordinator)
+
+    # ── a pledge begins and ends ─────────────────────────────────────────────────────────────────
+
+    def make(self, coordinator: str, pledge: Pledge) -> None:
+        self.possession.raise_epoch(pledge.epoch)
+        if self.members.pledges.get(coordinator) != pledge:
+            self.members.bind(coordinator, pledge)
+
+    def end(self, coordinator: str) -> None:
+        """End the pledge to a coordinator, if there is one."""
+        self._queries.pop(coordinator, None)
+        if coordinator in self.members.pledges:
+            self.members.bind(coordinator, None)
+            self._end_suspensions()
+
+    def _release_living(self, coordinator: str, pledge: Pledge) -> None:
+        """The coordinator does not tell the outcome: release the targets that are alive.
+
+        Silent targets stay fenced off, as the coordinator may have taken over their addresses (safety.md S10). A host
+        that is alive was not switched off for good.
+        """
+        silent = tuple(
+            peer
+            for peer in pledge.targets
+            if self._links.link_to(peer) is None and self.members.heard_ms.get(peer, 0) < self.effects.now - ALIVE_MS
+        )
+        if not pledge.targets or any(peer not in silent and not self.members.gone(peer) for peer in pledge.targets):
+            self.members.await_outcome(coordinator, pledge)
+        if all(map(self.members.gone, silent)):
+            self.end(coordinator)  # departed peers are fenced off without a pledge
+        elif silent != pledge.targets:
+            self.make(coordinator, Pledge(pledge.epoch, silent))
+            self._end_suspensions()
+
+    def _end_suspensions(self) -> None:
+        """Possess again the ranges written by peers that are no longer fenced off."""
+        for start, end in list(self.possession.suspended):
+            for segment in list(self.possession.ring.segments(start, end)):
+                # Ranges that this peer wrote are withheld until another member has stored them (core/members/outcomes.py).
+                if segment.claim.writer != self.me and not self.members.is_fenced_off(segment.claim.writer):
+                    self.possession.end_suspension(segment.start, segment.end)
+                    self.possession.return_after_rest(segment.start, segment.end)
+
+    def _forget_range(self) -> None:
+        """Forget the range that was promised, once the outcome of that round is known."""
+        if all(pledge.targets for pledge in (*self.members.pledges.values(), *self.members.awaited.values())):
+            self.ranges.promise(None)
+
+    def mark_removed(self, targets: Sequence[str]) -> None:
+        for peer in targets:
+            known = self.members.get(peer) or Member(peer, "", 0, Health.DEAD, ())
+            self.members.learn([known._replace(health=Health.DEAD, standing=Standing.REMOVED)], self.me)
+            self.members.note_stopped(peer)
+            self.members.outcome_known(peer)  # this removal has also collected what that peer's rounds changed
+        self._forget_range()
+        # A pledge to a departed coordinator is still needed while one of its targets is a member.
+        for coordinator, pledge in list(self.members.pledges.items()):
+            if self.members.gone(coordinator) and all(map(self.members.gone, pledge.targets)):
+                self.end(coordinator)
+
+    # ── time ─────────────────────────────────────────────────────────────────────────────────────
+
+    def enter(self) -> None:
+        self.timers.every(QUERY_INTERVAL_MS, self._query)
+
+    def _query(self) -> None:
+        """Ask for the outcome of the rounds that this peer is bound to."""
+        for coordinator, pledge in list(self.members.pledges.items()):
+            if coordinator == self.me:
+                continue
+            asked = self._queries[coordinator] = self._queries.get(coordinator, 0) + 1
+            if self.members.gone(coordinator) or asked > QUERIES_MAX:
+                self._release_living(coordinator, pledge)
+            self.effects.send(coordinator, QueryRound(pledge.epoch))
+        for coordinator, pledge in self.members.awaited.items():
+            if coordinator not in self.members.pledges:
+                self.effects.send(coordinator, QueryRound(pledge.epoch))
+
+
+def _count_fitting(changes: Sequence[Registration]) -> int:
+    """How many of these changes fit an answer; at least one."""
+    size = 0
+    for count, change in enumerate(changes):
+        labels = sum(len(key) + len(value) for key, value in change.lease.labels.items())
+        size += LEASE_SIZE + 4 * (len(change.lease.id) + labels)  # a character has up to four bytes
+        if count and size > CHANGES_SIZE_MAX:
+            return count
+    return len(changes)

@@ -1,0 +1,211 @@
+"""Makes this host a new peer with the same leases (docs/design.md, "Identity")."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+
+from msgspec import json
+
+from ringipam.api.cluster import Rejoin, RejoinReport
+from ringipam.api.leases import LeaseReport
+from ringipam.core.durable import BeginAnew, Conflict, PutConflict, PutMeta
+from ringipam.core.events import Rebuild
+from ringipam.core.exchange import REPEAT_MS
+from ringipam.core.members.election import Election
+from ringipam.core.members.links import Links
+from ringipam.core.part import Messages, Part, Verbs
+from ringipam.core.state import State
+from ringipam.core.waiting import Waiting
+from ringipam.core.wire.links import DuplicateIdentity
+from ringipam.core.wire.members import Health, Introduce, Introduced, Member, Standing
+from ringipam.errors import NotReadyError, RequestError
+from ringipam.model.lease import FIRST_MAC, Lease, machine_of
+
+AFTER_REJOIN = "nothing here uses an address that `ringipam list` does not show (claim it again, or stop that)"
+"""The condition for removing this host's old peer, which frees addresses that only the old peer knew to be leased."""
+NO_WITNESS = "no member of the ring can be reached, and one must know the new peer first: try again when one can"
+WITNESS_TIMEOUT_MS = 3_000
+"""How long a rejoin waits until a member has stored the new peer."""
+BROUGHT = "brought"
+"""The key in `meta` of the leases that are still to be asked for."""
+
+
+def brought(leases: Iterable[Lease]) -> PutMeta:
+    """Return what a host stores of these leases when it leaves their ring for another one."""
+    data = [lease.as_json() for lease in leases]
+    return PutMeta(BROUGHT, json.encode(data).decode() if data else "")
+
+
+class Rejoins(Part):
+    def __init__(self, state: State, links: Links, election: Election) -> None:
+        super().__init__(state)
+        self._election = election
+        state.history.continue_apart = self._continue_apart
+        self._links = links
+        self._successor = state.history.successor
+        self._rejoins: Waiting[Rejoin] = Waiting(state, lambda _: NotReadyError(NO_WITNESS))
+        """They wait until a member has stored the new peer."""
+        self._restored: tuple[Sequence[Lease], tuple[str, ...], Sequence[Lease]] | None = None
+        """The arguments of `restore`, until a member has stored the new peer."""
+        self._timer = self.timers.new(self._introduce_successor)
+
+    def messages(self) -> Messages:
+        return {Introduced: self.introduced, DuplicateIdentity: self.duplicated}
+
+    def verbs(self) -> Verbs:
+        return {Rejoin: self.rejoin}
+
+    @property
+    def _waiting(self) -> bool:
+        return bool(self._rejoins.open) or self._restored is not None
+
+    def duplicated(self, sender: str, rival: DuplicateIdentity) -> None:
+        """`sender` has met another process with this peer's identity (safety.md S13)."""
+        if rival.nonce != self.history.commits.nonce:
+            self.history.meet_copy(f"{sender} has met another host with this host's identity")
+
+    def _continue_apart(self) -> bool:
+        """Become a new peer if this one has no data yet, as the clones of a template (safety.md S13)."""
+        if self.possession.cluster or len(self.leases) or not self._election.has_accepted_nothing:
+            return False
+        peer = self._new_peer()
+        self.effects.change(PutMeta("peer", peer))
+        self.effects.change(PutMeta("successor", ""))
+        self.effects.change(self._election.promise_of_a_new_peer(peer))
+        self.effects.log("warning", f"another host runs from a copy of this data, so {self.me} continues as {peer}")
+        self.effects.emit(Rebuild())
+        return True
+
+    def restore(self, leases: Sequence[Lease], former: tuple[str, ...], rivals: Sequence[Lease]) -> None:
+        """Become a new peer with exactly these leases, as this host's disk has lost data (safety.md S27).
+
+        `former` are the peers of this host that own their addresses. `rivals` are leases that were forgotten, and whose
+        addresses this host has issued again: containers may use them twice.
+        """
+        self._restored = leases, former, rivals
+        self._introduce_successor()
+
+    def rejoin(self, request: int, verb: Rejoin) -> None:
+        """Become a new peer with the same leases (docs/design.md, "Identity").
+
+        A fenced host first waits until a member has stored the new peer. A later removal of the old peer must ask the
+        new one, which has the leases, even if it is not running yet.
+        """
+        refusals = self._links.refusals(alone=False)
+        if not self.history.fenced and not refusals:
+            raise RequestError(
+                "this host is a member in good standing: no need to rejoin. To move it to another ring, first run"
+                " `ringipam connect HOST` with a host of that ring"
+            )
+        if refusals and not self.history.fenced:  # it changes to another ring
+            self._finish_rejoin(request, verb)
+            return
+        self._rejoins.add(request, verb, WITNESS_TIMEOUT_MS)
+        self._introduce_successor()
+
+    def _introduce_successor(self) -> None:
+        """Ask members to store the new peer. This is repeated, as a lost link may be about to return."""
+        if self._waiting:
+            self._timer.after(REPEAT_MS)
+        witnesses = self._witnesses()
+        if not witnesses:
+            return
+        for request, verb in self._rejoins.items():
+            if verb.dry_run:
+                self._rejoins.cancel(request)
+                self._finish_rejoin(request, verb)
+        if self._waiting:
+            successor = Member(self._new_peer(), self.members.me.address, 0, Health.ALIVE, ())
+            for witness in witnesses:
+                self.effects.send(witness, Introduce(successor))
+
+    def _new_peer(self) -> str:
+        """The peer id that this host gets. It is stored, so that repeated attempts introduce the same one."""
+        if not self._successor:
+            self._successor = f"{self.settings.name}.{self.rng.bits64() >> 16:012x}"
+            self.effects.change(PutMeta("successor", self._successor))
+        return self._successor
+
+    def _witnesses(self) -> list[str]:
+        """The neighbours that can introduce the new peer: removals ask them. That excludes departed members, unless all
+        have departed."""
+        others = self.members.others()
+        return [peer for peer in self._links.neighbours() if not (others and self.members.gone(peer))]
+
+    def introduced(self, witness: str, introduced: Introduced) -> None:
+        """A member has stored the new peer, so the rejoin can continue."""
+        waiting = [(request, verb) for request, verb in self._rejoins.items() if not verb.dry_run]
+        if introduced.peer != self._successor:
+            return
+        if waiting:
+            self._finish_rejoin(*waiting[0])
+        elif self._restored is not None:
+            self._finish_restoring(*self._restored)
+
+    def _plan(self, verb: Rejoin, successor: str | None) -> RejoinReport:
+        # Without such a neighbour the host changes to another ring, fenced or not.
+        owns_still = bool(self.history.fenced and self._witnesses()) and not self.members.gone(self.me)
+        return RejoinReport(
+            from_=self.me,
+            to=successor,
+            leases=[LeaseReport.of(one) for one in (*self.leases, *([] if owns_still else self._shared_leases()))],
+            becomes="dropped"
+            if verb.drop_leases
+            else "kept: each address is claimed from its current owner; `ringipam conflicts` lists those that another"
+            " host uses now",
+            next=f"ringipam remove-peer {self.me} --off" if owns_still else "",
+            once=AFTER_REJOIN if owns_still else "",
+        )
+
+    def _shared_leases(self) -> list[Lease]:
+        """The leases of users, machines and devices, which all hosts of this ring know, or those of an earlier one."""
+        return [*(lease for lease in self.register.held_within() if lease.class_ != "group"), *self.use.reserved()]
+
+    def _with_machine(self, lease: Lease) -> Lease:
+        """Note which machine has a lease, as the other ring may have another one of that name."""
+        mac = self.shared.mac_of(machine_of(lease.id)) if machine_of(lease.id) and not lease.first_mac else ""
+        return lease.changed({FIRST_MAC: mac}) if mac else lease
+
+    def _finish_rejoin(self, request: int, verb: Rejoin) -> None:
+        if verb.dry_run:
+            self.effects.reply(request, self._plan(verb, None))
+            return
+        for waiting, _ in self._rejoins.items():
+            self._rejoins.cancel(waiting)  # other requests get an error when the peer is rebuilt
+        plan = self._plan(verb, self._new_peer())
+        same_ring, shared = bool(self.history.fenced and self._witnesses()), self._shared_leases()
+        if verb.drop_leases:
+            self.use.keep_only(list(self.leases.lasting.values()) if same_ring else ())  # users are no containers
+        self._begin_anew(same_ring=same_ring)
+        if self.members.me.standing is Standing.REMOVED:
+            self.effects.change(PutMeta("continues", self.me))
+        if not same_ring and not verb.drop_leases:
+            self.effects.change(brought(map(self._with_machine, shared)))
+        if not self.history.fenced and (others := self._links.other_ring()) is not None:
+            # Otherwise members of the old ring would dial the new peer, and it would join them again.
+            self.effects.change(PutMeta("given up", self.possession.cluster))
+            self.effects.change(PutMeta("dial", " ".join(others)))
+        self.effects.log("warning", f"{self.me} rejoins as {self._successor}")
+        self.effects.reply(request, plan)
+        self.effects.emit(Rebuild())
+
+    def _begin_anew(self, *, same_ring: bool) -> None:
+        """Become a new peer. If it stays in the `same_ring`, it must not join another one that greets it first."""
+        self.effects.change(BeginAnew(self._successor))
+        if same_ring:
+            self.effects.change(PutMeta("returns to", self.possession.cluster))
+
+    def _finish_restoring(self, leases: Sequence[Lease], former: tuple[str, ...], rivals: Sequence[Lease]) -> None:
+        self._restored = None
+        self.use.keep_only(leases)
+        self._begin_anew(same_ring=True)
+        self.effects.change(PutMeta("former", " ".join(former)))
+        for rival in rivals:
+            peers = tuple(sorted((self.me, self._successor)))
+            self.effects.change(PutConflict(Conflict(*rival.span, peers, self.effects.now, self.me)))
+            self.history.add_rival(rival)
+        self.effects.log(
+            "warning",
+            f"{self.me} lost data, and rejoins as {self._successor} with the {len(leases)} leases that are known",
+        )
+        self.effects.emit(Rebuild())

@@ -1,0 +1,113 @@
+"""Sends messages to any peer that can be reached, over relays if there is no link to it.
+
+The first message to a peer without a link spreads through the mesh. Every relay learns from it which neighbour leads
+back to its origin, so the answer takes one path. This is the idea of AODV (RFC 3561).
+"""
+
+from __future__ import annotations
+
+from itertools import islice
+
+from msgspec.structs import replace
+
+from ringipam.core.events import Send
+from ringipam.core.members.links import Links
+from ringipam.core.part import Part
+from ringipam.core.state import State
+from ringipam.core.wire.fields import Body
+from ringipam.core.wire.links import Envelope
+
+HOPS_MAX = 16
+FLOOD_MAX = 16
+"""A relay with more neighbours than this does not flood. In such a dense mesh most peers are two links apart, and a
+flood would cost a message for every link."""
+LINKED_WANTED = 6
+"""The first message goes to enough neighbours that about six of them have a link to the target."""
+SEEN_MAX = 5_000
+"""Maximum size of each cache."""
+
+
+class Router(Part):
+    def __init__(self, state: State, links: Links) -> None:
+        super().__init__(state)
+        self._links = links
+        self._via: dict[str, str] = {}
+        """Target → the neighbour that leads to it."""
+        self._seen: dict[tuple[str, int], None] = {}
+        self._tried: dict[str, None] = {}
+        """Targets of a first message that have not answered yet."""
+        self.effects.send = self._send
+
+    def _send(self, target: str, body: Body) -> None:
+        direct = self._links.link_to(target)
+        if direct is not None:
+            self.effects.emit(Send(direct, Envelope(self.possession.ring_id, body)))
+            return
+        envelope = Envelope(self.possession.ring_id, body, self.me, target, self.rng.bits64() >> 1, HOPS_MAX)
+        self._note(envelope)
+        self._pass_on(envelope, arrived_by="")
+
+    def lost(self, peer: str) -> None:
+        """Forget the routes through `peer`, as the link to it is gone."""
+        for target in [target for target, via in self._via.items() if via == peer]:
+            del self._via[target]
+
+    def unanswered(self, peer: str) -> None:
+        """Forget the route to `peer`, as it did not answer in time."""
+        self._via.pop(peer, None)
+
+    def received(self, neighbour: str, envelope: Envelope) -> bool:
+        """Whether `envelope` is for this peer and from its own ring (safety.md S6). Relays it if it is for another."""
+        if not envelope.origin:
+            return envelope.ring_id == self.possession.ring_id
+        if envelope.origin == self.me or (envelope.origin, envelope.serial) in self._seen:
+            return False
+        self._note(envelope)
+        if envelope.origin != neighbour:
+            self._via[envelope.origin] = neighbour
+            self._tried.pop(envelope.origin, None)
+            if len(self._via) > SEEN_MAX:
+                del self._via[next(iter(self._via))]
+        if envelope.target == self.me:
+            return envelope.ring_id == self.possession.ring_id
+        # A peer relays only messages of its own ring, so that it never connects two rings (S6).
+        if envelope.hops > 0 and self.possession.cluster and envelope.ring_id == self.possession.ring_id:
+            self._pass_on(envelope, arrived_by=neighbour)
+        return False
+
+    def counts(self) -> dict[str, int]:
+        return {"ways learned": len(self._via), "envelopes seen": len(self._seen)}
+
+    def _pass_on(self, envelope: Envelope, arrived_by: str) -> None:
+        target = envelope.target
+        further = replace(envelope, hops=envelope.hops - 1)
+        via = self._via.get(target, arrived_by)
+        if self._links.link_to(target) is not None:
+            towards = [target]
+        elif via != arrived_by and self._links.link_to(via) is not None:
+            towards = [via]
+        else:
+            towards = [peer for peer in self._links.neighbours() if peer not in (arrived_by, envelope.origin)]
+            if not arrived_by:
+                towards = self._few(target, towards)
+            elif len(towards) > FLOOD_MAX:
+                return
+        for peer in towards:
+            link = self._links.link_to(peer)
+            if link is not None:
+                self.effects.emit(Send(link, further))
+
+    def _few(self, target: str, neighbours: list[str]) -> list[str]:
+        """The neighbours for a first message to `target`; all of them if an earlier message was not answered."""
+        enough = -(-LINKED_WANTED * len(self.members) // max(1, len(neighbours)))
+        if enough >= len(neighbours) or target in self._tried:
+            return neighbours
+        self._tried[target] = None
+        if len(self._tried) > SEEN_MAX:
+            del self._tried[next(iter(self._tried))]
+        return list(islice(self.rng.drawn(neighbours), enough))
+
+    def _note(self, envelope: Envelope) -> None:
+        self._seen[envelope.origin, envelope.serial] = None
+        if len(self._seen) > SEEN_MAX:
+            del self._seen[next(iter(self._seen))]

@@ -1,0 +1,118 @@
+"""Says which addresses a round is about, and which of them nobody possesses any more (safety.md S8)."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+
+from ringipam.core.members.pledges import Pledges
+from ringipam.core.part import Part
+from ringipam.core.ring.intervals import Intervals, difference
+from ringipam.core.state import State
+from ringipam.core.wire.claims import Segment
+from ringipam.model.address import Cidr, Range
+
+
+@dataclass(slots=True)
+class MemberView:
+    """What one member has answered."""
+
+    covered: Intervals = field(default_factory=Intervals)
+    """The ranges that it has answered for."""
+    possessed: Intervals = field(default_factory=Intervals)
+    leased: tuple[Range, ...] = ()
+    """Addresses that it leases and does not own."""
+
+
+@dataclass(slots=True)
+class OpenRound:
+    """The round that this peer is coordinating. It covers the addresses `[start, end)`."""
+
+    epoch: int
+    targets: tuple[str, ...]
+    force: bool
+    start: int
+    end: int
+    range: Cidr | None
+    began_ms: int
+    valid_from_ms: int
+    """Answers to earlier questions do not count."""
+    departures: int
+    """`Members.departures` at the start. If a member leaves or is removed meanwhile, its answer can no longer be used,
+    so the round is aborted."""
+    asked_ranges: tuple[Range, ...] = ()
+    """The ranges that every member must answer for, as of the last question."""
+    views: dict[str, MemberView] = field(default_factory=dict)
+    denied: dict[str, str] = field(default_factory=dict)
+
+
+class Scopes(Part):
+    def __init__(self, state: State, pledges: Pledges) -> None:
+        super().__init__(state)
+        self.pledges = pledges
+        self._segments_key: tuple[int, int, tuple[str, ...]] | None = None
+        self._segments: list[Segment] = []
+
+    def segments_of(self, targets: tuple[str, ...]) -> list[Segment]:
+        """The ring segments that a target, or a peer that has already left or been removed, owns or wrote.
+
+        Cached until the ring or the members change, as every answer needs them.
+        """
+        key = self.possession.ring_changes, self.members.departures, targets
+        if key != self._segments_key:
+            self._segments_key = key
+            self._segments = [
+                segment
+                for segment in self.possession.ring.segments()
+                if self.pledges.removed_or_target(segment.claim.owner, targets)
+                or self.pledges.removed_or_target(segment.claim.writer, targets)
+            ]
+        return self._segments
+
+    def scope(self, current: OpenRound) -> list[Segment]:
+        """The ring segments that a round is about."""
+        if current.range is not None:
+            return list(self.possession.ring.segments(*current.range.range))
+        return [
+            segment._replace(start=max(segment.start, current.start), end=min(segment.end, current.end))
+            for segment in self.segments_of(current.targets)
+            if segment.start < current.end and segment.end > current.start
+        ]
+
+    def ranges_to_ask(self, current: OpenRound) -> tuple[Range, ...]:
+        """The ranges that every member must answer for."""
+        return tuple(Intervals((start, end) for start, end, _ in self.scope(current)))
+
+    def unanswered(self, current: OpenRound, peer: str) -> list[Range]:
+        """The ranges that `peer` has not answered for."""
+        return difference(current.asked_ranges, current.views[peer].covered if peer in current.views else ())
+
+    def to_take(self, segment: Segment, current: OpenRound) -> list[Range]:
+        """The parts of a segment that nobody possesses any more (safety.md S8)."""
+        owner, whole = segment.claim.owner, Range(segment.start, segment.end)
+        if current.range is not None:
+            return [] if owner else [whole]  # a host that is gone now may have added the same range before
+        if self.pledges.removed_or_target(owner, current.targets):
+            return [whole]
+        if owner == self.me:
+            kept = self.possession.owned_not_suspended(*whole)
+        elif owner in current.views:
+            kept = list(current.views[owner].possessed.within(*whole))
+        else:
+            return []  # the removal was forced, and this owner may possess the segment
+        return difference([whole], kept)
+
+    def divided(self, piece: Range, current: OpenRound) -> list[tuple[Range, str]]:
+        """Divide a piece between the members that lease addresses there, and this peer.
+
+        Such a member was the target before it lost its disk or rejoined. Its containers keep their addresses. This peer
+        takes the addresses of lasting leases, as the member may not know them.
+        """
+        found: list[tuple[Range, str]] = []
+        divided = Intervals()
+        for member, view in current.views.items():
+            for part in filter(None, map(piece.intersect, view.leased)):
+                known = [Range(lease.at, lease.at + 1) for lease in self.register.held_within(*part)]
+                for given in difference([part], [*divided.within(*part), *known]):
+                    found.append((given, member))
+                    divided.add(*given)
+        return sorted([*found, *((left, self.me) for left in difference([piece], divided))])

@@ -1,0 +1,241 @@
+"""The documents that all hosts share, such as pools. They spread like member records (docs/design.md).
+
+Each change of a document is a version. The greatest one is in effect on all hosts. A version replaces those that its
+writer knew. So if two operators change a document at the same time, both versions stay, until somebody changes the
+document again and so has seen them.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Mapping
+
+from msgspec.structs import replace
+
+from ringipam.core.durable import PutDocument, Stored
+from ringipam.core.effects import Effects
+from ringipam.core.members.members import Members
+from ringipam.core.settings import Settings, name_of
+from ringipam.core.space.needs import NEEDS, read_needs
+from ringipam.core.space.pools import Pools
+from ringipam.core.wire.gossip import DocumentVersion, Rumour, Seen
+from ringipam.core.wire.limits import COUNTER_MAX, REPLACED_MAX
+from ringipam.errors import RequestError
+from ringipam.model.address import Cidr, Range, enclosing
+from ringipam.model.lease import MAC, Lease, machine_of
+from ringipam.model.machine import DHCP, MACHINE, Machine, read_machine, read_subnets
+from ringipam.model.plan import Plan, overlaps, read_documents, without_contested
+
+BY_OPERATORS = "pool/", "group/", MACHINE
+"""The documents that operators change begin with one of these. The hosts write the others."""
+NAMESAKES = "namesakes/"
+"""The documents that name the hosts of which there are two."""
+KEPT = "brought/"
+"""The documents that name leases of another ring which some host has kept as its own (core/leases/brought.py)."""
+MANY = MACHINE, NEEDS, KEPT
+"""The kinds of documents of which there can be `MACHINES_MAX`."""
+DOCUMENTS_MAX, MACHINES_MAX = 5_000, 100_000
+"""Including deleted ones, which stay so that no late message brings them back."""
+TOGETHER_MAX = 64
+VERSIONS_MAX = 4
+"""Versions of one document that are kept if they were made at the same time."""
+
+
+class SharedDocuments:
+    def __init__(self, settings: Settings, stored: Stored, members: Members, effects: Effects) -> None:
+        self._me = settings.peer
+        members.has_namesake = lambda: settings.name in self.namesakes
+        self._members = members
+        self._effects = effects
+        self.documents: dict[str, tuple[DocumentVersion, ...]] = {}
+        """Name → its versions, the one in effect first."""
+        self.checks: dict[str, Callable[[str], object]] = {}
+        """Name → a function that returns something false for a content that no correct peer writes."""
+        self.compared = False
+        """Whether they were compared with another member's since the start."""
+        self.pools = Pools(settings.tags)
+        self.contents: dict[str, str] = {}
+        """The documents in effect, by name."""
+        self.machines: dict[str, Machine] = {}
+        self._machines = 0
+        """How many documents are about machines, or written by hosts about themselves."""
+        self.machine_of_mac: dict[str, str] = {}
+        """MAC address of a first interface → its machine."""
+        self.dhcp: dict[str, tuple[Cidr, ...]] = {}
+        """Each host with a DHCP server → the subnets that it serves."""
+        self.needs: dict[str, dict[int, str]] = {}
+        """Each peer → the addresses that it needs itself, and what for."""
+        self.needs_changes = 0
+        self.named: dict[Cidr, str] = {}
+        """Networks of virtual addresses → the interface that their group names."""
+        self.plan = Plan()
+        """The plan in effect. A new object after every change of a document."""
+        self.group_at: dict[int, str] = {}
+        """Virtual address → its group."""
+        self._contested: dict[str, str] = {}
+        """Group that is left out → another one that has an address of it."""
+        for name, versions in sorted(stored.documents.items()):
+            self._keep(name, versions)
+        self._read_plan()
+
+    def change(self, contents: Mapping[str, str]) -> None:
+        """Make new versions of these documents. An empty content deletes a document."""
+        new = [name for name in contents if name not in self.documents]
+        if any(map(self._has_too_many, new)) or len(new) > DOCUMENTS_MAX:
+            raise RequestError("too many names have been used, some for deleted ones: reuse one of them")
+        self.learn([self._next(name, content) for name, content in contents.items()], self._me)
+
+    def _next(self, name: str, content: str) -> DocumentVersion:
+        known = self.documents.get(name, ())
+        return DocumentVersion(name, known[0].number + 1 if known else 1, self._me, content, self.seen(name))
+
+    def seen(self, name: str) -> tuple[Seen, ...]:
+        """Return what the next version of a document replaces."""
+        seen: dict[str, int] = {}
+        for version in self.documents.get(name, ()):
+            for writer, number in (*version.seen, (version.writer, version.number)):
+                seen[writer] = max(number, seen.get(writer, 0))
+        return tuple(sorted((Seen(*one) for one in seen.items()), key=lambda one: one.number)[-REPLACED_MAX:])
+
+    def within(self, spans: Iterable[Range]) -> tuple[DocumentVersion, ...]:
+        """All versions of the documents in these ranges of positions."""
+        found = (name for span in spans for name in self._members.roster.within(*span))
+        return tuple(version for name in found for version in self.documents.get(name, ()))
+
+    def learn(self, versions: Iterable[DocumentVersion], source: str, rumour: Rumour | None = None) -> None:
+        """Keep the versions that are news here, and pass them on."""
+        news = [version for version in versions if self._add(version)]
+        if not news:
+            return
+        if not all(version.name.startswith((*MANY, DHCP)) for version in news):  # there can be thousands
+            self._read_plan()
+        self._effects.retry_requests = True
+        if rumour is not None:
+            self._members.rumours.add(rumour, source)
+        else:
+            # What was changed at once is learned at once: else addresses of a renamed pool could be issued.
+            for at in range(0, len(news), TOGETHER_MAX):
+                told = tuple(news[at : at + TOGETHER_MAX])
+                self._members.rumours.begin((), (), "" if source == self._me else source, told)
+
+    def _add(self, new: DocumentVersion) -> bool:
+        known = self.documents.get(new.name, ())
+        if new in known or any(version.replaces(new) for version in known) or not self._is_possible(new):
+            return False
+        left = [version for version in known if not new.replaces(version)]
+        versions = tuple(sorted([*left, new], key=_rank, reverse=True)[:VERSIONS_MAX])
+        if new not in versions:
+            return False
+        self._keep(new.name, versions)
+        self._effects.change(PutDocument(new.name, versions))
+        if left and new.name.startswith(BY_OPERATORS):
+            self._effects.log("warning", self._conflict(new.name))
+        return True
+
+    def _is_possible(self, new: DocumentVersion) -> bool:
+        """Whether a correct peer can have made this version. Names contain a slash, unlike the ids of members."""
+        return (
+            "/" in new.name
+            and new.number <= COUNTER_MAX
+            and (new.name in self.documents or not self._has_too_many(new.name))
+            and bool(self.checks.get(new.name, repr)(new.content))
+        )
+
+    def _has_too_many(self, name: str) -> bool:
+        """Whether there are too many documents of this kind for a new one."""
+        if name.startswith(MANY):
+            return self._machines >= MACHINES_MAX
+        return len(self.documents) - self._machines >= DOCUMENTS_MAX
+
+    def _keep(self, name: str, versions: tuple[DocumentVersion, ...]) -> None:
+        self._machines += name.startswith(MANY) and name not in self.documents
+        self.documents[name] = versions
+        self._members.roster.put_entry(name, repr(versions))
+        self.contents.pop(name, None)
+        if versions[0].content:
+            self.contents[name] = versions[0].content
+        kind, _, own = name.partition("/")
+        if kind == MACHINE[:-1]:
+            former, machine = self.machines.pop(own, None), read_machine(versions[0].content)
+            if former is not None and self.machine_of_mac.get(former.mac) == own:
+                del self.machine_of_mac[former.mac]
+            if machine is not None:
+                self.machines[own] = machine
+                self.machine_of_mac[machine.mac] = own
+        elif kind == DHCP[:-1]:
+            self.dhcp[own] = read_subnets(versions[0].content)
+        elif kind == NEEDS[:-1]:
+            self.needs[own] = read_needs(versions[0].content)
+            self.needs_changes += 1
+
+    def _read_plan(self) -> None:
+        plan = read_documents(self.contents)
+        groups, self._contested = without_contested(plan)
+        self.plan = replace(plan, group=groups)
+        placed = (place for group in self.plan.group.values() for place in group.placed)
+        self.named = {enclosing(address, length): device for address, length, device in placed if device}
+        self.group_at = {address: name for name, group in groups.items() for address, *_ in group.placed}
+        self.pools.set(self.plan.pool, self.group_at)
+
+    def mac_of(self, holder: str) -> str:
+        """Return the MAC address of the interface of a machine that holds a lease, or "" if it is not known."""
+        name = machine_of(holder)
+        if not name or name == holder:
+            machine = self.machines.get(name.removeprefix("machine:"))
+            return machine.mac if machine else ""
+        mac = holder.removeprefix(f"{name}@")
+        return mac if MAC.fullmatch(mac) else ""
+
+    def mac_for(self, lease: Lease) -> str:
+        """Like `mac_of`. If two operators gave one name to different hardware at once, each keeps its address."""
+        mac = lease.mac or lease.mac_withheld
+        versions = self.documents.get(f"{MACHINE}{lease.id.removeprefix('machine:')}", ())
+        rivals = filter(None, (read_machine(version.content) for version in versions[1:]))
+        return mac if mac and any(one.mac == mac for one in rivals) else self.mac_of(lease.id)
+
+    def machines_with(self, address: int) -> list[str]:
+        """Return the machines that use an address of a user."""
+        return sorted(name for name, machine in self.machines.items() if address in machine.floating)
+
+    @property
+    def namesakes(self) -> set[str]:
+        """The names that two hosts have. So a name does not tell whether a host came back as another peer."""
+        return {name.removeprefix(NAMESAKES) for name in self.contents if name.startswith(NAMESAKES)}
+
+    def successor_of(self, peer: str) -> str:
+        """Return what a silent peer is called now, if its host came back without its data; "" if it may be running."""
+        if peer == self._me or self._members.reachable(peer):
+            return ""
+        name = name_of(peer)
+        if f"{NAMESAKES}{name}" in self.contents:
+            return ""
+        alive = (self._me, *filter(self._members.reachable, self._members.others()))
+        return next((one for one in alive if name_of(one) == name), "")
+
+    def warnings(self) -> list[str]:
+        """What an operator has to look at, for `status`."""
+        planned = (
+            (name, versions) for name, versions in sorted(self.documents.items()) if name.startswith(BY_OPERATORS)
+        )
+        found = [self._conflict(name) for name, versions in planned if versions[1:]]
+        found += [
+            f"the group {name} is nowhere, as {other} has an address of it: correct that with `ringipam apply`"
+            for name, other in self._contested.items()
+        ]
+        return found + [
+            f"the pools {one} and {other} overlap: correct that with `ringipam apply`"
+            for one, other in overlaps(self.pools.all)
+        ]
+
+    def _conflict(self, name: str) -> str:
+        hosts = [name_of(version.writer) for version in self.documents[name]]
+        advice = "compare with `ringipam export`, then `ringipam apply` the right plan"
+        if name.startswith(MACHINE):
+            advice = "see `ringipam machine list`, and repeat the right change"
+        return (
+            f"the {name.replace('/', ' ')} was changed on {' and '.join(hosts)} at the same time, and the change of"
+            f" {hosts[0]} is in effect: {advice}"
+        )
+
+
+def _rank(version: DocumentVersion) -> tuple[int, str, str]:
+    return version.number, version.writer, version.content

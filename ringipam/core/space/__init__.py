@@ -1,0 +1,1 @@
+"""Who may issue what: possession, ranges, pools, and the search for space."""

@@ -1,0 +1,180 @@
+"""Conflicts: a peer tells other owners which of their addresses it leases, and claims these addresses.
+
+An operator resolves the conflicts that remain (core/space/resolutions.py).
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from ringipam.core.durable import Conflict
+from ringipam.core.members.links import Links
+from ringipam.core.part import Messages, Part
+from ringipam.core.settings import name_of
+from ringipam.core.space.possession import check_ranges
+from ringipam.core.space.search import TEMPORARY, Searches, Waiter
+from ringipam.core.state import State
+from ringipam.core.wire.space import Denial, Dispute, Disputed
+from ringipam.model.address import ALL_ADDRESSES, Cidr, Range
+
+TELL_INTERVAL_MS = 5_000
+CLAIM_INTERVAL_MS = 1_000
+CLAIMS_MAX = 8
+"""Addresses of carried leases that are claimed at the same time."""
+RETRY_MS = 5_000
+"""When to repeat a claim that was refused."""
+RESTORE_MS = 10_000
+"""By then, a host with an old disk has its current leases (core/leases/recovery.py)."""
+REPEAT_MS = 10_000
+"""When to tell an owner again. It is shorter than the rest of an address, so a conflict that was resolved too early is
+recorded again before the address is issued."""
+
+
+class Disputes(Part):
+    def __init__(self, state: State, links: Links, searches: Searches) -> None:
+        super().__init__(state)
+        links.owes_report = self._owes_report
+        self._searches = searches
+        self._number = self.history.boot << 32
+        self._told: dict[str, tuple[int, tuple[Range, ...]]] = {}
+        """Owner → the number of the last dispute, and its ranges."""
+        self.acknowledged_by: dict[str, tuple[int, tuple[Range, ...]]] = {}
+        """Owner → when it last confirmed a dispute, and the ranges."""
+        self._tell_ms = self.effects.now
+        self._checking = self.timers.new(self._check, CLAIM_INTERVAL_MS)
+        self._interval_ms = 1_000
+        """Short after a start, as the owner may not have been reachable yet, and `conflicts resolve` waits for it."""
+        self._begun_ms = self.effects.now
+        self._carried = self.use.owned_elsewhere()
+        """Addresses of leases that another peer owns → the lease."""
+        self._carried_at = self.possession.ring_changes
+        self._carried_for = self._carried_key
+        """The key for which `_carried` was computed."""
+        self._claims: dict[Range, Waiter] = {}
+        self._retry_ms: dict[Range, int] = {}
+        self._used_there: set[Range] = set()
+        """Claims that were refused, as the owner has leased the addresses."""
+
+    def messages(self) -> Messages:
+        return {Dispute: self.raised, Disputed: self.acknowledged}
+
+    @property
+    def _carried_key(self) -> tuple[tuple[Cidr, ...], tuple[str, ...], int, int]:
+        """Changes with everything that can bring leases to addresses of other owners."""
+        return self.ranges.all, self.history.former, len(self.leases.lasting), self.possession.overwrites
+
+    def enter(self) -> None:
+        self._checking.within()
+
+    def note_changes(self) -> None:
+        """Look at once if leases may have come to addresses of other owners."""
+        if self.possession.cluster and self._carried_for != self._carried_key:
+            self._checking.within()
+
+    @property
+    def _must_tell(self) -> bool:
+        if self.history.lost_data and self.settings.copies and self.effects.now < self._begun_ms + RESTORE_MS:
+            return False  # some leases may have ended since: a copy will tell
+        return bool(self.history.fenced or self.possession.conflicts or self._carried or self.use.contested)
+
+    def _check(self) -> None:
+        if self._carried_for != self._carried_key:
+            self._carried_for, self._carried = self._carried_key, self.use.owned_elsewhere()
+        if self._must_tell and self.effects.now >= self._tell_ms:
+            self._tell_ms = self.effects.now + self._interval_ms - CLAIM_INTERVAL_MS // 2  # the nearest check
+            self._interval_ms = min(2 * self._interval_ms, TELL_INTERVAL_MS)
+            self._tell()
+        if not self.history.fenced:
+            self._claim_carried()
+
+    # ── leases at addresses of other owners ──────────────────────────────────────────────────────
+
+    def _tell(self) -> None:
+        """Tell other owners which of their addresses are leased here, so that they do not issue them."""
+        for owner, ranges in self.use.leased_not_owned().items():
+            if not owner or self.members.gone(owner) or self.use.owned_by_former_peer(ranges[0].start):
+                continue
+            told_ms, known = self.acknowledged_by.get(owner, (0, ()))
+            if known != ranges or told_ms + REPEAT_MS <= self.effects.now:
+                self._number += 1
+                self._told[owner] = self._number, ranges
+                self.effects.send(owner, Dispute(self._number, ranges, self.history.continues))
+
+    def _owes_report(self, owner: str) -> bool:
+        """Whether an owner must not count this host as heard yet (S12), as it would issue addresses leased here.
+
+        It is told at once.
+        """
+        ranges = self.use.leased_not_owned().get(owner, ()) if self._must_tell else ()
+        is_owed = bool(ranges) and ranges != self.acknowledged_by.get(owner, (0, ()))[1]
+        if is_owed and not self.members.gone(owner):
+            self._tell_ms = self.effects.now
+            self._checking.within()
+        return is_owed
+
+    def acknowledged(self, owner: str, message: Disputed) -> None:
+        number, ranges = self._told.get(owner, (0, ()))
+        if number == message.number:
+            self.acknowledged_by[owner] = self.effects.now, ranges
+
+    def raised(self, holder: str, dispute: Dispute) -> None:
+        """Another host has leases in this peer's ranges. Store a conflict for them, then confirm."""
+        check_ranges(dispute.ranges, ALL_ADDRESSES)
+        self.members.note_running(holder)
+        for start, end in dispute.ranges:
+            if self.members.gone(dispute.continues) and name_of(dispute.continues) == name_of(holder):
+                # from now on the conflict is with the new peer, which can end it by a claim
+                self.members.note_stopped(dispute.continues)
+                self.possession.end_conflict(start, end, dispute.continues)
+            for piece in self.possession.ring.ranges_of(self.me, start, end):
+                self.possession.add_conflict(*piece, (self.me, holder), holder)
+        self.effects.send(holder, Disputed(dispute.number))
+
+    # ── carried leases ───────────────────────────────────────────────────────────────────────────
+
+    def _claim_carried(self) -> None:
+        """Claim the addresses of carried leases from their owners, a few at a time."""
+        if self._carried and self._carried_at != self.possession.ring_changes:  # a part may have another owner now
+            self._carried_at, self._carried = self.possession.ring_changes, self.use.owned_elsewhere()
+        self._carried = {
+            piece: lease
+            for piece, lease in self._carried.items()
+            if lease.lease in self.leases.by_number and not self.possession.possesses_ignoring_hold(*piece)
+        }
+        for piece, claim in list(self._claims.items()):
+            used = [peer for peer, denied in claim.refused.items() if denied.reason is Denial.IN_USE]
+            if used and piece in self._carried:
+                self.possession.add_conflict(*piece, (self.me, *used), used[0])
+                self._used_there.add(piece)
+            final = any(denied.reason not in TEMPORARY for denied in claim.refused.values())
+            if final or piece not in self._carried:
+                self._retry_ms[piece] = self.effects.now + RETRY_MS
+                del self._claims[piece]
+                self._searches.remove_waiter(claim)
+        self._retry_ms = {piece: due for piece, due in self._retry_ms.items() if due > self.effects.now}
+        for piece in self._carried:
+            if len(self._claims) >= CLAIMS_MAX:
+                return
+            waits = piece in self._retry_ms or self.use.owned_by_former_peer(piece.start)
+            if not (waits or piece in self._claims or self.possession.in_conflict.first(*piece) is not None):
+                self._claims[piece] = self._searches.add_waiter(piece, piece.size, exact=True)
+
+    @property
+    def strays(self) -> Iterable[Range]:
+        """Addresses that are leased here and owned by others. Packets for them come here, unless the owner has leased
+        them, too: then its container keeps them."""
+        return self._carried.keys() - self._used_there if self.possession.cluster else ()
+
+    def carried(self) -> list[Conflict]:
+        """Carried leases whose addresses are still to be claimed, as conflicts with the owners. They are not stored."""
+        if not self.possession.cluster:
+            return []
+        contested = (Range(address, address + 1) for address in self.use.contested)
+        return [
+            Conflict(*piece, (self.me, owner), self._begun_ms, owner)
+            for piece in sorted({*self._carried, *contested})
+            if (owner := self.possession.ring.at(piece.start).owner or self.me)
+            and not self.possession.possesses_ignoring_hold(*piece)
+            and self.possession.in_conflict.first(*piece) is None
+            and not self.use.owned_by_former_peer(piece.start)
+        ]

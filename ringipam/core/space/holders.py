@@ -1,0 +1,158 @@
+"""Says who has an address, whatever for: containers, blocks, users, machines, devices and groups (core/space/use.py)."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from itertools import chain
+from typing import TYPE_CHECKING, NamedTuple
+
+from sortedcontainers import SortedDict
+
+from ringipam.core.ring.intervals import Intervals, covering_ranges, difference, merged, to_ranges
+from ringipam.core.space.possession import RANGES_PER_MESSAGE_MAX
+from ringipam.model.address import ALL_ADDRESSES, Range
+from ringipam.model.lease import BLOCK, GATEWAY, STATIC, Lease, as_claimed, group_id, is_own_gateway
+
+if TYPE_CHECKING:
+    from ringipam.core.state import State
+
+
+class Holder(NamedTuple):
+    """Who has an address."""
+
+    id: str
+    host: str
+    lease: Lease | None = None
+    """None for a group that is to get the address, and has no lease yet."""
+
+
+class Holders:
+    def __init__(self, state: State) -> None:
+        self._me = state.me
+        self._settings = state.settings
+        self._ranges = state.ranges
+        self._shared = state.shared
+        self._leases = state.leases
+        self._register = state.register
+        self._members = state.members
+        self._history = state.history
+        self._possession = state.possession
+        self._strangers = state.strangers
+        self._effects = state.effects
+        self.configured: frozenset[int] = frozenset()
+        """The virtual addresses that are configured on this host (features/virtual/addresses.py)."""
+        self.contested: frozenset[int] = frozenset()
+        """Those among them that somebody else may have."""
+        self._reserved: SortedDict = SortedDict()
+        """Addresses that this host asks for, with the leases that they are for (core/leases/brought.py)."""
+
+    def holder(self, address: int, within: Range | None = None) -> Holder | None:
+        """Return who has an address, so that nobody else may begin to use it; None if nobody is known to.
+
+        `within` is the subnet of a claim. Inside a leased block, it can be claimed for a container of that block.
+        """
+        lease = self._leases.at(address) or self._register.at(address)
+        if lease is None and (within is None or self._leases.in_other_blocks(within)):
+            lease = self._leases.block_over(address)
+        if lease is not None:
+            return Holder(lease.id, lease.host, lease)
+        if (reserved := self._reserved.get(address)) is not None:
+            return Holder(reserved.id, reserved.host)
+        group = self._shared.group_at.get(address)
+        return Holder(group_id(group), "all hosts") if group else None
+
+    def holder_of_gateway(self, address: int, leases: Iterable[Lease]) -> Holder | None:
+        """Return who keeps this host from taking an address as a gateway. `leases` are its leases on all hosts.
+
+        Hosts can share a gateway, and a claim by hand only keeps it from containers. But a host that has not had it yet
+        takes none that another host has chosen for itself, or for which a device answered.
+        """
+        is_mine = self._me in self._strangers.peers_with(address)
+        for lease in leases:
+            is_claim = as_claimed(lease).class_ == STATIC and not lease.via
+            if not lease.id.startswith(GATEWAY) and not (is_claim and (is_mine or not lease.foreign)):
+                return Holder(lease.id, lease.host, lease)
+            is_here = lease.host == self._settings.name or lease.lease in self._leases.by_number
+            if is_own_gateway(lease) and not (is_here or is_mine):
+                return Holder(lease.id, lease.host, lease)
+        group = self._shared.group_at.get(address)
+        return Holder(group_id(group), "all hosts") if group else None
+
+    def is_gateway_already(self, address: int, owner: str) -> bool:
+        """Whether a host other than its owner has an address, or had it lately. Then it was not issued since (S37)."""
+        return bool(self._strangers.peers_with(address) - {owner})
+
+    def held(self, start: int, end: int) -> list[Lease]:
+        """All leases that cover an address of `[start, end)`: of this host, or lasting ones."""
+        blocks = (lease for lease in self._leases.blocks_within(start, end) if lease.at < start)
+        return [*blocks, *self._held_at(start, end)]
+
+    def _held_at(self, start: int, end: int) -> list[Lease]:
+        """The leases whose first address lies there. Addresses inside blocks can be leased again."""
+        return [*self.leases_within(start, end), *self._register.held_within(start, end), *self.reserved(start, end)]
+
+    def leases_within(self, start: int, end: int) -> list[Lease]:
+        """The leases of this host whose first address lies there."""
+        if end - start < len(self._leases):
+            found = map(self._leases.at, range(start, end))
+            return [lease for lease in found if lease is not None]
+        return [lease for lease in self._leases if start <= lease.at < end]
+
+    def may_return(self, lease: Lease) -> bool:
+        """Whether this peer may answer a request with a lease that it has already (safety.md S2, S27)."""
+        if self._history.on_hold or self._possession.in_conflict.first(*lease.span) is not None:
+            return False
+        return self._possession.possesses(*lease.span) or self.owned_by_former_peer(lease.at)
+
+    def owned_by_former_peer(self, address: int) -> bool:
+        """Whether a former peer of this host owns the address. Nobody issues it before that peer is removed."""
+        owner = self._possession.ring.at(address).owner
+        return owner in self._history.former and not self._members.reachable(owner)
+
+    def owned_elsewhere(self) -> dict[Range, Lease]:
+        """Leased addresses that this peer does not own, for example after a rejoin."""
+        in_blocks = (piece for one in self._ranges.all for piece in self._leases.in_blocks(*one.range))
+        leased = merged((*self._leased(), *in_blocks))
+        elsewhere = Intervals(difference(leased, self._possession.ring.ranges_of(self._me)))
+        found: dict[Range, Lease] = {}
+        for lease in self._leases if elsewhere else ():
+            # Each owner is asked for its part.
+            owned = self._possession.ring.segments(*lease.span)
+            pieces: Iterable[Range] = [part for start, end, _ in owned for part in elsewhere.within(start, end)]
+            if lease.class_ == BLOCK:  # single leases in it are claimed on their own
+                inside = (Range(*one.span) for one in self.leases_within(*lease.span) if one is not lease)
+                pieces = difference(pieces, inside)
+            found.update((piece, lease) for piece in pieces)
+        return found
+
+    def leased_not_owned(self) -> dict[str, tuple[Range, ...]]:
+        """Addresses that are leased here and owned by others, by owner. The owners are told, and do not issue them.
+
+        If there are too many ranges for a message, nearby ones are merged, and then include the addresses between them.
+        The owner is "" for addresses outside the cluster's ranges.
+        """
+        found: dict[str, list[Range]] = {}
+        for address in self.configured:  # if a range is added there, this host gets the address
+            owner = self._possession.ring.at(address).owner
+            if not owner or address in self.contested:
+                found.setdefault(owner, []).append(Range(address, address + 1))
+        brought = (lease for lease in self._reserved.values() if not self._possession.ring.at(lease.at).owner)
+        for lease in chain(self._leases, self._history.rivals.values(), brought):
+            if lease.class_ == BLOCK:
+                for start, end, claim in self._possession.ring.segments(*lease.span):
+                    found.setdefault(claim.owner, []).append(Range(start, end))
+            else:
+                found.setdefault(self._possession.ring.at(lease.at).owner, []).append(lease.span)
+        found.pop(self._me, None)
+        return {
+            owner: covering_ranges([Range(*one) for one in merged(sorted(spans))], RANGES_PER_MESSAGE_MAX)
+            for owner, spans in found.items()
+        }
+
+    def reserved(self, start: int = ALL_ADDRESSES.start, end: int = ALL_ADDRESSES.end) -> list[Lease]:
+        """The leases from another ring whose addresses this host still asks for."""
+        return [self._reserved[at] for at in self._reserved.irange(start, end - 1)] if self._reserved else []
+
+    def _leased(self) -> list[Range]:
+        """The addresses of all leases that lie in the cluster's ranges; of a block only the first."""
+        return list(to_ranges(sorted(address for address in self._leases.addresses() if self._ranges.of(address))))

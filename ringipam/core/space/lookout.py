@@ -1,0 +1,125 @@
+"""Exchanges with the daemon who else uses addresses near this host, and tells all members what this one needs."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from contextlib import suppress
+
+from ringipam.api.host import LookAround, ToSearch
+from ringipam.core.part import Part, Verbs
+from ringipam.core.space.needs import FOUND, HAD, HAD_MS, NEEDS, TALKS, write_needs
+from ringipam.core.state import State
+from ringipam.core.waiting import Waiting
+from ringipam.errors import RequestError
+from ringipam.model.lease import STATIC, Lease
+
+PARK_MS = TELL_MS = 5_000
+CHECK_MS = 1_000
+LASTING_MS = 60_000
+
+
+class Lookout(Part):
+    def __init__(self, state: State) -> None:
+        super().__init__(state)
+        self._parked: Waiting[LookAround] = Waiting(state, self._next)
+        """The request of the daemon, until there is something to search for."""
+        self._needs = ""
+        """The content of the document that tells what this host needs."""
+        self._tell_ms = 0
+        self._talked_to = self.strangers.talked_to
+        known = self.shared.needs.get(self.me, {}).items()
+        self._had_ms = {address: self.effects.now for address, use in known if use != FOUND}
+        """The addresses that this host has or had by itself → when they were last there."""
+        self._found_ms = {address: self.effects.now for address, use in known if use == FOUND}
+        """Devices without a lease → when they answered last."""
+        self._since_ms: dict[int, int] = {}
+        """Since when it has each of them."""
+
+    def verbs(self) -> Verbs:
+        return {LookAround: self._look}
+
+    def _look(self, request: int, verb: LookAround) -> None:
+        is_first = not self.strangers.is_watched
+        self.strangers.heard(verb.near, verb.bridged, verb.answers, self._is_held)
+        self.effects.retry_requests |= self.strangers.named != verb.named
+        self.strangers.named = verb.named
+        told = {**dict.fromkeys(sorted(self.strangers.talked_to), TALKS), **verb.needs}
+        needs = {at: use for at, use in told.items() if not self._is_ours(at)}
+        self._talked_to = self.strangers.talked_to
+        self._note_own(needs)
+        self._note_found()
+        had = {at: HAD for at in self._had_ms if at not in told and not self._is_ours(at)}
+        found = {at: FOUND for at in self._found_ms if at not in needs}
+        self._needs = write_needs([*self._parted(needs), *self._parted(had), found])
+        self.use.look_ahead()
+        for earlier, _ in self._parked.items():
+            self._parked.cancel(earlier)
+        self._parked.add(request, verb, PARK_MS)
+        self._check(at_once=is_first)
+
+    def start(self) -> None:
+        self.timers.every(CHECK_MS, self._check)
+
+    def _note_found(self) -> None:
+        """Remember devices that were found. After a restart, that counts until their network can be searched again."""
+        now, near = self.effects.now, self.strangers.near
+        found = (at for at in self.strangers.taken if self.ranges.of(at) is not None and self.use.stranger(at))
+        self._found_ms = {
+            at: seen_ms
+            for at, seen_ms in self._found_ms.items()
+            if now < seen_ms + HAD_MS and not any(at in one.range for one in near)
+        } | dict.fromkeys(found, now)
+
+    def _parted(self, needs: dict[int, str]) -> tuple[dict[int, str], dict[int, str]]:
+        """Those inside the cluster's ranges, which matter most, and the others."""
+        inside = {address: use for address, use in needs.items() if self.ranges.of(address) is not None}
+        return inside, {address: use for address, use in needs.items() if address not in inside}
+
+    def _note_own(self, there: Iterable[int]) -> None:
+        """Remember the host's own addresses, and its next hops, as others must not get them while they are away.
+
+        An address that was there for a moment only belonged to something else, such as a network of containers.
+        """
+        now = self.effects.now
+        self._since_ms = {address: self._since_ms.get(address, now) for address in there}
+        lasting = [address for address, since_ms in self._since_ms.items() if now >= since_ms + LASTING_MS]
+        self._had_ms |= dict.fromkeys(lasting, now)
+        self._had_ms = {at: seen_ms for at, seen_ms in self._had_ms.items() if now < seen_ms + HAD_MS}
+
+    def _is_held(self, address: int) -> bool:
+        """Whether an address has a holder, here or perhaps on another host."""
+        elsewhere = self.ranges.of(address) is not None and not self.possession.possesses(address, address + 1)
+        return elsewhere or self._lease_of(address) is not None
+
+    def _is_ours(self, address: int) -> bool:
+        """Whether a container of this host has an address. One that somebody has claimed for the host is its own."""
+        lease = self._lease_of(address)
+        is_claimed = lease is not None and lease.class_ == STATIC and lease.at == address and not lease.via
+        return lease is not None and lease.class_ != "group" and not is_claimed
+
+    def _lease_of(self, address: int) -> Lease | None:
+        holder = self.use.holder(address)
+        return holder.lease if holder is not None else None
+
+    def _tell(self) -> None:
+        name = f"{NEEDS}{self.me}"
+        if self.effects.now < self._tell_ms:
+            return
+        if self.possession.cluster and not self.history.on_hold and self.shared.contents.get(name, "") != self._needs:
+            self._tell_ms = self.effects.now + TELL_MS
+            with suppress(RequestError):  # there are too many names: the others see the address of this host anyway
+                self.shared.change({name: self._needs})
+
+    def _check(self, *, at_once: bool = False) -> None:
+        if self.strangers.is_watched:
+            self._tell()
+        self.answer(at_once=at_once)
+
+    def answer(self, *, at_once: bool = False) -> None:
+        """Answer the daemon if there is work for it."""
+        is_new = self._talked_to != self.strangers.talked_to or self.strangers.named != self.shared.named
+        for request, verb in self._parked.items() if at_once or is_new or self.strangers.wanted else ():
+            self._parked.answer(request, self._next(verb))
+
+    def _next(self, _: LookAround) -> ToSearch:
+        return ToSearch(self.strangers.next_search(), self.shared.named)

@@ -1,0 +1,193 @@
+"""Changes the address plan on behalf of an operator, and shows it."""
+
+from __future__ import annotations
+
+from functools import partial
+from hashlib import blake2b
+
+from msgspec import DecodeError, json
+
+from ringipam.api.cluster import Apply, ChangeReport, ChangesReport, PlanReport
+from ringipam.core.leases.explaining import Explaining
+from ringipam.core.part import Part, Verbs
+from ringipam.core.state import State
+from ringipam.core.waiting import Waiting
+from ringipam.errors import FencedError, InUseError, NotReadyError, OutOfRangeError, RequestError, RingIpamError
+from ringipam.model.address import address_text, enclosing, parse_address
+from ringipam.model.lease import Lease, lasting_class
+from ringipam.model.plan import GROUP_PREFIX, POOL_PREFIX, Plan, check_groups_elsewhere, read_documents
+
+SEARCH_MS, CHECK_MS = 3_000, 100
+"""How long to search for strangers at most, and how often to look whether that is over."""
+ASK_MS, ASKED_MAX = 1_000, 64
+"""How long other hosts have to say who has an address, and about how many they are asked."""
+PLANNED = POOL_PREFIX, GROUP_PREFIX
+"""The names of documents that `apply` writes start with one of these."""
+
+
+class GroupPlans(Part):
+    """What becomes of the groups of a plan. Without their feature, a host changes none."""
+
+    def decide(self, plan: Plan) -> Plan:
+        """Return the plan to store, or raise an error."""
+        if plan.group != self.shared.plan.group:
+            raise RequestError("this host runs without virtual addresses: change groups on another one")
+        return plan
+
+    def documents(self, asked: Plan, plan: Plan) -> dict[str, str]:
+        """Further documents to store with the plan."""
+        return {}
+
+    def notes(self, plan: Plan, changed: list[str]) -> list[str]:
+        """What the operator should know about the changed documents."""
+        return []
+
+    def as_written(self, plan: Plan) -> Plan:
+        """Return a stored plan without what was decided for the operator."""
+        return plan
+
+
+class Planner(Part):
+    def __init__(self, state: State, explaining: Explaining) -> None:
+        super().__init__(state)
+        self._explaining = explaining
+        self.groups = GroupPlans(state)
+        """The feature of virtual addresses replaces it."""
+        self._shown = PlanReport({}, "")
+        self._shown_for: object = None
+        self._requests: Waiting[Apply] = Waiting(state)
+
+    def verbs(self) -> Verbs:
+        return {Apply: self.apply}
+
+    def apply(self, request: int, verb: Apply) -> None:
+        """Replace the plan: change what differs, and delete what the new plan lacks."""
+        if self.history.fenced:
+            raise FencedError(f"this host cannot change the address plan: {self.history.fenced}")
+        if not self.possession.cluster and not verb.dry_run:
+            raise NotReadyError("there is no ring yet whose hosts could share a plan: `ringipam prime` forms it")
+        for name, pool in verb.plan.pool.items():
+            if pool.unique_by == "routes":
+                if any(one.range.intersect(pool.subnet.range) for one in self.ranges.all):
+                    raise OutOfRangeError(f"pool {name}: {pool.cidr} overlaps {self.ranges}, which the ring manages")
+            elif not self.ranges.contain(pool.subnet):
+                raise OutOfRangeError(
+                    f"pool {name}: {pool.cidr} does not lie inside {self.ranges}: `ringipam range add` adds a range"
+                )
+        check_groups_elsewhere(verb.plan)
+        plan = self.groups.decide(verb.plan)
+        if verb.based_on not in ("", self._version()):
+            raise RequestError("the address plan was changed meanwhile: apply yours again to see the difference")
+        self._requests.add(request, verb)
+        self._search(request, plan, self.effects.now + SEARCH_MS)
+
+    def _search(self, request: int, plan: Plan, due_ms: int) -> None:
+        """Go on once strangers were searched for at the new addresses of groups."""
+        new = [at for group in plan.group.values() for at, *_ in group.placed if at not in self.shared.group_at]
+        if [at for at in new if self.use.must_search(at, at + 1)] and self.effects.now < due_ms:
+            self.timers.new(partial(self._search, request, plan, due_ms)).after(CHECK_MS)
+            return
+        try:
+            self._check_strangers(plan)
+        except InUseError as error:
+            self._requests.answer(request, error)
+        else:
+            self._ask_holders(plan, request)
+
+    def _finish(self, request: int, plan: Plan) -> None:
+        if (verb := self._requests.open.get(request)) is None:
+            return  # it was refused, or its caller has gone
+        try:
+            self._check_routed(verb)  # after the hosts were asked, as they can name the container
+            self._requests.answer(request, self._store(verb, plan))
+        except RingIpamError as error:  # there are too many names, for example
+            self._requests.answer(request, error)
+
+    def _ask_holders(self, plan: Plan, request: int) -> None:
+        """Ask all hosts who has the new gateways and the new virtual addresses outside the ranges, then finish."""
+        known = {pool.gateway for pool in self.shared.plan.pool.values()}
+        wanted = {
+            parse_address(pool.gateway): f"the gateway of {name}"
+            for name, pool in plan.pool.items()
+            if pool.gateway and pool.gateway not in known
+        }
+        virtual = {
+            address: f"an address of group {name}"
+            for name, group in plan.group.items()
+            for address, *_ in group.placed
+            if address not in self.shared.group_at and self.ranges.of(address) is None
+        }
+        left = dict(list((wanted | virtual).items())[:ASKED_MAX])
+        if not left:
+            self._finish(request, plan)
+
+        def found(address: int, leases: list[Lease], _: set[str]) -> None:
+            use = left.pop(address)
+            # A device that was claimed by hand can be the router.
+            users = (
+                lease
+                for lease in leases
+                if address in virtual or lease.class_ in ("container", "spare") or lasting_class(lease.id)
+            )
+            holder = next((lease for lease in users if lease.class_ != "group"), None)
+            if holder is not None:
+                text = f"{holder.address} cannot be {use}: {holder.id} on {holder.host} has it"
+                self._requests.answer(request, InUseError(text, holder={"id": holder.id, "host": holder.host}))
+            elif not left:
+                self._finish(request, plan)
+
+        for address in list(left):
+            self._explaining.find_leases(address, ASK_MS, partial(found, address))
+
+    def _store(self, verb: Apply, plan: Plan) -> ChangesReport:
+        if verb.based_on not in ("", self._version()):
+            raise RequestError("the address plan was changed meanwhile: apply yours again")
+        before = {name: text for name, text in self.shared.contents.items() if name.startswith(PLANNED)}
+        after = plan.documents()
+        contested = {name for name in before if self.shared.documents[name][1:]}
+        changed = [
+            name for name in sorted({*before, *after}) if before.get(name) != after.get(name) or name in contested
+        ]
+        if not verb.dry_run:
+            self.shared.change({name: after.get(name, "") for name in changed} | self.groups.documents(verb.plan, plan))
+        shown = [ChangeReport(name, _decoded(before.get(name)), _decoded(after.get(name))) for name in changed]
+        return ChangesReport(shown, self.groups.notes(plan, changed), self._version())
+
+    def _check_strangers(self, plan: Plan) -> None:
+        """Refuse new virtual addresses that somebody else is known to use."""
+        for name, group in plan.group.items():
+            for address, length, _ in (place for place in group.placed if place[0] not in self.shared.group_at):
+                network = enclosing(address, length)
+                is_end = network.family == 4 and network.size > 2 and address not in network.issuable
+                if user := f"the network {network} itself" if is_end else self.use.stranger(address):
+                    raise InUseError(f"group {name}: {address_text(address)} is used by {user}")
+
+    def _check_routed(self, verb: Apply) -> None:
+        """Refuse new virtual addresses that a container has by its routes, also if its host does not answer."""
+        if new := [at for at in verb.routed if at not in self.shared.group_at and self.ranges.of(at) is None]:
+            raise InUseError(
+                f"{address_text(min(new))} cannot be an address of a group: a route leads to it. "
+                "If no container has it, withdraw that route first"
+            )
+
+    def show(self) -> PlanReport:
+        """The plan, as in the file of `ringipam apply`. It is the same object until something changes."""
+        if self._shown_for is not self.shared.plan:
+            plan = json.decode(json.encode(self.groups.as_written(read_documents(self.shared.contents))))
+            self._shown, self._shown_for = PlanReport(plan, self._version()), self.shared.plan
+        return self._shown
+
+    def _version(self) -> str:
+        """A hash that changes with the plan."""
+        known = [one for one in sorted(self.shared.documents.items()) if one[0].startswith(PLANNED)]
+        return blake2b(repr(known).encode(), digest_size=8).hexdigest()
+
+
+def _decoded(content: str | None) -> dict[str, object] | None:
+    """The content of a document. One that no correct member writes is shown as text."""
+    if content is None:
+        return None
+    try:
+        return json.decode(content, type=dict[str, object])
+    except DecodeError:
+        return {"invalid": content}

@@ -1,0 +1,111 @@
+"""Which addresses this host issues for a request, judging by the pools and groups of the address plan.
+
+Pools only restrict. Whether this host may issue an address at all is decided by the ring (core/space/possession.py).
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+
+from ringipam.core.ring.intervals import Intervals, difference, merged, to_ranges
+from ringipam.model.address import Cidr, Range
+from ringipam.model.plan import Pool
+
+CACHED_MAX = 1_000
+NAMED_MAX = 5
+
+
+class Pools:
+    def __init__(self, tags: tuple[str, ...]) -> None:
+        self._tags = tags
+        self.all: Mapping[str, Pool] = {}
+        """By name. A new object after every change."""
+        self.never_issued: tuple[Range, ...] = ()
+        """The addresses that this host never issues."""
+        self.had_dhcp = Intervals()
+        """The addresses of pools with DHCP since the start. Machines go on when their pool is removed."""
+        self._virtual: list[Range] = []
+        """The addresses of groups, which are issued to nobody else."""
+        self._unavailable: dict[tuple[Range, bool], list[Range]] = {}
+        self._available: dict[tuple[Range, Range], list[Range]] = {}
+
+    def set(self, pools: Mapping[str, Pool], virtual: Iterable[int]) -> None:
+        self.all = pools
+        for pool in pools.values():
+            if "dhcp" in pool.announce:
+                self.had_dhcp.add(*pool.subnet.range)
+        self._virtual = list(to_ranges(sorted(virtual)))
+        spans = [
+            span
+            for pool in pools.values()
+            for span in (pool.never_issued if pool.admits(self._tags) else (pool.subnet.range,))
+        ]
+        self.never_issued = tuple(merged((*spans, *self._virtual)))
+        self._unavailable.clear()
+        self._available.clear()
+
+    def of(self, address: int) -> str:
+        """The name of the pool that contains an address, or ""."""
+        return next((name for name, pool in self.all.items() if address in pool.subnet.range), "")
+
+    def admit(self, tags: tuple[str, ...], address: int) -> bool:
+        """Whether a host with these tags may issue this address, if it owns it."""
+        name = self.of(address)
+        return not name or self.all[name].admits(tags)
+
+    def for_other_hosts(self) -> list[Pool]:
+        """The pools from which only other hosts issue addresses."""
+        return [pool for pool in self.all.values() if pool.managed and not pool.admits(self._tags)]
+
+    def unavailable(self, subnet: Range, *, any_host: bool = False) -> list[Range]:
+        """The addresses of a subnet that this host does not issue for a request that names the subnet.
+
+        These are the pools that do not contain all of it, and what the others never issue. With `any_host`, only those
+        that no host issues for such a request.
+        """
+        if not (self.all or self._virtual):
+            return []
+        found = self._unavailable.get((subnet, any_host))
+        if found is None:
+            spans = list(self._virtual)
+            for pool in self.all.values():
+                open_ = pool.subnet.range.covers(subnet) and (any_host or pool.admits(self._tags))
+                spans += pool.never_issued if open_ else (pool.subnet.range,)
+            found = [both for span in merged(spans) if (both := subnet.intersect(span))]
+            if len(self._unavailable) >= CACHED_MAX:
+                self._unavailable.clear()
+            self._unavailable[subnet, any_host] = found
+        return found
+
+    def available(self, subnet: Range, within: Range | None = None) -> list[Range]:
+        """The other addresses of the subnet, or those `within` a part of it."""
+        part = within or subnet
+        if not (self.all or self._virtual):
+            return [part]
+        found = self._available.get((subnet, part))
+        if found is None:
+            found = difference([part], self.unavailable(subnet))
+            if len(self._available) >= CACHED_MAX:
+                self._available.clear()
+            self._available[subnet, part] = found
+        return found
+
+    def refusal_of_host(self, address: int) -> str:
+        """Why this host may not even issue this address if it is claimed; "" if it may."""
+        if self.admit(self._tags, address):
+            return ""
+        name = self.of(address)
+        return f"the pool {name} is for hosts with the tag {' or '.join(self.all[name].hosts)}: ask one of them"
+
+    def refusal(self, subnet: Cidr) -> str:
+        """Why this host issues nothing for a request that names a subnet whose addresses are all unavailable."""
+        for name, pool in self.all.items():
+            if pool.subnet.range.covers(subnet.range):
+                if not pool.managed:
+                    return f"the pool {name} is not managed: claim an address of it by hand (`ringipam claim`)"
+                excluded = f"the pool {name} excludes {subnet}: claim an address by hand (`ringipam claim`)"
+                return self.refusal_of_host(subnet.start) or excluded
+        names = [name for name, pool in self.all.items() if pool.managed and subnet.range.covers(pool.subnet.range)]
+        return (
+            f"all addresses of {subnet} belong to pools: name one with --pool, such as {', '.join(names[:NAMED_MAX])}"
+        )

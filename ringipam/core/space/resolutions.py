@@ -1,0 +1,199 @@
+"""Ends conflicts over addresses when an operator says so, and nobody who took part in them objects.
+
+An operator can be wrong, or resolve a conflict here while a host that has the address is cut off. So the addresses stay
+in conflict until everybody who reported them has been heard again, and did not repeat the report, or was removed. A
+removal counts only if the host has reported nothing since. If the host has become a new peer, that one is heard, too.
+"""
+
+from __future__ import annotations
+
+from typing import NamedTuple
+
+from msgspec import UNSET
+
+from ringipam.api.cluster import Resolve, ResolvedReport
+from ringipam.core.members.links import Links
+from ringipam.core.part import Messages, Part, Verbs
+from ringipam.core.ring.intervals import Intervals, difference
+from ringipam.core.settings import name_of
+from ringipam.core.space.disputes import REPEAT_MS, TELL_INTERVAL_MS, Disputes
+from ringipam.core.state import State
+from ringipam.core.wire.claims import Claim, Segment
+from ringipam.core.wire.members import Ping, Standing
+from ringipam.core.wire.space import Dispute
+from ringipam.errors import FencedError, NotFoundError, NotReadyError, RequestError
+from ringipam.model.address import Range, address_text
+
+SILENT_MS = REPEAT_MS + 2 * TELL_INTERVAL_MS
+"""A host that has the address repeats its report within this time."""
+CHECK_MS = 1_000
+
+
+class _Resolution(NamedTuple):
+    """What an operator has said of the conflicts in a range."""
+
+    since_ms: int
+    parties: frozenset[str]
+    """The peers that took part in them, apart from this one."""
+
+
+class _Probes(NamedTuple):
+    """When the first and the latest probe of a peer came, while it had one link."""
+
+    link: int
+    first_ms: int
+    last_ms: int
+
+
+class Resolutions(Part):
+    def __init__(self, state: State, links: Links, disputes: Disputes) -> None:
+        super().__init__(state)
+        self._links = links
+        self._probes: dict[str, _Probes] = {}
+        """Those of peers that are running although they were removed. Nobody keeps track of their health."""
+        self._disputes = disputes
+        self._resolved: dict[Range, _Resolution] = {}
+        """After a restart, the operator has to say it again."""
+
+    def messages(self) -> Messages:
+        return {Dispute: self._raised, Ping: self._probed}
+
+    def verbs(self) -> Verbs:
+        return {Resolve: self.resolve}
+
+    def resolve(self, request: int, verb: Resolve) -> None:
+        """An operator says that no other host uses these addresses."""
+        within = Range(verb.start, verb.end)
+        doubtful = Intervals(self.possession.in_conflict.within(*within))
+        for conflict in self._disputes.carried() if verb.take else ():
+            if (piece := within.intersect(Range(*conflict[:2]))) is not None:
+                doubtful.add(*piece)
+        if not doubtful.size and within.size == 1 and self.strangers.accept(verb.start):
+            self.effects.reply(request, ResolvedReport([address_text(verb.start)] * 2))
+            return
+        if not doubtful.size:
+            raise NotFoundError("nothing is in doubt there: see `ringipam conflicts`")
+        self._check_holders(doubtful)
+        if verb.take:
+            self._check_takeable(doubtful)
+            self.possession.end_conflict(*within)
+            self._take(doubtful)
+            self._return(list(doubtful))
+        else:
+            for conflict in self.possession.conflicts_within(*within):
+                piece = Range(*conflict[:2]).intersect(within)
+                parties = frozenset({conflict.source, *conflict.peers} - {"", self.me})
+                if piece is not None:
+                    self._resolved[piece] = _Resolution(self.effects.now, parties)
+            self._check()
+        start, end = min(start for start, _ in doubtful), max(end for _, end in doubtful)
+        self.effects.log("warning", f"the conflict over {self.ranges.describe(start, end)} was resolved by hand")
+        resolved = [address_text(start), address_text(end - 1)]
+        self.effects.reply(request, ResolvedReport(resolved, self.waits_for(start, end) or UNSET))
+
+    def _check_holders(self, doubtful: Intervals) -> None:
+        """Raise an error if this host itself knows two holders of an address."""
+        for piece in doubtful:
+            brought = (lease for lease in self.leases.lasting.values() if lease.at in Range(*piece))
+            for lease in (*self.register.held_within(*piece), *brought):
+                own = self.leases.at(lease.at)
+                if (other := own if own not in (None, lease) else self.leases.block_over(lease.at)) is not None:
+                    both = f"{lease.id} and {other.id} both have {lease.address}"
+                    raise RequestError(f"{both}: release one of them, and resolve it then")
+
+    # ── until the others were heard ──────────────────────────────────────────────────────────────
+
+    def waits_for(self, start: int, end: int) -> list[str]:
+        """The hosts that still have to be heard about resolved conflicts in a range."""
+        found = [one for piece, one in self._resolved.items() if piece.start < end and start < piece.end]
+        missing = {peer for one in found for peer in one.parties if not self._agrees(peer, one.since_ms)}
+        return sorted({name_of(peer) if self.members.gone(peer) else self.members.title(peer) for peer in missing})
+
+    def _agrees(self, peer: str, since_ms: int) -> bool:
+        """Whether the host of a peer is off, or was heard long enough after an operator's word to have objected."""
+        if peer in self.members.still_running:
+            probes = self._probes.get(peer)
+            return probes is not None and probes.last_ms >= max(since_ms, probes.first_ms) + SILENT_MS
+        speakers = self._successors(peer) if self.members.gone(peer) else [peer]
+        return not speakers or any(
+            self.members.heard_ms.get(one, 0) >= since_ms + SILENT_MS
+            and self.members.alive_ms(one, self.effects.now) >= SILENT_MS
+            for one in speakers
+        )
+
+    def _successors(self, peer: str) -> list[str]:
+        """The members that may have the leases of a peer that is gone. A name does not prove that they have all."""
+        name = name_of(peer)
+        is_unique = name not in self.shared.namesakes and name != self.settings.name
+        return [one for one in self.members.others() if is_unique and name_of(one) == name]
+
+    def _probed(self, peer: str, _: Ping) -> None:
+        if peer in self.members.still_running and (link := self._links.link_to(peer)) is not None:
+            known, now = self._probes.get(peer), self.effects.now
+            self._probes[peer] = _Probes(link, known.first_ms if known and known.link == link else now, now)
+
+    def _raised(self, holder: str, dispute: Dispute) -> None:
+        """A host still has addresses of which an operator said that it does not."""
+        for piece in [piece for piece in self._resolved if any(piece.intersect(told) for told in dispute.ranges)]:
+            del self._resolved[piece]
+            text = f"{self.ranges.describe(*piece)} stays in doubt, as {name_of(holder)} still uses it"
+            self.effects.log("warning", text, holder, "conflict")
+
+    def enter(self) -> None:
+        self.timers.every(CHECK_MS, self._check)
+
+    def _check(self) -> None:
+        for piece, one in list(self._resolved.items()):
+            if all(self._agrees(peer, one.since_ms) for peer in one.parties):
+                del self._resolved[piece]
+                self.possession.end_conflict(*piece)
+                self._return([piece])
+
+    def _return(self, pieces: list[Range]) -> None:
+        for piece in pieces:
+            for rival in [one for at, one in self.history.rivals.items() if piece.start <= at < piece.end]:
+                self.history.end_rival(rival)
+            self.possession.return_after_rest(*piece)
+        self.effects.retry_requests = True
+
+    # ── taking over ──────────────────────────────────────────────────────────────────────────────
+
+    def _check_takeable(self, doubtful: Intervals) -> None:
+        """Raise an error if these addresses cannot be taken over now, as another host might issue them."""
+        if self.history.on_hold or self.members.me.standing is not Standing.MEMBER:
+            raise FencedError(f"this host cannot own anything: {self.history.on_hold or 'it is leaving'}")
+        if self.members.pledges:
+            raise NotReadyError("a removal is under way, to which this host is bound: take it when that is over")
+        told = {owner: Intervals(known) for owner, (_, known) in self._disputes.acknowledged_by.items()}
+        unaware = [
+            owner
+            for carried in sorted(self._disputes.strays)
+            for piece in doubtful.within(*carried)
+            for owner in self.possession.ring.owners(*piece)
+            if difference(self.possession.ring.ranges_of(owner, *piece), list(told.get(owner, ())))
+        ]
+        unaware += [
+            owner
+            for piece in doubtful
+            for owner in self.possession.ring.owners(*piece)
+            # A reachable owner learns of the takeover before the addresses have rested.
+            if not self.members.reachable(owner)
+            and difference(self.possession.ring.ranges_of(owner, *piece), list(told.get(owner, ())))
+        ]
+        for owner in unaware:
+            # This host's old peer no longer issues addresses. Any other owner may, even if it is unreachable.
+            is_mine = name_of(owner) == self.settings.name and self.settings.name not in self.shared.namesakes
+            former = is_mine and not self.members.reachable(owner)
+            if not (owner == self.me or former or self.members.gone(owner)):
+                raise NotReadyError(f"{name_of(owner)} owns it, and does not know yet that it is in doubt: try again")
+
+    def _take(self, doubtful: Intervals) -> None:
+        """Become the owner of these addresses. The new epoch has priority over all earlier claims."""
+        self.possession.raise_epoch(self.possession.epoch + 1)
+        taken = [
+            Segment(lo, hi, Claim(self.possession.epoch, claim.version + 1, self.me, self.me))
+            for start, end in doubtful
+            for lo, hi, claim in self.possession.ring.segments(start, end)
+            if claim.owner != self.me
+        ]
+        self.possession.join(taken, self.me)

@@ -1,0 +1,293 @@
+"""Finds space on other hosts: which donor to ask, in what order, and when to stop.
+
+A donor counts as exhausted for a request only if it was asked after that request came, and has gained no part of the
+range since (safety.md S17). So an error for lack of space is true.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from dataclasses import dataclass, field
+from functools import partial
+from typing import NamedTuple
+
+from msgspec.structs import replace
+
+from ringipam.core.exchange import Exchange, Exchanges
+from ringipam.core.members.routing import Router
+from ringipam.core.part import Messages, Part
+from ringipam.core.ring.fingerprint import fingerprint
+from ringipam.core.ring.ring import Ring
+from ringipam.core.settings import name_of
+from ringipam.core.state import State
+from ringipam.core.wire.space import Denial, Denied, Grant, SpaceRequest
+from ringipam.errors import PeerError
+from ringipam.model.address import Range
+
+PREFETCH_PAUSE_MS = 10_000
+"""Pause after a prefetch that found no space."""
+BLOCKS_TRIED_MAX = 16
+"""How many blocks of other hosts are asked for before a request fails."""
+TEMPORARY = (Denial.NO_WITNESS, Denial.NOT_YET, Denial.RESTING)
+"""Refusals after which the donor is asked again."""
+
+
+class Key(NamedTuple):
+    """Requests with equal keys share a search."""
+
+    wanted: Range
+    exact: bool
+    """Whether all of the range is wanted, instead of some space in it."""
+    urgent: bool
+    """Whether a user is waiting. Otherwise it is a prefetch."""
+
+
+@dataclass(slots=True, eq=False)
+class Waiter:
+    """A request that waits for a search."""
+
+    key: Key
+    joined: int
+    """The number of the latest request when it came: only answers to later requests count for it."""
+    refused: dict[str, Denied] = field(default_factory=dict)
+    found: bool = False
+    """An address is free here, but the request still waits for another one."""
+
+
+@dataclass(slots=True)
+class _Search:
+    key: Key
+    want: int
+    """How many addresses to ask for."""
+    waiters: list[Waiter] = field(default_factory=list)
+    asked: Exchange[Grant | Denied] | None = None
+    retry_ms: dict[str, int] = field(default_factory=dict)
+    """When to ask a donor again that did not answer, or refused for now."""
+    prefetch_ms: int = 0
+    """When a prefetch may ask again."""
+    paused_until_ms: int = 0
+    """Set by a grant, and cleared once a request needs no more space."""
+
+
+class _Owners(NamedTuple):
+    """The owners of a range."""
+
+    others: dict[str, int]
+    """How many addresses of it each other peer owns."""
+    complete: bool
+    """Whether an owner is known for all of it."""
+
+
+def range_fingerprint(ring: Ring, wanted: Range, number: int) -> bytes:
+    """What a peer knows of a range, to compare it with the donor's knowledge in request `number`."""
+    return fingerprint(ring, *wanted, number.to_bytes(8, "big"))
+
+
+class Searches(Part):
+    """All searches. Each asks one donor at a time."""
+
+    def __init__(self, state: State, router: Router) -> None:
+        super().__init__(state)
+        self._router = router
+        self._searches: dict[Key, _Search] = {}
+        self.refusals: dict[tuple[str, Range], Denial] = {}
+        """Each donor's last refusal, by the range that was prefetched."""
+        self._exchanges: Exchanges[Grant | Denied] = Exchanges(state, repeats=False)
+        self._timer = self.timers.new(self.advance)
+        self._owners: dict[Range, _Owners] = {}
+        self._owners_at = -1
+        """`ring_changes` when `_owners` was computed."""
+
+    def messages(self) -> Messages:
+        return {Grant: self.granted, Denied: self.denied}
+
+    def add_waiter(self, wanted: Range, want: int, *, exact: bool) -> Waiter:
+        """Search for space on behalf of a request, until `remove_waiter`."""
+        key = Key(wanted, exact, urgent=True)
+        search = self._searches.setdefault(key, _Search(key, want))
+        search.want = max(search.want, want)
+        waiter = Waiter(key, self._exchanges.last)
+        search.waiters.append(waiter)
+        self._advance(search)
+        return waiter
+
+    def remove_waiter(self, waiter: Waiter) -> None:
+        search = self._searches[waiter.key]
+        search.waiters.remove(waiter)
+        search.paused_until_ms = 0
+        if not search.waiters:
+            self._exchanges.cancel(self._searches.pop(waiter.key).asked)
+
+    def prefetch(self, wanted: Range, want: int) -> None:
+        """Ask one donor for space that no user waits for yet, unless a donor has just refused."""
+        if not self.owners(wanted).others:
+            return
+        key = Key(wanted, exact=False, urgent=False)
+        search = self._searches.setdefault(key, _Search(key, want))
+        search.want = want
+        if search.asked is None and self.effects.now >= search.prefetch_ms:
+            donor = self._choose(search, [peer for peer in self.owners(wanted).others if self.members.reachable(peer)])
+            if donor is None:
+                search.prefetch_ms = self.effects.now + PREFETCH_PAUSE_MS
+            else:
+                self._ask(search, donor)
+
+    @property
+    def under_way(self) -> int:
+        return len(self._searches)
+
+    @property
+    def waiting(self) -> int:
+        """How many addresses and blocks users wait for."""
+        return sum(len(search.waiters) for search in self._searches.values())
+
+    def waiting_for(self, waiter: Waiter) -> str:
+        """What a request waits for, as `status` shows it."""
+        asked = self._searches[waiter.key].asked
+        return "a donor to become reachable" if asked is None else f"an answer of {name_of(asked.silent[0])}"
+
+    # ── donors ───────────────────────────────────────────────────────────────────────────────────
+
+    def owners(self, wanted: Range) -> _Owners:
+        """Cached, as every event asks for it and few change the ring."""
+        if self._owners_at != self.possession.ring_changes:
+            self._owners_at = self.possession.ring_changes
+            self._owners.clear()
+        found = self._owners.get(wanted)
+        if found is None:
+            owners = self.possession.ring.owners(*wanted)
+            owned = sum(owners.values())
+            owners.pop(self.me, None)
+            found = self._owners[wanted] = _Owners(owners, complete=owned == wanted.size)
+        return found
+
+    def open_donors(self, waiter: Waiter) -> list[str]:
+        """The reachable owners that may still give something to this request."""
+        return [
+            peer
+            for peer in self.owners(waiter.key.wanted).others
+            if self.members.reachable(peer) and (peer not in waiter.refused or waiter.refused[peer].reason in TEMPORARY)
+        ]
+
+    def blocks_elsewhere(self, within: Range, size: int) -> list[Range]:
+        """Some aligned blocks of `size` that reachable peers own, in random order; they may be in use.
+
+        Of each range these are the last block, as hosts issue the lowest addresses first, and a random one, so that
+        two hosts that search at the same time seldom ask for the same.
+        """
+        found: dict[Range, None] = {}
+        for owner in self.possession.ring.owners(*within):
+            if owner == self.me or not self.members.reachable(owner):
+                continue
+            for start, end in self.possession.ring.ranges_of(owner, *within):
+                first, count = -(-start // size), end // size - -(-start // size)
+                if count > 0:
+                    for number in (count - 1, self.rng.below(count)):
+                        found[Range((first + number) * size, (first + number + 1) * size)] = None
+        return self.rng.shuffled(list(found))[:BLOCKS_TRIED_MAX]
+
+    def _choose(self, search: _Search, candidates: list[str]) -> str | None:
+        """A random donor, weighted by the free space that each reported."""
+        wanted = search.key.wanted
+        owners, within = self.owners(wanted).others, self.ranges.of(wanted.start)
+        weights = []
+        for peer in candidates:
+            member = self.members.get(peer)
+            free = member.free_in(within) if member else 0
+            weights.append(1 + min(free, owners.get(peer, 0)))
+        drawn = self.rng.below(sum(weights)) if weights else 0
+        for peer, weight in zip(candidates, weights, strict=True):
+            if drawn < weight:
+                return peer
+            drawn -= weight
+        return None
+
+    def _advance(self, search: _Search) -> None:
+        """Ask the next donor that may give something to a waiter."""
+        if search.asked is not None or self.effects.now < search.paused_until_ms:
+            return
+        unmet = [waiter for waiter in search.waiters if not waiter.found]
+        donors = {peer: None for waiter in unmet for peer in self.open_donors(waiter)}
+        donor = self._choose(search, [peer for peer in donors if search.retry_ms.get(peer, 0) <= self.effects.now])
+        if donor is not None:
+            self._ask(search, donor)
+
+    def _ask(self, search: _Search, donor: str) -> None:
+        (start, end), exact, urgent = search.key
+        timeout_ms = self.settings.donor_ms
+
+        def request(number: int) -> SpaceRequest:
+            known = range_fingerprint(self.possession.ring, search.key.wanted, number)
+            return SpaceRequest(number, start, end, search.want, exact, urgent, timeout_ms, known)
+
+        search.asked = self._exchanges.ask([donor], request, timeout_ms, partial(self._answered, search, donor))
+
+    # ── answers ──────────────────────────────────────────────────────────────────────────────────
+
+    def granted(self, donor: str, grant: Grant) -> None:
+        self.possession.check_segments(grant.segments)
+        if any(segment.claim.owner != self.me or segment.claim.writer != donor for segment in grant.segments):
+            raise PeerError(f"{donor} sent a grant that is not its own to make")
+        self.possession.join(grant.segments, donor, grant.rests)
+        self.effects.retry_requests = True
+        self._exchanges.answered(donor, grant)
+
+    def denied(self, sender: str, denied: Denied) -> None:
+        self.possession.check_segments(denied.segments)
+        self.possession.join(denied.segments, sender)
+        self.effects.retry_requests = True
+        self._exchanges.answered(sender, denied)
+
+    def _answered(self, search: _Search, donor: str, exchange: Exchange[Grant | Denied]) -> None:
+        search.asked = None
+        match exchange.answers.get(donor):
+            case None:
+                search.retry_ms[donor] = search.prefetch_ms = self.effects.now + self.settings.donor_ms
+                self._router.unanswered(donor)
+            case Denied() as denied:
+                self._refused(search, donor, denied)
+            case Grant():
+                # Without a pause, hosts whose requests also wait for something else would take the last addresses from
+                # each other as fast as the network allows.
+                search.paused_until_ms = self.effects.now + self.settings.donor_ms // 4
+                self.refusals.clear()
+                if not search.key.urgent:
+                    del self._searches[search.key]
+
+    def _refused(self, search: _Search, donor: str, denied: Denied) -> None:
+        wanted = search.key.wanted
+        temporary = denied.reason in TEMPORARY
+        search.prefetch_ms = self.effects.now + (self.settings.donor_ms if temporary else PREFETCH_PAUSE_MS)
+        if wanted in self.ranges.prefetched and (temporary or not search.key.urgent):
+            self.refusals[donor, wanted] = denied.reason
+        if (
+            denied.reason in (Denial.NO_SPACE, Denial.NOT_AVAILABLE)
+            and self.owners(wanted).others.get(donor, 0) > denied.owned
+        ):
+            # The donor owns more than it knows: a grant to it is still on its way.
+            denied = replace(denied, reason=Denial.NOT_YET)
+        for waiter in search.waiters:
+            if waiter.joined < denied.number:
+                waiter.refused[donor] = denied
+        if denied.reason in TEMPORARY:
+            search.retry_ms[donor] = self.effects.now + self.settings.donor_ms // 4
+
+    def moved(self, pieces: Iterable[tuple[Range, str]]) -> None:
+        """Ask the peers again that gained a part of a wanted range (S17)."""
+        for piece, owner in pieces:
+            for search in self._searches.values():
+                if piece.intersect(search.key.wanted):
+                    search.retry_ms.pop(owner, None)
+                    for waiter in search.waiters:
+                        waiter.refused.pop(owner, None)
+
+    def advance(self) -> None:
+        """Ask the next donors. Any step can open one, and so can the end of a pause."""
+        for key, search in list(self._searches.items()):
+            if key.urgent:
+                self._advance(search)
+                for until_ms in (search.paused_until_ms, *search.retry_ms.values()) if search.asked is None else ():
+                    if until_ms > self.effects.now:
+                        self._timer.within(until_ms - self.effects.now)
+            elif search.asked is None and search.prefetch_ms <= self.effects.now:
+                del self._searches[key]

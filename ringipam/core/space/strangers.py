@@ -1,0 +1,332 @@
+"""Knows which addresses something uses that has no lease from us: hosts, routers, printers (safety.md S37).
+
+There are two sources:
+
+* **Needs.** Each member tells all what it needs itself: its own addresses, its next hops and name servers.
+* **Searches.** Where this host has an interface in the network of an address, its daemon asks the network by ARP or
+  neighbour discovery. It does so ahead of time, so that a request seldom waits:
+
+      unknown ── nobody answers ──▶ clear ── a minute, or somebody claims it ──▶ unknown
+         └────── somebody answers ──▶ taken ── 10 minutes ──▶ unknown
+
+Only an address that gets a *new* holder has to be clear. A holder keeps it over restarts and takeovers, whatever
+answers. An operator can accept an answer, for example of a device that answers for others.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
+from itertools import islice
+from typing import NamedTuple
+
+from sortedcontainers import SortedDict
+
+from ringipam.core.effects import Effects
+from ringipam.core.members.members import Members
+from ringipam.core.members.shared import SharedDocuments
+from ringipam.core.ring.intervals import difference, to_ranges
+from ringipam.core.ring.space import Space
+from ringipam.core.settings import Settings, name_of
+from ringipam.core.space.needs import FOUND, HAD, HAD_MS, OWN
+from ringipam.errors import RequestError
+from ringipam.model.address import Cidr, Range, address_text, parse_address
+from ringipam.model.config import parse_endpoint
+
+HOUR_MS = 3_600_000
+VALID_MS = 600_000
+"""How long an answer counts."""
+CLEAR_MS, RENEW_MS = 60_000, 10_000
+"""How long an address stays clear, and how early its search is repeated. A new device may say nothing."""
+AGAIN_MS = 10_000
+"""After this time, an address that something uses is searched again if somebody waits for just this one."""
+AHEAD = 32
+"""How many free addresses are searched ahead of time, for each part of the ranges from which this host issues."""
+WANTED_MAX = 1_024
+SILENT_MS = 15_000
+"""Without news from the daemon for this long, nothing is searched, and addresses are issued all the same."""
+SEARCHED = "searched/"
+"""The documents that name the mode of a group, and its addresses outside the ranges that were up."""
+GONE = "gone"
+"""In such a document, addresses that the group has no more come after this word."""
+ACCEPTED = "accepted/"
+"""The documents that name addresses of which an operator accepts the answer."""
+
+
+class Stranger(NamedTuple):
+    """A device that answered for an address."""
+
+    answer: str
+    """`MAC on DEVICE`."""
+    since_ms: int
+    seen_ms: int
+    """When it answered last."""
+
+
+class Need(NamedTuple):
+    host: str
+    use: str
+
+    def __str__(self) -> str:
+        return f"{self.host}, as {self.use}"
+
+
+class Strangers:
+    def __init__(self, settings: Settings, shared: SharedDocuments, members: Members, effects: Effects) -> None:
+        self._me = settings.peer
+        self._shared = shared
+        self._members = members
+        self._effects = effects
+        self._told: tuple[tuple[Cidr, ...], tuple[tuple[Cidr, ...], ...]] = ((), ())
+        """What the daemon said of its networks, and of those of bridges."""
+        self._near: tuple[Cidr, ...] = ()
+        self._near_for: object = None
+        self._heard_ms = 0
+        """When the daemon last said where it can search."""
+        self._clear = SortedDict()
+        """Address → until when it counts that nobody has answered."""
+        self.taken: SortedDict = SortedDict()
+        """Address → who answered."""
+        self.wanted: dict[int, None] = {}
+        """The addresses to search for next."""
+        self._searched: set[int] = set()
+        """Those that the daemon searches for at the moment."""
+        self.talked_to: frozenset[int] = frozenset()
+        """Addresses in the ranges that this host reaches outside the cluster, such as that of an operator."""
+        self.named: Mapping[Cidr, str] = {}
+        """The networks of `shared.named` that the daemon has looked for."""
+        self._needed_for: object = None
+        self._needed: dict[int, Need] = {}
+        self._spans: tuple[Range, ...] = ()
+
+    # ── what members need ────────────────────────────────────────────────────────────────────────
+
+    @property
+    def needed(self) -> Mapping[int, Need]:
+        """The addresses that members need themselves, and those that they had some days ago."""
+        near = self.near
+        at = self._shared.needs_changes, self._members.departures, len(self._members), self._effects.now // HOUR_MS
+        key = *at, near
+        if key != self._needed_for:
+            self._needed_for = key
+            present = {self._me, *self._members.others()}
+            self._needed = {
+                address: Need(name_of(peer), use if peer in present else HAD)
+                for peer, needs in sorted(self._shared.needs.items(), key=lambda one: (one[0] in present, one[0]))
+                for address, use in needs.items()
+                if (peer in present or (use in {OWN, HAD} and self._is_missed(peer)))
+                and not (peer == self._me and use == FOUND and any(address in one.range for one in near))
+            }
+            for peer in present:  # this counts more than what others say of such an address
+                own = {at for at, use in self._shared.needs.get(peer, {}).items() if use == OWN}
+                if peer not in self._shared.needs and (address := self._address_of(peer)):
+                    own.add(address)  # it has told nothing yet
+                self._needed |= dict.fromkeys(own, Need(name_of(peer), OWN))
+            self._spans = tuple(to_ranges(sorted(self._needed)))
+        return self._needed
+
+    def _is_missed(self, peer: str) -> bool:
+        """Whether a host that has left or was removed may come back with its addresses, or still uses them."""
+        return self._members.unreachable_s(peer, self._effects.now) * 1_000 < HAD_MS
+
+    # ── questions ────────────────────────────────────────────────────────────────────────────────
+
+    def user(self, address: int) -> str:
+        """Return what else uses an address, or ""."""
+        # A next hop or a name server can be a container or a group. It is issued to nobody who does not ask for it.
+        if (need := self.needed.get(address)) is not None and need.use == OWN:
+            return str(need)
+        if self.is_groups(address):
+            return ""
+        found = self.taken.get(address)
+        return found.answer if found is not None and not self.is_accepted(address) else ""
+
+    def peers_with(self, address: int) -> set[str]:
+        """The peers that have an address on an interface by themselves, or had it some days ago."""
+        return {peer for peer, needs in self._shared.needs.items() if needs.get(address) in (OWN, HAD)}
+
+    def is_groups(self, address: int) -> bool:
+        """Whether a group has had this address. Then a member answers, or did so when it died."""
+        group = self._shared.group_at.get(address)
+        return group is not None and address_text(address) in self.searched(group)
+
+    def searched(self, group: str) -> list[str]:
+        """The mode of a group, and its addresses outside the ranges that were up."""
+        return self._shared.contents.get(f"{SEARCHED}{group}", "").partition(GONE)[0].split()
+
+    def is_accepted(self, address: int) -> bool:
+        """Whether an operator has said that this answer is fine."""
+        found = self.taken.get(address)
+        accepted = self._shared.contents.get(f"{ACCEPTED}{address_text(address)}", "")
+        return found is not None and accepted.partition(" ")[0] == found.answer.partition(" ")[0]  # the MAC address
+
+    def accept(self, address: int) -> bool:
+        """Use an address although something answers for it, as an operator says. Returns whether something does."""
+        need = self.needed.get(address)
+        if (found := self.taken.get(address)) is None or (need is not None and need.use == OWN):
+            return False
+        self._shared.change({f"{ACCEPTED}{address_text(address)}": found.answer})
+        self._clear[address] = self._effects.now + CLEAR_MS
+        return True
+
+    def without(self, pieces: Sequence[Range]) -> Sequence[Range]:
+        """The parts of these ranges that nobody else is known to use."""
+        if not (self.needed or self.taken):
+            return pieces
+        taken = [Range(at, at + 1) for one in pieces for at in self.taken.irange(one.start, one.end - 1)]
+        used = [*self._spans, *(one for one in taken if not self.is_accepted(one.start))]
+        return difference(pieces, used) if used else pieces
+
+    @property
+    def is_watched(self) -> bool:
+        """Whether a daemon has said since the start where it can search."""
+        return self._heard_ms > 0
+
+    @property
+    def near(self) -> tuple[Cidr, ...]:
+        """The networks in which this host searches."""
+        if self._effects.now >= self._heard_ms + SILENT_MS:
+            return ()
+        key = self._told, self._shared.needs_changes, len(self._members)
+        if key != self._near_for:
+            self._near_for = key
+            own, bridges = self._told
+            # Behind a bridge are others, too, if a member is. That is unknown until all have said what they need.
+            members = set(self._members_addresses())
+            silent = not self._shared.needs.keys() >= set(self._members.others())
+            outer = (nets for nets in bridges if silent or any(at in one.range for one in nets for at in members))
+            self._near = (*own, *(one for nets in outer for one in nets))
+        return self._near
+
+    def _members_addresses(self) -> Iterator[int]:
+        for peer, needs in self._shared.needs.items():
+            if peer != self._me:
+                yield from (address for address, use in needs.items() if use == OWN)
+        yield from filter(None, map(self._address_of, self._members.others()))
+
+    def _address_of(self, peer: str) -> int:
+        """Return the address at which a peer is reached, or 0 if that is a name."""
+        member = self._members.get(peer)
+        with suppress(RequestError):
+            return parse_address(parse_endpoint(member.address)[0]) if member is not None else 0
+        return 0
+
+    def must_search(self, start: int, end: int) -> bool:
+        """Whether `[start, end)` contains addresses that have to be searched for first. Begins with that."""
+        if end - start > WANTED_MAX:
+            return False  # a block that would take too long
+        is_awake = self.is_watched and self._effects.now < self._heard_ms + SILENT_MS
+        if is_awake and any(start in network.range for network, _ in self._shared.named.items() - self.named.items()):
+            return True  # until the daemon has said whether it can search there
+        near = filter(None, (one.range.intersect(Range(start, end)) for one in self.near))
+        unknown = [at for span in near for at in range(*span) if at not in self._clear and not self._answered(at)]
+        self.want(unknown, urgent=True)
+        return bool(unknown)
+
+    def _answered(self, address: int) -> bool:
+        """Whether something has answered for an address just now."""
+        found = self.taken.get(address)
+        return found is not None and self._effects.now < found.seen_ms + AGAIN_MS
+
+    def pick(
+        self, space: Space, pieces: Sequence[Range], waiting: int, named: tuple[int, int]
+    ) -> tuple[int | None, bool]:
+        """Return the address of `pieces` to issue next, and whether to wait for a search instead.
+
+        `waiting` is the number of requests. For so many addresses more are searched. `named` is passed to `pick_from`.
+        """
+        networks = [one.range for one in self.near]
+        near = [both for piece in pieces for one in networks if (both := one.intersect(piece))]
+        if not near:
+            return space.pick_from(pieces, named), False
+        far = difference(pieces, near)
+        resting = space.pick_from(far, named) if far else None
+        if resting is not None and space.free.first(resting, resting + 1) is not None:
+            return resting, False
+        for span in near:
+            first = space.free.first(*span)
+            if first is None:
+                continue
+            if first not in self._clear or self._count_clear(span) < AHEAD // 2:
+                ahead = self._look_ahead(space, span, AHEAD + waiting)
+                first = next((at for at in ahead if at in self._clear), None)
+            return first, first is None
+        if resting is None and (resting := space.pick_from(near, named)) is not None and resting not in self._clear:
+            self.want([resting], urgent=True)
+            return None, True
+        return resting, False
+
+    def look_ahead(self, space: Space, pieces: Iterable[Range]) -> None:
+        """Search for the addresses of `pieces` that are issued next."""
+        for piece in pieces:
+            for one in self.near:
+                if (span := one.range.intersect(piece)) is not None:
+                    self._look_ahead(space, span, AHEAD)
+
+    def _look_ahead(self, space: Space, span: Range, count: int) -> list[int]:
+        free = (at for one in space.free.within(*span) for at in range(*one))
+        ahead = list(islice((at for at in free if at not in self.taken or self.is_accepted(at)), count))
+        self.want([at for at in ahead if self._clear.get(at, 0) < self._effects.now + RENEW_MS])
+        return ahead
+
+    def _count_clear(self, span: Range) -> int:
+        count: int = self._clear.bisect_left(span.end) - self._clear.bisect_left(span.start)
+        return count
+
+    # ── searches ─────────────────────────────────────────────────────────────────────────────────
+
+    def want(self, addresses: Iterable[int], *, urgent: bool = False) -> None:
+        new = {at: None for at in addresses if at not in self._searched}
+        self.wanted = {**new, **self.wanted} if urgent else {**self.wanted, **new}
+
+    def next_search(self) -> list[int]:
+        """Return the addresses that the daemon searches for now."""
+        found = list(islice(self.wanted, WANTED_MAX))
+        for address in found:
+            del self.wanted[address]
+        self._searched = set(found)
+        return found
+
+    def heard(
+        self,
+        near: tuple[Cidr, ...],
+        bridged: tuple[tuple[Cidr, ...], ...],
+        answers: Mapping[int, str],
+        is_ours: Callable[[int], bool],
+    ) -> None:
+        """The daemon says where it can search, and who answered for which address; "" for nobody.
+
+        If an address `is_ours`, its holder has answered.
+        """
+        now = self._effects.now
+        self.forget_old()
+        if (near, bridged) != self._told:
+            self._clear.clear()
+            self.wanted, self._searched = {}, set()
+            self._effects.retry_requests = True
+        self._told, self._heard_ms = (near, bridged), now
+        for address, answer in answers.items():
+            self._clear.pop(address, None)
+            known = self.taken.pop(address, None)
+            if answer and is_ours(address):
+                continue
+            if answer:
+                self.taken[address] = Stranger(answer, known.since_ms if known is not None else now, now)
+            if not answer or self.is_accepted(address):
+                self._clear[address] = now + CLEAR_MS
+        left, self._searched = self._searched.difference(answers), set()
+        self.want(left)  # the daemon has not got to these
+        self._effects.retry_requests |= bool(answers)
+
+    def begins(self, address: int) -> None:
+        """An address gets a holder, or loses it. The next one needs another search."""
+        self._clear.pop(address, None)
+        self.taken.pop(address, None)
+
+    def forget_old(self) -> None:
+        """Forget the results of old searches, so that addresses which strangers have given up are tried again."""
+        now = self._effects.now
+        for address in [at for at, until_ms in self._clear.items() if until_ms <= now]:
+            del self._clear[address]
+        for address in [at for at, one in self.taken.items() if one.since_ms + VALID_MS <= now]:
+            del self.taken[address]

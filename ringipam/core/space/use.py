@@ -1,0 +1,410 @@
+"""Decides for every feature whether somebody may begin to use an address, and whether it may be free again.
+
+Containers, blocks, users, machines, virtual and spare addresses all ask here. The questions that change nothing are in
+the base class (core/space/holders.py). On the host that possesses an address (core/space/possession.py), it is in one of these
+states:
+
+    free ── begin ──▶ held ── end ──▶ resting ── time ──▶ free
+
+* **Free** and **resting** addresses are in `space`, from which requests are served. Resting ones are issued last.
+* An address is **held** while a lease of any class covers it: one of this host, also one that was restored from a copy,
+  or one of a user, machine, device or group, which all hosts know. A block is held as a whole, although single
+  addresses of it can be leased for containers inside it.
+* It is neither free nor held, so it is not issued, while its owner does not possess it: it is in conflict, suspended,
+  or owned by a former peer of the host that has it. Excluded addresses can be claimed.
+
+An address must never be in `space` while it is held. So only this file changes `space`, and the leases of this host.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Sequence
+from functools import partial
+from typing import TYPE_CHECKING
+
+from ringipam.core.durable import DropLease, DropMeta, PutLease, PutMeta, Stored
+from ringipam.core.events import LeaseEnded
+from ringipam.core.leases.book import exclude_each_other
+from ringipam.core.ring.intervals import difference, merged
+from ringipam.core.ring.quarantine import Rows
+from ringipam.core.ring.space import Space
+from ringipam.core.space.holders import Holders
+from ringipam.core.space.needs import OWN
+from ringipam.core.space.possession import EPOCH_JUMP_MAX
+from ringipam.core.wire.leases import Registration
+from ringipam.core.wire.limits import COUNTER_MAX
+from ringipam.core.wire.members import Free
+from ringipam.core.wire.space import Rest
+from ringipam.errors import PeerError
+from ringipam.model.address import Cidr, Range, address_text, parse_address
+from ringipam.model.lease import (
+    LASTING,
+    STATIC,
+    Lease,
+)
+
+if TYPE_CHECKING:
+    from ringipam.core.state import State
+
+OFFERED = "offered "
+"""A key in `meta` begins with it for each address that a machine may still use, as it got it by DHCP."""
+REGISTER_MAX = 1_000_000
+"""Lasting leases, including those that have ended. A hostile member could otherwise invent them without end."""
+
+
+class Use(Holders):
+    def __init__(self, state: State, stored: Stored) -> None:
+        super().__init__(state)
+        self.space = Space()
+        """Only for reading. The free and resting addresses that this peer possesses, apart from those of a fenced host.
+        Single addresses of leased blocks are here too."""
+        until = self._effects.now + self._settings.offered_ms  # anew after each start, as the clock may have been wrong
+        offered = (key.removeprefix(OFFERED) for key in stored.meta if key.startswith(OFFERED))
+        self._offered = {parse_address(text): until for text in offered}
+        """Address that a machine may still use → until when."""
+        self._objections: dict[int, int] = {}
+        """Address that has a holder → until when another host may say that it has the address, too."""
+        if self._possession.cluster:
+            self._fill(stored)
+        self._possession.follower = self
+
+    def _fill(self, stored: Stored) -> None:
+        ring = self._possession.ring
+        for owned in ring.ranges_of(self._me):
+            self.space.add(owned.start, owned.end)
+        for _, (start, end, until, strict) in sorted(stored.quarantine.items()):
+            # The clock may have been set back since: a rest must not become longer.
+            until = min(until, self._effects.now + self._settings.rest_ms_max(strict=strict))
+            for owned in ring.ranges_of(self._me, start, end):
+                self.space.rest(owned.start, owned.end, until, strict=strict)
+        for start, end in (*self._possession.in_conflict, *self._possession.suspended, *self._ranges.excluded):
+            self.space.remove(start, end)
+        self.space.remove_all(self._leased())
+        for lease in self._register.held_within():
+            self.space.remove(lease.at, lease.at + 1)
+        self._rest_offered(self._possession.undoubted())
+
+    # ── what is free ─────────────────────────────────────────────────────────────────────────────
+
+    def available(self) -> Free:
+        """How many addresses of each range this host can issue, now or after their rest."""
+        if self._history.on_hold:
+            return tuple((one.start, 0) for one in self._ranges.all)
+        count, ranges = self.space.count, self._ranges.all
+        return tuple(
+            (
+                one.start,
+                (count(*one.range) if ranges[1:] else self.space.size)
+                - sum(count(*span) for span in self._never_issued(one)),
+            )
+            for one in ranges
+        )
+
+    def _never_issued(self, one: Cidr) -> Iterator[Range]:
+        """The addresses of a range that this host does not issue, even if it possesses them."""
+        in_pools = (both for span in self._shared.pools.never_issued if (both := one.range.intersect(span)))
+        strangers = difference([one.range], self._strangers.without([one.range]))
+        return merged(sorted((*self._ranges.reserved[one], *in_pools, *strangers)))
+
+    def free_of(self, range_: Cidr) -> int:
+        """How many addresses of a range are free here, plus what the reachable hosts last reported."""
+        members = self._members
+        others = (member for member in members.all() if member.peer != self._me and members.reachable(member.peer))
+        return dict(self.available())[range_.start] + sum(member.free_in(range_) for member in others)
+
+    # ── who gets what is free ────────────────────────────────────────────────────────────────────
+
+    def choose(self, pieces: Sequence[Range], waiting: int = 0) -> tuple[int | None, bool]:
+        """Return the address of `pieces` to issue next, and whether to wait until strangers were searched for.
+
+        A free address is preferred to a resting one.
+        """
+        return self._strangers.pick(self.space, self._strangers.without(pieces), waiting, self._named_until)
+
+    @property
+    def _named_until(self) -> tuple[int, int]:
+        """When the rests end of addresses that somebody asked for by name, and that others would get by now."""
+        now, cold_ms = self._effects.now, self._settings.quarantine_ms
+        return now + cold_ms + 1, now + self._settings.named_ms - cold_ms
+
+    def choose_block(self, within: Range, size: int, taken: Sequence[Range]) -> int | None:
+        """Return the start of a free block, or else of one with addresses that somebody has asked for by name."""
+        taken = [*taken, *difference([within], self._strangers.without([within]))]
+        if (start := self.space.first_free_block(*within, size, taken)) is not None:
+            return start
+        first, last = self._named_until
+        named = [
+            Range(*rest[:2]) for rest in self.space.resting(*within) if first <= rest.until <= last and not rest.strict
+        ]
+        if not named:
+            return None
+        pieces = difference(merged(sorted((*self.space.free.within(*within), *named))), merged(sorted(taken)))
+        blocks = ((-(-start // size) * size, end) for start, end in pieces)
+        return next((start for start, end in blocks if start + size <= end), None)
+
+    def must_search(self, start: int, end: int) -> bool:
+        """Whether strangers have to be searched for before somebody gets `[start, end)`. Begins with that."""
+        return self._strangers.must_search(start, end)
+
+    def must_rest(self, start: int, end: int) -> bool:
+        """Whether somebody may have one of these addresses, and has not been heard yet. Nobody begins to use them."""
+        return self.space.has_strict_rest(start, end)
+
+    def without_strangers(self, pieces: Sequence[Range]) -> Sequence[Range]:
+        """The parts of `pieces` that no stranger is known to use."""
+        return self._strangers.without(pieces)
+
+    def stranger(self, address: int) -> str:
+        """Return what uses an address without a lease, as far as this host knows, or ""."""
+        return self._strangers.user(address)
+
+    def own_of_another(self, address: int) -> str | None:
+        """Return which other host has an address by itself, or None."""
+        need = self._strangers.needed.get(address)
+        return str(need) if need is not None and need.use == OWN and need.host != self._settings.name else None
+
+    def stranger_against(self, address: int, *, is_named: bool, is_new: bool) -> str:
+        """Return what keeps a holder from getting an address that it has chosen outside the ranges, or "" (S37)."""
+        if not is_new:
+            return self.own_of_another(address) or ""
+        need = None if is_named else self._strangers.needed.get(address)
+        return self.stranger(address) or str(need or "")
+
+    def look_ahead(self) -> None:
+        """Search for strangers at the addresses that are issued next."""
+        pools = self._shared.pools
+        for span in (*self._ranges.prefetched, *(one.subnet.range for one in pools.all.values() if one.managed)):
+            self._strangers.look_ahead(self.space, pools.available(span))
+
+    # ── leases begin and end ─────────────────────────────────────────────────────────────────────
+
+    def begin(self, lease: Lease) -> None:
+        """Store a new lease of this host. Its address was free, claimed, or is known from a copy."""
+        for rival in self._history.rivals.values():
+            # It has its lease again, or was restarted. A container can have several addresses in one subnet.
+            if rival is lease or (
+                lease.at not in self._history.rivals and (rival.id, rival.subnet) == (lease.id, lease.subnet)
+            ):
+                self._history.end_rival(rival)
+                break
+        self._take(lease)
+        self._leases.add(lease)
+        self._effects.change(PutLease(lease))
+
+    def relabel(self, lease: Lease) -> None:
+        """Store new labels of a lease of this host."""
+        self._leases.replace(lease)
+        self._effects.change(PutLease(lease))
+
+    def keep_only(self, leases: Iterable[Lease]) -> None:
+        """Replace the leases of this host, which is about to become a new peer. Their addresses are not free here."""
+        kept = {lease.lease: lease for lease in leases}
+        for lease in [lease for lease in self._leases if lease.lease not in kept]:
+            self._leases.remove(lease)
+            self._effects.change(DropLease(lease.lease))
+        for lease in kept.values():
+            self._effects.change(PutLease(lease))
+
+    def begin_lasting(self, change: Registration) -> None:
+        """Store a new lease that all hosts know. It must be confirmed before anybody is told (core/leases/lasting.py)."""
+        self._take(change.lease)
+        self._register.put(change)
+
+    def share(self, lease: Lease) -> None:
+        """Let all hosts know a lease that only this one knew. It has to be confirmed (core/leases/lasting.py)."""
+        self._leases.remove(lease)
+        self._effects.change(DropLease(lease.lease))
+        known = self._register.changes.get(lease.at)
+        claim, number = self._possession.ring.at(lease.at), known.number + 1 if known else 1
+        self._register.put(Registration(lease.at, claim, number, lease, held=True))
+        self._effects.retry_requests = True
+
+    def _take(self, lease: Lease) -> None:
+        self._strangers.begins(lease.at)
+        if self._ranges.of(lease.at) is not None:
+            self._effects.store_rests(self._hold(lease.at))
+
+    def _hold(self, address: int) -> Rows:
+        """Take an address that has a holder out of `space`. If that ends soon, a strict rest goes on."""
+        if rest := next(self.space.resting(address, address + 1), None):
+            self._objections[address] = rest.until if rest.strict else 0
+        return self.space.remove(address, address + 1)
+
+    def end(self, lease: Lease) -> bool:
+        """Delete a lease of this host. Returns whether this host may issue its addresses again."""
+        self._leases.remove(lease)
+        self._strangers.begins(lease.at)
+        self._effects.change(DropLease(lease.lease))
+        self._effects.emit(LeaseEnded(lease, self._effects.now + self._effects.behind_ms))
+        for rival in list(self._history.rivals.values()):
+            if exclude_each_other(rival, lease) and not any(
+                map(partial(exclude_each_other, rival), self.held(*rival.span))
+            ):
+                self.begin(rival)
+        return self.free(*lease.span, was_named=lease.class_ == STATIC or lease.is_named)
+
+    def end_lasting(self, change: Registration) -> Registration:
+        """End a lease that all hosts know, after they have confirmed that. Returns the change that tells them."""
+        ended = change._replace(number=change.number + 1, held=False)
+        self._register.put(ended)
+        self._effects.emit(LeaseEnded(change.lease, self._effects.now + self._effects.behind_ms))
+        self._note_offer(ended)
+        self.free(change.address, change.address + 1)
+        return ended
+
+    def _note_offer(self, ended: Registration) -> None:
+        """A machine was removed, and may use its address until it has to ask the DHCP server again (S38).
+
+        Every host counts from when it learns that, as any can become the owner.
+        """
+        may_lack_pools = not self._shared.compared and bool(self._members.others())
+        if ended.lease.class_ == "machine" and (ended.address in self._shared.pools.had_dhcp or may_lack_pools):
+            self._offered[ended.address] = self._effects.now + self._settings.offered_ms
+            self._effects.change(PutMeta(f"{OFFERED}{address_text(ended.address)}", "1"))
+
+    def last_offered_to(self, address: int) -> str:
+        """Return the removed machine that may still use an address, or ""."""
+        ended = self._register.changes.get(address)
+        return ended.lease.id if ended is not None and self._offered.get(address, 0) > self._effects.now else ""
+
+    def end_offers(self) -> None:
+        """Forget the addresses that no machine can use any more."""
+        for address in [address for address, until in self._offered.items() if until <= self._effects.now]:
+            del self._offered[address]
+            self._effects.change(DropMeta(f"{OFFERED}{address_text(address)}"))
+
+    def _rest_offered(self, pieces: Iterable[Range]) -> None:
+        if not self._offered:
+            return
+        for piece in pieces:
+            for address in [address for address in self._offered if address in piece]:
+                if not self._held_at(address, address + 1):
+                    rest = self.space.rest(address, address + 1, self._offered[address], strict=True)
+                    self._effects.store_rests(rest)
+
+    def free(self, start: int, end: int, *, was_named: bool = False) -> bool:
+        """Let addresses rest that nobody has any more (S20). Returns whether this host may issue any of them.
+
+        A container that has asked for an address by name may want it again, for example after a reboot. So for 30 days,
+        others get it only if no other is free.
+        """
+        if self._ranges.of(start) is None:
+            return False
+        if end - start == 1:
+            mine = self._possession.possesses_ignoring_hold(start, end) and start not in self._ranges.excluded
+            pieces = [Range(start, end)] if mine and not self._held_at(start, end) else []
+        else:
+            held = (Range(lease.at, lease.at + 1) for lease in self._held_at(start, end))
+            objected = (Range(*rest[:2]) for rest in self.space.resting(start, end) if rest.strict)  # these go on
+            holes = merged((*held, *objected, *self._ranges.excluded.within(start, end)))
+            pieces = difference(self._possession.undoubted(start, end), holes)
+        now, until = self._effects.now, self._objections.pop(start, 0)
+        rest_ms = self._settings.named_ms if was_named else self._settings.quarantine_ms
+        for piece in pieces:
+            if until > now and start == piece[0]:
+                until = max(until, now + self._settings.quarantine_ms)
+                self._effects.store_rests(self.space.rest(*piece, until, strict=True))
+            elif rest_ms:
+                self._effects.store_rests(self.space.rest(*piece, self._effects.now + rest_ms))
+            else:
+                self.space.add(*piece)
+        self._rest_offered(pieces)
+        return bool(pieces)
+
+    # ── possession changes ───────────────────────────────────────────────────────────────────────
+
+    def gained(self, start: int, end: int, rests: Iterable[Rest]) -> None:
+        """This peer possesses `[start, end)` now. It is free, apart from what is excluded, in conflict or held."""
+        rows, now = self._effects.store_rests, self._effects.now
+        self.space.add(start, end)
+        for rest in rests:
+            lo, hi = max(start, rest.start), min(end, rest.end)
+            rest_ms = min(rest.remaining_ms, self._settings.rest_ms_max(strict=rest.strict))
+            if lo < hi and rest_ms:
+                rows(self.space.rest(lo, hi, now + rest_ms, strict=rest.strict))
+        self._rest_offered([Range(start, end)])
+        for lo, hi in (*self._ranges.excluded.within(start, end), *self._possession.in_conflict.within(start, end)):
+            rows(self.space.remove(lo, hi))
+        for lease in self._held_at(start, end):
+            rows(self._hold(lease.at))
+
+    def reserve(self, lease: Lease) -> None:
+        """Give an address to nobody else, if this host gets it."""
+        self._reserved[lease.at] = lease
+        self._effects.store_rests(self.space.remove(*lease.span))
+
+    def end_reservation(self, address: int) -> None:
+        if self._reserved.pop(address, None) is not None:
+            self.free(address, address + 1)
+
+    def lost(self, start: int, end: int) -> None:
+        """This peer does not possess `[start, end)` any more."""
+        self._effects.store_rests(self.space.remove(start, end))
+
+    def leased(self, start: int, end: int) -> list[Range]:
+        """The addresses of `[start, end)` that are leased on this host."""
+        whole = Range(start, end)
+        held = [*self.leases_within(start, end), *self._leases.blocks_within(start, end)]
+        return [Range(*one) for one in merged(sorted(filter(None, (whole.intersect(one.span) for one in held))))]
+
+    def wake(self) -> None:
+        """Free the addresses whose rest has ended."""
+        woken = self.space.wake(self._effects.now)
+        self._effects.store_rests(woken)
+        self._effects.retry_requests |= bool(woken.dropped)
+
+    # ── lasting leases of other hosts ────────────────────────────────────────────────────────────
+
+    def learn_lasting(self, changes: Iterable[Registration]) -> None:
+        """Store what others know of lasting leases, unless this peer knows it better as the owner of the address."""
+        for change in changes:
+            if change.claim.epoch > self._possession.epoch + EPOCH_JUMP_MAX or change.number > COUNTER_MAX:
+                raise PeerError("a lasting lease has an impossibly high number")
+            if len(self._register.changes) >= REGISTER_MAX and change.address not in self._register.changes:
+                raise PeerError(f"there are more than {REGISTER_MAX} lasting leases")
+            known = self._register.at(change.address)
+            if self._register.put(change):
+                self._learned(change, known)
+
+    def compare_with_lasting(self, lease: Lease) -> None:
+        """Record a conflict if a user, machine, device or group has an address of a lease of this host."""
+        for change in self._register.within(*lease.span):
+            if change.held and exclude_each_other(lease, change.lease):
+                self._add_conflict(change, lease)
+
+    def _add_conflict(self, change: Registration, lease: Lease) -> None:
+        owner, holders = change.claim.owner, (change.lease.id, lease.id)
+        self._possession.add_conflict(change.address, change.address + 1, (self._me, owner), owner, holders)
+
+    def _learned(self, change: Registration, known: Lease | None) -> None:
+        address, claim = change.address, self._possession.ring.at(change.address)
+        if change.held and change.claim.owner == self._me:
+            self._history.fence(
+                f"this host issued {change.lease.address} to {change.lease.id} and has no record of it: its disk"
+                " was rolled back",
+                lost_data=True,
+            )
+        container = self._leases.at(address) or self._leases.block_over(address)
+        if container is not None and not exclude_each_other(container, change.lease):
+            container = None
+        is_brought = container is not None and container.class_ in LASTING
+        if change.held and container is not None and is_brought and container.id == change.lease.id:
+            self._leases.remove(container)  # two hosts have brought it from another ring
+            self._effects.change(DropLease(container.lease))
+        elif change.held and container is not None:
+            self._add_conflict(change, container)
+        if not change.held:
+            self._note_offer(change)
+        if not self._possession.possesses_ignoring_hold(address, address + 1):
+            return
+        if change.held and change.claim < claim and not self._history.fenced:
+            # Only free addresses are granted, and a host that leaves first tells its heirs of all leases. So a lease
+            # that is older than a grant has ended, unless this peer knew it. A fenced peer may have forgotten it (S23).
+            # A takeover, which raises the epoch, proves nothing: it may have been forced.
+            held = known is not None and known.lease == change.lease.lease
+            if held or change.claim.epoch == claim.epoch:
+                self._register.put(change._replace(claim=claim, number=change.number + 1, held=held))
+        if self._register.at(address) is not None:
+            self.lost(address, address + 1)
+        elif known is not None:
+            self.free(address, address + 1)

@@ -1,0 +1,234 @@
+"""Decides what the DHCP server of this host offers, and says when it does (docs/design.md, "Machines").
+
+Other hosts wait for that before they answer a user, and before an address can get another MAC address (safety.md S30).
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
+from functools import partial
+from itertools import islice
+
+from msgspec import json
+from msgspec.structs import replace
+
+from ringipam.core.leases.servers import offered_mac
+from ringipam.core.leases.users import Users
+from ringipam.core.part import Verbs
+from ringipam.core.settings import name_of
+from ringipam.core.state import State
+from ringipam.core.waiting import Waiting
+from ringipam.core.wire.members import Standing
+from ringipam.features.machines.requests import DhcpChanges, ServeDhcp
+from ringipam.model.address import Cidr, address_text
+from ringipam.model.lease import Lease
+from ringipam.model.machine import DHCP
+from ringipam.model.plan import DHCP_POOLS_MAX, Pool
+
+PARK_MS = 5_000
+"""How long the daemon waits for changes before it looks at its networks again."""
+HOLD_MS = 500
+TOGETHER_MS = 10_000
+"""How long all hosts must have been reachable before a new server begins. By then, this host knows all leases."""
+RACE_S = 60
+"""An interface keeps the address that it is offered once the lease is this old, even if an older lease turns up."""
+WAIT_MS = 3_000
+"""How long a change may take until the server offers it. Then the host that asked is told why not."""
+
+
+@dataclass(slots=True, eq=False)
+class _Wait:
+    """Somebody waits until the server offers these addresses as it should."""
+
+    addresses: frozenset[int]
+    on_result: Callable[[str], None]
+    number: int = 0
+    """The answer to the daemon that contains them; 0 before it is sent."""
+
+
+class Dhcp(Users):
+    def __init__(self, state: State) -> None:
+        super().__init__(state)
+        self._networks: tuple[Cidr, ...] = ()
+        self._offered: dict[int, str] = {}
+        """Address → the MAC address to which the server offers it."""
+        self._changed: set[int] = set()
+        """Addresses for which that may be different now."""
+        self._served: dict[str, Pool] = {}
+        """The pools that the server was told to serve."""
+        self._is_new = True
+        """The daemon has to be told everything."""
+        self._number = 0
+        """The number of the last answer to the daemon."""
+        self._parked: Waiting[ServeDhcp] = Waiting(state)
+        """The request of the daemon. There is none while it carries out the last answer."""
+        self._unparking = self.timers.new(self._unpark)
+        self._waits: list[_Wait] = []
+
+    def verbs(self) -> Verbs:
+        return {ServeDhcp: self._serve}
+
+    def when_done(self, leases: Sequence[Lease], on_result: Callable[[str], None]) -> None:
+        """Call `on_result` with "" once the server of this host offers these addresses as it should, or with the reason
+        why it does not. Without a server that is at once."""
+        mine = self.shared.dhcp.get(self.me, ())
+        wanted = frozenset(lease.at for lease in leases if any(lease.at in one.range for one in mine))
+        if not wanted:
+            on_result("")
+            return
+        self._changed |= wanted
+        self._waits.append(wait := _Wait(wanted, on_result))
+        self.timers.new(partial(self._give_up, wait)).after(WAIT_MS)
+        self._answer()
+
+    def _give_up(self, wait: _Wait) -> None:
+        if wait in self._waits:
+            self._waits.remove(wait)
+            wait.on_result("has a DHCP server that does not answer")
+
+    def note_changes(self, addresses: set[int]) -> None:
+        if self._networks:
+            self._changed |= addresses
+            self._answer()
+
+    # ── the daemon ───────────────────────────────────────────────────────────────────────────────
+
+    def _serve(self, request: int, verb: ServeDhcp) -> None:
+        """Note what the server does, and answer what it should do next."""
+        self._networks = verb.networks
+        is_settled = 0 < verb.done == self._number and not verb.problems
+        if verb.done != self._number or not verb.done:  # one of the two has restarted
+            self._number, self._is_new = verb.done, True
+            self._offered.clear()
+            for wait in self._waits:
+                wait.number = 0
+        for wait in [wait for wait in self._waits if 0 < wait.number <= verb.done]:
+            self._waits.remove(wait)
+            problems = (verb.problems.get(at) or self._rival(at) for at in sorted(wait.addresses))
+            wait.on_result(next(filter(None, problems), ""))
+        self._parked.add(request, verb)
+        self._unparking.after(HOLD_MS if self.history.on_hold else PARK_MS)
+        self._publish(is_settled, verb.has_server)
+        self._answer()
+
+    def _wanted(self) -> dict[str, Pool]:
+        """The pools that this host should serve."""
+        if self.history.fenced or self.members.me.standing is not Standing.MEMBER:
+            return {}
+        found = (
+            (name, pool)
+            for name, pool in sorted(self.pools.all.items())
+            if "dhcp" in pool.announce and any(one.range.covers(pool.subnet.range) for one in self._networks)
+        )
+        return dict(islice(found, DHCP_POOLS_MAX))
+
+    def _allowed(self) -> dict[str, Pool]:
+        """The parts of these pools of which the others were told. A pool may have got another size since."""
+        told = sorted(self.shared.dhcp.get(self.me, ()), key=lambda one: one.size)
+        return {
+            name: pool if one.range.covers(pool.subnet.range) else replace(pool, cidr=str(one))
+            for name, pool in self._wanted().items()
+            for one in told
+            if one.range.intersect(pool.subnet.range)
+        }
+
+    def _publish(self, is_settled: bool, has_server: bool) -> None:
+        """Tell the others which subnets this host serves: before it begins, and after it has ended.
+
+        `is_settled` says that the server does what the last answer asked for.
+        """
+        if not self.possession.cluster or self.history.on_hold:
+            return
+        told = {str(one) for one in self.shared.dhcp.get(self.me, ())}
+        wanted = {str(pool.subnet) for pool in self._wanted().values()}
+        new, others = wanted - told, self.members.others()
+        # A host that does not know of this server could give an address away that the server offers, and the server
+        # could offer an address that was given away.
+        is_known = all(self.members.alive_ms(peer, self.effects.now) >= TOGETHER_MS for peer in others)
+        if others and not (is_known and self.register.compared):
+            # What ends now cannot begin again, and a network may only be away for a moment.
+            stays = has_server and self.members.me.standing is Standing.MEMBER
+            wanted = told if stays else {str(pool.subnet) for pool in self._allowed().values()}
+        self.effects.warnings.pop("dhcp", None)
+        if new and (away := [name_of(peer) for peer in others if not self.members.reachable(peer)]):
+            self.effects.warn(
+                "dhcp",
+                f"this host does not serve DHCP for {', '.join(sorted(new))} yet, as {', '.join(away)} cannot be"
+                " reached: start it again, or remove it if it is off for good",
+            )
+        still = {str(pool.subnet) for pool in self._served.values()} if is_settled else told
+        if (now := wanted | still) != told:
+            self.shared.change({f"{DHCP}{self.me}": json.encode(sorted(now)).decode() if now else ""})
+
+    def _unpark(self) -> None:
+        self._answer(at_once=True)
+        if self._parked.open:  # this host may not act yet
+            self._unparking.after(HOLD_MS)
+
+    def _answer(self, *, at_once: bool = False) -> None:
+        """Answer the daemon if there are changes, or if somebody waits for its server."""
+        if not self._parked.open or (self.history.on_hold and not self.history.fenced):
+            return  # a fenced host ends its server
+        told = self.shared.dhcp.get(self.me, ())
+        served = self._allowed()
+        is_new = self._is_new or served != self._served
+        if is_new:
+            self._served = served
+            self._changed = {*self._offered, *(lease.at for lease in self.register.held_within())}
+        changes = self._changes()
+        new = [wait for wait in self._waits if not wait.number]
+        if not (is_new or changes or new or at_once):
+            return
+        self._number += 1
+        for wait in new:
+            wait.number = self._number
+        self._parked.answer_all(
+            DhcpChanges(
+                number=self._number,
+                published=bool(told),
+                all=self._is_new,
+                pools=self._served,
+                changes=changes,
+                check={address: self._offered.get(address, "") for wait in new for address in wait.addresses},
+            ),
+        )
+        self._is_new = False
+
+    def _changes(self) -> dict[int, str]:
+        """Return the addresses for which the server has to change something: address → MAC address, or "" for none."""
+        # If an interface gets another address, it loses the one that it had.
+        macs = {self._offered.get(address, "") for address in self._changed}
+        macs |= set(map(offered_mac, map(self.register.at, self._changed)))
+        pending = self._changed | {lease.at for mac in macs for lease in self.register.of_mac(mac)}
+        self._changed.clear()
+        entries = {address: self._entry(address) for address in pending}
+        changes = {address: mac for address, mac in entries.items() if mac != self._offered.get(address, "")}
+        for address, mac in changes.items():
+            self._offered.pop(address, None)
+            if mac:
+                self._offered[address] = mac
+        return changes
+
+    def _entry(self, address: int) -> str:
+        """The MAC address to which the server offers an address, or ""."""
+        mac = offered_mac(self.register.at(address))
+        if not mac or not any(address in pool.subnet.range for pool in self._served.values()):
+            return ""
+        # A server offers an interface one address in each network. After a partition, that is the one that it got here.
+        # If two hosts were asked at the same moment, all servers offer the older one.
+        rivals = self._rivals(address, mac)
+        settled_s = (self.effects.now + self.effects.behind_ms) // 1000 - RACE_S
+        kept = [one for one in rivals if self._offered.get(one.at) == mac and one.since.timestamp() < settled_s]
+        return mac if address == (kept or rivals)[0].at else ""
+
+    def _rival(self, address: int) -> str:
+        """Why the server does not offer an address that an interface should get, or ""."""
+        mac = offered_mac(self.register.at(address)) if address not in self._offered else ""
+        others = [address_text(one.at) for one in self._rivals(address, mac) if one.at in self._offered]
+        return f"already offers {others[0]} to {mac} by DHCP: release that first" if others else ""
+
+    def _rivals(self, address: int, mac: str) -> list[Lease]:
+        """The leases of an interface in the network of an address, oldest first."""
+        network = next((one for one in self._networks if address in one.range), None)
+        return [one for one in self.register.of_mac(mac) if network is not None and one.at in network.range]

@@ -1,0 +1,159 @@
+"""Decides which virtual addresses a group may use on this host, and knows which are configured here (safety.md V6).
+
+Inside the cluster's ranges, a group uses an address only while it has a lasting lease of it:
+
+    nobody ── claim ──▶ leased ── the plan changes ──▶ ending ── every host has it down ──▶ nobody
+
+* An address that joins a group comes up once it is leased. The others of the group stay up.
+* An address that leaves a group is marked as *ending*. Each host that learns that takes it down, and confirms it to the
+  owner then. Until every member has, or was removed, it stays leased.
+* In mode `available`, a group can be up on several hosts that cannot reach each other. A label of the lease says so. To
+  change it to `majority`, every member has to confirm too, as the group may still be up somewhere without the voters.
+
+Outside the ranges nobody leases addresses, so only this host's own leases and the plan are considered.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
+from functools import partial
+
+from ringipam.core.leases.users import Users
+from ringipam.core.space.strangers import SEARCHED
+from ringipam.core.state import State
+from ringipam.model.address import address_text
+from ringipam.model.lease import ENDING, MODE, Lease, group_id
+from ringipam.model.plan import AVAILABLE, MAJORITY, Group
+
+CHANGING = "changing to majority"
+"""The mode of a lease until every member has confirmed that the group is not up there without the voters."""
+UNKNOWN_MS = 5_000
+"""Addresses of an earlier process end within this time. Until then, this host may have some that it does not know."""
+LEASE_MS = 20_000
+"""An address that is up inside the ranges is leased by then, unless somebody else has it."""
+WAIT_MS = 3_000
+"""How long another host waits until an address is down here. Then it asks again."""
+
+
+@dataclass(slots=True, eq=False)
+class _Wait:
+    """Somebody waits until these addresses are down."""
+
+    addresses: frozenset[int]
+    on_result: Callable[[str], None]
+
+
+class VirtualAddresses(Users):
+    def __init__(self, state: State) -> None:
+        super().__init__(state)
+        self._known_ms = self.effects.now + UNKNOWN_MS
+        self._waits: list[_Wait] = []
+        self._unleased_ms: dict[int, int] = {}
+        """Address that is up inside the ranges without a lease → since when."""
+
+    # ── groups ───────────────────────────────────────────────────────────────────────────────────
+
+    def usable(self, name: str, group: Group) -> list[tuple[int, int]]:
+        """The addresses that a group may use here, with their prefix lengths, if it may be up on this host."""
+        return [(address, length) for address, length, _ in group.placed if self._may_use(name, group, address)]
+
+    def _may_use(self, name: str, group: Group, address: int) -> bool:
+        if self.ranges.of(address) is None:
+            if address in self.use.configured:
+                return self.leases.at(address) is None
+            return not self.ranges.may_contain(address) and self._is_free_outside(address)
+        lease = self.register.at(address)
+        if lease is None:  # a range was added here while the address was up: it stays up, and is leased soon
+            return address in self.use.configured and self.leases.at(address) is None
+        if lease.id != group_id(name) or lease.is_ending:
+            return False
+        mode = lease.mode  # "" if an earlier release has made the lease
+        if (not mode and group.mode == AVAILABLE) or (mode in (AVAILABLE, CHANGING) and group.mode != AVAILABLE):
+            return address in self.use.configured
+        return mode in ("", group.mode or MAJORITY)
+
+    def _is_free_outside(self, address: int) -> bool:
+        """Whether nobody else uses an address outside the ranges. Once a group had it, that is not asked again."""
+        if self.use.held(address, address + 1):
+            return False
+        if self.strangers.is_groups(address):
+            return True
+        return not (self.use.must_search(address, address + 1) or self.use.stranger(address))
+
+    def _note_searched(self, configured: frozenset[int]) -> None:
+        """Tell all hosts which addresses outside the ranges a group had, so that they take them over at once."""
+        for name, group in self.shared.plan.group.items():
+            up = sorted(address_text(at) for at, *_ in group.placed if at in configured and self.ranges.of(at) is None)
+            if up and not {group.mode, *up} <= {*self.strangers.searched(name)}:
+                self.shared.change({f"{SEARCHED}{name}": " ".join([group.mode, *up])})
+
+    def unleased(self, name: str, group: Group) -> list[tuple[int, int]]:
+        """The addresses inside the cluster's ranges whose lease is missing, or does not fit the group any more."""
+        found = []
+        for address, length, _ in group.placed:
+            lease = self.register.at(address)
+            fits = lease is not None and lease.id == group_id(name) and not self.labels(lease)
+            if self.ranges.of(address) is not None and not fits:
+                found.append((address, length))
+        return found
+
+    def labels(self, lease: Lease) -> dict[str, str]:
+        """The changes of labels that the lease of a group needs; an empty value deletes one."""
+        group = self.shared.plan.group.get(lease.id.partition(":")[2])
+        if lease.class_ != "group" or group is None:
+            return {}
+        wanted = {ENDING: "", MODE: group.mode or MAJORITY}
+        return {key: value for key, value in wanted.items() if lease.labels.get(key, "") != value}
+
+    def first_labels(self, lease: Lease) -> dict[str, str]:
+        """Like `labels`, but a change is announced first if it ends a mode in which others may have the address up."""
+        labels = self.labels(lease)
+        is_change = labels.get(MODE) == MAJORITY and lease.mode in (AVAILABLE, CHANGING)
+        is_change |= labels.get(MODE) == AVAILABLE and lease.is_passed  # only voters keep the former group away
+        return {**labels, MODE: CHANGING} if is_change else labels
+
+    def is_changing(self, group: Group) -> bool:
+        """Whether some member may still take a group for one in mode `available`."""
+        leases = filter(None, (self.register.at(address) for address, *_ in group.placed))
+        return group.mode != AVAILABLE and any(one.mode in (AVAILABLE, CHANGING) for one in leases)
+
+    def must_stop(self, lease: Lease) -> list[str]:
+        stops = lease.is_ending or lease.mode == CHANGING
+        return [self.me, *self.members.others()] if stops else []
+
+    # ── what is configured ───────────────────────────────────────────────────────────────────────
+
+    def report(self, configured: frozenset[int]) -> None:
+        """The daemon says which virtual addresses are configured here."""
+        self.use.configured = configured
+        self._known_ms = now = self.effects.now
+        unleased = (at for at in configured if self.register.at(at) is None and self.ranges.of(at) is not None)
+        self._unleased_ms = {at: self._unleased_ms.get(at, now) for at in unleased}
+        self.use.contested = frozenset(at for at, since in self._unleased_ms.items() if now >= since + LEASE_MS)
+
+    def start(self) -> None:
+        self.timers.new(partial(self.answer, frozenset())).at(self._known_ms)
+
+    def when_done(self, leases: Sequence[Lease], on_result: Callable[[str], None]) -> None:
+        """Call `on_result` with "" once no group of this host uses these addresses against their leases."""
+        self._waits.append(wait := _Wait(frozenset(lease.at for lease in leases), on_result))
+        self.timers.new(partial(self._give_up, wait)).after(WAIT_MS)
+        self.answer(frozenset())
+
+    def _give_up(self, wait: _Wait) -> None:
+        if wait in self._waits:
+            self._waits.remove(wait)
+            wait.on_result("still has it up")
+
+    def answer(self, up: frozenset[int]) -> None:
+        """Answer those who wait for addresses that are down, or are `up` as their leases allow."""
+        self.use.configured |= up  # the daemon will configure them
+        if self.strangers.is_watched and self.possession.cluster and not self.history.on_hold:
+            self._note_searched(self.use.configured)  # before they are up, as this host could die then
+        if self.effects.now < self._known_ms:
+            return
+        wrong = self.use.configured - up
+        for wait in [wait for wait in self._waits if wait.addresses.isdisjoint(wrong)]:
+            self._waits.remove(wait)
+            wait.on_result("")

@@ -1,0 +1,152 @@
+"""Decides the modes of groups in the address plan, and refuses changes that would not be safe now (safety.md V6)."""
+
+from __future__ import annotations
+
+from typing import Literal
+
+from msgspec.structs import replace
+
+from ringipam.core.settings import name_of
+from ringipam.core.space.planner import GroupPlans
+from ringipam.core.space.strangers import GONE, SEARCHED
+from ringipam.core.state import State
+from ringipam.core.wire.members import Standing
+from ringipam.errors import NotReadyError
+from ringipam.features.virtual.groups import PINNED
+from ringipam.features.virtual.voters import Voters
+from ringipam.model.address import address_text
+from ringipam.model.lease import group_id
+from ringipam.model.plan import AVAILABLE, GROUP_PREFIX, MAJORITY, Plan
+
+GROWS = "grows/"
+"""The documents about groups that got mode `available` only because there were fewer than three hosts."""
+
+GROW_MS, STEADY_MS = 5_000, 10_000
+"""How often to look whether there are three now, and how long all of them must have been reachable."""
+
+
+class Modes(GroupPlans):
+    def __init__(self, state: State, voters: Voters) -> None:
+        super().__init__(state)
+        self._voters = voters
+
+    def enter(self) -> None:
+        self.timers.every(GROW_MS, self._grow)
+
+    def decide(self, plan: Plan) -> Plan:
+        plan = self._with_modes(plan)
+        self._check_modes(plan)
+        self._check_owners(plan)
+        return plan
+
+    def documents(self, asked: Plan, plan: Plan) -> dict[str, str]:
+        deleted = self.shared.plan.group.keys() - plan.group.keys()
+        ended = {f"{PINNED}{name}": "" for name in sorted(deleted) if f"{PINNED}{name}" in self.shared.contents}
+        return ended | self._gone(plan) | self._grows(asked, plan)
+
+    def as_written(self, plan: Plan) -> Plan:
+        growing = {name: replace(plan.group[name], mode="") for name in self._growing if name in plan.group}
+        return replace(plan, group={**plan.group, **growing})
+
+    @property
+    def _has_three_hosts(self) -> bool:
+        """Whether there are so many, without the former selves of hosts that came back."""
+        return sum(not self.shared.successor_of(peer) for peer in self.members.others()) >= 2
+
+    @property
+    def _growing(self) -> list[str]:
+        """The groups that get mode `majority` by themselves once there are three hosts."""
+        return [name for name in self.shared.plan.group if f"{GROWS}{name}" in self.shared.contents]
+
+    def _grow(self) -> None:
+        """Change groups to mode `majority` once that has a meaning, and all hosts hear of it."""
+        others, growing = self.members.others(), self._growing
+        able = self.members.me.standing is Standing.MEMBER and not self.history.on_hold
+        if not growing or not able or not self._has_three_hosts or self.me > min(others):
+            return
+        has_voters = len(self._voters.current.members) >= 3  # else the loss of one host takes the group down
+        if has_voters and all(self.members.alive_ms(peer, self.effects.now) >= STEADY_MS for peer in others):
+            groups = {name: replace(self.shared.plan.group[name], mode=MAJORITY) for name in growing}
+            self.shared.change(Plan(group=groups).documents() | {f"{GROWS}{name}": "" for name in growing})
+            self.effects.log(
+                "info", f"there are three hosts now, so groups get the mode majority: {', '.join(growing)}"
+            )
+
+    def _gone(self, plan: Plan) -> dict[str, str]:
+        """What to note of the groups that lose an address outside the ranges: others may get it."""
+        found = {}
+        for name in self.shared.plan.group:
+            stays = {address_text(at) for at, *_ in plan.group[name].placed} if name in plan.group else set()
+            mode, *had = self.strangers.searched(name) or [""]
+            if lost := [address for address in had if address not in stays]:
+                left = [address for address in had if address in stays]
+                found[f"{SEARCHED}{name}"] = " ".join([mode, *left, GONE, *lost])
+        return found
+
+    def _grows(self, asked: Plan, plan: Plan) -> dict[str, str]:
+        """What to note of the groups whose mode was chosen for the operator, or that have one by his word now."""
+        known = self.shared.plan.group
+        grows = {name for name in self._growing if name in plan.group and not asked.group[name].mode}
+        grows |= {
+            name
+            for name, group in plan.group.items()
+            if name not in known and not asked.group[name].mode and group.mode == AVAILABLE
+        }
+        return {f"{GROWS}{name}": "" for name in self._growing if name not in grows} | {
+            f"{GROWS}{name}": "1" for name in grows
+        }
+
+    def _check_modes(self, plan: Plan) -> None:
+        """Refuse to change a group to `majority` while a host that does not hear of it may go on without the voters.
+
+        Inside the ranges, the leases of the addresses say what each host has confirmed (features/virtual/addresses.py).
+        """
+        silent = [name_of(peer) for peer in self.members.others() if not self.members.reachable(peer)]
+        for name, group in plan.group.items():
+            outside = {address_text(at) for at, *_ in group.placed if self.ranges.of(at) is None}
+            known = self.shared.plan.group.get(name)
+            was_available = (known is not None and known.mode == AVAILABLE and outside) or any(
+                outside & {*content.split()}  # also of a group that was deleted since
+                for document, content in self.shared.contents.items()
+                if document.startswith(SEARCHED) and content.startswith(AVAILABLE)
+            )
+            if silent and was_available and group.mode == MAJORITY:
+                raise NotReadyError(
+                    f"group {name}: {', '.join(silent)} cannot be reached, and may have its addresses up in mode"
+                    " available: start it again, or remove it if it is off for good"
+                )
+
+    def _check_owners(self, plan: Plan) -> None:
+        """Refuse a change that takes an address down until its owner, who cannot be reached, has changed the lease."""
+        for name, group in plan.group.items():
+            for address, *_ in group.placed if group != self.shared.plan.group.get(name) else ():
+                lease, owner = self.register.at(address), self.possession.ring.at(address).owner
+                if lease is None or lease.class_ != "group" or owner == self.me or self.members.reachable(owner):
+                    continue
+                if lease.id != group_id(name) or (lease.mode, group.mode) == (MAJORITY, AVAILABLE):
+                    raise NotReadyError(
+                        f"group {name}: {name_of(owner)} owns {lease.address} and cannot be reached: start it again,"
+                        " or remove it if it is off for good"
+                    )
+
+    def notes(self, plan: Plan, changed: list[str]) -> list[str]:
+        """Say what a mode means in a cluster without three hosts."""
+        new = [(name, group.mode) for name, group in plan.group.items() if GROUP_PREFIX + name in changed]
+        if self._has_three_hosts or not new:
+            return []
+        meaning = {
+            "majority": "is up nowhere while the host that votes is down (see `ringipam groups`)",
+            "available": "is up on two hosts if they cannot reach each other",
+        }
+        notes = [f"group {name} {meaning[mode]}" for name, mode in new if mode]
+        return [*notes, 'a third host prevents that, with mode = "majority"; it can be one that only votes (--voter)']
+
+    def _with_modes(self, plan: Plan) -> Plan:
+        """Decide the mode of new groups: a majority needs three hosts."""
+        known = self.shared.plan.group
+        usual: Literal["majority", "available"] = "majority" if self._has_three_hosts else "available"
+        groups = {
+            name: group if group.mode else replace(group, mode=known[name].mode if name in known else usual)
+            for name, group in plan.group.items()
+        }
+        return replace(plan, group=groups)

@@ -1,0 +1,133 @@
+"""Shows operators where groups are and why, and takes their orders to move groups (docs/groups.md)."""
+
+from __future__ import annotations
+
+from ringipam.core.part import Part, Verbs
+from ringipam.core.settings import name_of
+from ringipam.core.state import State
+from ringipam.errors import NotFoundError, RequestError
+from ringipam.features.virtual.addresses import VirtualAddresses
+from ringipam.features.virtual.groups import DRAINED, PINNED, Groups
+from ringipam.features.virtual.requests import (
+    Drain,
+    DrainedReport,
+    GroupReport,
+    GroupsReport,
+    MoveGroup,
+    ShowGroups,
+    VoterReport,
+)
+from ringipam.features.virtual.voters import Voters
+from ringipam.model.address import address_text
+from ringipam.model.lease import time_text
+from ringipam.model.plan import Group
+
+
+class GroupReports(Part):
+    def __init__(self, state: State, groups: Groups, voters: Voters, virtual: VirtualAddresses) -> None:
+        super().__init__(state)
+        self._groups = groups
+        self._voters = voters
+        self._virtual = virtual
+
+    def verbs(self) -> Verbs:
+        return {MoveGroup: self._move, Drain: self._drain, ShowGroups: self._show}
+
+    def _move(self, request: int, verb: MoveGroup) -> None:
+        group = self.shared.plan.group.get(verb.group)
+        if group is None:
+            raise NotFoundError(f"there is no group {verb.group[:80]!r}: `ringipam groups` shows all groups")
+        if verb.host:
+            peers = [peer for peer in (self.me, *self._groups.others()) if name_of(peer) == verb.host]
+            if not any(self._groups.is_able(peer, verb.group, group) for peer in peers):
+                raise RequestError(f"{verb.host} cannot take {verb.group} now: `ringipam groups` shows who can")
+        self.shared.change({f"{PINNED}{verb.group}": verb.host})
+        self.effects.reply(request, None)
+
+    def _drain(self, request: int, verb: Drain) -> None:
+        self.shared.change({f"{DRAINED}{self.settings.name}": "1" if verb.on else ""})
+        mine = filter(self._groups.has, self.shared.plan.group)
+        alone = [name for name in mine if verb.on and not self._groups.best(name, self.shared.plan.group[name])]
+        self.effects.reply(request, DrainedReport(alone))
+
+    def _show(self, request: int, _: ShowGroups) -> None:
+        """All groups, as in `ringipam groups --json`."""
+        self._groups.look_around()
+        voters = self._voters.current
+        self.effects.reply(
+            request,
+            GroupsReport(
+                [self._shown(name, group) for name, group in self.shared.plan.group.items()],
+                [
+                    VoterReport(self.members.title(voter), voter == self.me or self.members.reachable(voter))
+                    for voter in voters.members
+                ],
+                sorted(name_of(peer) for peer in (self.me, *self.members.others()) if self._groups.drained(peer)),
+            ),
+        )
+
+    def _shown(self, name: str, group: Group) -> GroupReport:
+        peer, since_ms = self._groups.seen.get(name, ("", 0))
+        able = map(name_of, self._groups.able(name, group))
+        host = name_of(peer)
+        best = name_of(self._groups.best(name, group))
+        return GroupReport(
+            group=name,
+            addresses=list(group.addresses),
+            mode=group.mode,
+            host=host,
+            since=time_text(self.effects.date(since_ms)) if host else None,
+            why=self._why(name, group, host, best),
+            others=sorted(set(able) - {host}),
+            problems=self._problems(name, group),
+        )
+
+    def _problems(self, name: str, group: Group) -> dict[str, str]:
+        """Host → why it cannot have a group, or not all of its addresses."""
+        return {
+            self.members.title(peer): why
+            for peer in (self.me, *self._groups.others())
+            if (why := self._groups.reasons(peer).get(name)) is not None and group.admits(self._groups.tags(peer))
+        }
+
+    def warnings(self) -> list[str]:
+        """The groups that no host can have as a whole, and those whose mode does not hold yet."""
+        found = []
+        hosts = ", ".join(self.members.title(one) for one in self.members.others() if not self.members.reachable(one))
+        for name, group in self.shared.plan.group.items():
+            able = self._groups.able(name, group)
+            if reason := self._groups.missing_tag(group):
+                found.append(f"no host may take the group {name}: {reason}")
+            if not able or self._groups.has_only_a_part(able[0], name):
+                reasons = "; ".join(f"{host}: {why}" for host, why in self._problems(name, group).items())
+                if reasons:
+                    found.append(f"no host can have the whole group {name}: {reasons}")
+            if hosts and self._virtual.is_changing(group):
+                found.append(
+                    f"the group {name} can be up twice until {hosts} has confirmed its change to mode majority"
+                )
+        return found
+
+    def _why(self, name: str, group: Group, host: str, best: str) -> str:
+        for address, *_ in group.placed if not host else ():
+            if user := self.use.stranger(address):
+                return f"{address_text(address)} is used by {user}"
+        if reason := self._groups.missing_tag(group):
+            return reason
+        if not host and self._groups.verifies:
+            return self.history.on_hold
+        if not host:
+            return "no host can have it" if not best else f"{best} is taking it over, if most voters can be reached"
+        if host == self._groups.pinned(name):
+            return "moved there by hand"
+        if host == group.prefer:
+            return "preferred"
+        if not best:
+            return "stays there, as no other host can have it"
+        if group.prefer and group.prefer not in map(name_of, (self.me, *self.members.others())):
+            return f"there is no host {group.prefer}"
+        if group.prefer and best != group.prefer:
+            return f"{group.prefer} cannot have it now"
+        if host == best:
+            return "chosen by hash"
+        return f"moves to {best} soon" if group.failback else f"stays there, although {best} would be next"
