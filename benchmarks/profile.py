@@ -30,11 +30,8 @@ SAMPLES_A_SECOND = 400
 VERBS = ("allocate", "release")
 PARTS = {
     "ringipam/core/": "core",
-    "ringipam/core/ring/": "core",
-    "ringipam/core/gossip/": "core",
     "sortedcontainers/": "core",
-    "ringipam/model/lease.py": "core",
-    "ringipam/model/address.py": "core",
+    "ringipam/model/": "core",
     "ringipam/node/store/": "store: SQLite, sync",
     "ringipam/node/": "runtime: driver, disk",
     "ringipam/server/": "server: HTTP, JSON",

@@ -56,11 +56,11 @@ __all__ = [
 _MODULES = {
     "AsyncClient": "client.concurrent",
     "Client": "client.blocking",
-    "Config": "legacy",
-    "DualStack": "legacy",
-    "Lease": "lease",
-    "Node": "runtime.node",
-    "open_dual_stack": "legacy",
+    "Config": "api.legacy",
+    "DualStack": "api.legacy",
+    "Lease": "model.lease",
+    "Node": "node.node",
+    "open_dual_stack": "api.legacy",
     "open_node": "library",
 }
 

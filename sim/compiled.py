@@ -19,6 +19,9 @@ PACKAGES = (
     "ringipam/core/ring",
     "ringipam/core/gossip",
     "ringipam/core",
+    "ringipam/core/members",
+    "ringipam/core/space",
+    "ringipam/core/leases",
     "sim/checkers",
     "sim/faults",
 )

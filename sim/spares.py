@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from typing import Any
 
 from ringipam.api.cluster import Apply, Leave, Prime, RemovePeers
@@ -104,7 +105,7 @@ class Interfaces(Checker):
             self.lease(name, answer.wanted)
         self.configured(name, self.on[name] - before)
 
-    def lease(self, name: str, wanted: list[tuple[str, str, int]]) -> None:
+    def lease(self, name: str, wanted: Sequence[tuple[str, str, int]]) -> None:
         for holder, pool, _ in wanted:
             self.world.ask(name, Allocate(holder, None, 5_000, "spare", {STATE: RESERVED}, pool=pool))
 

@@ -79,7 +79,7 @@ class NobodyGetsTheAddressOfADevice(Checker):
             life, search = self.world.hosts[request.host].life, []
             if isinstance(answer, ToSearch):  # otherwise the disk fails
                 self._watched_ms.setdefault(request.host, self.world.loop.now)
-                search = answer.search
+                search = list(answer.search)
             else:
                 self._watched_ms.pop(request.host, None)
             self.world.loop.after(SEARCH_MS, self._searched, request.host, life, search)

@@ -164,7 +164,7 @@ class Allocate(Request[Leased], frozen=True):
     pool: str = ""
     """The name of a pool, instead of a subnet."""
     settle_ms: int = 0
-    """If set, the routing table says what is taken, and this is the wait for other hosts (integrations/edge.py)."""
+    """If set, the routing table says what is taken, and this is the wait for other hosts (features/by_routes)."""
 
     @classmethod
     def from_outside(

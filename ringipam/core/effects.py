@@ -42,8 +42,8 @@ class Effects:
         self.registered: set[int] = set()
         """Addresses whose lasting lease changed in this step."""
         self.send: Callable[[str, Body], None]
-        """Sends a message to a peer, over relays if there is no link to it (core/members/routing.py). Best effort: a caller
-        that needs an answer sets a deadline."""
+        """Sends a message to a peer, over relays if there is no link to it (core/members/routing.py).
+        Best effort: a caller that needs an answer sets a deadline."""
         self.whence: Callable[[], str] = str
         """Describes the connection of the current message, for logs."""
         self._changes: list[Change] = []

@@ -9,7 +9,6 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
-from typing import Any
 
 from ringipam.api.request import Report, Verb
 from ringipam.host.announcements import Announcements
@@ -18,6 +17,7 @@ from ringipam.host.upkeep import PlanReader, logger, running
 from ringipam.kernel.addresses import AddressTable
 from ringipam.kernel.netlink import INTERFACES, Changes, Netlink
 from ringipam.kernel.routes import may_change_routes
+from ringipam.model.address import Cidr
 from ringipam.model.config import Config
 from ringipam.node.node import Node
 from ringipam.server.routes import Asker
@@ -41,8 +41,8 @@ class Host:
         """Adds a function that returns warnings for `status`."""
         self.views: dict[type[Verb], Callable[[], Awaitable[Report]]] = {}
         """The requests of the API that only a daemon answers."""
-        self.published_routes: list[Callable[[], list[Any]]] = []
-        """Functions that return further entries for `ringipam routes`."""
+        self.published_routes: list[Callable[[], list[tuple[Cidr, str]]]] = []
+        """Functions that return further prefixes, each with its host, for `ringipam routes`."""
         self.on_reload: list[Callable[[Config], None]] = []
         """Called with the new configuration after SIGHUP."""
         self.before_stop: list[Callable[[], Awaitable[None]]] = []

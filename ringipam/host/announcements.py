@@ -11,7 +11,7 @@ import trio
 
 from ringipam.host.upkeep import going_on, logger, now_s, running
 from ringipam.kernel.addresses import AddressTable, Interface, Present
-from ringipam.kernel.announce import Announcer, Claim, Listener, may_announce
+from ringipam.kernel.announce import Announcer, Claimed, Listener, may_announce
 from ringipam.kernel.links import is_running
 from ringipam.model.address import address_text, family_of
 
@@ -172,7 +172,7 @@ class Announcements:
             listed = self._listed[place] if family_of(address) == 4 else ()
             self._announcer.announce(device, address, macs, chain.from_iterable(listed))
 
-    def _claimed(self, claim: Claim) -> None:
+    def _claimed(self, claim: Claimed) -> None:
         """Announce an address again, as another host says that it has it."""
         where, mac = claim[:2], claim.mac.hex(":")
         searches = [sought for sought in self._searches if where in sought]

@@ -120,7 +120,7 @@ def _icmp(source: bytes, target: bytes, unchecked: bytes) -> bytes:
     return head + with_checksum(unchecked, source + target + struct.pack("!II", len(unchecked), socket.IPPROTO_ICMPV6))
 
 
-class Claim(NamedTuple):
+class Claimed(NamedTuple):
     """Another host said that it has an address."""
 
     device: int
@@ -134,7 +134,7 @@ class Listener:
     The kernel drops everything else, so that nothing is to do while all is well.
     """
 
-    def __init__(self, report: Callable[[Claim], object]) -> None:
+    def __init__(self, report: Callable[[Claimed], object]) -> None:
         self._report = report
         self._arp = socket.socket(socket.AF_PACKET, socket.SOCK_DGRAM, socket.htons(ETH_P_ARP))
         self._icmp = _open_icmp()
@@ -173,7 +173,7 @@ class Listener:
                     self._hear(struct.unpack_from("=i", info, 16)[0], packet[8:24], packet[26:32])
 
     def _hear(self, device: int, address: bytes, mac: bytes) -> None:
-        claim = Claim(device, read_address(address), mac)
+        claim = Claimed(device, read_address(address), mac)
         if claim[:2] in self._watched:
             self._report(claim)
 

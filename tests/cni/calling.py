@@ -18,7 +18,7 @@ from ringipam.client.answers import AnswerParser
 from ringipam.kernel.namespaces import add_namespace, remove_namespace
 from ringipam.model.lease import Lease
 from ringipam.runtimes.cni.attachments import Attachments
-from ringipam.runtimes.cni.netns import PROC, Machine
+from ringipam.runtimes.cni.netns import PROC, Kernel
 from ringipam.runtimes.cni.plugin import Plugin
 from ringipam.runtimes.cni.reaper import Reaper
 from ringipam.runtimes.cni.service import route
@@ -136,11 +136,11 @@ class Host:
         return Reaper(copy(self.attachments), after_s, check_interval_s)
 
 
-def machine_of(directory: Path, boot: str, proc: Path = PROC) -> Machine:
+def machine_of(directory: Path, boot: str, proc: Path = PROC) -> Kernel:
     """Return this machine with another boot id and, if given, another /proc."""
     path = directory / "boot_id"
     path.write_text(f"{boot}\n")
-    return Machine(proc, path)
+    return Kernel(proc, path)
 
 
 def started(*within: str) -> subprocess.Popen[bytes]:

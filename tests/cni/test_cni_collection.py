@@ -20,8 +20,7 @@ async def collect(cni: Host, **more: Any) -> None:
 
 async def holders(cni: Host) -> list[tuple[str, str, str]]:
     found = [
-        (lease.id, lease.labels["ringipam.api.interface"], lease.labels["ringipam.network"])
-        for lease in await cni.leases()
+        (lease.id, lease.labels["ringipam.interface"], lease.labels["ringipam.network"]) for lease in await cni.leases()
     ]
     return sorted(found)
 

@@ -86,7 +86,7 @@ async def test_a_late_add_of_a_namespace_that_is_gone_changes_nothing_for_a_cont
 
 
 async def test_del_leaves_alone_what_was_not_leased_through_cni(cni: Host) -> None:
-    labels = {"ringipam.network": "net", "ringipam.api.interface": "eth0"}
+    labels = {"ringipam.network": "net", "ringipam.interface": "eth0"}
     lease = await cni.node.allocate("c1", labels=labels)
 
     assert (await cni("DEL")).done

@@ -15,7 +15,7 @@ from ringipam.api.leases import Leases, Release
 from ringipam.api.request import Answer, Verb
 from ringipam.errors import StoreError
 from ringipam.runtimes.cni.attachments import Attachments
-from ringipam.runtimes.cni.netns import Machine
+from ringipam.runtimes.cni.netns import Kernel
 from ringipam.runtimes.cni.reaper import Reaper
 from ringipam.runtimes.cni.service import open_cni
 
@@ -352,7 +352,7 @@ async def test_a_daemon_that_starts_anew_where_it_sees_other_processes_releases_
 
 def test_without_the_kernels_files_nothing_is_identified(tmp_path: Path) -> None:
     """Without the kernel's files, nothing is identified and no namespace counts as unused."""
-    machine = Machine(tmp_path, tmp_path / "boot_id")
+    machine = Kernel(tmp_path, tmp_path / "boot_id")
 
     assert (machine.boot(), machine.own(), machine.identify("/proc/1/ns/net", 1)) == ("", "", "")
     assert machine.in_use() is None
@@ -361,15 +361,15 @@ def test_without_the_kernels_files_nothing_is_identified(tmp_path: Path) -> None
 def test_a_hidden_first_process_means_that_not_all_are_seen(tmp_path: Path) -> None:
     """If /proc does not show process 1, other processes may be hidden too."""
     (tmp_path / "self").symlink_to(f"/proc/{os.getpid()}")
-    assert Machine(tmp_path).in_use() is None
+    assert Kernel(tmp_path).in_use() is None
 
     (tmp_path / "1").mkdir()
-    assert Machine(tmp_path).in_use() == set()
+    assert Kernel(tmp_path).in_use() == set()
 
 
 @pytest.mark.root
 def test_the_namespaces_in_use_are_those_of_all_threads() -> None:
-    machine = Machine()
+    machine = Kernel()
 
     found = machine.in_use()
 

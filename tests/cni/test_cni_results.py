@@ -166,7 +166,7 @@ async def test_a_lease_tells_which_attachment_it_is_for(cni: Host) -> None:
     assert lease.labels == {
         "ringipam.via": "cni",
         "ringipam.network": "front",
-        "ringipam.api.interface": "eth7",
+        "ringipam.interface": "eth7",
         "ringipam.set": "0",
         "ringipam.boot": "boot-1",
         "ringipam.pod": "web-1",

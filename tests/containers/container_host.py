@@ -51,7 +51,7 @@ WALL_S = 1_767_225_600
 class Kernel:
     """Network namespaces by path, and which of them have threads.
 
-    It has the interface of `ringipam.runtimes.cni.netns.Machine`.
+    It has the interface of `ringipam.runtimes.cni.netns.Kernel`.
     """
 
     def __init__(self) -> None:

@@ -1,4 +1,4 @@
-"""One place in the core decides who may begin to use an address, and when it is free again: ringipam/core/space/use.py."""
+"""One place in the core decides who may begin to use an address, and when it is free again."""
 
 from __future__ import annotations
 
@@ -8,18 +8,19 @@ from pathlib import Path
 
 import pytest
 
-import ringipam.core
+import ringipam
 
-CORE = Path(ringipam.core.__file__).parent
-DECIDES = "use.py"
-OTHERS = sorted(path.name for path in CORE.glob("*.py") if path.name != DECIDES)
+ROOT = Path(ringipam.__file__).parent
+DECIDES = "core/space/use.py"
+FILES = (str(path.relative_to(ROOT)) for room in ("core", "features") for path in (ROOT / room).rglob("*.py"))
+OTHERS = sorted(name for name in FILES if name != DECIDES)
 CHANGES = {
     "space": {"add", "remove", "remove_all", "rest", "wake"},
     "leases": {"add", "remove", "replace"},
 }
 """The methods that change which addresses are free, and who has them."""
 RECORDS = {"PutLease", "DropLease"}
-READERS = {"durable.py", "commits.py", "outbox.py"}
+READERS = {"core/durable.py", "core/members/commits.py", "core/outbox.py"}
 """They define these records, count them, or look for them, and create none."""
 
 
@@ -38,11 +39,11 @@ def decisions(source: str) -> Iterator[str]:
 
 @pytest.mark.parametrize("name", OTHERS)
 def test_no_other_file_decides_about_use_or_freedom_of_an_address(name: str) -> None:
-    assert name in READERS or list(decisions((CORE / name).read_text())) == []
+    assert name in READERS or list(decisions((ROOT / name).read_text())) == []
 
 
 def test_such_decisions_are_found() -> None:
-    found = " ".join(decisions((CORE / DECIDES).read_text()))
+    found = " ".join(decisions((ROOT / DECIDES).read_text()))
 
     for owner, methods in CHANGES.items():
         assert any(f"{owner}.{method}" in found for method in methods)

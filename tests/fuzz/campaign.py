@@ -27,7 +27,7 @@ MEMORY_MB_MAX = 2_048
 
 COVERED = {
     "codec": ("ringipam/core/wire/*", "ringipam/features/*/messages.py"),
-    "peer": ("ringipam/core/*", "ringipam/core/gossip/*", "ringipam/core/ring/*"),
+    "peer": ("ringipam/core/*",),
     "http": ("ringipam/server/*",),
     "cni": ("ringipam/runtimes/cni/*",),
     "config": ("ringipam/model/config.py", "ringipam/model/address.py", "ringipam/cli/*"),

@@ -25,7 +25,7 @@ from ringipam.api.leases import LeaseList, Leases
 from ringipam.runtimes.cni import plugin as plugin_module
 from ringipam.runtimes.cni import tombstones
 from ringipam.runtimes.cni.attachments import Attachments
-from ringipam.runtimes.cni.netns import Machine
+from ringipam.runtimes.cni.netns import Kernel
 from ringipam.runtimes.cni.plugin import Plugin
 from ringipam.runtimes.cni.service import route
 from ringipam.server.api import Api
@@ -34,7 +34,7 @@ from ringipam.server.http import Request, Response
 SUBNET = "10.32.0.0/26"
 TOLD = {"cniVersion", "ips", "ip4", "ip6", "routes", "dns", "supportedVersions"}
 ERROR = {"cniVersion", "code", "msg"}
-MACHINE = Machine()
+MACHINE = Kernel()
 SILENT = logging.Logger("nowhere", logging.CRITICAL + 1)
 
 
@@ -126,7 +126,7 @@ async def _remove_all(plugin: Plugin, served: Served) -> None:
         if lease.labels.get("ringipam.via") != "cni" or lease.class_ == "static":
             continue
         conf = {"cniVersion": "1.1.0", "name": lease.labels["ringipam.network"], "ipam": 7}
-        env = {"CNI_COMMAND": "DEL", "CNI_CONTAINERID": lease.id, "CNI_IFNAME": lease.labels["ringipam.api.interface"]}
+        env = {"CNI_COMMAND": "DEL", "CNI_CONTAINERID": lease.id, "CNI_IFNAME": lease.labels["ringipam.interface"]}
         answer = await Api(served, "0", [route(plugin)]).handle(_request(_body(env, conf)))
         assert (answer.status, answer.body) == (200, b""), answer
     left = [lease for lease in (await _leases(served)).leases if lease.labels.get("ringipam.via") == "cni"]

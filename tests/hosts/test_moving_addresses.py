@@ -15,7 +15,7 @@ import trio
 from lab import Host, Lab, run, until
 
 from ringipam.kernel.addresses import add_address, addresses, delete_address, present_addresses, put_address
-from ringipam.kernel.announce import Announcer, Claim, Listener
+from ringipam.kernel.announce import Announcer, Claimed, Listener
 from ringipam.kernel.links import index_of
 from ringipam.kernel.namespaces import inside
 from ringipam.kernel.neighbours import neighbours
@@ -198,8 +198,8 @@ def test_a_host_hears_who_else_claims_its_addresses_and_nothing_else(machines: l
     put_address(host.netlink, host.device, address, prefix_len, 60)
     ours = address_text(address)
 
-    async def hear() -> Claim:
-        sender, receiver = trio.open_memory_channel[Claim](100)
+    async def hear() -> Claimed:
+        sender, receiver = trio.open_memory_channel[Claimed](100)
         listener = Listener(sender.send_nowait)
         listener.watch([(host.device, address), (host.device, parse_address("fd40::99"))])
         async with trio.open_nursery() as nursery:
@@ -211,4 +211,4 @@ def test_a_host_hears_who_else_claims_its_addresses_and_nothing_else(machines: l
             nursery.cancel_scope.cancel()
         return claim
 
-    assert host.call(partial(trio.run, hear)) == Claim(host.device, address, other.mac)
+    assert host.call(partial(trio.run, hear)) == Claimed(host.device, address, other.mac)

@@ -1,4 +1,4 @@
-"""Issues leases. Requests that need a ring or more space wait here; core/leases/finder.py finds their addresses."""
+"""Issues leases. Requests that need a ring or more space wait here; finder.py finds their addresses."""
 
 from __future__ import annotations
 

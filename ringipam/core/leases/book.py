@@ -97,7 +97,7 @@ class LeaseBook:
         """Oldest first. Nearly every id has one lease, for which a tuple takes the least memory."""
         self._by_address: dict[int, Lease] = {lease.at: lease for lease in found}
         self.lasting = {lease.lease: lease for lease in found if lease.class_ in LASTING}
-        """Leases of a user, machine or device that only this host knows yet (core/leases/brought.py)."""
+        """Leases of a user, machine or device that only this host knows yet (brought.py)."""
         self._blocks = SortedDict()
         """Start of each leased block → its lease."""
         self._blocked = Intervals()

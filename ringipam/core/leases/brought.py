@@ -5,8 +5,8 @@ All hosts of the old ring know these leases, and the first one that comes asks f
     brought ── nobody has the address ────────────────────────▶ a lasting lease again
        └────── somebody has it, or its owner cannot be asked ──▶ a conflict
 
-In a conflict, the host keeps the lease as one of its own, until an operator has resolved it (core/space/disputes.py). It says
-so in a shared document, so that hosts that come later do not raise the conflict again while it is a member.
+In a conflict, the host keeps the lease as one of its own, until an operator has resolved it. It says so in a shared
+document, so that hosts that come later do not raise the conflict again while it is a member.
 """
 
 from __future__ import annotations

@@ -53,7 +53,7 @@ class History:
         self.fenced = stored.meta.get("fenced", "")
         """Why this peer never issues anything again, while it still serves its leases; "" if it is not fenced."""
         self.lost_data = "lost" in stored.meta
-        """This peer is fenced because its disk has lost data. Replicas may have its leases (core/leases/recovery.py)."""
+        """This peer is fenced as its disk has lost data. Replicas may have its leases (core/leases/recovery.py)."""
         self.former = tuple(stored.meta.get("former", "").split())
         """Former peers of this host whose leases were restored from replicas (safety.md S27)."""
         rivals = (Lease.from_json(json.decode(text)) for key, text in stored.meta.items() if key.startswith(RIVAL))
@@ -75,9 +75,9 @@ class History:
         self.last_lease: Callable[[], str] = str
         """Returns the number of the latest lease."""
         self.continue_apart: Callable[[], bool] = bool
-        """Makes this host a new peer without data, if it has none (core/members/rejoin.py)."""
+        """Makes this host a new peer without data, if it has none (rejoin.py)."""
         self.others: Callable[[], list[str]] = list
-        """Returns the other members (core/members/members.py)."""
+        """Returns the other members (members.py)."""
 
     @property
     def on_hold(self) -> str:

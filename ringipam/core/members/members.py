@@ -41,7 +41,7 @@ class Members(Membership):
         super().__init__(me, settings.probe_ms, settings.probe_timeout_ms, shuffle)
         self._history = history
         self.has_namesake: Callable[[], bool] = bool
-        """Returns whether another host has the name of this one (core/members/shared.py)."""
+        """Returns whether another host has the name of this one (shared.py)."""
         # Former peers of this host that are not removed yet say nothing.
         history.others = lambda: [
             peer
@@ -51,7 +51,7 @@ class Members(Membership):
         self._effects = effects
         self.rumours = Rumours()
         self.pledges = dict(stored.pledges)
-        """Coordinator → this peer's pledge to it (core/members/pledges.py)."""
+        """Coordinator → this peer's pledge to it (pledges.py)."""
         self.awaited = dict(stored.awaited)
         """Coordinator → a pledge to it whose targets were released, although its outcome is not known yet."""
         self.not_upgraded = stored.meta.get(NOT_UPGRADED, "").split()

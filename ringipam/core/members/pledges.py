@@ -1,6 +1,6 @@
 """Pledges: what a member promises to the coordinator of a round, and how it is released again.
 
-The coordinator's side is in ringipam.core.members.rounds. docs/design.md, "Leaving and removal", describes the protocol, and
+The coordinator's side is in rounds.py. docs/design.md, "Leaving and removal", describes the protocol, and
 safety.md its rules (S1 and S8 to S10).
 """
 
@@ -230,7 +230,7 @@ class Pledges(Part):
         """Possess again the ranges written by peers that are no longer fenced off."""
         for start, end in list(self.possession.suspended):
             for segment in list(self.possession.ring.segments(start, end)):
-                # Ranges that this peer wrote are withheld until another member has stored them (core/members/outcomes.py).
+                # Ranges that this peer wrote are withheld until another member has stored them (outcomes.py).
                 if segment.claim.writer != self.me and not self.members.is_fenced_off(segment.claim.writer):
                     self.possession.end_suspension(segment.start, segment.end)
                     self.possession.return_after_rest(segment.start, segment.end)

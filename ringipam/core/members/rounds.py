@@ -1,6 +1,6 @@
 """Rounds: a coordinator removes dead hosts, or adds an address range, once every member has agreed.
 
-The members' side is in ringipam.core.members.pledges. docs/design.md, "Leaving and removal", describes the protocol, and
+The members' side is in pledges.py. docs/design.md, "Leaving and removal", describes the protocol, and
 safety.md its rules (S1 and S8 to S10).
 """
 

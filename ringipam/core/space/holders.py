@@ -1,4 +1,4 @@
-"""Says who has an address, whatever for: containers, blocks, users, machines, devices and groups (core/space/use.py)."""
+"""Says who has an address, whatever for: containers, blocks, users, machines, devices and groups (use.py)."""
 
 from __future__ import annotations
 

@@ -1,6 +1,6 @@
 """Which addresses this host issues for a request, judging by the pools and groups of the address plan.
 
-Pools only restrict. Whether this host may issue an address at all is decided by the ring (core/space/possession.py).
+Pools only restrict. Whether this host may issue an address at all is decided by the ring (possession.py).
 """
 
 from __future__ import annotations

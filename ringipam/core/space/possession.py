@@ -58,7 +58,7 @@ def check_ranges(ranges: Iterable[tuple[int, ...] | Segment | RangeFingerprint],
 
 
 class Follower(Protocol):
-    """Knows who uses the addresses (core/space/use.py)."""
+    """Knows who uses the addresses (use.py)."""
 
     def gained(self, start: int, end: int, rests: Iterable[Rest]) -> None: ...
 
@@ -105,7 +105,7 @@ class Possession:
         """Addresses that this peer owns but must not issue yet. Either they were granted by a peer that is gone or
         being removed (safety.md S1), or they belong to a new range that no other member has stored yet (S26)."""
         self.follower: Follower
-        """Learns at once what this peer possesses (core/space/use.py)."""
+        """Learns at once what this peer possesses (use.py)."""
         if self.cluster:
             self.ring = Ring.from_tokens(ALL_ADDRESSES, sorted(stored.tokens.items()))
 

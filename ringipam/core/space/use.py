@@ -1,7 +1,7 @@
 """Decides for every feature whether somebody may begin to use an address, and whether it may be free again.
 
 Containers, blocks, users, machines, virtual and spare addresses all ask here. The questions that change nothing are in
-the base class (core/space/holders.py). On the host that possesses an address (core/space/possession.py), it is in one of these
+the base class (holders.py). On the host that possesses an address (possession.py), it is in one of these
 states:
 
     free ── begin ──▶ held ── end ──▶ resting ── time ──▶ free
@@ -206,7 +206,7 @@ class Use(Holders):
             self._effects.change(PutLease(lease))
 
     def begin_lasting(self, change: Registration) -> None:
-        """Store a new lease that all hosts know. It must be confirmed before anybody is told (core/leases/lasting.py)."""
+        """Store a new lease that all hosts know. It must be confirmed before anybody is told."""
         self._take(change.lease)
         self._register.put(change)
 

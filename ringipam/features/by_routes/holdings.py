@@ -25,11 +25,10 @@ from ringipam.features.by_routes.choices import leftovers
 from ringipam.features.by_routes.requests import RecordLease
 from ringipam.features.by_routes.table import Table, route_to
 from ringipam.features.by_routes.tickets import Record, Ticket, encoded, may_keep, new_ticket, read_record, read_ticket
-from ringipam.features.routes.requests import RouteReport
 from ringipam.host.upkeep import answer_to, going_on, logger
 from ringipam.kernel.netlink import Netlink
 from ringipam.kernel.routes import METRIC, RouteChanges, add_route, leads_elsewhere, put_route, routes
-from ringipam.model.address import address_text
+from ringipam.model.address import Cidr, address_text
 from ringipam.model.lease import TICKET, Lease
 from ringipam.server.routes import Asker
 
@@ -286,12 +285,9 @@ class Holdings:
             )
         return found
 
-    def shown(self) -> list[RouteReport]:
-        """The addresses of this host, as in `ringipam routes --json`."""
-        return [
-            RouteReport(prefix=str(route_to(at).destination), host=lease.host, via="", device="", problem="")
-            for at, lease in sorted(self.leased.items())
-        ]
+    def shown(self) -> list[tuple[Cidr, str]]:
+        """The addresses of this host with its name, for `ringipam routes`."""
+        return [(route_to(at).destination, lease.host) for at, lease in sorted(self.leased.items())]
 
 
 def recorded_again(lease: Lease, labels: Mapping[str, str]) -> RecordLease:

@@ -100,8 +100,8 @@ class RouteKeeper:
             await self._ask(None)
             reason = "this host runs with --routes off, or may not change routes"
             self._others = tuple(Entry(one.prefix, one.host, None, reason) for one in self._found.others)
-        published = (route for shown in self._host.published_routes for route in shown())
-        return RoutesReport(self.mode, [*map(self._report, self._shown), *published], self._failures())
+        published = (Entry(*one, None, "") for shown in self._host.published_routes for one in shown())
+        return RoutesReport(self.mode, list(map(self._report, (*self._shown, *published))), self._failures())
 
     def _failures(self) -> list[str]:
         return [*self._problems.values(), *self.firewalls.warnings()]

@@ -64,7 +64,7 @@ async def open_host(host: Host) -> AsyncIterator[None]:
         yield
 
 
-class Place(NamedTuple):
+class Spare(NamedTuple):
     """A spare address, or a block of them."""
 
     first: int
@@ -83,7 +83,7 @@ class SpareKeeper:
         self._announcements = host.announcements
         self._nursery = nursery
         self._sockets: Netlink
-        self._places: dict[int, Place] = {}
+        self._places: dict[int, Spare] = {}
         """By first address."""
         self._reserved: set[int] = set()
         """The places that have not passed their test yet."""
@@ -180,7 +180,7 @@ class SpareKeeper:
         self._told = told if state == self._done_for else None
         self._tests = answer.tests
         if state != self._done_for:
-            self._set_places([Place(*one) for one in answer.places])
+            self._set_places([Spare(*one) for one in answer.places])
             self._configure(answer.claimed)
             self._has_begun, self._done_for = True, None if self._left else state
         if answer.wanted and not self._is_leasing:
@@ -200,7 +200,7 @@ class SpareKeeper:
             self._look_s, self._used = now + CONNECTED_S, used
         return used | self._used
 
-    def _set_places(self, places: Iterable[Place]) -> None:
+    def _set_places(self, places: Iterable[Spare]) -> None:
         there = {one.address for one in self._there}
         former = {address: first for address, first in self._first.items() if address in there}
         self._places = {place.first: place for place in places}
@@ -233,14 +233,14 @@ class SpareKeeper:
                 for one in wanted:
                     self._announcements.put(one)
 
-    def _interfaces(self, place: Place) -> list[Interface]:
+    def _interfaces(self, place: Spare) -> list[Interface]:
         """Return the addresses of a place with their device, or none if this host is not on their network."""
         for network, device in self._networks:
             if place.first in network.range:
                 return [Interface(device, at, network.bits) for at in place.addresses if at in network.issuable]
         return []
 
-    async def _try(self, place: Place) -> None:
+    async def _try(self, place: Spare) -> None:
         """Configure a place that nobody else on the network uses, and test a new one, until the core gives it up."""
         scope, is_done = self._tries[place.first], False
         with scope:
@@ -252,7 +252,7 @@ class SpareKeeper:
         if self._tries.get(place.first) is scope:
             del self._tries[place.first]
 
-    async def _bring_up(self, place: Place) -> bool:
+    async def _bring_up(self, place: Spare) -> bool:
         """Return whether the place is ready, or belongs to something else."""
         wanted = self._interfaces(place)
         if not wanted:
@@ -283,7 +283,7 @@ class SpareKeeper:
         found = await self._announcements.find_others(missing[0].device, addresses)
         return next(iter(found.values()), "")
 
-    def _note(self, place: Place, problem: str) -> bool:
+    def _note(self, place: Spare, problem: str) -> bool:
         """Note why a place is not ready, or that it is. Returns whether it is."""
         if problem:
             self._problems[place.first] = problem

@@ -1,4 +1,4 @@
-"""Ends the leases of addresses that have left their group, on the host that owns the address (features/virtual/addresses.py)."""
+"""Ends the leases of addresses that have left their group, on the host that owns the address (addresses.py)."""
 
 from __future__ import annotations
 

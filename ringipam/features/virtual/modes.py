@@ -99,7 +99,7 @@ class Modes(GroupPlans):
     def _check_modes(self, plan: Plan) -> None:
         """Refuse to change a group to `majority` while a host that does not hear of it may go on without the voters.
 
-        Inside the ranges, the leases of the addresses say what each host has confirmed (features/virtual/addresses.py).
+        Inside the ranges, the leases of the addresses say what each host has confirmed (addresses.py).
         """
         silent = [name_of(peer) for peer in self.members.others() if not self.members.reachable(peer)]
         for name, group in plan.group.items():

@@ -1,6 +1,6 @@
 """Maps the state to database tables: each table stores a dictionary of `Stored`, one entry per row.
 
-So a new kind of record needs a change and a dictionary in core/durable.py, a migration in node/store/schema.py, and an entry
+So a new kind of record needs a change and a dictionary in core/durable.py, a migration in schema.py, and an entry
 in `TABLES`. Loading, committing, checksums, `check` and `repair` follow from that entry.
 """
 

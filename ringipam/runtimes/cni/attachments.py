@@ -10,13 +10,13 @@ from ringipam.errors import RingIpamError
 from ringipam.host.keyedlock import KeyedLock
 from ringipam.model.lease import LABEL_LENGTH_MAX, VIA, Lease
 from ringipam.runtimes.cni.call import Call
-from ringipam.runtimes.cni.netns import Machine
+from ringipam.runtimes.cni.netns import Kernel
 from ringipam.runtimes.cni.requested import POD_LABELS
 from ringipam.runtimes.leases import RuntimeLeases
 from ringipam.server.routes import Asker
 
 NETWORK = "ringipam.network"
-INTERFACE = "ringipam.api.interface"
+INTERFACE = "ringipam.interface"
 SET = "ringipam.set"
 NETNS = "ringipam.netns"
 NETNS_ID = "ringipam.netns-id"
@@ -30,7 +30,7 @@ SAME = (NETWORK, INTERFACE, SET)
 class Attachments(RuntimeLeases):
     """The leases that were made through CNI. Whoever changes those of a container holds its lock."""
 
-    def __init__(self, asker: Asker, machine: Machine) -> None:
+    def __init__(self, asker: Asker, machine: Kernel) -> None:
         super().__init__(asker, "cni")
         self.locks = KeyedLock()
         self.machine = machine

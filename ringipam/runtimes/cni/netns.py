@@ -17,7 +17,7 @@ QUICK = ("/proc/", "/run/", "/var/run/")
 
 
 @dataclass(frozen=True, slots=True)
-class Machine:
+class Kernel:
     """Reads files of the kernel, which tests replace. A namespace is named by the "device:inode" of `stat`."""
 
     proc: Path = PROC

@@ -15,14 +15,14 @@ from ringipam.runtimes.cni import reaper
 from ringipam.runtimes.cni.attachments import Attachments
 from ringipam.runtimes.cni.call import parse_call
 from ringipam.runtimes.cni.errors import BAD_ENVIRONMENT, BUG, CniError
-from ringipam.runtimes.cni.netns import Machine
+from ringipam.runtimes.cni.netns import Kernel
 from ringipam.runtimes.cni.plugin import Plugin
 from ringipam.server.connection import came_over_tcp
 from ringipam.server.http import Response
 from ringipam.server.routes import Arguments, Asker, Route
 
 PATH = "/v1/cni"
-MACHINE = Machine()
+MACHINE = Kernel()
 
 _log = logging.getLogger(__name__)
 
@@ -49,7 +49,7 @@ def _refuse(error: RingIpamError) -> Response:
 
 @asynccontextmanager
 async def open_cni(
-    config: Config, asker: Asker, machine: Machine = MACHINE, check_interval_s: float = reaper.CHECK_INTERVAL_S
+    config: Config, asker: Asker, machine: Kernel = MACHINE, check_interval_s: float = reaper.CHECK_INTERVAL_S
 ) -> AsyncIterator[tuple[Route, ...]]:
     """Yield the routes. Until the block ends, carry out tombstones and release leases of containers that are gone."""
     attachments = Attachments(asker, machine)
