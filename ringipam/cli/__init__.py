@@ -10,10 +10,10 @@ from importlib import import_module
 from io import TextIOWrapper
 from typing import NoReturn
 
-from ringipam.cli.arguments import Parser
-from ringipam.cli.output import warn
 from ringipam.errors import DaemonUnreachableError, RingIpamError
 from ringipam.features import FEATURES
+from ringipam.terminal.arguments import Parser
+from ringipam.terminal.output import warn
 
 OK, REFUSED, WRONG_USAGE, UNREACHABLE = 0, 1, 2, 3
 

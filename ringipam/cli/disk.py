@@ -7,7 +7,9 @@ from argparse import Namespace
 from datetime import UTC, datetime
 from pathlib import Path
 
-from ringipam.cli.arguments import (
+from ringipam.model.address import parse_address
+from ringipam.model.config import default_data_dir
+from ringipam.terminal.arguments import (
     DAEMON,
     JSON,
     Commands,
@@ -17,13 +19,11 @@ from ringipam.cli.arguments import (
     client,
     flag,
 )
-from ringipam.cli.output import (
+from ringipam.terminal.output import (
     print_answer,
     print_json,
     print_table,
 )
-from ringipam.model.address import parse_address
-from ringipam.model.config import default_data_dir
 
 
 def add_commands(commands: Commands) -> None:

@@ -8,7 +8,9 @@ import sys
 from argparse import Namespace
 from pathlib import Path
 
-from ringipam.cli.arguments import (
+from ringipam.model.address import parse_subnet
+from ringipam.model.config import default_data_dir, default_socket
+from ringipam.terminal.arguments import (
     JSON,
     Commands,
     add_command,
@@ -17,12 +19,10 @@ from ringipam.cli.arguments import (
     checked,
     flag,
 )
-from ringipam.cli.output import (
+from ringipam.terminal.output import (
     print_answer,
     warn,
 )
-from ringipam.model.address import parse_subnet
-from ringipam.model.config import default_data_dir, default_socket
 
 BIN_DIR, CONF_DIR = Path("/opt/cni/bin"), Path("/etc/cni/net.d")
 NAME = "ringipam"

@@ -9,18 +9,18 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from ringipam.api import legacy
-from ringipam.cli.arguments import (
+from ringipam.errors import RequestError
+from ringipam.model.config import Config, load_config
+from ringipam.terminal.arguments import (
     Argument,
     Commands,
     add_command,
     argument,
     flag,
 )
-from ringipam.cli.output import (
+from ringipam.terminal.output import (
     warn,
 )
-from ringipam.errors import RequestError
-from ringipam.model.config import Config, load_config
 
 
 def add_commands(commands: Commands) -> None:

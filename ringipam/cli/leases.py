@@ -12,7 +12,11 @@ from datetime import UTC, datetime
 from pathlib import Path
 
 from ringipam.api.overview import GROUPED
-from ringipam.cli.arguments import (
+from ringipam.errors import NotFoundError, RequestError
+from ringipam.model.address import parse_address, parse_interface, parse_subnet
+from ringipam.model.config import OLDER_THAN_S, check_age
+from ringipam.model.lease import SHORT_ID_LENGTH, Lease, age_text, check_id, lasting_class, machine_id, user_id
+from ringipam.terminal.arguments import (
     DAEMON,
     TIMEOUT,
     YES,
@@ -24,17 +28,13 @@ from ringipam.cli.arguments import (
     confirm,
     flag,
 )
-from ringipam.cli.output import (
+from ringipam.terminal.output import (
     print_answer,
     print_csv,
     print_json,
     print_table,
     warn,
 )
-from ringipam.errors import NotFoundError, RequestError
-from ringipam.model.address import parse_address, parse_interface, parse_subnet
-from ringipam.model.config import OLDER_THAN_S, check_age
-from ringipam.model.lease import SHORT_ID_LENGTH, Lease, age_text, check_id, lasting_class, machine_id, user_id
 
 CLASSES = ("container", "static", "block", "user", "machine", "group", "spare")
 CONTAINER_ID = re.compile(r"[0-9a-f]{64}")

@@ -6,7 +6,9 @@ import sys
 from argparse import Namespace
 from typing import Any
 
-from ringipam.cli.arguments import (
+from ringipam.model.address import parse_range
+from ringipam.model.lease import age_text
+from ringipam.terminal.arguments import (
     DAEMON,
     SOCKET,
     TIMEOUT,
@@ -21,15 +23,13 @@ from ringipam.cli.arguments import (
     flag,
     require_yes,
 )
-from ringipam.cli.output import (
+from ringipam.terminal.output import (
     count_text,
     print_answer,
     print_json,
     print_table,
     size_text,
 )
-from ringipam.model.address import parse_range
-from ringipam.model.lease import age_text
 
 
 def add_commands(commands: Commands) -> None:

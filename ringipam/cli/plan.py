@@ -10,7 +10,9 @@ from functools import cache, partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from ringipam.cli.arguments import (
+from ringipam.errors import RequestError
+from ringipam.model.address import Range, parse_cidr
+from ringipam.terminal.arguments import (
     DAEMON,
     YES,
     Commands,
@@ -22,15 +24,13 @@ from ringipam.cli.arguments import (
     flag,
     view,
 )
-from ringipam.cli.output import (
+from ringipam.terminal.output import (
     count_text,
     print_json,
     print_table,
     size_text,
     warn,
 )
-from ringipam.errors import RequestError
-from ringipam.model.address import Range, parse_cidr
 
 if TYPE_CHECKING:
     from ringipam import Client

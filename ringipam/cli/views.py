@@ -6,7 +6,10 @@ import argparse
 from argparse import Namespace
 from typing import Any
 
-from ringipam.cli.arguments import (
+from ringipam.errors import RequestError
+from ringipam.model.address import parse_address, parse_span
+from ringipam.model.lease import age_text
+from ringipam.terminal.arguments import (
     DAEMON,
     YES,
     Commands,
@@ -18,7 +21,7 @@ from ringipam.cli.arguments import (
     flag,
     view,
 )
-from ringipam.cli.output import (
+from ringipam.terminal.output import (
     count_text,
     print_answer,
     print_fields,
@@ -26,9 +29,6 @@ from ringipam.cli.output import (
     print_table,
     size_text,
 )
-from ringipam.errors import RequestError
-from ringipam.model.address import parse_address, parse_span
-from ringipam.model.lease import age_text
 
 View = dict[str, Any]
 """The daemon's JSON (docs/http.md)."""

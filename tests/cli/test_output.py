@@ -8,8 +8,8 @@ import sys
 
 import pytest
 
-from ringipam.cli.output import print_table, size_text
 from ringipam.model.lease import age_text
+from ringipam.terminal.output import print_table, size_text
 
 LAUNCH = (sys.executable, "-m", "ringipam", "launch")
 

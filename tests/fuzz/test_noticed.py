@@ -183,6 +183,6 @@ def test_a_complaint_of_two_lines(monkeypatch: Patch) -> None:
     def complain(parser: argparse.ArgumentParser, message: str) -> None:
         parser.exit(2, f"ringipam: {message}\nand more\n")
 
-    monkeypatch.setattr("ringipam.cli.arguments.Parser.error", complain)
+    monkeypatch.setattr("ringipam.terminal.arguments.Parser.error", complain)
 
     assert "and more" in str(noticed(config_target, inputs))

@@ -6,7 +6,7 @@ from argparse import Namespace
 from functools import partial
 from typing import Any
 
-from ringipam.cli.arguments import (
+from ringipam.terminal.arguments import (
     DAEMON,
     TIMEOUT,
     Commands,
@@ -16,7 +16,7 @@ from ringipam.cli.arguments import (
     client,
     view,
 )
-from ringipam.cli.output import (
+from ringipam.terminal.output import (
     print_answer,
     print_rows,
     warn,

@@ -6,22 +6,22 @@ from argparse import Namespace
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
-from ringipam.cli.arguments import (
+from ringipam.errors import DaemonUnreachableError, RequestError
+from ringipam.features.routes.requests import ShowRoutes
+from ringipam.terminal.arguments import (
     DAEMON,
     Commands,
     add_command,
     client,
     flag,
 )
-from ringipam.cli.output import (
+from ringipam.terminal.output import (
     count_text,
     print_answer,
     print_json,
     print_rows,
     print_table,
 )
-from ringipam.errors import DaemonUnreachableError, RequestError
-from ringipam.features.routes.requests import ShowRoutes
 
 if TYPE_CHECKING:
     from ringipam import Client

@@ -4,7 +4,9 @@ from __future__ import annotations
 
 from argparse import Namespace
 
-from ringipam.cli.arguments import (
+from ringipam.errors import RequestError
+from ringipam.features.spares.requests import ShowSpares
+from ringipam.terminal.arguments import (
     DAEMON,
     Commands,
     add_command,
@@ -12,13 +14,11 @@ from ringipam.cli.arguments import (
     client,
     flag,
 )
-from ringipam.cli.output import (
+from ringipam.terminal.output import (
     print_answer,
     print_json,
     print_table,
 )
-from ringipam.errors import RequestError
-from ringipam.features.spares.requests import ShowSpares
 
 
 def add_commands(commands: Commands) -> None:

@@ -6,7 +6,8 @@ import time
 from argparse import Namespace
 from typing import Any
 
-from ringipam.cli.arguments import (
+from ringipam.errors import RequestTimeoutError
+from ringipam.terminal.arguments import (
     DAEMON,
     Commands,
     add_command,
@@ -15,11 +16,10 @@ from ringipam.cli.arguments import (
     flag,
     view,
 )
-from ringipam.cli.output import (
+from ringipam.terminal.output import (
     print_answer,
     print_table,
 )
-from ringipam.errors import RequestTimeoutError
 
 LEAVE_S, LOOK_S = 15.0, 0.2
 """How long `drain` waits until the addresses have left, and how often it looks."""

@@ -8,9 +8,9 @@ from collections.abc import Callable
 from operator import methodcaller
 from typing import TYPE_CHECKING, Any, NoReturn, TypeAlias
 
-from ringipam.cli.output import print_json, warn
 from ringipam.errors import RequestError
 from ringipam.model.config import TIMEOUT_S, check_timeout
+from ringipam.terminal.output import print_json, warn
 
 if TYPE_CHECKING:
     from ringipam import Client

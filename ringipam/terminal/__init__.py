@@ -1,0 +1,1 @@
+"""What all commands share, also those of features: their arguments, and how they print."""
