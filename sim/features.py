@@ -7,7 +7,7 @@ of each host that the core lacks: kernels, services and DHCP servers. What opera
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING, Any
 
 from ringipam.api.cluster import Leave
@@ -84,7 +84,7 @@ class SpareKernels(Interfaces):
         self._lease_ms: dict[str, int] = {}
         uses.sources.append(self.users)
 
-    def lease(self, name: str, wanted: list[tuple[str, str, int]]) -> None:
+    def lease(self, name: str, wanted: Sequence[tuple[str, str, int]]) -> None:
         """Ask for one address after the other, as the daemon does."""
         waits = any(self.world.wanted(name, holder) for holder, *_ in wanted)
         if not waits and self.world.loop.now >= self._lease_ms.get(name, 0):
