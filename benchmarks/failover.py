@@ -262,7 +262,7 @@ def repeat(lab: int, repetitions: int, takeover_s: float) -> list[Found]:
 
 
 def lines(found: Sequence[Found]) -> Iterator[str]:
-    """Return the tables of docs/performance.md."""
+    """Return the results as tables."""
     yield from _table("nobody answers: median, most", found, _silence)
     yield ""
     yield from _table("two hosts answer: how often, and how long at most", found, _twice)

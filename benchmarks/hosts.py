@@ -297,7 +297,7 @@ def stored_tokens(host: Host) -> int:
 
 
 def lines(rings: Sequence[Measured]) -> Iterator[str]:
-    """Return the tables of docs/performance.md."""
+    """Return the results as tables."""
     yield (
         "| hosts | tokens | links of a host | at rest, a host and second | CPU of an idle host | resident"
         " | a change, a host |"

@@ -193,7 +193,7 @@ class Spread:
 
 
 def lines(systems: Sequence[Found]) -> Iterator[str]:
-    """Return the tables of docs/performance.md."""
+    """Return the results as tables."""
     yield (
         "| hosts | tokens | links of a host | at rest, a host and second | a change, a host"
         " | rounds until half / 99 % / all know, median | all, slowest |"
