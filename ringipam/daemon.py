@@ -30,6 +30,7 @@ from ringipam.runtimes.cni.service import open_cni
 from ringipam.runtimes.docker.service import open_docker
 from ringipam.runtimes.watch.watcher import open_watcher
 from ringipam.server import access
+from ringipam.server.routes import Asker
 from ringipam.server.surface import serve_api
 from ringipam.server.v1 import daemon_view
 from ringipam.version import release
@@ -97,7 +98,7 @@ async def _serve(config: Config, reload: Callable[[], Config], journal: Journal)
             open_network(node) as host,
             _open_features(host),
             open_watcher(host.asker, config.watched, config.data_dir) as watcher,
-            _open_api(config, host),
+            _open_api(config, host, watcher),
             open_docker(host.asker, config) as docker_notices,
         ):
             gc.freeze()  # otherwise a collection over 100,000 leases would block all requests for 60 ms
@@ -148,14 +149,14 @@ async def _reconfigure(host: Host, reload: Callable[[], Config]) -> None:
 
 
 @asynccontextmanager
-async def _open_api(config: Config, host: Host) -> AsyncIterator[None]:
-    """Serve the API. Credentials are read again when their files change."""
+async def _open_api(config: Config, host: Host, asker: Asker) -> AsyncIterator[None]:
+    """Serve the API through `asker`. Credentials are read again when their files change."""
     rotated = ReloadedFiles("the credentials of --http", access.files(config), lambda _: access.read_access(config))
     host.warn_by(lambda: [*access.notice(config), *filter(None, [rotated.problem])])
     async with (
         open_cni(config, host.asker) as cni,
         serve_api(
-            host.asker,
+            asker,
             config.socket,
             config.http,
             release(),

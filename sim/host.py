@@ -344,7 +344,7 @@ class Host:
             return
         now = self.world.loop.now
         due = max(self.clock.due(deadline), now + 1)
-        self._late = self._late + 1 if due == now + 1 else 0
+        self._late = self._late + (self._alarm <= now) if due == now + 1 else 0  # wake-ups count, not messages
         assert self._late < LATE_MAX, "this host never sleeps: a deadline passes, and stays where it is"
         if self._alarm <= now or due < self._alarm:
             self._alarm = due

@@ -12,12 +12,12 @@ from ringipam.server.routes import Asker
 
 
 class RuntimeLeases:
-    """The leases on this host that were made through `via`, or through no driver if that is None.
+    """The leases on this host that were made through `via`, or through no driver if that is "".
 
     A runtime sees only its own leases, so it cannot release those of another one.
     """
 
-    def __init__(self, asker: Asker, via: str | None) -> None:
+    def __init__(self, asker: Asker, via: str) -> None:
         self.asker = asker
         self._via = via
 

@@ -109,7 +109,7 @@ class _Watch:
         """Why the containers are not watched although the engine's socket is there."""
         self.releasing: dict[str, trio.Event] = {}
         """An event for each holder whose lease is being released. New requests for the holder wait for it."""
-        self._leases = RuntimeLeases(asker, via=None)
+        self._leases = RuntimeLeases(asker, via="")
         self._engine = engine
         self._sightings = sightings
         self._identity = ""
