@@ -43,7 +43,7 @@ test-long: env   ## run the tests that `make test` shortens, with all seeds, kil
 
 check: lint      ## run the checks and the fast tests, in less than a minute
 	$(PY) -m pytest -q --numprocesses $$(nproc) -p no:schemathesis -m 'not slow' --hypothesis-profile quick \
-		tests/core tests/ring tests/server tests/test_*.py
+		tests/core $(wildcard tests/features/*/rules) tests/ring tests/server tests/test_*.py
 
 lint: env        ## check style, types and layers
 	$(VENV)/bin/ruff check .

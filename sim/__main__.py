@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import TextIO
 
 from ringipam.errors import RequestError
-from sim import report, scenarios, virtual
+from sim import features, report, scenarios
 from sim.campaign import Summary, campaign
 from sim.compiled import build
 from sim.explore import command as explore_command
@@ -105,9 +105,9 @@ def _parser() -> argparse.ArgumentParser:
     broken.set_defaults(do=mutants.main)
     kinds = commands.add_parser("faults", help="the kinds of faults there are")
     kinds.set_defaults(do=_show_faults)
-    groups = commands.add_parser("groups", help="virtual addresses: none is ever up on two hosts")
-    virtual.add_arguments(groups)
-    groups.set_defaults(do=virtual.main)
+    for daemon in features.modules("daemon"):
+        if hasattr(daemon, "add_parser"):
+            daemon.add_parser(commands)
     report.add_parser(commands)
     scenarios.add_parser(commands)
     return parser

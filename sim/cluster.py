@@ -26,7 +26,7 @@ from sim.orders import Orders
 from sim.trace import Trace
 
 if TYPE_CHECKING:
-    from sim.features import Features
+    from sim.features.world import Features
     from sim.releases import ReleasedCore
 
 START_MS = 1_767_225_600_000

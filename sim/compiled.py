@@ -26,8 +26,9 @@ PACKAGES = (
     "sim/faults",
 )
 CORE = ("loop", "network", "host", "disk", "cluster", "trace", "marks", "workload", "run", "load")
-SIMULATOR = (*CORE, "virtual", "spares", "dhcp", "features", "strangers", "unlucky")
+SIMULATOR = (*CORE, "features/world", "strangers", "unlucky")
 """Classes of these modules are subclassed only within them, as mypyc demands."""
+OF_FEATURES = ("sim/features/*/daemon.py", "sim/features/*/mixed.py", "ringipam/features/*/rules.py")
 
 
 def build(directory: Path) -> None:
@@ -51,6 +52,6 @@ def build(directory: Path) -> None:
 
 def _modules(directory: Path) -> list[str]:
     found = [*SINGLE, *(f"sim/{name}.py" for name in SIMULATOR)]
-    for package in PACKAGES:
-        found += [str(path.relative_to(directory)) for path in sorted((directory / package).glob("*.py"))]
+    for pattern in (*(f"{package}/*.py" for package in PACKAGES), *OF_FEATURES):
+        found += [str(path.relative_to(directory)) for path in sorted(directory.glob(pattern))]
     return [path for path in found if not path.endswith("__init__.py")]

@@ -14,9 +14,7 @@ from ringipam.core.leases import listing
 from ringipam.core.members import leaving, members, outcomes, pledges, rounds, spreading
 from ringipam.core.ring import space
 from ringipam.core.space import donor, possession
-from ringipam.features.spares import rules as spares
-from ringipam.features.virtual import leases as groupleases
-from ringipam.features.virtual import voters
+from sim.features import mixed
 
 SMALL: tuple[tuple[ModuleType, str, int], ...] = (
     (listing, "PAGE", 3),
@@ -42,19 +40,10 @@ SMALL: tuple[tuple[ModuleType, str, int], ...] = (
 )
 
 
-SHORT: tuple[tuple[ModuleType, str, int], ...] = (
-    (groupleases, "UNUSED_MS", 4_000),
-    (groupleases, "CHECK_MS", 1_000),
-    (spares, "RETRY_MS", 4_000),
-    (voters, "LOST_MS", 12_000),
-)
-"""Safety must not depend on any of these times."""
-
-
 @contextmanager
 def small_limits(*, on: bool, short: bool = False) -> Iterator[None]:
-    """Within the block, the core has small limits if `on`, and `short` times."""
-    wanted = (*(SMALL if on else ()), *(SHORT if short else ()))
+    """Within the block, the core has small limits if `on`, and the features have `short` times."""
+    wanted = (*(SMALL if on else ()), *(time for feature in mixed() for time in feature.short if short))
     real = [(module, name, getattr(module, name)) for module, name, _ in wanted]
     for module, name, limit in wanted:
         setattr(module, name, limit)

@@ -55,6 +55,7 @@ from sim.checkers.base import Checker, frees
 from sim.checkers.idempotence import NETWORK
 from sim.checkers.offered import sources
 from sim.faults import KINDS, plans
+from sim.features import mixed
 from sim.words import name_of
 
 if TYPE_CHECKING:
@@ -207,10 +208,6 @@ SITUATIONS = (
 
 
 FEATURES = (
-    "a group has an address",
-    "a spare address is configured",
-    "a service uses a spare address",
-    "a DHCP server offers an address",
     "a host has changed to the other ring",
     "operators have resolved a conflict",
     "a container that was not listed was stopped",
@@ -222,7 +219,8 @@ FEATURES = (
 def expected(faults: str, *, features: bool = False) -> list[str]:
     """Every mark that a campaign with these faults should reach."""
     if features:
-        return [*FEATURES, *(f"fault {name}" for name in plans.KINDS)]
+        own = [mark for feature in mixed() for mark in feature.situations]
+        return [*own, *FEATURES, *(f"fault {name}" for name in plans.KINDS)]
     if faults in ("swarm", "all"):
         return [*SITUATIONS, *(f"fault {name}" for name, kind in KINDS.items() if not kind.mixed)]
     return [f"fault {kind}" for kind in KINDS if kind in faults.split(",")]

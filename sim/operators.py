@@ -18,7 +18,7 @@ from ringipam.api.views import ShowConflicts, ShowPeers, ShowStatus
 from ringipam.core.settings import name_of
 from ringipam.errors import NotReadyError, RequestTimeoutError, RingIpamError
 from ringipam.model.address import parse_address
-from ringipam.model.lease import SPARE, VIA
+from ringipam.model.lease import VIA
 from sim.faults.fault import crash_for
 from sim.orders import DECIDED_MS, TIMEOUT_MS, Orders
 from sim.workload import UNLUCKY
@@ -207,7 +207,8 @@ class Operators(Orders):
                 if (use.holder, use.span.start) not in listed:
                     self.world.mark("a container that was not listed was stopped")
                     features.uses.stop(use)
-            features.spares.stop(name, {at for holder, at in listed if holder.startswith(SPARE)})
+            for stopper in features.uses.stoppers:
+                stopper(name, listed)
             self._stop_unlisted(hosts[1:], then)
 
         if self._is_off(name):

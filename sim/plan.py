@@ -29,7 +29,7 @@ class Plan:
     released: str = ""
     """The archive of the release that some hosts run (sim/releases.py), or "" if all run today's code."""
     features: bool = False
-    """Whether groups, spare addresses, DHCP and a second ring take part (sim/features.py)."""
+    """Whether groups, spare addresses, DHCP and a second ring take part (sim/features/world.py)."""
     mutant: str = ""
     """The name of a mutant (sim/mutants) to run on; "" is the sound core."""
 

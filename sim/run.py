@@ -15,7 +15,7 @@ from sim.checkers.healing import ConvergesInTime
 from sim.checkers.recovery import RisesFromEveryRecord
 from sim.cluster import World
 from sim.faults import besides, draw, plans, schedule, upgrades
-from sim.features import RANGES, Features, second_ring
+from sim.features.world import RANGES, Features, second_ring
 from sim.host import Host
 from sim.limits import small_limits
 from sim.marks import Marks

@@ -10,6 +10,8 @@ from collections.abc import Generator
 import pytest
 from hypothesis import HealthCheck, settings
 
+from ringipam.features import FEATURES
+
 settings.register_profile("suite", deadline=None, suppress_health_check=[HealthCheck.too_slow], derandomize=True)
 settings.register_profile("quick", settings.get_profile("suite"), max_examples=20)  # for `make check`
 settings.load_profile("suite")
@@ -20,15 +22,22 @@ gc.set_threshold(100_000, 20, 20)
 NO_SKIPS = bool(os.environ.get("RINGIPAM_NO_SKIPS"))
 
 
-def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
+def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
     """Run files with slow tests first, so that no worker starts one when the others have finished. Skip tests that need
-    root or missing programs."""
+    root or missing programs, and leave out those that need a feature which was deleted."""
+    if without := [item for item in items if _lacks_a_feature(item)]:
+        config.hook.pytest_deselected(items=without)
+        items[:] = [item for item in items if not _lacks_a_feature(item)]
     slow = {item.path for item in items if item.get_closest_marker("slow")}
     items.sort(key=lambda item: item.path not in slow)
     missing = _missing()
     for item in items:
         if item.get_closest_marker("root") and missing:
             item.add_marker(pytest.mark.skip(reason=f"needs {missing}"))
+
+
+def _lacks_a_feature(item: pytest.Item) -> bool:
+    return any(name not in FEATURES for marker in item.iter_markers("feature") for name in marker.args)
 
 
 def _missing() -> str:

@@ -92,19 +92,7 @@ from ringipam.core.wire.rounds import (
 )
 from ringipam.core.wire.space import Denial, Denied, Dispute, Disputed, Grant, Rest, SpaceRequest
 from ringipam.errors import PeerError
-from ringipam.features.virtual.messages import (
-    SUPPORT_MS,
-    AskVote,
-    Beat,
-    GiveUp,
-    HandOver,
-    Neighbours,
-    NewerVoters,
-    Support,
-    Vote,
-    VoterSet,
-)
-from ringipam.features.virtual.requests import Neighbour
+from ringipam.features import FEATURES
 from ringipam.model.address import IPV4, IPV4_END, Cidr, Range, enclosing, parse_address
 from ringipam.model.lease import Lease
 
@@ -311,15 +299,32 @@ BODIES: dict[type, st.SearchStrategy[Any]] = {
     LeaveConfirmed: st.builds(LeaveConfirmed, counts, segments, st.booleans(), some(peer_ids), digests),
     Dispute: st.builds(Dispute, counts, spans, st.just("") | peer_ids),
     Disputed: st.builds(Disputed, counts),
-    Beat: st.builds(Beat, counts, counts, in_order, st.integers(0, SUPPORT_MS)),
-    Support: st.builds(Support, counts, counts, in_order, counts),
-    NewerVoters: st.builds(NewerVoters, st.builds(VoterSet, counts, some(peer_ids))),
-    GiveUp: st.builds(GiveUp, counts, in_order),
-    Neighbours: st.builds(Neighbours, some(st.builds(Neighbour, widths, st.binary(min_size=6, max_size=6)))),
-    HandOver: st.builds(HandOver, some(words)),
-    AskVote: st.builds(AskVote, ballots, counts, some(peer_ids)),
-    Vote: st.builds(Vote, ballots, counts, ballots, ballots, some(peer_ids)),
 }
+if "virtual" in FEATURES:
+    from ringipam.features.virtual.messages import (
+        SUPPORT_MS,
+        AskVote,
+        Beat,
+        GiveUp,
+        HandOver,
+        Neighbours,
+        NewerVoters,
+        Support,
+        Vote,
+        VoterSet,
+    )
+    from ringipam.features.virtual.requests import Neighbour
+
+    BODIES |= {
+        Beat: st.builds(Beat, counts, counts, in_order, st.integers(0, SUPPORT_MS)),
+        Support: st.builds(Support, counts, counts, in_order, counts),
+        NewerVoters: st.builds(NewerVoters, st.builds(VoterSet, counts, some(peer_ids))),
+        GiveUp: st.builds(GiveUp, counts, in_order),
+        Neighbours: st.builds(Neighbours, some(st.builds(Neighbour, widths, st.binary(min_size=6, max_size=6)))),
+        HandOver: st.builds(HandOver, some(words)),
+        AskVote: st.builds(AskVote, ballots, counts, some(peer_ids)),
+        Vote: st.builds(Vote, ballots, counts, ballots, ballots, some(peer_ids)),
+    }
 
 
 def envelopes(bodies: st.SearchStrategy[Any]) -> st.SearchStrategy[Envelope]:
@@ -383,6 +388,7 @@ def test_ranges_of_both_families_travel_to_their_very_end(start: int, end: int) 
     assert decode(encode(sent)) == sent
 
 
+@pytest.mark.feature("virtual")
 def test_numbers_of_kinds_are_never_reused() -> None:
     numbers = sorted(NUMBERS.values())
 

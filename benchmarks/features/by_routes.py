@@ -1,6 +1,6 @@
 """Measures allocations that are unique by routes: whether an address is given twice, and how long each takes.
 
-    python -m benchmarks.edge [--rounds 10] [--settle 3] [--json]
+    python -m benchmarks.features.by_routes [--rounds 10] [--settle 3] [--json]
 
 Needs root, BIRD and FRR. Three hosts in network namespaces have a routing daemon. In each round, 50 callers on each
 host ask for an address of a /24 at the same instant. That is repeated once with FRR, and once with IPv6. At last, a
@@ -23,7 +23,7 @@ from threading import Barrier
 
 from benchmarks.results import machine
 
-sys.path.insert(0, str(Path(__file__).parent.parent / "tests" / "hosts"))
+sys.path.insert(0, str(Path(__file__).parents[2] / "tests" / "hosts"))
 
 from lab import Host, Lab, until
 from routingdaemons import Daemons
@@ -113,7 +113,9 @@ def with_routes(count: int, settle_s: float) -> tuple[float, float]:
 
 def main() -> None:
     parser = argparse.ArgumentParser(
-        prog="python -m benchmarks.edge", description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
+        prog="python -m benchmarks.features.by_routes",
+        description=__doc__,
+        formatter_class=argparse.RawDescriptionHelpFormatter,
     )
     parser.add_argument("--rounds", type=int, default=10)
     parser.add_argument("--settle", type=float, default=3.0)

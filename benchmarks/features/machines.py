@@ -1,6 +1,6 @@
 """Measures how long it takes until a machine can get a new address by DHCP, and whether it does on its first try.
 
-    python -m benchmarks.machines [--machines 10000] [--tries 200] [--json]
+    python -m benchmarks.features.machines [--machines 10000] [--tries 200] [--json]
 
 Needs root, dnsmasq, busybox and dhclient. Hosts in network namespaces serve machines by DHCP: one alone, and then two
 of three. A call allocates an address and returns when the servers offer it. Right after that a client asks for it once.
@@ -24,7 +24,7 @@ from typing import TypeVar
 
 from benchmarks.results import machine
 
-sys.path.insert(0, str(Path(__file__).parent.parent / "tests" / "hosts"))
+sys.path.insert(0, str(Path(__file__).parents[2] / "tests" / "hosts"))
 
 from dhcpclients import Nic
 from lab import Host, Lab, until
@@ -106,7 +106,9 @@ def measure(hosts: int, machines: int, tries: int) -> Iterator[tuple[str, float,
 
 def main() -> None:
     parser = argparse.ArgumentParser(
-        prog="python -m benchmarks.machines", description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
+        prog="python -m benchmarks.features.machines",
+        description=__doc__,
+        formatter_class=argparse.RawDescriptionHelpFormatter,
     )
     parser.add_argument("--machines", type=int, default=10_000)
     parser.add_argument("--tries", type=int, default=200)

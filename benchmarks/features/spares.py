@@ -1,6 +1,6 @@
 """Measures how soon spare addresses are ready, and what they cost a host.
 
-    python -m benchmarks.spares [--repetitions 20] [--addresses 1000] [--json]
+    python -m benchmarks.features.spares [--repetitions 20] [--addresses 1000] [--json]
 
 Needs root. A host in a network namespace keeps spare addresses ready. A service binds one: the benchmark measures until
 another one stands by. A client on the same network has asked for that one before, when another machine had it, so it
@@ -23,7 +23,7 @@ from statistics import median
 
 from benchmarks.results import machine
 
-sys.path.insert(0, str(Path(__file__).parent.parent / "tests" / "hosts"))
+sys.path.insert(0, str(Path(__file__).parents[2] / "tests" / "hosts"))
 
 from lab import Lab, entering, run, until
 
@@ -133,7 +133,9 @@ def measure(repetitions: int, addresses: int) -> Iterator[tuple[str, float, floa
 
 def main(arguments: Sequence[str] | None = None) -> None:
     parser = argparse.ArgumentParser(
-        prog="python -m benchmarks.spares", description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
+        prog="python -m benchmarks.features.spares",
+        description=__doc__,
+        formatter_class=argparse.RawDescriptionHelpFormatter,
     )
     parser.add_argument("--repetitions", type=int, default=20)
     parser.add_argument("--addresses", type=int, default=1_000)

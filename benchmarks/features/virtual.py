@@ -1,6 +1,6 @@
 """Measures how long nobody answers at a virtual address when its host fails, beside keepalived on the same hosts.
 
-    python -m benchmarks.failover [--repetitions 20] [--labs 4] [--takeover 8] [--json]
+    python -m benchmarks.features.virtual [--repetitions 20] [--labs 4] [--takeover 8] [--json]
 
 Needs root, and the package keepalived. Three hosts in network namespaces have an address of ringipam in each of its two
 modes, and one of keepalived, which has its default timings. The first host is preferred. A client on their switch sends
@@ -30,7 +30,7 @@ from typing import Self
 
 from benchmarks.results import machine
 
-sys.path.insert(0, str(Path(__file__).parent.parent / "tests" / "hosts"))
+sys.path.insert(0, str(Path(__file__).parents[2] / "tests" / "hosts"))
 
 from clients import Clients
 from lab import Host, Lab, entering, run, until
@@ -306,7 +306,9 @@ def say(what: str) -> None:
 
 def main(arguments: Sequence[str] | None = None) -> None:
     parser = argparse.ArgumentParser(
-        prog="python -m benchmarks.failover", description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
+        prog="python -m benchmarks.features.virtual",
+        description=__doc__,
+        formatter_class=argparse.RawDescriptionHelpFormatter,
     )
     parser.add_argument("--repetitions", type=int, default=REPETITIONS, help=f"of each event ({REPETITIONS})")
     parser.add_argument("--labs", type=int, default=LABS, help=f"that share the repetitions ({LABS})")

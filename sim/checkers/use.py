@@ -29,10 +29,8 @@ from ringipam.core.settings import name_of
 from ringipam.core.wire.links import Envelope
 from ringipam.core.wire.space import Dispute
 from ringipam.features.machines.requests import RemoveMachine
-from ringipam.features.virtual.addresses import CHANGING
 from ringipam.model.address import Range, address_text
-from ringipam.model.lease import BLOCK, MODE, SPARE, STATIC, lasting_class, machine_of
-from ringipam.model.plan import AVAILABLE
+from ringipam.model.lease import BLOCK, SPARE, STATIC, lasting_class, machine_of
 from sim.checkers.base import Checker, answers, frees, releases
 from sim.checkers.lasting import ends
 from sim.workload import PRINTER
@@ -94,6 +92,10 @@ class EachAddressHasOneUser(Checker):
     def __init__(self, world: World) -> None:
         super().__init__(world)
         self.sources: list[Source] = []
+        self.stoppers: list[Callable[[str, set[tuple[str, int]]], None]] = []
+        """Each stops what it runs on a host, except for these holders and addresses."""
+        self.shares: dict[str, Callable[[Use, Use], bool]] = {}
+        """Kind of use → whether its holder may have an address on two hosts now."""
         self.lapses: list[Lapse] = []
         self._told: dict[str, Use] = {}
         """Number of the lease → its use."""
@@ -263,7 +265,8 @@ class EachAddressHasOneUser(Checker):
     def _agree(self, new: Use, old: Use) -> bool:
         """Whether two uses of one address are no conflict."""
         if new.holder == old.holder and new.kind == old.kind:
-            return new.host == old.host or new.kind == OFFER or (new.kind == "group" and self._is_shared(new, old))
+            is_shared = self.shares.get(new.kind)
+            return new.host == old.host or new.kind == OFFER or (is_shared is not None and is_shared(new, old))
         if {new.kind, old.kind} == {"machine", OFFER}:
             machine, offer = (new, old) if new.kind == "machine" else (old, new)
             return offer.holder.startswith(machine_of(machine.holder))
@@ -272,24 +275,6 @@ class EachAddressHasOneUser(Checker):
             assert inside.lease is not None
             return block.span.covers(inside.lease.block.range)
         return False
-
-    def _is_shared(self, new: Use, old: Use) -> bool:
-        """Whether a group may be up on two hosts: in mode `available`, according to the one that knows it better.
-
-        A change to `majority` holds once every member has stored it. Until then, a host that has not heard of it acts
-        as before, and no protocol can stop that. A host that has heard of it must not bring the group up a second time.
-        """
-        leases = [
-            change
-            for name in (new.host, old.host)
-            if (change := self.world.hosts[name].disk.durable.register.get(new.span.start)) is not None
-        ]
-        latest = max(leases, key=lambda change: change.stamp, default=None)
-        mode = latest.lease.labels.get(MODE) if latest is not None else AVAILABLE
-        known = self.world.hosts[new.host].disk.durable.register.get(new.span.start)
-        is_unaware = mode == CHANGING and known is not None and known.lease.labels.get(MODE) == AVAILABLE
-        # A voter that has lost its memory can vote twice.
-        return mode == AVAILABLE or is_unaware or bool(self.world.doubts.forgetful)
 
     # ── what cannot be prevented ─────────────────────────────────────────────────────────────────
 

@@ -19,5 +19,5 @@ The model:
   greetings, anti-entropy and answers.
 * States that differ only in figures for operators (`canonical.IRRELEVANT`) count as one.
 
-`leases.py` explores virtual addresses in another way, as their rules need a time that is common to all hosts.
+A feature whose rules need a time that is common to all hosts has a search of its own (sim/features).
 """

@@ -5,19 +5,20 @@ from __future__ import annotations
 import argparse
 import json
 import sys
+from collections.abc import Callable
 from dataclasses import replace
+from functools import partial
 
-from sim.explore import leases
-from sim.explore.lease_worlds import LEASES, LeaseWorld
 from sim.explore.search import Result, explore
 from sim.explore.worlds import BY_NAME, World
+from sim.features import explorations
 
 COLUMNS = "{:<18}{:>6}{:>9}{:>8}{:>7}{:>7}{:>10}{:>13}{:>13}{:>6}  {:<9}{:>9}"
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     """The options of `main`."""
-    parser.add_argument("--world", choices=[*BY_NAME, *LEASES, "all"], default="all")
+    parser.add_argument("--world", choices=[*BY_NAME, *explorations(), "all"], default="all")
     parser.add_argument("--depth", type=_number, help="steps from the beginning; default: what the world says")
     parser.add_argument("--states", type=_number, help="stop a world after this number of states; default: never")
     parser.add_argument("--requests", type=_number, help="maximum of requests on a path")
@@ -29,8 +30,10 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 def main(options: argparse.Namespace) -> int:
     """Exit status: 0 without a violation, else 1."""
-    worlds: list[World | LeaseWorld] = [_within(world, options) for world in BY_NAME.values()]
-    worlds = [world for world in (*worlds, *LEASES.values()) if options.world in ("all", world.name)]
+    searches: dict[str, Callable[..., Result]] = {
+        name: partial(explore, _within(world, options)) for name, world in BY_NAME.items()
+    }
+    searches |= explorations()
     if not options.json:
         print("Messages come in any order, late, or never.")
         print(
@@ -40,9 +43,8 @@ def main(options: argparse.Namespace) -> int:
             )
         )  # fmt: skip
     results = []
-    for world in worlds:
-        limits = options.depth, options.states, _progress
-        results.append(leases.explore(world, *limits) if isinstance(world, LeaseWorld) else explore(world, *limits))
+    for name in searches if options.world == "all" else [options.world]:
+        results.append(searches[name](options.depth, options.states, _progress))
         _show(results[-1], as_json=options.json)
     if not options.json:
         states, seconds = sum(result.states for result in results), sum(result.seconds for result in results)

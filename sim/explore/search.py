@@ -11,7 +11,7 @@ from array import array
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from itertools import combinations
-from typing import NamedTuple
+from typing import NamedTuple, Protocol
 
 from ringipam.core.durable import Membered, Stored
 from ringipam.core.ring.ring import Ring
@@ -21,7 +21,6 @@ from ringipam.core.wire.members import Standing
 from ringipam.model.address import ALL_ADDRESSES, address_text
 from ringipam.model.lease import lasting_class
 from sim.checkers.possession import overlap
-from sim.explore.lease_worlds import LeaseWorld
 from sim.explore.node import (
     Commit,
     Crash,
@@ -61,9 +60,19 @@ class Left(NamedTuple):
     """The dead hosts, sorted."""
 
 
+class Limited(Protocol):
+    """What a result needs to know of its world."""
+
+    @property
+    def name(self) -> str: ...
+
+    @property
+    def limits(self) -> tuple[int | None, ...]: ...
+
+
 @dataclass(frozen=True, slots=True)
 class Result:
-    world: World | LeaseWorld
+    world: Limited
     states: int
     transitions: int
     host_states: int

@@ -1,4 +1,4 @@
-"""What operators change while all features are used (sim/features.py): the address plan, groups, services, machines."""
+"""What operators change while all features are used (sim/features/world.py): the plan, and what features add."""
 
 from __future__ import annotations
 
@@ -7,23 +7,18 @@ from typing import TYPE_CHECKING, Literal
 
 from ringipam.api.cluster import Apply, Prime
 from ringipam.api.leases import AllocateBlock, ClaimAddress, Release
-from ringipam.api.request import Verb
 from ringipam.core.rng import Rng
-from ringipam.errors import RingIpamError
-from ringipam.features.machines.requests import AddressMachine, AssociateMachine, PutMachine, RemoveMachine
-from ringipam.features.virtual.requests import Drain, MoveGroup
 from ringipam.model.address import address_text
 from ringipam.model.plan import Group, Plan, Pool
 from sim.cluster import START_MS, World
 from sim.faults.fault import Fault, Kind, cut_for
+from sim.features import mixed
+from sim.features.feature import GROUPS, TIMEOUT_MS, Feature, in_turn
 from sim.workload import BRIDGE, PRINTER
 
 if TYPE_CHECKING:
-    from sim.features import Features
+    from sim.features.world import Features
 
-GROUPS = ("web", "db", "api")
-MACHINES = 4
-TIMEOUT_MS = 8_000
 PARTED_MS = 8_000
 BEGIN_MS = 6_000
 """The first plan is applied then, or as soon as there is a ring."""
@@ -42,21 +37,7 @@ def _plan(world: World, fault: Fault, features: Features) -> None:
         _part(world, fault)
     for name in fault.hosts[: 1 + fault.strength % 2]:
         if world.hosts[name].up:
-            _in_turn(world, name, Prime(TIMEOUT_MS), Apply(drawn(_rng(world, fault, name), world)))
-
-
-def _in_turn(world: World, host: str, verb: Verb, *later: Verb) -> None:
-    """Run commands one after the other, as long as they succeed."""
-    request = world.ask(host, verb)
-
-    def go_on() -> None:
-        if request.open:
-            world.loop.after(100, go_on)
-        elif request.answered_ms is not None and not isinstance(request.answer, RingIpamError):
-            _in_turn(world, host, *later)
-
-    if later:
-        go_on()
+            in_turn(world, name, Prime(TIMEOUT_MS), Apply(drawn(_rng(world, fault, name), world)))
 
 
 def _part(world: World, fault: Fault) -> None:
@@ -94,47 +75,6 @@ def drawn(rng: Rng, world: World) -> Plan:
     return Plan(pools, groups)
 
 
-def _group(world: World, fault: Fault, features: Features) -> None:
-    """Move a group, drain a host for a while, or let a health check fail there."""
-    name = fault.hosts[0]
-    match fault.strength % 3:
-        case 0:
-            world.ask(name, MoveGroup(GROUPS[fault.for_ms % 3], fault.hosts[-1]))
-        case 1:
-            world.ask(name, Drain())
-            world.loop.after(fault.for_ms, world.ask, name, Drain(on=False))
-        case _:
-            features.groups.unfit[name] = GROUPS[: 1 + fault.for_ms % 3]
-            world.loop.after(fault.for_ms, features.groups.unfit.pop, name, None)
-
-
-def _service(world: World, fault: Fault, features: Features) -> None:
-    """Let a service use a spare address that is ready, or end."""
-    spares, name = features.spares, fault.hosts[0]
-    ready = [at for at in sorted(spares.on[name] - spares.used[name]) if spares.is_ready(name, at)]
-    if fault.strength % 3 and ready:
-        spares.used[name].add(ready[0])
-        world.mark("a service uses a spare address")
-    else:
-        spares.used[name].clear()
-
-
-def _machine(world: World, fault: Fault, features: Features) -> None:
-    """Add a machine and allocate its address, replace its hardware, remove it, or give it a floating address."""
-    name, number = fault.hosts[0], fault.for_ms % MACHINES
-    machine, kind = f"m{number}", fault.strength % 6
-    if kind == 0:
-        world.ask(name, RemoveMachine(machine))
-    elif kind == 1:
-        held = features.uses.held("user:ann")
-        if held:
-            world.ask(name, AssociateMachine(machine, held[0].span.start, on=fault.for_ms % 3 > 0))
-    else:
-        address = AddressMachine(machine, "metal", TIMEOUT_MS)
-        _in_turn(world, name, PutMachine(machine, f"02:00:00:00:{fault.strength % 2:02}:{number:02}"), address)
-        world.loop.after(1_000, world.ask, fault.hosts[-1], address)
-
-
 def _block(world: World, fault: Fault, features: Features) -> None:
     """Lease a block of four addresses for a network of containers, and release it much later."""
     name, holder = fault.hosts[0], f"{BRIDGE}-{fault.at_ms}"
@@ -155,8 +95,9 @@ def changes(rng: Rng, hosts: Sequence[str], quiet_ms: int, faulty_ms: int) -> li
     found = [_drawn(rng, "plan", hosts, BEGIN_MS, BEGIN_MS + 1)]
     since_ms, until_ms = max(BEGIN_MS + 3_000, quiet_ms), quiet_ms + faulty_ms
     found += [_drawn(rng, "block", hosts, BEGIN_MS + 2_000, since_ms) for _ in range(rng.below(4))]
-    found += [_drawn(rng, "machine", hosts, since_ms + 1_000, since_ms + 7_000) for _ in range(2)]
-    for kind, most in (("plan", 4), ("group", 4), ("service", 8), ("machine", 8), ("printer", 2)):
+    for one in mixed():
+        found += [_drawn(rng, one.fault, hosts, since_ms + 1_000, since_ms + 7_000) for _ in range(one.early_faults)]
+    for kind, most in [("plan", 4), *((one.fault, one.faults_max) for one in mixed()), ("printer", 2)]:
         found += [_drawn(rng, kind, hosts, since_ms, until_ms) for _ in range(rng.below(most + 1))]
     return found
 
@@ -178,14 +119,16 @@ def _change(carry_out: Callable[[World, Fault, Features], None]) -> Callable[[Wo
     return strike
 
 
+def _of_feature(feature: Feature) -> Callable[[World, Fault, Features], None]:
+    return lambda world, fault, features: feature.strike(world, fault, features.daemons[feature.fault])
+
+
 KINDS: dict[str, Kind] = {
     name: Kind(_change(carry_out), f"with `--features`: {does}", apart=True, mixed=True)
-    for name, carry_out, does in (
+    for name, carry_out, does in [
         ("plan", _plan, "an operator applies another address plan, or two do so at once"),
-        ("group", _group, "a group is moved, a host is drained, or a health check fails"),
-        ("service", _service, "a service on a spare address begins or ends"),
-        ("machine", _machine, "a machine is added, replaced or removed"),
+        *((one.fault, _of_feature(one), one.does) for one in mixed()),
         ("block", _block, "a network of containers gets a block, and keeps it for long"),
         ("printer", _printer, "a device gets an address by hand"),
-    )
+    ]
 }

@@ -9,14 +9,12 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 
 from ringipam.errors import RequestError
+from sim.features import modules
 from sim.mutants import (
     durability,
-    edge,
     election,
     gossip,
-    groups,
     lasting,
-    machines,
     pools,
     ranges,
     removal,
@@ -25,23 +23,23 @@ from sim.mutants import (
     ring,
     rules,
     space,
-    spares,
     use,
 )
 from sim.mutants.mutant import Edit, Explored, Mutant, Shown, edited
 
 __all__ = ["MUTANTS", "TESTED", "Edit", "Explored", "Mutant", "Shown", "applied", "known"]
 
+_OF_FEATURES = modules("mutants")
 MUTANTS: dict[str, Mutant] = {
     mutant.name: mutant
-    for theme in (ring, durability, election, gossip, requests, space, removal, ranges, groups, use)
-    for mutant in theme.MUTANTS
+    for theme in (ring, durability, election, gossip, requests, space, removal, ranges, use, *_OF_FEATURES)
+    for mutant in getattr(theme, "MUTANTS", ())
 }
 """Caught by a checker on some seed, or by exploration."""
 TESTED: dict[str, Mutant] = {
     mutant.name: mutant
-    for theme in (rules, replicas, lasting, pools, groups, spares, machines, edge, use)
-    for mutant in getattr(theme, "TESTED", theme.MUTANTS)
+    for theme in (rules, replicas, lasting, pools, use, *_OF_FEATURES)
+    for mutant in (theme.TESTED if hasattr(theme, "TESTED") else theme.MUTANTS)
 }
 """Caught by the unit tests."""
 

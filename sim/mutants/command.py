@@ -9,13 +9,13 @@ from collections.abc import Iterable
 from concurrent.futures import ProcessPoolExecutor
 from dataclasses import asdict, dataclass, replace
 from itertools import repeat
+from pathlib import Path
 
 from ringipam.core.events import Effect, Event
 from sim.checkers.base import Checker
-from sim.explore import leases
-from sim.explore.lease_worlds import LEASES
 from sim.explore.search import Result, explore
 from sim.explore.worlds import BY_NAME
+from sim.features import explorations
 from sim.host import Host
 from sim.mutants import MUTANTS, TESTED, Mutant, applied, known
 from sim.plan import seeds
@@ -27,8 +27,9 @@ with all features."""
 SEEDS = range(400)
 STATES_MAX = 1_200_000
 """The limit of explored states."""
-CHECK = ("tests/core", "-m", "not slow", "--hypothesis-profile", "quick")
-"""The tests of `make check` that run the core."""
+RULES = sorted(str(path) for path in Path("tests/features").glob("*/rules"))
+CHECK = ("tests/core", *RULES, "-m", "not slow", "--hypothesis-profile", "quick")
+"""The tests of `make check` that run the core and the rules of features."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -99,8 +100,8 @@ def explored(mutant: Mutant) -> Result:
     assert mutant.explored is not None
     name = mutant.explored.world
     with applied(mutant.name):
-        if name in LEASES:
-            return leases.explore(LEASES[name], states_max=STATES_MAX)
+        if search := explorations().get(name):
+            return search(states_max=STATES_MAX)
         world = replace(BY_NAME[name], ends_well=mutant.explored.ends_well)
         return explore(world, states_max=STATES_MAX)
 

@@ -64,12 +64,19 @@ class Mutant:
     explored: Explored | None = None
     """The world to explore instead of running seeds."""
     features: bool = False
-    """Whether the runs have all features (sim/features.py)."""
+    """Whether the runs have all features (sim/features/world.py)."""
 
 
 def caught_by_tests(rule: str, name: str, does: str, *edits: Edit) -> Mutant:
     """Return a mutant that unit tests catch: `python -m sim mutants --check`."""
     return Mutant(name, rule, does, ("tests",), edits)
+
+
+def one_user(name: str, seed: int, does: str, *edits: Edit) -> Mutant:
+    """Return a mutant that gives an address two users in this seed with all features."""
+    return Mutant(
+        name, "one user", does, ("EachAddressHasOneUser",), edits, shown=Shown(seed, seconds=80), features=True
+    )
 
 
 @contextmanager

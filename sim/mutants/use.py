@@ -1,4 +1,4 @@
-"""Mutants of the one place that decides who uses an address. Runs with all features catch them (sim/features.py)."""
+"""Mutants of the one place that decides who uses an address. Runs with all features catch them."""
 
 from __future__ import annotations
 
@@ -10,40 +10,14 @@ from ringipam.core.members.links import Links
 from ringipam.core.members.members import Members
 from ringipam.core.members.spreading import Spreading
 from ringipam.core.space.holders import Holders
-from ringipam.core.space.pools import Pools
 from ringipam.core.space.possession import Possession
 from ringipam.core.space.resolutions import Resolutions
 from ringipam.core.space.strangers import Strangers
 from ringipam.core.space.use import Use
-from ringipam.features.virtual.addresses import VirtualAddresses
-from ringipam.features.virtual.groups import Groups
-from sim.mutants.mutant import Edit, Mutant, Shown, caught_by_tests
-
-
-def _mutant(name: str, seed: int, does: str, *edits: Edit) -> Mutant:
-    return Mutant(
-        name, "one user", does, ("EachAddressHasOneUser",), edits, shown=Shown(seed, seconds=80), features=True
-    )
-
+from sim.mutants.mutant import Edit, Mutant, caught_by_tests, one_user
 
 MUTANTS = (
-    _mutant(
-        "group-without-a-lease",
-        1,
-        "A group uses an address that is not leased to it.",
-        Edit(
-            VirtualAddresses._may_use,
-            "return address in self.use.configured and self.leases.at(address) is None",
-            "return True",
-        ),
-    ),
-    _mutant(
-        "free-before-it-is-down",
-        52,
-        "An address that left its group is free although members may still have it up.",
-        Edit(VirtualAddresses.must_stop, "lease.is_ending or", "False and"),
-    ),
-    _mutant(
+    one_user(
         "block-told-by-its-first-address",
         1,
         "The owner of a leased block learns only of its first address.",
@@ -53,19 +27,19 @@ MUTANTS = (
             "self._possession.ring.segments(lease.at, lease.at + 1)",
         ),
     ),
-    _mutant(
+    one_user(
         "conflict-ends-unheard",
         8_200_006,
         "A conflict ends although the host that reported it was not heard since.",
         Edit(Resolutions._check, "if all(self._agrees", "if True or all(self._agrees"),
     ),
-    _mutant(
+    one_user(
         "no-time-to-object",
         7,
         "A group or a fixed container gets an address whose former holder was not heard yet.",
         Edit(Use.must_rest, "return self.space.has_strict_rest(start, end)", "return False"),
     ),
-    _mutant(
+    one_user(
         "free-before-the-release-is-confirmed",
         22,
         "The address of a user is free as soon as somebody asks for its release.",
@@ -84,22 +58,9 @@ MUTANTS = (
         ),
         features=True,
     ),
-    _mutant(
-        "containers-get-virtual-addresses",
-        16,
-        "Addresses of groups are issued like all others.",
-        Edit(Pools.set, "list(to_ranges(sorted(virtual)))", "[]"),
-        Edit(Holders._held_at, ", *self._register.held_within(start, end)", ""),
-    ),
 )
 
 TESTED = (
-    caught_by_tests(
-        "V2",
-        "new-address-without-voters",
-        "A group that has just changed to mode `majority` brings a new address up without the voters.",
-        Edit(Groups._until, " if address in self._present else 0", ""),
-    ),
     caught_by_tests(
         "S23",
         "fenced-host-ends-forgotten-leases",
@@ -150,12 +111,6 @@ TESTED = (
     ),
     caught_by_tests(
         "S12",
-        "groups-ignore-verify",
-        "With --on-restart verify, a host brings groups up before anybody has confirmed its data.",
-        Edit(Groups._can_have, " and not self.verifies", ""),
-    ),
-    caught_by_tests(
-        "S12",
         "confirmed-before-the-report",
         "A member confirms the data of a host before it has reported its leases in the ranges of that host.",
         Edit(Links.recall, " or self.owes_report(peer)", ""),
@@ -165,12 +120,6 @@ TESTED = (
         "confirmed-without-newcomers",
         "A host that was off issues addresses before it knows the members that have joined since.",
         Edit(Spreading.recalled, " or recall.members > len(self.members)", ""),
-    ),
-    caught_by_tests(
-        "V6",
-        "passed-lease-is-shared-at-once",
-        "A group changes to mode `available` while the group that had its address may be up.",
-        Edit(VirtualAddresses.first_labels, "and lease.is_passed", "and False"),
     ),
     caught_by_tests(
         "S20",

@@ -11,7 +11,7 @@ from ringipam.api.leases import Allocate, ClaimAddress, Leased, Release
 from ringipam.features.machines.requests import AddressMachine, PutMachine, RemoveMachine
 from ringipam.model.lease import Lease
 from sim.cluster import World
-from sim.dhcp import POOL, SPAN, begin
+from sim.features.machines.daemon import POOL, SPAN, begin
 
 OFFERED_MS = 630_000
 """`Settings.offered_ms`."""

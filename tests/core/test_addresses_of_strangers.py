@@ -23,8 +23,6 @@ from ringipam.core.space.strangers import AGAIN_MS, AHEAD, SILENT_MS, VALID_MS
 from ringipam.core.wire.gossip import DocumentVersion, Members
 from ringipam.core.wire.members import Health, Member, Standing
 from ringipam.errors import InUseError, NoSpaceError, NotFoundError, NotReadyError, RingIpamError
-from ringipam.features.by_routes.requests import LeaseChecked, RecordLease
-from ringipam.features.virtual.requests import KeepGroups
 from ringipam.model.address import Cidr, parse_cidr
 from ringipam.model.lease import FOREIGN, ROLE, VIA
 from ringipam.model.plan import Group, Plan, Pool
@@ -79,19 +77,6 @@ def test_a_container_gets_no_address_of_a_stranger() -> None:
     network = Network(Solo(), "10.0.0.1", "10.0.0.2")
 
     assert [allocate(network, holder) for holder in ("a", "b")] == ["10.0.0.3", "10.0.0.4"]
-
-
-def test_an_address_that_is_unique_by_routes_is_searched_first() -> None:
-    network = Network(Solo(), "10.60.0.9", near=(parse_cidr("10.60.0.0/24"),))
-    taken, free = (
-        RecordLease("", "c1", ip(one), 24, "container", {}, dry_run=True) for one in ("10.60.0.9", "10.60.0.8")
-    )
-    assert network.answer(taken) == network.answer(free) == LeaseChecked(is_searching=True)
-
-    network.look(dict.fromkeys([taken.address], PRINTER) | {free.address: ""})
-
-    assert isinstance(network.answer(taken), InUseError)
-    assert network.answer(free) == LeaseChecked(is_searching=False)
 
 
 def test_addresses_are_searched_ahead_of_time_so_that_a_request_does_not_wait() -> None:
@@ -259,36 +244,6 @@ def test_conflicts_shows_who_answered_and_an_operator_can_accept_it() -> None:
     assert network.solo.answer(ShowConflicts()) == {"conflicts": []}
 
 
-def is_up(network: Network) -> bool:
-    """Let the daemon keep groups for a while. Returns whether an address may be up."""
-    for _ in range(30):
-        answer: Any = network.solo.answer(KeepGroups(frozenset()))
-        if answer.up:
-            return True
-        for holder, at, length in answer.unleased:
-            network.answer(ClaimAddress(holder, at, length, 5_000))
-        network.solo.wait(500)
-        network.look()
-    return False
-
-
-@pytest.mark.parametrize("address", ["10.0.0.50/24", "192.0.2.50/24"], ids=["inside the ranges", "outside"])
-def test_a_virtual_address_that_a_stranger_has_does_not_come_up(address: str) -> None:
-    solo = Solo()
-    solo.settings = replace(solo.settings, copies=1)
-    solo.restart()
-    network = Network(solo, address.partition("/")[0], near=())
-    plan = Plan(group={"web": Group((address,), mode="available")})
-    network.answer(Apply(plan))
-    network.near = NEAR, parse_cidr("192.0.2.0/24")
-    network.look()
-
-    assert not is_up(network)
-    network.strangers.clear()
-    network.solo.wait(AGAIN_MS)
-    assert is_up(network)
-
-
 def test_a_plan_with_a_virtual_address_of_a_stranger_is_refused_while_the_stranger_is_there() -> None:
     network = Network(Solo(), "10.0.0.50")
     plan = Plan(group={"web": Group(("10.0.0.50/24",))})
@@ -297,15 +252,6 @@ def test_a_plan_with_a_virtual_address_of_a_stranger_is_refused_while_the_strang
     network.strangers.clear()
     network.solo.wait(AGAIN_MS)
     assert isinstance(network.answer(Apply(plan)), dict)
-
-
-def test_if_a_host_dies_as_it_takes_a_group_the_others_do_not_mistake_it_for_a_stranger() -> None:
-    network = Network(Solo(), near=(parse_cidr("192.0.2.0/24"),))
-    network.answer(Apply(Plan(group={"web": Group(("192.0.2.50/24",), mode="available")})))
-
-    assert is_up(network)
-
-    assert network.solo.peer.shared.contents["searched/web"] == "available 192.0.2.50"
 
 
 def test_a_virtual_address_cannot_be_a_hosts_own() -> None:
@@ -354,34 +300,6 @@ def test_a_container_that_serves_the_hosts_can_start_again_and_nobody_else_gets_
     assert allocate(network) == "10.0.0.2"
     dns = network.answer(ClaimAddress("dns", ip("10.0.0.1"), 24, 5_000, class_="container", is_new=True))
     assert isinstance(dns, Leased)
-
-
-def test_a_group_that_is_added_again_does_not_come_up_over_a_printer() -> None:
-    network = Network(Solo(), near=(parse_cidr("192.0.2.0/24"),))
-    plan = Plan(group={"web": Group(("192.0.2.50/24",), mode="available")})
-    network.answer(Apply(plan))
-    assert is_up(network)
-    network.answer(Apply(Plan()))
-    network.solo.answer(KeepGroups(frozenset()))
-    network.solo.wait(VALID_MS)
-    network.strangers.add(ip("192.0.2.50"))
-    network.look()
-
-    assert isinstance(network.answer(Apply(plan)), InUseError)
-
-
-def test_an_address_that_its_group_had_some_time_ago_is_searched_like_any_other() -> None:
-    network = Network(Solo(), near=(parse_cidr("192.0.2.0/24"),))
-    both = Plan(group={"web": Group(("192.0.2.50/24", "192.0.2.51/24"), mode="available")})
-    network.answer(Apply(both))
-    assert is_up(network)
-    network.answer(Apply(Plan(group={"web": Group(("192.0.2.50/24",), mode="available")})))
-    network.solo.answer(KeepGroups(frozenset({ip("192.0.2.50")})))
-    network.solo.wait(VALID_MS)
-    network.strangers.add(ip("192.0.2.51"))
-    network.look()
-
-    assert isinstance(network.answer(Apply(both)), InUseError)
 
 
 def test_a_network_that_disappears_during_a_search_ends_that() -> None:

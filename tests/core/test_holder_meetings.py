@@ -21,8 +21,8 @@ from ringipam.features.machines.requests import AddressMachine, PutMachine, Remo
 from ringipam.model.address import address_text, parse_cidr
 from ringipam.model.lease import Lease
 from ringipam.model.plan import Group, Plan, Pool
-from sim import dhcp
 from sim.cluster import World
+from sim.features.machines import daemon as dhcp
 
 BLOCK = AllocateBlock("net", 28, None, 5_000)
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 import pytest
-from holders import Daemons, allocate_all, answer, apply, in_doubt, leased
+from holders import allocate_all, answer, apply, in_doubt, leased
 from solo import ip
 from test_replicas import leases_on
 
@@ -341,21 +341,6 @@ def test_a_new_machine_does_not_get_the_address_of_a_brought_one_with_its_name()
     new = answer(world, "h1", AddressMachine("m1", "metal", 8_000))
 
     assert not isinstance(new, Leased) or new.lease.at != brought.at
-
-
-def test_a_group_gets_no_address_of_a_brought_user_outside_the_ranges() -> None:
-    world, _ = two_rings()
-    daemons = Daemons(world)
-    extra = parse_cidr("10.9.0.0/28")
-    assert isinstance(answer(world, "h4", AddRange(extra, 10_000)), dict)
-    bob = leased(answer(world, "h4", Allocate("user:bob", extra, 10_000)))
-    world.run_for(5_000)
-    give_up(world)
-
-    answer(world, "h5", Apply(Plan(group={"web": Group((bob.interface,), prefer="h5")})))
-    world.run_for(30_000)
-
-    assert daemons.up(bob.at) == []
 
 
 def test_the_range_that_status_asks_for_gives_no_claim_the_address_of_a_brought_user() -> None:

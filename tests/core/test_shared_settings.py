@@ -24,7 +24,6 @@ from ringipam.core.wire.gossip import Members as MemberPage
 from ringipam.core.wire.limits import COUNTER_MAX
 from ringipam.core.wire.links import Envelope
 from ringipam.errors import OutOfRangeError, RequestError
-from ringipam.features.virtual.messages import VOTERS
 from ringipam.model.address import parse_address
 from ringipam.model.plan import DOCUMENT_LENGTH_MAX, Plan, Pool
 from sim.cluster import World
@@ -171,6 +170,7 @@ def test_what_no_correct_peer_sends_is_ignored() -> None:
     solo = Solo()
     solo.allocate("first")
     solo.link(B)
+    before = [*solo.peer.shared.documents]
     too_many = tuple(DocumentVersion(f"pool/{number}", 1, B, "{}") for number in range(DOCUMENTS_MAX + 10))
 
     solo.receive(
@@ -179,7 +179,7 @@ def test_what_no_correct_peer_sends_is_ignored() -> None:
             1, (), (), (DocumentVersion("no-slash", 1, B, "{}"), DocumentVersion("pool/x", COUNTER_MAX + 1, B, "{}"))
         ),
     )
-    assert [*solo.peer.shared.documents] == [VOTERS]
+    assert [*solo.peer.shared.documents] == before
 
     solo.receive(B, Rumour(2, (), (), too_many))
     assert len(solo.peer.shared.documents) == DOCUMENTS_MAX
@@ -189,6 +189,7 @@ def test_a_document_of_a_newer_release_is_kept_and_passed_on() -> None:
     solo = Solo()
     solo.allocate("first")
     solo.link(B)
+    before = [*solo.peer.shared.documents]
     newer = (
         DocumentVersion("tenant/acme", 1, B, '{"addresses":[]}'),
         DocumentVersion("pool/x", 1, B, '{"cidr":"10.0.0.0/28","new":1}'),
@@ -197,7 +198,7 @@ def test_a_document_of_a_newer_release_is_kept_and_passed_on() -> None:
     solo.receive(B, Rumour(1, (), (), newer))
     solo.restart()
 
-    assert {*solo.peer.shared.documents} == {VOTERS, "tenant/acme", "pool/x"}
+    assert {*solo.peer.shared.documents} == {*before, "tenant/acme", "pool/x"}
     assert solo.answer(ShowPlan()) != {}
     assert solo.allocate("next").at >= parse_address("10.0.0.1")
 

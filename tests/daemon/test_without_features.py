@@ -1,13 +1,18 @@
-"""A daemon works with any one feature, and without all of them."""
+"""A daemon works with any one feature, and a daemon, the library and the simulator without any."""
 
 from __future__ import annotations
 
+import subprocess
 import sys
+from ipaddress import ip_address, ip_network
+from pathlib import Path
 
 import pytest
 from process import Daemon
 
 from ringipam.features import FEATURES
+
+ROOT = Path(__file__).parents[2]
 
 
 def having(*features: str) -> tuple[str, ...]:
@@ -41,3 +46,38 @@ def test_an_option_of_an_absent_feature_is_refused(daemon: Daemon, option: str, 
     daemon.options += (option, value)
 
     assert f"{option} needs the feature {feature}" in daemon.refuses_to_start()
+
+
+@pytest.mark.parametrize(
+    "program",
+    [
+        """
+import trio
+from ringipam import Config, open_node
+
+async def main():
+    async with open_node(Config("10.32.0.0/12", name="h1", listen="127.0.0.1:0", data_dir=sys.argv[1])) as node:
+        print((await node.allocate("web")).address)
+
+trio.run(main)
+""",
+        """
+from ringipam.api.leases import Allocate
+from sim.cluster import World
+
+world = World(hosts=3, address_range="10.32.0.0/12", init="consensus=3", checked=False)
+request = world.ask("h1", Allocate("web", None, 10_000))
+world.run_until(lambda: not request.open, 10_000)
+print(request.answer.lease.address)
+""",
+    ],
+    ids=["library", "simulator"],
+)
+def test_a_node_without_features_allocates(tmp_path: Path, program: str) -> None:
+    script = f"import sys, ringipam.features\nringipam.features.FEATURES = ()\n{program}"
+    command = [sys.executable, "-c", script, str(tmp_path / "data")]
+
+    done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False, timeout=60)
+
+    assert done.returncode == 0, done.stderr
+    assert ip_address(done.stdout.strip()) in ip_network("10.32.0.0/12")

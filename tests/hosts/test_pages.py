@@ -197,6 +197,7 @@ def follow(machines: dict[str, Machine], page: str) -> None:
             really |= dict(zip(addresses, groups, strict=True))
 
 
+@pytest.mark.feature("virtual", "spares", "machines")
 def test_every_page_can_be_followed_on_one_cluster_and_no_client_loses_an_answer(tmp_path: Path) -> None:
     if SECRET.exists():
         pytest.skip(f"{SECRET} exists on this host, and the pages use it")

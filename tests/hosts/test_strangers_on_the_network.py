@@ -184,6 +184,7 @@ def test_a_switch_that_looks_for_loops_before_it_forwards_hides_no_stranger(tmp_
         assert host.allocate("c1").partition("/")[0] not in taken
 
 
+@pytest.mark.feature("virtual")
 def test_a_group_does_not_take_the_address_of_a_device_in_a_network_where_no_host_has_one(lab: Lab) -> None:
     host = lab.hosts[0]
     run(*entering(lab.switch), "ip", "address", "add", "203.0.113.5/24", "dev", "br0")

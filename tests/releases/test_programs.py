@@ -21,6 +21,7 @@ def releases(tmp_path_factory: pytest.TempPathFactory) -> dict[str, Release]:
     return {commit: Release(commit, tmp_path_factory.mktemp(commit)) for commit in RELEASES}
 
 
+@pytest.mark.feature("by_routes", "routes", "virtual", "spares", "machines")
 @pytest.mark.parametrize("commit", RELEASES)
 def test_programs_go_on_working(releases: dict[str, Release], tmp_path: Path, commit: str) -> None:
     users = Users(releases[commit], tmp_path, TODAY, TODAY)
@@ -30,6 +31,7 @@ def test_programs_go_on_working(releases: dict[str, Release], tmp_path: Path, co
     users.embed()
 
 
+@pytest.mark.feature("by_routes", "routes", "virtual", "spares", "machines")
 @pytest.mark.parametrize("commit", RELEASES)
 def test_clients_of_a_release_can_ask_todays_daemon(releases: dict[str, Release], tmp_path: Path, commit: str) -> None:
     users = Users(releases[commit], tmp_path, OWN, TODAY)

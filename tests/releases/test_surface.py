@@ -50,6 +50,7 @@ def is_corrected(release: str, line: str) -> bool:
     return any(line.startswith(beginning + what) for commit, what in CORRECTED if commit == release)
 
 
+@pytest.mark.feature("by_routes", "routes", "virtual", "spares", "machines")
 @pytest.mark.parametrize("release", RELEASES)
 def test_programs_written_for_a_release_find_all_that_they_use(surfaces: dict[str, Surface], release: str) -> None:
     broken = broken_promises(release, surfaces[release], surfaces["today"])

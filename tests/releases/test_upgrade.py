@@ -134,6 +134,7 @@ def lab(tmp_path: Path) -> Iterator[Lab]:
         yield lab
 
 
+@pytest.mark.feature("virtual")
 def test_hosts_are_upgraded_and_put_back_under_load(lab: Lab, tmp_path: Path) -> None:
     old = Release("65d34e1", tmp_path).program
     hosts: list[Upgradable] = lab.hosts  # type: ignore[assignment]

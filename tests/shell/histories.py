@@ -26,13 +26,18 @@ from ringipam.core.rng import Rng
 from ringipam.core.wire.codec import frame
 from ringipam.core.wire.links import Hello
 from ringipam.errors import NoSpaceError
-from ringipam.features.machines.requests import ShowMachines
-from ringipam.features.virtual.requests import ShowGroups
+from ringipam.features import modules
 from ringipam.model.address import Cidr, address_text, parse_cidr
 from ringipam.model.config import format_endpoint
 from ringipam.node import link
 from ringipam.node.identity import OLDER_RING_MS
 
+VIEWS_OF_FEATURES = [
+    getattr(requests, name)
+    for name in ("ShowMachines", "ShowGroups")
+    for requests in modules("requests")
+    if hasattr(requests, name)
+]
 ADDRESS_RANGES = ("10.0.0.0/27", "10.0.0.0/26", "10.0.0.0/22", "fd00::/64")
 FOUNDING_S = OLDER_RING_MS / 1000
 FAULTY_S = FOUNDING_S + 6.0
@@ -148,8 +153,7 @@ class History:
             ShowConflicts(),
             ShowPlan(),
             ShowUsage(),
-            ShowMachines(),
-            ShowGroups(),
+            *(view() for view in VIEWS_OF_FEATURES),
         )
         return rng.pick((Leases(cluster=True), *views))
 

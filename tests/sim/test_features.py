@@ -17,6 +17,7 @@ def test_no_address_has_two_users(seed: int) -> None:
     assert result.violation is None
 
 
+@pytest.mark.feature("virtual", "spares", "machines")
 def test_every_feature_has_addresses_in_these_runs() -> None:
     missing = {"a group has an address", "a service uses a spare address", "a DHCP server offers an address"}
     for seed in range(1, 7):
@@ -26,8 +27,10 @@ def test_every_feature_has_addresses_in_these_runs() -> None:
     assert not missing
 
 
+@pytest.mark.feature("virtual", "spares", "machines")
 @pytest.mark.parametrize("name", ["group-without-a-lease", "no-time-to-object", "conflict-ends-unheard"])
 def test_a_broken_rule_is_noticed(name: str) -> None:
+    """With fewer features, other seeds than the known ones catch these mutants."""
     found = hunt(MUTANTS[name], [shown(MUTANTS[name]), *(plan_of(MUTANTS[name], seed) for seed in range(40))])
 
     assert found.caught_by == "EachAddressHasOneUser"

@@ -5,7 +5,7 @@ from __future__ import annotations
 from ringipam.features.by_routes.tickets import may_keep
 from sim.mutants.mutant import Edit, caught_by_tests
 
-MUTANTS = (
+TESTED = (
     caught_by_tests(
         "R5",
         "everybody-keeps-it",

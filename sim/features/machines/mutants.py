@@ -7,7 +7,7 @@ from ringipam.core.leases.lasting import Lasting
 from ringipam.features.machines.dhcp import Dhcp
 from sim.mutants.mutant import Edit, caught_by_tests
 
-MUTANTS = (
+TESTED = (
     caught_by_tests(
         "M4",
         "answer-before-the-server-offers",

@@ -6,7 +6,7 @@ from ringipam.core.leases.releases import Releases
 from ringipam.features.spares.rules import Spares
 from sim.mutants.mutant import Edit, caught_by_tests
 
-MUTANTS = (
+TESTED = (
     caught_by_tests(
         "D3",
         "state-skips-a-neighbour",

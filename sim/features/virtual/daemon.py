@@ -24,7 +24,6 @@ from ringipam.model.address import address_text
 from ringipam.model.plan import Group, Plan
 from sim.checkers import Checker, Violation
 from sim.cluster import Request, World
-from sim.plan import seeds
 
 KEEP_MS = 100
 """How often a daemon asks the core."""
@@ -248,7 +247,11 @@ def _await_groups(world: World, kernels: Kernels, addresses: list[int]) -> int:
     return took
 
 
-def add_arguments(parser: argparse.ArgumentParser) -> None:
+def add_parser(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
+    from sim.plan import seeds  # plans name faults, and the faults of groups need this module
+
+    parser = commands.add_parser("groups", help="virtual addresses: none is ever up on two hosts")
+    parser.set_defaults(do=main)
     parser.add_argument("--seeds", type=seeds, default=range(100), metavar="A..B", help="both included; 0..99 without")
     parser.add_argument("--jobs", type=int, default=os.cpu_count() or 1)
     parser.add_argument("--json", action="store_true", help="print the result as one JSON object")

@@ -11,14 +11,15 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable, Iterator, Sequence
+from functools import partial
 from typing import NamedTuple
 
 from ringipam.core.wire.election import Ballot
 from ringipam.core.wire.fields import Body
 from ringipam.features.virtual.messages import AskVote, GiveUp, NewerVoters, Support, VoterSet
-from sim.explore.lease_host import NEW, TICK_MS, Host
-from sim.explore.lease_worlds import LeaseWorld
 from sim.explore.search import PROGRESS_S, Result
+from sim.features.virtual.lease_host import NEW, TICK_MS, Host
+from sim.features.virtual.lease_worlds import LEASES, LeaseWorld
 
 CANDIDATES = "h1", "h2"
 State = tuple[int, ...]
@@ -198,3 +199,6 @@ def explore(
                 progress(f"{world.name}: {len(before)} states, depth {reached + 1}")
         frontier, reached = following, reached + 1
     return result()
+
+
+EXPLORATIONS = {name: partial(explore, world) for name, world in LEASES.items()}

@@ -1,4 +1,4 @@
-"""The small worlds in which hosts compete for a virtual address (`leases.py`)."""
+"""The small worlds in which hosts compete for a virtual address (`explore.py`)."""
 
 from __future__ import annotations
 

@@ -1,12 +1,15 @@
-"""Mutants of the rules by which a virtual address is up once. Exploration finds most, and unit tests the others."""
+"""Mutants of the rules by which a virtual address is up once. Exploration, seeds and unit tests catch them."""
 
 from __future__ import annotations
 
 from ringipam.core.members.history import History
+from ringipam.core.space.holders import Holders
+from ringipam.core.space.pools import Pools
+from ringipam.features.virtual.addresses import VirtualAddresses
 from ringipam.features.virtual.groups import Groups
 from ringipam.features.virtual.support import Supporter
 from ringipam.features.virtual.voters import Voters
-from sim.mutants.mutant import Edit, Explored, Mutant, caught_by_tests
+from sim.mutants.mutant import Edit, Explored, Mutant, caught_by_tests, one_user
 
 
 def _explored(rule: str, name: str, does: str, world: str, steps: int, *edits: Edit, found: str = "is up on") -> Mutant:
@@ -156,6 +159,29 @@ MUTANTS = (
         ),
         found="no set has a majority",
     ),
+    one_user(
+        "group-without-a-lease",
+        1,
+        "A group uses an address that is not leased to it.",
+        Edit(
+            VirtualAddresses._may_use,
+            "return address in self.use.configured and self.leases.at(address) is None",
+            "return True",
+        ),
+    ),
+    one_user(
+        "free-before-it-is-down",
+        52,
+        "An address that left its group is free although members may still have it up.",
+        Edit(VirtualAddresses.must_stop, "lease.is_ending or", "False and"),
+    ),
+    one_user(
+        "containers-get-virtual-addresses",
+        16,
+        "Addresses of groups are issued like all others.",
+        Edit(Pools.set, "list(to_ranges(sorted(virtual)))", "[]"),
+        Edit(Holders._held_at, ", *self._register.held_within(start, end)", ""),
+    ),
 )
 TESTED = (
     caught_by_tests(
@@ -181,5 +207,23 @@ TESTED = (
         "never-lets-others-try",
         "A host without a majority keeps the voters that support it.",
         Edit(Groups._decide, "now >= end_ms", "False"),
+    ),
+    caught_by_tests(
+        "V2",
+        "new-address-without-voters",
+        "A group that has just changed to mode `majority` brings a new address up without the voters.",
+        Edit(Groups._until, " if address in self._present else 0", ""),
+    ),
+    caught_by_tests(
+        "S12",
+        "groups-ignore-verify",
+        "With --on-restart verify, a host brings groups up before anybody has confirmed its data.",
+        Edit(Groups._can_have, " and not self.verifies", ""),
+    ),
+    caught_by_tests(
+        "V6",
+        "passed-lease-is-shared-at-once",
+        "A group changes to mode `available` while the group that had its address may be up.",
+        Edit(VirtualAddresses.first_labels, "and lease.is_passed", "and False"),
     ),
 )

@@ -11,8 +11,8 @@ import pytest
 
 from ringipam.features.virtual.voters import Voters
 from sim.__main__ import main
-from sim.explore.lease_worlds import LEASES, LeaseWorld
-from sim.explore.leases import explore
+from sim.features.virtual.explore import explore
+from sim.features.virtual.lease_worlds import LEASES, LeaseWorld
 from sim.mutants import Edit
 from sim.mutants.mutant import edited
 

@@ -6,9 +6,9 @@ import pytest
 
 from ringipam.features.virtual.groups import Groups
 from sim.checkers import Violation
+from sim.features.virtual.daemon import run
 from sim.mutants import Edit
 from sim.mutants.mutant import edited
-from sim.virtual import run
 
 
 @pytest.mark.parametrize("seed", range(1, 9))

@@ -23,7 +23,7 @@ from ringipam.features.machines.requests import (
     ShowMachines,
 )
 from ringipam.model.plan import Plan, Pool
-from sim.dhcp import POOL, begin, run
+from sim.features.machines.daemon import POOL, begin, run
 
 MAC, OTHER, THIRD = "02:00:5e:10:00:01", "02:00:5e:10:00:02", "02:00:5e:10:00:03"
 

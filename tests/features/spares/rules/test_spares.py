@@ -21,7 +21,7 @@ from ringipam.model.address import parse_address, parse_subnet
 from ringipam.model.lease import ACTIVE, RESERVED, STANDBY, STATE, UNALLOCATED, UNMANAGED
 from ringipam.model.plan import Plan, Pool, read_plan
 from sim.cluster import World
-from sim.spares import NEIGHBOURS, Interfaces, run
+from sim.features.spares.daemon import NEIGHBOURS, Interfaces, run
 
 POOL = Pool("10.0.0.0/26", announce=("arp",), standby=1, test="10.0.0.254", release_after_s=60)
 

@@ -32,7 +32,7 @@ from ringipam.features.virtual.messages import (
 from ringipam.features.virtual.requests import Drain, KeepGroups, MoveGroup, Neighbour, ShareNeighbours
 from ringipam.model.plan import Group, Plan, Pool, without_contested
 from sim.cluster import World
-from sim.virtual import Kernels
+from sim.features.virtual.daemon import Kernels
 
 WEB = ip("192.0.2.1")
 GROUP = '{"addresses":["192.0.2.1/24"],"mode":"majority"}'

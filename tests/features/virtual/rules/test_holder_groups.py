@@ -6,14 +6,14 @@ from dataclasses import replace
 from typing import Any, Literal
 
 import pytest
-from holders import Daemons, allocate_all, answer, apply, in_doubt, leased
+from group_daemons import Daemons
+from holders import allocate_all, answer, apply, in_doubt, leased
 from solo import ip
 
 from ringipam.api.cluster import AddRange, Apply, RemovePeers
 from ringipam.api.leases import Allocate, AllocateBlock, ClaimAddress, Leased
 from ringipam.api.views import ShowStatus
 from ringipam.errors import InUseError
-from ringipam.features.by_routes.requests import RecordLease
 from ringipam.features.virtual.requests import MoveGroup, ShowGroups
 from ringipam.model.address import parse_cidr
 from ringipam.model.lease import spare_id
@@ -256,8 +256,11 @@ def test_a_renamed_group_does_not_become_available_while_the_old_one_is_up_elsew
     assert len({daemons.group_of[host, WEB] for host in daemons.up(WEB)}) == 1
 
 
+@pytest.mark.feature("by_routes")
 @pytest.mark.parametrize("kind", ["routes", "claim"])
 def test_nobody_takes_an_address_as_outside_in_a_range_that_was_perhaps_added(kind: str) -> None:
+    from ringipam.features.by_routes.requests import RecordLease
+
     world, _ = parted_as_a_range_is_added()
     address = ip("10.1.0.1")
     first = leased(answer(world, "h3", Allocate("by-ring", parse_cidr("10.1.0.0/24"), 5_000)))

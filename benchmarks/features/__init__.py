@@ -1,0 +1,1 @@
+"""The benchmarks of features, in one file for each."""

@@ -1,0 +1,1 @@
+"""Addresses that are unique by routes in the simulator."""

@@ -1,0 +1,55 @@
+"""What a feature adds to runs with all features (world.py), and what such additions share."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import dataclass
+from types import ModuleType
+from typing import TYPE_CHECKING, Any
+
+from ringipam.api.request import Verb
+from ringipam.errors import RingIpamError
+
+if TYPE_CHECKING:
+    from sim.checkers.use import EachAddressHasOneUser
+    from sim.cluster import World
+    from sim.faults.fault import Fault
+
+GROUPS = ("web", "db", "api")
+"""The groups that a plan can have."""
+TIMEOUT_MS = 8_000
+LEASE_MS = 2_000
+"""How often a daemon asks for the addresses that it lacks."""
+
+
+@dataclass(frozen=True, slots=True)
+class Feature:
+    daemons: Callable[[World, EachAddressHasOneUser], object]
+    """Gives all hosts what the core lacks: kernels, services or servers."""
+    fault: str
+    """The kind of fault by which operators change something."""
+    does: str
+    strike: Callable[[World, Fault, Any], None]
+    """Carries out that fault. It gets what `daemons` has returned."""
+    faults_max: int
+    """How many of these faults a run has at any time."""
+    situations: tuple[str, ...]
+    """The marks that a campaign should reach."""
+    early_faults: int = 0
+    """How many more it has in the first seconds of the faults."""
+    short: tuple[tuple[ModuleType, str, int], ...] = ()
+    """Shorter times for its rules, so that a run reaches them. Safety must not depend on any of them."""
+
+
+def in_turn(world: World, host: str, verb: Verb, *later: Verb) -> None:
+    """Run commands one after the other, as long as they succeed."""
+    request = world.ask(host, verb)
+
+    def go_on() -> None:
+        if request.open:
+            world.loop.after(100, go_on)
+        elif request.answered_ms is not None and not isinstance(request.answer, RingIpamError):
+            in_turn(world, host, *later)
+
+    if later:
+        go_on()

@@ -1,0 +1,1 @@
+"""Machines and their DHCP servers in the simulator."""

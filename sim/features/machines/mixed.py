@@ -1,0 +1,69 @@
+"""Machines in runs with all features: two DHCP servers, and operators who add and remove machines."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import TYPE_CHECKING
+
+from ringipam.api.leases import Leased
+from ringipam.features.machines.requests import AddressMachine, AssociateMachine, PutMachine, RemoveMachine
+from ringipam.model.address import Range
+from sim.checkers.use import OFFER, EachAddressHasOneUser, Use
+from sim.features.feature import TIMEOUT_MS, Feature, in_turn
+from sim.features.machines.daemon import Servers
+
+if TYPE_CHECKING:
+    from sim.cluster import World
+    from sim.faults.fault import Fault
+
+MACHINES = 4
+
+
+class DhcpServers(Servers):
+    def __init__(self, world: World, uses: EachAddressHasOneUser) -> None:
+        names = list(world.hosts)[:2]
+        super().__init__(world, world.stream("DHCP"), *names)
+        self.networks = dict.fromkeys(names, (world.address_range,))
+        self.uses = uses
+        uses.sources.append(self.users)
+
+    def told(self, answer: Leased) -> None:
+        """While plans change, a server can have stopped to serve the pool."""
+
+    def offered(self, name: str, new: dict[int, str]) -> None:
+        for address, mac in new.items():
+            self.world.mark("a DHCP server offers an address")
+            self.uses.begins(self._use(name, address, mac))
+
+    def _use(self, name: str, address: int, mac: str) -> Use:
+        return Use(OFFER, f"machine:m{int(mac[-2:])}@{mac}", name, Range(address, address + 1))
+
+    def users(self, address: int) -> Iterator[Use]:
+        return (self._use(name, address, on[address]) for name, on in self.offers.items() if address in on)
+
+
+def _machine(world: World, fault: Fault, servers: DhcpServers) -> None:
+    """Add a machine and allocate its address, replace its hardware, remove it, or give it a floating address."""
+    name, number = fault.hosts[0], fault.for_ms % MACHINES
+    machine, kind = f"m{number}", fault.strength % 6
+    if kind == 0:
+        world.ask(name, RemoveMachine(machine))
+    elif kind == 1:
+        held = servers.uses.held("user:ann")
+        if held:
+            world.ask(name, AssociateMachine(machine, held[0].span.start, on=fault.for_ms % 3 > 0))
+    else:
+        address = AddressMachine(machine, "metal", TIMEOUT_MS)
+        in_turn(world, name, PutMachine(machine, f"02:00:00:00:{fault.strength % 2:02}:{number:02}"), address)
+        world.loop.after(1_000, world.ask, fault.hosts[-1], address)
+
+
+FEATURE = Feature(
+    DhcpServers,
+    "machine",
+    "a machine is added, replaced or removed",
+    _machine,
+    faults_max=8,
+    situations=("a DHCP server offers an address",),
+    early_faults=2,
+)

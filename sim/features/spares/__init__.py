@@ -1,0 +1,1 @@
+"""Spare addresses in the simulator."""

@@ -1,0 +1,1 @@
+"""Virtual addresses in the simulator."""

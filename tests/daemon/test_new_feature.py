@@ -1,0 +1,39 @@
+"""The example of "Add a feature" in CONTRIBUTING.md works with one new folder and one name in the list."""
+
+from __future__ import annotations
+
+import re
+import shutil
+import subprocess
+from pathlib import Path
+
+import pytest
+from process import Daemon
+
+ROOT = Path(__file__).parents[2]
+FILE = re.compile(r"```python\n# (ringipam/features/motd/\w+\.py)\n(.*?)```", re.DOTALL)
+
+
+def test_the_example_has_a_command_that_the_daemon_answers(
+    daemon: Daemon, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    copy = tmp_path / "copy"
+    shutil.copytree(ROOT / "ringipam", copy / "ringipam")
+    (copy / "ringipam/features/motd").mkdir()
+    files = FILE.findall((ROOT / "CONTRIBUTING.md").read_text())
+    assert len(files) == 4
+    for path, text in files:
+        (copy / path).write_text(text)
+    listed = copy / "ringipam/features/__init__.py"
+    listed.write_text(listed.read_text().replace("FEATURES = (", 'FEATURES = ("motd", '))
+    monkeypatch.chdir(copy)  # `python -m` looks here first
+
+    def motd(*text: str) -> subprocess.CompletedProcess[str]:
+        command = [*daemon.program, "motd", *text, "--socket", str(daemon.socket)]
+        return subprocess.run(command, capture_output=True, text=True, check=False, timeout=30)
+
+    daemon.start().close()
+
+    assert motd("Back at noon").returncode == 0
+    assert "at most 200 characters" in motd("x" * 201).stderr
+    assert motd().stdout == "Back at noon\n"

@@ -1,0 +1,33 @@
+"""Gives simulated hosts the daemon's part in virtual addresses."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from ringipam.api.leases import ClaimAddress
+from ringipam.features.virtual.requests import GroupsToKeep, KeepGroups
+from sim.cluster import Request, World
+from sim.features.virtual.daemon import Kernels
+
+LEASE_MS = 2_000
+"""How often a daemon leases the addresses of groups (features/virtual/host.py)."""
+
+
+class Daemons(Kernels):
+    """Each host also leases the addresses of its groups inside the cluster's ranges, as its daemon does."""
+
+    def __init__(self, world: World) -> None:
+        super().__init__(world)
+        self._lease_ms: dict[str, int] = {}
+
+    def answered(self, request: Request) -> None:
+        super().answered(request)
+        now = self.world.loop.now
+        if isinstance(request.verb, KeepGroups) and now >= self._lease_ms.get(request.host, 0):
+            self._lease_ms[request.host] = now + LEASE_MS
+            self.world.loop.after(1, self._lease, request.host, request.answer)
+
+    def _lease(self, host: str, answer: Any) -> None:
+        if isinstance(answer, GroupsToKeep):
+            for holder, address, prefix_len in answer.unleased:
+                self.world.ask(host, ClaimAddress(holder, address, prefix_len, 10_000))

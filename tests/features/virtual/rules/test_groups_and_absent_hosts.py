@@ -1,0 +1,51 @@
+"""A group keeps its address where a change of the plan or a restart meets a host that is away."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+import pytest
+from holders import answer, apply
+from test_holder_absences import cut_off, remove
+from test_holder_groups import WEB, Mode, ring_with_daemons
+from test_holder_meetings import leased
+
+from ringipam.api.cluster import Apply
+from ringipam.api.leases import ClaimAddress
+from ringipam.model.plan import Group, Plan
+
+
+@pytest.mark.parametrize(("name", "mode"), [("www", "majority"), ("web", "available")])
+def test_a_group_stays_up_if_it_is_changed_while_the_owner_of_its_address_is_down(name: str, mode: Mode) -> None:
+    world, daemons = ring_with_daemons()
+    apply(world, "h1", web=Group(("10.0.0.20/24",), prefer="h1"))
+    world.run_for(20_000)
+    world.crash("h1")
+    world.run_for(20_000)
+    assert daemons.up(WEB)
+
+    answer(world, "h2", Apply(Plan(group={name: Group(("10.0.0.20/24",), prefer="h1", mode=mode)})))
+    world.run_for(180_000)
+
+    assert daemons.up(WEB)
+
+
+def test_with_verify_a_removed_host_that_is_switched_on_brings_up_no_group() -> None:
+    world, daemons = ring_with_daemons()
+    daemons.shared.add(WEB)
+    host = world.hosts["h3"]
+    apply(world, "h1", web=Group(("10.0.0.20/24",), prefer="h3", mode="available"))
+    world.run_for(20_000)
+    world.crash("h3")
+    world.run_for(15_000)
+    remove(world, "h1", host.settings.peer)
+    apply(world, "h1")
+    world.run_for(120_000)
+    leased(world, "h1", ClaimAddress("c1", WEB, 24, 5_000, is_new=True))
+
+    cut_off(world, "h3")
+    host.settings = replace(host.settings, verify=True)
+    host.start()
+    world.run_for(30_000)
+
+    assert daemons.up(WEB) == []

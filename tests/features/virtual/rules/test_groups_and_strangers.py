@@ -1,0 +1,85 @@
+"""A group does not come up with an address that something else on the network uses (S37)."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import Any
+
+import pytest
+from solo import Solo, ip
+from test_addresses_of_strangers import NEAR, Network
+
+from ringipam.api.cluster import Apply
+from ringipam.api.leases import ClaimAddress
+from ringipam.core.space.strangers import AGAIN_MS, VALID_MS
+from ringipam.errors import InUseError
+from ringipam.features.virtual.requests import KeepGroups
+from ringipam.model.address import parse_cidr
+from ringipam.model.plan import Group, Plan
+
+
+def is_up(network: Network) -> bool:
+    """Let the daemon keep groups for a while. Returns whether an address may be up."""
+    for _ in range(30):
+        answer: Any = network.solo.answer(KeepGroups(frozenset()))
+        if answer.up:
+            return True
+        for holder, at, length in answer.unleased:
+            network.answer(ClaimAddress(holder, at, length, 5_000))
+        network.solo.wait(500)
+        network.look()
+    return False
+
+
+@pytest.mark.parametrize("address", ["10.0.0.50/24", "192.0.2.50/24"], ids=["inside the ranges", "outside"])
+def test_a_virtual_address_that_a_stranger_has_does_not_come_up(address: str) -> None:
+    solo = Solo()
+    solo.settings = replace(solo.settings, copies=1)
+    solo.restart()
+    network = Network(solo, address.partition("/")[0], near=())
+    plan = Plan(group={"web": Group((address,), mode="available")})
+    network.answer(Apply(plan))
+    network.near = NEAR, parse_cidr("192.0.2.0/24")
+    network.look()
+
+    assert not is_up(network)
+    network.strangers.clear()
+    network.solo.wait(AGAIN_MS)
+    assert is_up(network)
+
+
+def test_if_a_host_dies_as_it_takes_a_group_the_others_do_not_mistake_it_for_a_stranger() -> None:
+    network = Network(Solo(), near=(parse_cidr("192.0.2.0/24"),))
+    network.answer(Apply(Plan(group={"web": Group(("192.0.2.50/24",), mode="available")})))
+
+    assert is_up(network)
+
+    assert network.solo.peer.shared.contents["searched/web"] == "available 192.0.2.50"
+
+
+def test_a_group_that_is_added_again_does_not_come_up_over_a_printer() -> None:
+    network = Network(Solo(), near=(parse_cidr("192.0.2.0/24"),))
+    plan = Plan(group={"web": Group(("192.0.2.50/24",), mode="available")})
+    network.answer(Apply(plan))
+    assert is_up(network)
+    network.answer(Apply(Plan()))
+    network.solo.answer(KeepGroups(frozenset()))
+    network.solo.wait(VALID_MS)
+    network.strangers.add(ip("192.0.2.50"))
+    network.look()
+
+    assert isinstance(network.answer(Apply(plan)), InUseError)
+
+
+def test_an_address_that_its_group_had_some_time_ago_is_searched_like_any_other() -> None:
+    network = Network(Solo(), near=(parse_cidr("192.0.2.0/24"),))
+    both = Plan(group={"web": Group(("192.0.2.50/24", "192.0.2.51/24"), mode="available")})
+    network.answer(Apply(both))
+    assert is_up(network)
+    network.answer(Apply(Plan(group={"web": Group(("192.0.2.50/24",), mode="available")})))
+    network.solo.answer(KeepGroups(frozenset({ip("192.0.2.50")})))
+    network.solo.wait(VALID_MS)
+    network.strangers.add(ip("192.0.2.51"))
+    network.look()
+
+    assert isinstance(network.answer(Apply(both)), InUseError)

@@ -1,0 +1,27 @@
+"""A group takes no address of a user when two rings become one."""
+
+from __future__ import annotations
+
+from group_daemons import Daemons
+from holders import answer, leased
+from test_holder_rings import give_up, two_rings
+
+from ringipam.api.cluster import AddRange, Apply
+from ringipam.api.leases import Allocate
+from ringipam.model.address import parse_cidr
+from ringipam.model.plan import Group, Plan
+
+
+def test_a_group_gets_no_address_of_a_brought_user_outside_the_ranges() -> None:
+    world, _ = two_rings()
+    daemons = Daemons(world)
+    extra = parse_cidr("10.9.0.0/28")
+    assert isinstance(answer(world, "h4", AddRange(extra, 10_000)), dict)
+    bob = leased(answer(world, "h4", Allocate("user:bob", extra, 10_000)))
+    world.run_for(5_000)
+    give_up(world)
+
+    answer(world, "h5", Apply(Plan(group={"web": Group((bob.interface,), prefer="h5")})))
+    world.run_for(30_000)
+
+    assert daemons.up(bob.at) == []
