@@ -5,6 +5,7 @@ It is for long campaigns, needs a C compiler and takes some minutes. No release 
 
 from __future__ import annotations
 
+import re
 import shutil
 import subprocess
 import sys
@@ -28,7 +29,9 @@ PACKAGES = (
 CORE = ("loop", "network", "host", "disk", "cluster", "trace", "marks", "workload", "run", "load")
 SIMULATOR = (*CORE, "features/world", "strangers", "unlucky")
 """Classes of these modules are subclassed only within them, as mypyc demands."""
-OF_FEATURES = ("sim/features/*/daemon.py", "sim/features/*/mixed.py", "ringipam/features/*/rules.py")
+OF_FEATURES = ("sim/features/*/daemon.py", "sim/features/*/mixed.py")
+DERIVED = re.compile(r"^class \w+\((Part|Users|GroupPlans)\)", re.MULTILINE)
+"""Finds the rules of features. They must be compiled too, as they derive from compiled classes of the core."""
 
 
 def build(directory: Path) -> None:
@@ -54,4 +57,6 @@ def _modules(directory: Path) -> list[str]:
     found = [*SINGLE, *(f"sim/{name}.py" for name in SIMULATOR)]
     for pattern in (*(f"{package}/*.py" for package in PACKAGES), *OF_FEATURES):
         found += [str(path.relative_to(directory)) for path in sorted(directory.glob(pattern))]
+    of_features = sorted(directory.glob("ringipam/features/*/*.py"))
+    found += [str(path.relative_to(directory)) for path in of_features if DERIVED.search(path.read_text())]
     return [path for path in found if not path.endswith("__init__.py")]
