@@ -3,17 +3,17 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from typing import TYPE_CHECKING, Literal
+from typing import TYPE_CHECKING
 
 from ringipam.api.cluster import Apply, Prime
 from ringipam.api.leases import AllocateBlock, ClaimAddress, Release
 from ringipam.core.rng import Rng
 from ringipam.model.address import address_text
-from ringipam.model.plan import Group, Plan, Pool
+from ringipam.model.plan import Plan, Pool
 from sim.cluster import START_MS, World
 from sim.faults.fault import Fault, Kind, cut_for
 from sim.features import mixed
-from sim.features.feature import GROUPS, TIMEOUT_MS, Feature, in_turn
+from sim.features.feature import TIMEOUT_MS, Feature, in_turn
 from sim.workload import BRIDGE, PRINTER
 
 if TYPE_CHECKING:
@@ -52,7 +52,7 @@ def _part(world: World, fault: Fault) -> None:
 
 
 def drawn(rng: Rng, world: World) -> Plan:
-    """Each pool is an eighth of the range. A group can have any address, also one that somebody uses."""
+    """Each pool is an eighth of the range."""
     whole = world.address_range
     eighths = [f"{address_text(whole.start + n * whole.size // 8)}/{whole.prefix_len + 3}" for n in range(8)]
     # Most changes of a plan leave the pools where they are.
@@ -66,13 +66,11 @@ def drawn(rng: Rng, world: World) -> Plan:
         pools["metal"] = Pool(second, announce=("dhcp",))
     if rng.chance(300):
         pools["pods"] = Pool(third)
-    groups, free = {}, rng.shuffled(range(whole.issuable.start, whole.issuable.end))
-    for name in GROUPS:
-        if rng.chance(600):
-            mode: Literal["majority", "available"] = "majority" if rng.chance(500) else "available"
-            addresses = tuple(f"{address_text(free.pop())}/{whole.prefix_len}" for _ in range(rng.between(1, 2)))
-            groups[name] = Group(addresses, mode=mode, failback=rng.chance(700), prefer=rng.pick(["", *world.hosts]))
-    return Plan(pools, groups)
+    plan = Plan(pools)
+    for feature in mixed():
+        if feature.extend_plan is not None:
+            plan = feature.extend_plan(rng, world, plan)
+    return plan
 
 
 def _block(world: World, fault: Fault, features: Features) -> None:

@@ -8,15 +8,15 @@ from types import ModuleType
 from typing import TYPE_CHECKING, Any
 
 from ringipam.api.request import Verb
+from ringipam.core.rng import Rng
 from ringipam.errors import RingIpamError
+from ringipam.model.plan import Plan
 
 if TYPE_CHECKING:
     from sim.checkers.use import EachAddressHasOneUser
     from sim.cluster import World
     from sim.faults.fault import Fault
 
-GROUPS = ("web", "db", "api")
-"""The groups that a plan can have."""
 TIMEOUT_MS = 8_000
 LEASE_MS = 2_000
 """How often a daemon asks for the addresses that it lacks."""
@@ -37,6 +37,8 @@ class Feature:
     """The marks that a campaign should reach."""
     early_faults: int = 0
     """How many more it has in the first seconds of the faults."""
+    extend_plan: Callable[[Rng, World, Plan], Plan] | None = None
+    """Draws its part of an address plan."""
     short: tuple[tuple[ModuleType, str, int], ...] = ()
     """Shorter times for its rules, so that a run reaches them. Safety must not depend on any of them."""
 

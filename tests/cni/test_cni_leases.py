@@ -496,6 +496,7 @@ async def test_a_host_takes_a_gateway_that_was_claimed_for_it(cni: Host) -> None
     assert (await cni("ADD", conf(ipam={"subnet": SUBNET, "gateway": "10.1.2.9"}, **PTP))).done
 
 
+@pytest.mark.feature("virtual")
 async def test_a_host_takes_no_gateway_that_a_group_has(cni: Host) -> None:
     await cni.node.prime()
     await cni.node.apply({"group": {"router": {"addresses": ["10.1.2.9/24"]}}})

@@ -244,6 +244,7 @@ def test_conflicts_shows_who_answered_and_an_operator_can_accept_it() -> None:
     assert network.solo.answer(ShowConflicts()) == {"conflicts": []}
 
 
+@pytest.mark.feature("virtual")
 def test_a_plan_with_a_virtual_address_of_a_stranger_is_refused_while_the_stranger_is_there() -> None:
     network = Network(Solo(), "10.0.0.50")
     plan = Plan(group={"web": Group(("10.0.0.50/24",))})
@@ -254,6 +255,7 @@ def test_a_plan_with_a_virtual_address_of_a_stranger_is_refused_while_the_strang
     assert isinstance(network.answer(Apply(plan)), dict)
 
 
+@pytest.mark.feature("virtual")
 def test_a_virtual_address_cannot_be_a_hosts_own() -> None:
     network = Network(Solo(), near=())
     network.look(needs={ip("192.0.2.1"): "its own address"})

@@ -91,6 +91,7 @@ def test_a_block_is_not_taken_over_while_a_user_has_an_address_in_it() -> None:
     assert "user:ann and net both have" in str(answer(world, "h5", Resolve(*user.span, take=True)))
 
 
+@pytest.mark.feature("virtual")
 @pytest.mark.parametrize("first", ["192.0.2.9/24", "192.0.2.255/24"])
 def test_no_address_of_a_group_is_claimed_by_somebody_or_a_broadcast_address(first: str) -> None:
     world = world_of(checked=False)

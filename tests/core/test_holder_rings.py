@@ -88,6 +88,7 @@ def test_an_address_that_somebody_has_in_the_ring_that_stays_is_a_conflict() -> 
     assert isinstance(answer(world, ann.host, Release(ANN, lease.at)), LeaseList), "an operator can release the other"
 
 
+@pytest.mark.feature("virtual")
 def test_what_the_other_ring_released_or_planned_changes_nothing() -> None:
     world, lease = two_rings()
     bob = leased(answer(world, "h1", ClaimAddress("user:bob", lease.at, 27, 5_000)))

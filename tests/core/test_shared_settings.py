@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 from random import Random
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 from solo import ME, Solo
@@ -203,6 +204,7 @@ def test_a_document_of_a_newer_release_is_kept_and_passed_on() -> None:
     assert solo.allocate("next").at >= parse_address("10.0.0.1")
 
 
+@pytest.mark.feature("virtual")
 def test_however_long_documents_are_they_fit_into_messages() -> None:
     solo = Solo()
     solo.allocate("first")

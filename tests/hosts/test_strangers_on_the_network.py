@@ -102,6 +102,7 @@ def test_a_container_of_docker_gets_none_even_if_it_asks_for_it(lab: Lab) -> Non
     assert "10.99.0.44 is used by" in refused["Err"]
 
 
+@pytest.mark.feature("virtual")
 def test_a_virtual_address_of_a_stranger_does_not_come_up_and_the_reason_is_shown(lab: Lab) -> None:
     host, taken = lab.hosts[0], "10.99.0.50"
     (host.directory / "plan").write_text(f'[group.web]\naddresses = ["{taken}/22"]\n')

@@ -3,22 +3,25 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Literal
 
 from ringipam.api.leases import ClaimAddress
+from ringipam.core.rng import Rng
 from ringipam.features.virtual import leases, voters
 from ringipam.features.virtual.addresses import CHANGING
 from ringipam.features.virtual.requests import Drain, GroupsToKeep, KeepGroups, MoveGroup
-from ringipam.model.address import Range
+from ringipam.model.address import Range, address_text
 from ringipam.model.lease import MODE, group_id
-from ringipam.model.plan import AVAILABLE
+from ringipam.model.plan import AVAILABLE, Group, Plan
 from sim.checkers.use import EachAddressHasOneUser, Use
-from sim.features.feature import GROUPS, LEASE_MS, Feature
+from sim.features.feature import LEASE_MS, Feature
 from sim.features.virtual.daemon import Kernels
 
 if TYPE_CHECKING:
     from sim.cluster import Request, World
     from sim.faults.fault import Fault
+
+GROUPS = ("web", "db", "api")
 
 
 class GroupKernels(Kernels):
@@ -78,6 +81,18 @@ class GroupKernels(Kernels):
         return mode == AVAILABLE or is_unaware or bool(self.world.doubts.forgetful)
 
 
+def _with_groups(rng: Rng, world: World, plan: Plan) -> Plan:
+    """A group can have any address, also one that somebody uses."""
+    whole = world.address_range
+    groups, free = {}, rng.shuffled(range(whole.issuable.start, whole.issuable.end))
+    for name in GROUPS:
+        if rng.chance(600):
+            mode: Literal["majority", "available"] = "majority" if rng.chance(500) else "available"
+            addresses = tuple(f"{address_text(free.pop())}/{whole.prefix_len}" for _ in range(rng.between(1, 2)))
+            groups[name] = Group(addresses, mode=mode, failback=rng.chance(700), prefer=rng.pick(["", *world.hosts]))
+    return Plan(plan.pool, groups)
+
+
 def _group(world: World, fault: Fault, kernels: GroupKernels) -> None:
     """Move a group, drain a host for a while, or let a health check fail there."""
     name = fault.hosts[0]
@@ -99,5 +114,6 @@ FEATURE = Feature(
     _group,
     faults_max=4,
     situations=("a group has an address",),
+    extend_plan=_with_groups,
     short=((leases, "UNUSED_MS", 4_000), (leases, "CHECK_MS", 1_000), (voters, "LOST_MS", 12_000)),
 )

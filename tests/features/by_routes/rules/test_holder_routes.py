@@ -316,6 +316,7 @@ def test_an_address_whose_routes_were_deleted_during_the_wait_is_given_up() -> N
     in_own_network(play)
 
 
+@pytest.mark.feature("virtual")
 def test_a_pool_that_is_unique_by_routes_contains_no_group() -> None:
     world = world_of(checked=False)
     groups = {"web": Group(("10.0.0.9/24", "10.60.0.3/25"))}
@@ -326,6 +327,7 @@ def test_a_pool_that_is_unique_by_routes_contains_no_group() -> None:
     assert refused.message.startswith("group web: 10.60.0.3 lies in the pool edge")
 
 
+@pytest.mark.feature("virtual")
 @pytest.mark.root
 def test_no_container_gets_the_address_of_a_group_in_a_pool_that_is_unique_by_routes() -> None:
     """Neither in a network that only CNI knows, nor in a pool of a plan that an earlier release has stored."""
@@ -450,6 +452,7 @@ def test_an_address_is_given_up_if_a_route_to_its_network_arrives_during_the_wai
     in_own_network(play)
 
 
+@pytest.mark.feature("virtual")
 @pytest.mark.root
 @pytest.mark.parametrize("has_ticket", [True, False])
 def test_a_group_gets_no_address_that_a_container_of_a_silent_host_has_by_routes(has_ticket: bool) -> None:
