@@ -8,17 +8,17 @@ from contextlib import suppress
 from dataclasses import replace
 from http import HTTPStatus
 from time import perf_counter
-from typing import Any
 
 import trio
 
 from ringipam.api.cluster import Prime
 from ringipam.api.request import Report, as_json
-from ringipam.api.views import ShowStatus, ShowUsage
+from ringipam.api.views import ShowUsage
 from ringipam.errors import RequestError, RingIpamError
 from ringipam.server import openapi, v1, weave
 from ringipam.server.http import Request, Response
 from ringipam.server.metrics import CONTENT_TYPE, Metrics
+from ringipam.server.questions import status_of
 from ringipam.server.routes import Arguments, Asker, NoRouteError, Respond, Route, Router
 
 READY_S = 2.0
@@ -85,7 +85,7 @@ class Api:
         )
 
     async def _scrape(self, asker: Asker, arguments: Arguments) -> Response:
-        status: Any = await asker.ask(ShowStatus())
+        status = await status_of(asker)
         usage = as_json(await asker.ask(ShowUsage()))
         return Response(HTTPStatus.OK, self._metrics.render(status, usage), CONTENT_TYPE)
 
@@ -101,11 +101,11 @@ async def _ready(asker: Asker, arguments: Arguments) -> Response:
     """Answer 200 if an allocation would succeed now. If there is no ring, start to form one."""
     try:
         with trio.fail_after(READY_S):
-            status: Any = await asker.ask(ShowStatus())
+            status = await status_of(asker)
             if status["cluster"] is None and not status["serving"]:
                 with suppress(RingIpamError):
                     await asker.ask(Prime(PRIME_MS))
-                status = await asker.ask(ShowStatus())
+                status = await status_of(asker)
     except trio.TooSlowError:  # answers wait for earlier commits (S15)
         status = {"serving": False, "state": "slow", "reason": f"the disk has not answered for {READY_S:.0f} s"}
     except RingIpamError as error:

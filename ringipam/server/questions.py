@@ -9,6 +9,7 @@ from msgspec import convert
 
 from ringipam.api.cluster import ShowPlan
 from ringipam.api.leases import LeaseList, Leases, Release
+from ringipam.api.request import Json, as_json
 from ringipam.api.views import ShowStatus
 from ringipam.errors import NotFoundError, NotReadyError
 from ringipam.model.address import Cidr, parse_cidr
@@ -39,9 +40,15 @@ async def planned_pools(asker: Asker) -> Mapping[str, Pool]:
     return convert(answer.plan, Plan).pool
 
 
+async def status_of(asker: Asker) -> Json:
+    """Return the status of a node, as in `ringipam status --json`."""
+    status: Json = as_json(await asker.ask(ShowStatus()))
+    return status
+
+
 async def ranges(asker: Asker) -> tuple[Cidr, ...]:
     """Return the cluster's ranges; () on a host that does not know them yet."""
-    status: Any = await asker.ask(ShowStatus())
+    status = await status_of(asker)
     return tuple(parse_cidr(shown["range"]) for shown in status["ranges"])
 
 
@@ -52,7 +59,7 @@ def subnets_in(status: Mapping[str, Any]) -> tuple[Cidr, ...]:
 
 async def default_subnets(asker: Asker) -> tuple[Cidr, ...]:
     """Return the default subnets of a node. Raises NotReadyError if it does not know them yet."""
-    status: Any = await asker.ask(ShowStatus())
+    status = await status_of(asker)
     if not status["subnet"]:
         raise NotReadyError("this host has not joined a ring yet, and knows no ranges")
     return subnets_in(status)

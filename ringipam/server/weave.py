@@ -6,18 +6,16 @@ import json
 import logging
 from collections.abc import Iterable
 from http import HTTPStatus
-from typing import Any
 
 from ringipam.api.cluster import Prime, RemovePeers
 from ringipam.api.leases import Allocate, ClaimAddress, Leased, Release
 from ringipam.api.request import Permission, as_json
-from ringipam.api.views import ShowStatus
 from ringipam.errors import NotFoundError, RequestError, RequestTimeoutError, RingIpamError
 from ringipam.model.address import Cidr, address_text, parse_address, parse_interface, parse_subnet
 from ringipam.model.config import TIMEOUT_S, TIMEOUT_S_MAX
 from ringipam.model.lease import ANONYMOUS, BLOCK, EXPOSED, Lease, check_former_holder, check_id, check_new_holder
 from ringipam.server.http import TEXT, Response
-from ringipam.server.questions import default_subnet, leases_of
+from ringipam.server.questions import default_subnet, leases_of, status_of
 from ringipam.server.routes import Arguments, Asker, Respond, Route
 
 TIMEOUT_MS = round(TIMEOUT_S * 1000)
@@ -128,7 +126,7 @@ async def _ring(asker: Asker, arguments: Arguments) -> Response:
 
 async def _status(asker: Asker, arguments: Arguments) -> Response:
     """Return the part of Weave's status that concerns the address manager."""
-    status: Any = await asker.ask(ShowStatus())
+    status = await status_of(asker)
     condition = f"{status['state']} ({status['reason']})" if status["reason"] else status["state"]
     managed = " ".join(shown["range"] for shown in status["ranges"])
     return text_response(HTTPStatus.OK, STATUS.format(condition=condition, managed=managed, **status))

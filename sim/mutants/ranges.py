@@ -63,8 +63,8 @@ MUTANTS = (
             Edit(
                 Allocator._attempt,
                 "        if item.waiter is not None:\n",
-                "        if isinstance(one, _Found) and len(pending.items) > 1:\n"
-                "            one = self._issue(item.verb, one)\n"
+                "        if isinstance(one, Vacancy) and len(pending.items) > 1:\n"
+                "            one = self.issue(item.verb, one)\n"
                 "        if item.waiter is not None:\n",
             ),
         ),

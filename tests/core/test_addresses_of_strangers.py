@@ -463,7 +463,7 @@ def test_a_host_takes_the_own_gateway_of_another_only_if_it_has_it_already(
     check = CheckGateway(leased.lease.at)
 
     assert answer_of(world, "h2", check) == GatewayAllowed(is_certain=True)
-    assert isinstance(answer_of(world, "h1", check), dict if is_shared else InUseError)
+    assert isinstance(answer_of(world, "h1", check), GatewayAllowed if is_shared else InUseError)
 
     world.ask("h1", LookAround((), (), {check.address: OWN}, {}))
     world.run_for(5_000)

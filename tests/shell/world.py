@@ -26,7 +26,7 @@ from trio.testing import MockClock
 from ringipam.api.request import Verb
 from ringipam.core.durable import Change, Stored
 from ringipam.core.events import Effect, Event, LinkDown, Send
-from ringipam.core.peer import Peer
+from ringipam.core.peer import Feature, Peer
 from ringipam.core.rng import Rng
 from ringipam.core.settings import Settings
 from ringipam.core.wire.links import Envelope
@@ -134,8 +134,8 @@ class Watcher:
 class WatchedPeer(Peer):
     """The production peer. It reports its events and effects to the world."""
 
-    def __init__(self, settings: Settings, stored: Stored, rng: Rng, now: int) -> None:
-        super().__init__(settings, stored, rng, now)
+    def __init__(self, settings: Settings, stored: Stored, rng: Rng, now: int, features: Sequence[Feature]) -> None:
+        super().__init__(settings, stored, rng, now, features)
         self._life = LIFE.get()
         self._life.peer = self
 

@@ -167,8 +167,12 @@ class Dialler(Part):
         if (target := self.targets.get(dialled)) is not None:
             self._back_off(target)
             if not has_greeted and target.silent:
-                text = f"{dialled} accepts connections, but does not greet ({reason}): do both hosts run with"
-                self._warn(dialled, target, f"{text} the same credentials?")
+                self._warn(
+                    dialled,
+                    target,
+                    f"{dialled} accepts connections, but does not greet ({reason}): do both hosts run with the same"
+                    " credentials?",
+                )
             target.silent = not has_greeted  # warn the second time only, as a stopping daemon does this once
 
     def _warn(self, address: str, target: _Target, text: str) -> None:

@@ -131,6 +131,8 @@ class Spreading(Part):
             self._ask_silent()
         self._warn_if_alone()
         self._forget_namesakes()
+        if self.members.rumours.hot and self._offering.due_ms == NEVER and self.effects.now >= self._rumour_ms:
+            self._offer()  # without waking once more
 
     def note_rumours(self) -> None:
         """There are rumours to spread."""

@@ -6,13 +6,12 @@ from typing import Any
 
 import trio
 
-from ringipam.api.views import ShowStatus
 from ringipam.errors import OutOfRangeError, RingIpamError
 from ringipam.model.address import Cidr, parse_cidr
 from ringipam.runtimes.cni.call import NetworkConfig
 from ringipam.runtimes.cni.errors import LIMITED_CONNECTIVITY, UNAVAILABLE, CniError
 from ringipam.runtimes.cni.ranges import Ipam, RangeSet, read_sets
-from ringipam.server.questions import subnets_in
+from ringipam.server.questions import status_of, subnets_in
 from ringipam.server.routes import Asker
 
 STATUS_S = 2.0
@@ -24,7 +23,7 @@ async def check_node(asker: Asker, network: NetworkConfig, ipam: Ipam) -> None:
     """Raise CniError 50 or 51 if the node cannot issue an address of every set, and 7 if the ranges are wrong."""
     try:
         with trio.fail_after(STATUS_S):
-            status: Any = await asker.ask(ShowStatus())
+            status = await status_of(asker)
     except trio.TooSlowError:  # the answer waits for earlier commits
         raise CniError(UNAVAILABLE, f"the disk has not answered for {STATUS_S:.0f} s") from None
     except RingIpamError as error:

@@ -13,11 +13,9 @@ import logging
 from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
-from typing import Any
 
 import trio
 
-from ringipam.api.views import ShowStatus
 from ringipam.errors import InUseError, RingIpamError
 from ringipam.model.address import Cidr, address_text
 from ringipam.model.lease import Lease
@@ -27,6 +25,7 @@ from ringipam.runtimes.docker.driver import BLOCK, GATEWAY, GATEWAYS, POOL, Driv
 from ringipam.runtimes.docker.pools import LOCAL, DockerPool
 from ringipam.runtimes.engine import Engine, Snapshot
 from ringipam.runtimes.leases import AbandonedLeases
+from ringipam.server.questions import status_of
 
 DRIVER = "ringipam"
 """The name of this driver in Docker's networks, unless the plugin's socket has another name."""
@@ -168,7 +167,7 @@ class Reconciler:
         """
         if _role(gateway) == GATEWAY or "#" in gateway.labels.get(POOL, ""):  # no other host uses a block
             return True
-        status: Any = await self._leases.asker.ask(ShowStatus())
+        status = await status_of(self._leases.asker)
         return not any(status["peers"].values())
 
     # ── claiming ─────────────────────────────────────────────────────────────────────────────────

@@ -15,7 +15,7 @@ from holders import answer
 from test_replicas import leases_on, world_of
 from trio.testing import MockClock
 
-from ringipam.api.cluster import Apply
+from ringipam.api.cluster import Apply, PlanReport, ShowPlan
 from ringipam.api.host import LookAround
 from ringipam.api.leases import Allocate, ClaimAddress, Leased, Release
 from ringipam.api.request import Answer, Verb
@@ -57,7 +57,7 @@ class Node:
             self._world.run_for(STEP_MS)  # it is becoming a new peer
         if isinstance(found, RingIpamError):
             raise found
-        return found
+        return PlanReport(**found) if isinstance(verb, ShowPlan) else found
 
 
 @asynccontextmanager

@@ -29,7 +29,7 @@ from ringipam.features.virtual.messages import (
     Vote,
     VoterSet,
 )
-from ringipam.features.virtual.requests import Drain, KeepGroups, MoveGroup, Neighbour, ShareNeighbours
+from ringipam.features.virtual.requests import Drain, KeepGroups, KnownNeighbours, MoveGroup, Neighbour, ShareNeighbours
 from ringipam.model.plan import Group, Plan, Pool, without_contested
 from sim.cluster import World
 from sim.features.virtual.daemon import Kernels
@@ -99,7 +99,7 @@ def test_hosts_tell_each_other_of_their_neighbours() -> None:
     theirs, ours = Neighbour(ip("192.0.2.7"), b"\2\0\0\0\0\7"), Neighbour(ip("192.0.2.8"), b"\2\0\0\0\0\10")
     solo.receive(B, Neighbours((theirs,)))
 
-    assert solo.answer(ShareNeighbours((ours,))) == {"known": [theirs]}
+    assert solo.answer(ShareNeighbours((ours,))) == KnownNeighbours([theirs])
 
     assert solo.sent_to(B)[-1] == Neighbours((ours,))
     assert not [one for one in solo.sent_to(C) if isinstance(one, Neighbours)], "it takes no virtual addresses"
