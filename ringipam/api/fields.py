@@ -9,7 +9,7 @@ from ringipam.api.request import Outer
 from ringipam.errors import RequestError
 from ringipam.model.address import Address, parse_address
 from ringipam.model.config import TIMEOUT_S, TIMEOUT_S_MAX, check_timeout
-from ringipam.model.lease import TICKET, check_labels
+from ringipam.model.lease import TICKET, VIA, check_labels
 
 
 def own_labels(labels: object) -> dict[str, str]:
@@ -17,6 +17,8 @@ def own_labels(labels: object) -> dict[str, str]:
     found = check_labels(labels)
     if TICKET in found:
         raise RequestError(f"the label {TICKET} is set by the daemon")
+    if found.get(VIA) == "":
+        raise RequestError(f"the label {VIA} names an integration, and cannot be empty")
     return found
 
 

@@ -25,19 +25,14 @@ def overview(leases: Iterable[Lease], by: str) -> list[dict[str, Any]]:
             groups.setdefault(name, []).append(lease)
     rows = []
     for name, found in groups.items():
-        idle = min((one for one in found if one.class_ in SEEN), key=_last_use, default=None)
+        idle = min((one for one in found if one.class_ in SEEN), key=lambda one: one.last_use, default=None)
         rows.append(
             {
                 by: name,
                 "addresses": len(found),
                 "oldest": time_text(min(one.since for one in found)),
                 "least_used": str(idle.address) if idle else "",
-                "last_use": _last_use(idle) if idle else "",
+                "last_use": idle.last_use if idle else "",
             }
         )
     return sorted(rows, key=lambda row: str(row["oldest"]))
-
-
-def _last_use(lease: Lease) -> str:
-    """The day on which the address was last seen on the network, or ""."""
-    return lease.last_use

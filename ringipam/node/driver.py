@@ -35,9 +35,6 @@ from ringipam.node.past import PastLeases
 from ringipam.node.ratelimit import Log as LogTo
 from ringipam.node.transport import Transport
 
-Outcome = Answer
-"""An answer that is not an error."""
-
 logger = logging.getLogger("ringipam")
 LEVELS = logging.getLevelNamesMapping()
 
@@ -101,7 +98,7 @@ class Driver:
         self._step(event)
         self._advance()
 
-    async def ask(self, verb: Verb) -> Outcome:
+    async def ask(self, verb: Verb) -> Answer:
         """Return the answer once it is durable. Raises RingIpamError if the answer is an error.
 
         If this is cancelled before the core has decided, the request has no effect (safety.md S18). After that it

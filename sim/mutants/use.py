@@ -62,6 +62,12 @@ MUTANTS = (
 
 TESTED = (
     caught_by_tests(
+        "S29",
+        "takeover-ends-unknown-leases",
+        "After a forced removal, the new owner takes a lease that it did not know for one that has ended.",
+        Edit(Use._learned, "if held or change.claim.epoch == claim.epoch:", "if True:"),
+    ),
+    caught_by_tests(
         "S23",
         "fenced-host-ends-forgotten-leases",
         "A host with an old disk takes the lease of a user that it has forgotten for one that has ended.",

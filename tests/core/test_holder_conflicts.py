@@ -399,3 +399,20 @@ def test_a_removed_host_that_is_heard_for_a_moment_has_not_agreed() -> None:
     world.run_for(10_000)
 
     assert in_doubt(world, "h1") == [address_text(address)]
+
+
+def test_a_user_keeps_an_address_that_a_wrong_forced_removal_has_missed() -> None:
+    world = world_of(checked=False)
+    for one in "h1", "h2":
+        for other in "h3", "h4":
+            world.cut(one, other)
+    world.run_for(12_000)
+    removal = RemovePeers((world.hosts["h3"].settings.peer,), 10_000, off=True, force=True)
+    assert isinstance(answer(world, "h1", removal), dict)
+    lease = leased(answer(world, "h3", Allocate("user:ann", None, 5_000)))
+
+    world.network.mend_all()
+    world.run_for(60_000)
+
+    assert answer(world, "h1", Leases("user:ann")) == LeaseList((lease,))
+    assert not isinstance(answer(world, "h1", ClaimAddress("c", lease.at, 24, 5_000)), Leased)

@@ -557,3 +557,17 @@ def test_a_host_that_stops_right_after_its_start_compares_and_copies_first() -> 
     world.crash("h2")
 
     assert list(copies_of(world, "h2").values()) == [{"latest"}] * 2
+
+
+def test_a_host_that_stops_does_not_wait_for_the_answer_to_a_lost_copy() -> None:
+    world = world_of()
+    world.run_for(SOON_MS)
+    for _ in range(2):
+        world.network.drop_next(CopyLeases)
+    allocate(world, "h2", ["latest"])
+    world.run_for(1_000)
+
+    world.ask("h2", Farewell())
+    world.run_for(200)
+
+    assert list(copies_of(world, "h2").values()) == [{"latest"}] * 2

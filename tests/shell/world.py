@@ -23,7 +23,7 @@ import trio
 from memory_sockets import Network
 from trio.testing import MockClock
 
-from ringipam.api.request import Verb
+from ringipam.api.request import Answer, Verb
 from ringipam.core.durable import Change, Stored
 from ringipam.core.events import Effect, Event, LinkDown, Send
 from ringipam.core.peer import Feature, Peer
@@ -34,7 +34,6 @@ from ringipam.core.wire.space import Grant
 from ringipam.errors import PeerError, RingIpamError, StoreError
 from ringipam.model.config import Config, format_endpoint
 from ringipam.node import node as node_module
-from ringipam.node.driver import Outcome
 from ringipam.node.environment import Environment
 from ringipam.node.node import Node, open_node
 from ringipam.node.store.store import Store
@@ -113,7 +112,7 @@ class Request:
     scope: trio.CancelScope = field(default_factory=trio.CancelScope)
     outcome: str = ""
     """`answered`, `refused`, `cancelled` or `lost`; "" while the caller waits."""
-    answer: Outcome | RingIpamError = None
+    answer: Answer = None
     took_s: float = 0.0
 
 
@@ -414,7 +413,7 @@ class World:
         return request
 
     async def _ask(self, node: Node, request: Request) -> None:
-        answer: Outcome | RingIpamError = None
+        answer: Answer = None
         with request.scope:
             try:
                 answer = await node.ask(request.verb)

@@ -178,7 +178,7 @@ class Allocator(Part):
         self._unconfirmed.answer(request, NotReadyError(f"{why.message}{left}"))
 
     def save_labels(self, leased: Leased) -> Leased:
-        """Store an existing lease if `_existing` changed its labels."""
+        """Store an existing lease if the finder has changed its labels."""
         if leased.lease.class_ not in LASTING and leased.lease is not self.leases.by_number[leased.lease.lease]:
             self.use.relabel(leased.lease)
         return leased

@@ -82,7 +82,7 @@ class Explaining(Part):
         done(_leases(inquiry, own), set(inquiry.silent))
 
     def asked(self, sender: str, query: AddressQuery) -> None:
-        if len(self._reads) < READS_MAX:
+        if len(self._reads) < READS_MAX and (sender, query) not in self._reads.values():  # it is repeated
             self._counter += 1
             self._reads[self._counter] = sender, query
             self.effects.emit(FindPastLeases(self._counter, query.address))

@@ -118,7 +118,9 @@ class Replication(Part):
         """Send the latest leases and the position at once, in case the disk is put back while the host is off (S12)."""
         if self.possession.cluster:
             for copy in self._copies.values():
-                copy.due_ms = self.effects.now
+                self._exchanges.cancel(copy.asked)  # it may be lost, and there is no time to wait for that
+                copy.changed.update(copy.sent)
+                copy.asked, copy.due_ms = None, self.effects.now
             self._copy()
             self.members.save_positions()
             for peer in self._links.neighbours():

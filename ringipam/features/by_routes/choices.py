@@ -14,7 +14,7 @@ from ringipam.model.plan import Pool
 Single = Allocate | ClaimAddress
 
 
-class Source(NamedTuple):
+class Scope(NamedTuple):
     """Where an address may come from."""
 
     subnet: Cidr
@@ -22,14 +22,14 @@ class Source(NamedTuple):
     settle_s: float
 
 
-def source_of(verb: Single, pools: Mapping[str, Pool]) -> Source | None:
+def source_of(verb: Single, pools: Mapping[str, Pool]) -> Scope | None:
     """Return where the address comes from, or None if the ring decides. `pools` are those that are unique by routes."""
     if isinstance(verb, ClaimAddress):
         only = [Range(verb.address, verb.address + 1)]
         if verb.settle_ms:
-            return Source(enclosing(verb.address, verb.prefix_len), only, verb.settle_ms / 1000)
+            return Scope(enclosing(verb.address, verb.prefix_len), only, verb.settle_ms / 1000)
         return next(
-            (Source(one.subnet, only, one.settle) for one in pools.values() if verb.address in one.subnet.range), None
+            (Scope(one.subnet, only, one.settle) for one in pools.values() if verb.address in one.subnet.range), None
         )
     avoid = [(address, address + 1) for address in verb.avoid]
     if verb.settle_ms:
@@ -42,7 +42,7 @@ def source_of(verb: Single, pools: Mapping[str, Pool]) -> Source | None:
             avoid.append((subnet.start + 1, subnet.start + 2))
     else:
         return None
-    return Source(subnet, difference([verb.span or subnet.issuable], avoid), settle_s)
+    return Scope(subnet, difference([verb.span or subnet.issuable], avoid), settle_s)
 
 
 def nth(parts: Sequence[Range], number: int) -> int:

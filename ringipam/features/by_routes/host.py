@@ -36,7 +36,7 @@ from ringipam.errors import (
     RequestTimeoutError,
     RingIpamError,
 )
-from ringipam.features.by_routes.choices import Single, Source, source_of
+from ringipam.features.by_routes.choices import Scope, Single, source_of
 from ringipam.features.by_routes.holdings import Holdings, recorded_again
 from ringipam.features.by_routes.requests import LeaseChecked, RecordLease
 from ringipam.features.by_routes.table import routed
@@ -106,7 +106,7 @@ class ByRoutesAsker:
             self._pools = {name: pool for name, pool in plan.pool.items() if pool.unique_by == "routes"}
         return self._pools
 
-    async def _source(self, verb: Single) -> Source | None:
+    async def _source(self, verb: Single) -> Scope | None:
         """Return where the address comes from, or None if the ring decides."""
         if isinstance(verb, Allocate) and not verb.pool and not verb.settle_ms:
             return None  # the most frequent request needs no plan
@@ -149,7 +149,7 @@ class ByRoutesAsker:
             raise
         return AllLeased(tuple(leased[index] for index in sorted(leased)))
 
-    async def _lease(self, verb: Single, source: Source) -> Leased:
+    async def _lease(self, verb: Single, source: Scope) -> Leased:
         """Publish an address, wait for the routes of others, and store the lease if this host may keep it."""
         if not self.holdings.is_able:
             raise RequestError(NO_RIGHT)
@@ -163,7 +163,7 @@ class ByRoutesAsker:
         async with self._locks.of(verb.id):
             return await self._existing(verb, source) or await self._new(verb, source, due_s)
 
-    async def _existing(self, verb: Single, source: Source) -> Leased | None:
+    async def _existing(self, verb: Single, source: Scope) -> Leased | None:
         for lease in await leases_of(self._asker, verb.id):
             same = all(lease.labels.get(key) == verb.labels.get(key) for key in verb.same)
             if lease.ticket and same and any(lease.at in part for part in source.parts):
@@ -188,7 +188,7 @@ class ByRoutesAsker:
         self.holdings.leased[lease.at] = answer.lease
         return answer
 
-    async def _new(self, verb: Single, source: Source, due_s: float) -> Leased:
+    async def _new(self, verb: Single, source: Scope, due_s: float) -> Leased:
         if isinstance(verb, ClaimAddress) and (group := self._virtual.get(verb.address)):
             raise InUseError(f"{address_text(verb.address)} is an address of the group {group}")
         tries = 0
@@ -220,7 +220,7 @@ class ByRoutesAsker:
                 source = source._replace(parts=difference(source.parts, only))
         raise RequestTimeoutError(f"{tries} addresses of {source.subnet} were taken by other hosts at the same moment")
 
-    def _pick(self, source: Source) -> int | None:
+    def _pick(self, source: Scope) -> int | None:
         return self.holdings.table.pick(source, self.holdings.held, self._virtual)
 
     async def _check_strangers(self, wanted: RecordLease) -> None:

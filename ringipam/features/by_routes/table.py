@@ -8,7 +8,7 @@ from collections.abc import Callable, Collection
 from contextlib import suppress
 
 from ringipam.core.ring.intervals import difference
-from ringipam.features.by_routes.choices import Source, nth
+from ringipam.features.by_routes.choices import Scope, nth
 from ringipam.features.by_routes.tickets import Ticket, encoded, read_ticket
 from ringipam.kernel.netlink import Netlink
 from ringipam.kernel.routes import Route, RouteChanges, delete_route, leads_elsewhere, parts_elsewhere, routes
@@ -66,7 +66,7 @@ class Table:
         """Read all tickets again next time. The kernel need not tell of all deleted routes."""
         self._numbers = None
 
-    def pick(self, source: Source, held: Collection[int], virtual: Collection[int]) -> int | None:
+    def pick(self, source: Scope, held: Collection[int], virtual: Collection[int]) -> int | None:
         """Return a random address to which no route leads, and which is not virtual or, if encoded, held."""
         numbers = self.numbers()
         total = sum(part.size for part in source.parts)

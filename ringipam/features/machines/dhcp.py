@@ -6,7 +6,7 @@ Other hosts wait for that before they answer a user, and before an address can g
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import partial
 from itertools import islice
 
@@ -18,6 +18,7 @@ from ringipam.core.leases.users import Users
 from ringipam.core.part import Verbs
 from ringipam.core.settings import name_of
 from ringipam.core.state import State
+from ringipam.core.timers import Timer
 from ringipam.core.waiting import Waiting
 from ringipam.core.wire.members import Standing
 from ringipam.features.machines.requests import DhcpChanges, ServeDhcp
@@ -43,6 +44,7 @@ class _Wait:
 
     addresses: frozenset[int]
     on_result: Callable[[str], None]
+    timer: Timer = field(init=False)
     number: int = 0
     """The answer to the daemon that contains them; 0 before it is sent."""
 
@@ -79,13 +81,14 @@ class Dhcp(Users):
             return
         self._changed |= wanted
         self._waits.append(wait := _Wait(wanted, on_result))
-        self.timers.new(partial(self._give_up, wait)).after(WAIT_MS)
+        wait.timer = self.timers.new(partial(self._end, wait, "has a DHCP server that does not answer")).after(WAIT_MS)
         self._answer()
 
-    def _give_up(self, wait: _Wait) -> None:
-        if wait in self._waits:
+    def _end(self, wait: _Wait, problem: str) -> None:
+        if wait in self._waits:  # the end of another one can have ended it
             self._waits.remove(wait)
-            wait.on_result("has a DHCP server that does not answer")
+            wait.timer.stop()
+            wait.on_result(problem)
 
     def note_changes(self, addresses: set[int]) -> None:
         if self._networks:
@@ -104,9 +107,8 @@ class Dhcp(Users):
             for wait in self._waits:
                 wait.number = 0
         for wait in [wait for wait in self._waits if 0 < wait.number <= verb.done]:
-            self._waits.remove(wait)
             problems = (verb.problems.get(at) or self._rival(at) for at in sorted(wait.addresses))
-            wait.on_result(next(filter(None, problems), ""))
+            self._end(wait, next(filter(None, problems), ""))
         self._parked.add(request, verb)
         self._unparking.after(HOLD_MS if self.history.on_hold else PARK_MS)
         self._publish(is_settled, verb.has_server)

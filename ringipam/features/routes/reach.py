@@ -52,7 +52,7 @@ def check_hosts(here: str, others: Collection[str], leases: Iterable[Lease]) -> 
     """Test each other host, once for each family in which both hosts have containers."""
     held: dict[str, list[int]] = {}
     # A runtime's newest containers are the most likely ones to be running.
-    for lease in sorted(leases, key=lambda lease: (lease.via, lease.lease), reverse=True):
+    for lease in sorted(leases, key=lambda lease: (bool(lease.via), lease.lease), reverse=True):
         if lease.class_ in ("container", STATIC) and not lease.id.startswith(GATEWAY):
             held.setdefault(lease.host, []).append(lease.at)
     own = set(held.pop(here, ()))

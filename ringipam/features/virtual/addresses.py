@@ -16,12 +16,13 @@ Outside the ranges nobody leases addresses, so only this host's own leases and t
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import partial
 
 from ringipam.core.leases.users import Users
 from ringipam.core.space.strangers import SEARCHED
 from ringipam.core.state import State
+from ringipam.core.timers import Timer
 from ringipam.model.address import address_text
 from ringipam.model.lease import ENDING, MODE, Lease, group_id
 from ringipam.model.plan import AVAILABLE, MAJORITY, Group
@@ -42,6 +43,7 @@ class _Wait:
 
     addresses: frozenset[int]
     on_result: Callable[[str], None]
+    timer: Timer = field(init=False)
 
 
 class VirtualAddresses(Users):
@@ -138,13 +140,14 @@ class VirtualAddresses(Users):
     def when_done(self, leases: Sequence[Lease], on_result: Callable[[str], None]) -> None:
         """Call `on_result` with "" once no group of this host uses these addresses against their leases."""
         self._waits.append(wait := _Wait(frozenset(lease.at for lease in leases), on_result))
-        self.timers.new(partial(self._give_up, wait)).after(WAIT_MS)
+        wait.timer = self.timers.new(partial(self._end, wait, "still has it up")).after(WAIT_MS)
         self.answer(frozenset())
 
-    def _give_up(self, wait: _Wait) -> None:
-        if wait in self._waits:
+    def _end(self, wait: _Wait, problem: str) -> None:
+        if wait in self._waits:  # the end of another one can have ended it
             self._waits.remove(wait)
-            wait.on_result("still has it up")
+            wait.timer.stop()
+            wait.on_result(problem)
 
     def answer(self, up: frozenset[int]) -> None:
         """Answer those who wait for addresses that are down, or are `up` as their leases allow."""
@@ -155,5 +158,4 @@ class VirtualAddresses(Users):
             return
         wrong = self.use.configured - up
         for wait in [wait for wait in self._waits if wait.addresses.isdisjoint(wrong)]:
-            self._waits.remove(wait)
-            wait.on_result("")
+            self._end(wait, "")

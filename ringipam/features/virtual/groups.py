@@ -112,6 +112,14 @@ class Groups(Part):
     def verbs(self) -> Verbs:
         return {KeepGroups: self._keep}
 
+    def enter(self) -> None:
+        self.timers.every(2 * BEAT_MS, self._watch)
+
+    def _watch(self) -> None:
+        """A host that takes no groups still notes since when they are where."""
+        if self._settings and self._beating.due_ms == NEVER:
+            self.look_around()
+
     @property
     def _settings(self) -> dict[str, Group]:
         return self.shared.plan.group

@@ -102,7 +102,7 @@ class Reconciler:
         self._concerned = True
         its_own = await self._recognise(snapshot, held=bool(leases))
         unknown = [lease for lease in leases if not _is_known(lease, snapshot)]
-        self._driver.unused_blocks -= {lease.id for lease in leases if _role(lease) == BLOCK and lease not in unknown}
+        self._driver.unused_blocks -= {lease.id for lease in leases if lease.role == BLOCK and lease not in unknown}
         await self._release_given_back(given_back, [] if self.other_engine_notice else unknown)
         await self._release_forgotten(unknown if its_own else [])
         await self._claim_forgotten(snapshot)
@@ -142,7 +142,7 @@ class Reconciler:
         """Release the gateways that Docker has released and that none of its networks uses."""
         for lease in unknown:
             key = (lease.block, lease.at)
-            if _role(lease) not in GATEWAYS or key not in given_back or not await self._is_unshared(lease):
+            if lease.role not in GATEWAYS or key not in given_back or not await self._is_unshared(lease):
                 continue
             if key in self._driver.released_gateways:  # otherwise another network has requested it since
                 await self._leases.release(lease)
@@ -151,7 +151,7 @@ class Reconciler:
     async def _release_forgotten(self, unknown: Sequence[Lease]) -> None:
         """Release what Docker has not known in any check of the last `GRACE_S` seconds."""
         for lease in self._abandoned.update(unknown, GRACE_S):
-            if _role(lease) in GATEWAYS:
+            if lease.role in GATEWAYS:
                 asked_s = self._driver.gateways.get((lease.block, lease.at), -GRACE_S)
                 if trio.current_time() - asked_s < GRACE_S or not await self._is_unshared(lease):
                     continue
@@ -165,7 +165,7 @@ class Reconciler:
         Other hosts may use a shared gateway without a lease of their own. So on a ring of several hosts it stays leased
         until `ringipam release` frees it.
         """
-        if _role(gateway) == GATEWAY or "#" in gateway.labels.get(POOL, ""):  # no other host uses a block
+        if gateway.role == GATEWAY or "#" in gateway.labels.get(POOL, ""):  # no other host uses a block
             return True
         status = await status_of(self._leases.asker)
         return not any(status["peers"].values())
@@ -229,16 +229,12 @@ def _is_known(lease: Lease, snapshot: Snapshot) -> bool:
     """Return whether Docker has what the lease is for, or may have it, as a host sees only its own part of a swarm."""
     if not lease.labels.get(POOL, f"{LOCAL}:").startswith(f"{LOCAL}:"):
         return True
-    if _role(lease) in (*GATEWAYS, BLOCK):
+    if lease.role in (*GATEWAYS, BLOCK):
         return any(lease.block in network.gateways for network in snapshot.networks)
     return lease.at in snapshot.addresses
 
 
 def _pool_of(subnet: Cidr, leases: Sequence[Lease]) -> DockerPool:
     """Return the pool of a network on this host, with the lease of its block if there is one."""
-    blocks = ((lease.id, lease.lease) for lease in leases if _role(lease) == BLOCK and lease.block == subnet)
+    blocks = ((lease.id, lease.lease) for lease in leases if lease.role == BLOCK and lease.block == subnet)
     return DockerPool(LOCAL, subnet, block=next(blocks, None))
-
-
-def _role(lease: Lease) -> str | None:
-    return lease.role
