@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from copy import copy, deepcopy
 from dataclasses import dataclass, field
@@ -31,7 +31,7 @@ from ringipam.core.durable import (
 )
 from ringipam.core.events import Asked, Effect, Event
 from ringipam.core.outbox import Outbox, Visible
-from ringipam.core.peer import Peer
+from ringipam.core.peer import Feature, Peer
 from ringipam.core.ring.quarantine import Rows
 from ringipam.core.rng import Rng
 from ringipam.core.settings import Settings
@@ -83,6 +83,7 @@ class Recording:
     stored: Stored
     rng: Rng
     began_ms: int
+    features: Sequence[Feature]
     entries: list[Entry] = field(default_factory=list)
 
     @property
@@ -93,9 +94,9 @@ class Recording:
 class TapedPeer(Peer):
     """The production peer. It records its inputs."""
 
-    def __init__(self, settings: Settings, stored: Stored, rng: Rng, now: int) -> None:
-        self.tape = Recording(settings, deepcopy(stored), copy(rng), now)
-        super().__init__(settings, stored, rng, now)
+    def __init__(self, settings: Settings, stored: Stored, rng: Rng, now: int, features: Sequence[Feature]) -> None:
+        self.tape = Recording(settings, deepcopy(stored), copy(rng), now, features)
+        super().__init__(settings, stored, rng, now, features)
 
     def start(self, now: int) -> list[Effect]:
         self.tape.entries.append(Started(now))
@@ -164,8 +165,8 @@ def recording(
         else:
             alone[:] = [new]
 
-    def make_peer(*arguments: Any) -> Peer:
-        peer = make(*arguments)
+    def make_peer(*arguments: Any, **named: Any) -> Peer:
+        peer = make(*arguments, **named)
         join(peer)
         return peer
 

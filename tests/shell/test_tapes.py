@@ -87,7 +87,7 @@ class InTheRuntime:
         self._commit: tuple[tuple[Change, ...], object] | None = None
         self._numbers: deque[int] = deque()
         self._scopes: dict[int, trio.CancelScope] = {}
-        peer = TapedPeer(tape.settings, self._store.load(), copy(tape.rng), tape.began_ms)
+        peer = TapedPeer(tape.settings, self._store.load(), copy(tape.rng), tape.began_ms, tape.features)
         self.entries = peer.tape.entries
         outbox = TapedOutbox()
         outbox.entries = self.entries
@@ -220,7 +220,7 @@ class InTheSimulator:
         self._entries = tapes[0].entries
 
     def _peer(self) -> TapedPeer:
-        return TapedPeer(self.tape.settings, self.read(), copy(self.tape.rng), self.tape.began_ms)
+        return TapedPeer(self.tape.settings, self.read(), copy(self.tape.rng), self.tape.began_ms, self.tape.features)
 
     def _feed(self, entry: Entry) -> None:
         match entry:
