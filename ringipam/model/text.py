@@ -1,0 +1,96 @@
+"""Reads text as people save it: with a byte order mark, as UTF-16, with any line ends, with invisible characters.
+
+The locale plays no part, so a file means the same on every host.
+"""
+
+from __future__ import annotations
+
+import codecs
+import os
+import re
+import sys
+
+from ringipam.errors import RequestError
+
+FILE_SIZE_MAX = 64 << 20
+STDIN = "standard input"
+MARKS = (
+    (codecs.BOM_UTF32_LE, "UTF-32"),  # it begins like that of UTF-16
+    (codecs.BOM_UTF32_BE, "UTF-32"),
+    (codecs.BOM_UTF16_LE, "UTF-16"),
+    (codecs.BOM_UTF16_BE, "UTF-16"),
+)
+SPACES = re.compile("[\u00a0\u2000-\u200a\u202f\u205f\u3000]")
+INVISIBLE = re.compile("[\u00ad\u200b\u200e\u200f\u202a-\u202e\u2060\ufeff]")
+"""Soft hyphens, spaces without width, marks of direction and of byte order. They come along with what is pasted."""
+
+
+def read_text(path: str | os.PathLike[str], name: str = "") -> str:
+    """Return the text of a file as `decode` does, or raise RequestError. Errors call it `name`, or by its path."""
+    name = name or str(path)
+    return decode(read_bytes(path, name), name)
+
+
+def read_argument(path: str) -> str:
+    """Return the text of a file that a command was given, where `-` is standard input; raises RequestError."""
+    if path != "-":
+        return read_text(path)
+    return decode(_limited(sys.stdin.buffer.read(FILE_SIZE_MAX + 1), STDIN), STDIN)
+
+
+def read_bytes(path: str | os.PathLike[str], name: str) -> bytes:
+    """Return the content of a file, or raise RequestError."""
+    try:
+        with open(path, "rb") as file:
+            return _limited(file.read(FILE_SIZE_MAX + 1), name)
+    except OSError as error:
+        raise RequestError(f"cannot read {name}: {error.strerror}") from None
+
+
+def _limited(data: bytes, name: str) -> bytes:
+    if len(data) > FILE_SIZE_MAX:
+        raise RequestError(f"cannot read {name}: it is larger than {FILE_SIZE_MAX >> 20} MB")
+    return data
+
+
+def decode(data: bytes, name: str) -> str:
+    """Return text with `\\n` as line end, plain spaces and nothing invisible, or raise RequestError about `name`."""
+    text = decode_exactly(data, name).replace("\r\n", "\n").replace("\r", "\n")
+    if "\0" in text:
+        raise RequestError(f"cannot read {name}: it is not text")
+    return plain(text)
+
+
+def decode_exactly(data: bytes, name: str) -> str:
+    """Return the characters of UTF-8, UTF-16 or UTF-32 as they are, or raise RequestError about `name`.
+
+    Other encodings cannot be told apart, so they are refused.
+    """
+    encoding = _encoding(data)
+    try:
+        return data.decode(encoding)
+    except UnicodeDecodeError as error:
+        line = data[: error.start].decode(encoding, "replace").count("\n") + 1
+        raise RequestError(f"cannot read {name}: line {line} is not text in {encoding}: save it as UTF-8") from None
+
+
+def _encoding(data: bytes) -> str:
+    for mark, encoding in MARKS:
+        if data.startswith(mark):
+            return encoding
+    # Without a mark, UTF-16 shows by the zero byte beside each ASCII character.
+    even, odd = data[:512:2], data[1:512:2]
+    for zeros, others, encoding in ((odd, even, "UTF-16-LE"), (even, odd, "UTF-16-BE")):
+        if zeros.count(0) > len(zeros) / 2 > others.count(0):
+            return encoding
+    return "UTF-8"
+
+
+def plain(text: str) -> str:
+    """Return text with plain spaces in place of non-breaking ones, and without invisible characters."""
+    return text if text.isascii() else INVISIBLE.sub("", SPACES.sub(" ", text))
+
+
+def typed(text: str) -> str:
+    """Return a word that somebody has typed or pasted, without the spaces around it."""
+    return plain(text).strip()
