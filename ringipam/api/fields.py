@@ -7,13 +7,15 @@ from msgspec import Meta
 
 from ringipam.api.request import Outer
 from ringipam.errors import RequestError
-from ringipam.model.address import Address, parse_address
+from ringipam.model.address import Address, parse_listed
 from ringipam.model.config import TIMEOUT_S, TIMEOUT_S_MAX, check_timeout
-from ringipam.model.lease import TICKET, VIA, check_labels
+from ringipam.model.lease import DESCRIPTION, TICKET, VIA, check_description, check_labels
 
 
 def own_labels(labels: object) -> dict[str, str]:
     """Return labels that a user may set, or raise RequestError."""
+    if isinstance(labels, Mapping) and isinstance(note := labels.get(DESCRIPTION), str):
+        labels = {**labels, DESCRIPTION: check_description(note)}
     found = check_labels(labels)
     if TICKET in found:
         raise RequestError(f"the label {TICKET} is set by the daemon")
@@ -24,7 +26,7 @@ def own_labels(labels: object) -> dict[str, str]:
 
 Text = Annotated[str, Outer()]
 Switch = Annotated[bool, Outer()]
-AddressField = Annotated[int, Outer(check=parse_address, type=str, also=Address)]
+AddressField = Annotated[int, Outer(check=parse_listed, type=str, also=Address)]
 PoolName = Annotated[str, Outer("The name of a pool of the address plan, instead of a subnet.")]
 DryRun = Annotated[bool, Outer("Change nothing, only show what would be done.")]
 Labels = Annotated[

@@ -10,13 +10,15 @@ from collections.abc import Iterable, Mapping
 from ipaddress import IPv4Interface, IPv6Interface
 from typing import Any, Literal
 
-from ringipam.api.cluster import RemovePeers
+from ringipam.api.cluster import RemovePeers, ShowPlan
 from ringipam.api.leases import Allocate, AllocateAll, ClaimAddress, Leased, Leases, Reconcile, Release
 from ringipam.api.request import AsyncMethods, Json, Verb
 from ringipam.api.views import ShowStatus
-from ringipam.model.address import Address, Network
+from ringipam.errors import RequestError
+from ringipam.model.address import Address, Network, address_text, parse_address, parse_cidr
 from ringipam.model.config import OLDER_THAN_S, TIMEOUT_S, check_age
 from ringipam.model.lease import Lease, check_ids
+from ringipam.model.text import typed
 
 
 class Interface(AsyncMethods, ABC):
@@ -72,12 +74,40 @@ class Interface(AsyncMethods, ABC):
         timeout: float = TIMEOUT_S,
         labels: Mapping[str, str] | None = None,
     ) -> Lease:
-        """Claim exactly this address, such as `10.32.0.9/12`, for `id`. Raises InUseError, which names the holder."""
-        address, _, length = str(interface).partition("/")
+        """Claim exactly this address, such as `10.32.0.9/12`, for `id`. Raises InUseError, which names the holder.
+
+        The length can be left out if only one is possible.
+        """
+        address, slash, length = typed(str(interface)).partition("/")
+        if not slash:
+            length = await self._only_length(parse_address(address))
         leased: Leased = await self.perform(
             ClaimAddress, id=id, address=address, len_=length, timeout=timeout, labels=labels or {}
         )
         return leased.lease
+
+    async def _only_length(self, address: int) -> str:
+        """Return the prefix length of the only network that is known to contain an address, or raise RequestError.
+
+        That is its pool, or else the default subnet, or else its range. The subnets of leases count, too.
+        """
+
+        def around(cidrs: Iterable[str]) -> set[int]:
+            return {cidr.prefix_len for cidr in map(parse_cidr, cidrs) if address in cidr.range}
+
+        pools, status = (await self.perform(ShowPlan))["plan"].get("pool", {}), await self.status()
+        lengths = (
+            around(pool["cidr"] for pool in pools.values())
+            or around(status["subnet"].split())
+            or around(one["range"] for one in status["ranges"])
+        ) | around(map(str, {lease.subnet for lease in await self.leases(cluster=True)}))
+        shown = address_text(address)
+        if len(lengths) != 1:
+            choices = " or ".join(f"{shown}/{length}" for length in sorted(lengths)) or f"{shown}/LEN"
+            raise RequestError(
+                f"{shown} lies in {'several networks' if lengths else 'no known network'}: write {choices}"
+            )
+        return str(lengths.pop())
 
     async def lookup(self, id: str) -> list[Lease]:  # noqa: A002
         """Return the leases of `id` on this host."""

@@ -9,7 +9,7 @@ from ringipam.api.fields import DryRun, Labels, PoolName, Text, Time, Timeout, o
 from ringipam.api.overview import overview
 from ringipam.api.request import Answer, Json, Outer, Report, Request, Verb, about, served
 from ringipam.errors import RequestError
-from ringipam.model.address import Address, Cidr, Network, Range, parse_address, parse_interface, parse_subnet
+from ringipam.model.address import Address, Cidr, Network, Range, parse_interface, parse_listed, parse_subnet
 from ringipam.model.config import OLDER_THAN_S, OLDER_THAN_S_MAX, check_age
 from ringipam.model.lease import (
     EVERY_LEASE,
@@ -260,7 +260,7 @@ class Release(Request[LeaseList], frozen=True):
     """Release all leases of a holder on this host, or that of one address, or exactly one lease."""
 
     id: Annotated[str, Outer(HOLDER, check_former_holder)]
-    address: Annotated[int | None, Outer(check=parse_address, type=str, also=Address)] = None
+    address: Annotated[int | None, Outer(check=parse_listed, type=str, also=Address)] = None
     lease: Annotated[
         str | None,
         Outer("Only this lease, so that the request can be repeated safely.", lambda text: text or None, str),

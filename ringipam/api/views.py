@@ -184,6 +184,7 @@ class ExplanationReport(Report):
     past: list[PastLeaseReport]
     missing: Annotated[list[str], about("Hosts that did not answer.")]
     waits_for: Annotated[list[str], about("A lease is ending, and these hosts have not confirmed that yet.")]
+    descriptions: Annotated[dict[str, str], about("Those of its machine, group and pool, by keys such as `pool web`.")]
 
 
 @served("GET /v1/why", "why", "read")

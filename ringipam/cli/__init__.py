@@ -13,7 +13,7 @@ from typing import NoReturn
 from ringipam.errors import DaemonUnreachableError, RingIpamError
 from ringipam.features import FEATURES
 from ringipam.terminal.arguments import Parser
-from ringipam.terminal.output import warn
+from ringipam.terminal.output import shows_everything, warn
 
 OK, REFUSED, WRONG_USAGE, UNREACHABLE = 0, 1, 2, 3
 
@@ -33,7 +33,7 @@ LAST = {
 
 def main(argv: Sequence[str] | None = None) -> int:
     """Run one command, and return its exit status (docs/cli.md)."""
-    if isinstance(sys.stdout, TextIOWrapper) and sys.stdout.errors == "strict":
+    if isinstance(sys.stdout, TextIOWrapper) and (sys.stdout.errors == "strict" or not shows_everything()):
         sys.stdout.reconfigure(errors="backslashreplace")  # do not fail on characters that the terminal cannot show
     try:
         arguments = sys.argv[1:] if argv is None else list(argv)

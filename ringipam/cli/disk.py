@@ -7,7 +7,7 @@ from argparse import Namespace
 from datetime import UTC, datetime
 from pathlib import Path
 
-from ringipam.model.address import parse_address
+from ringipam.model.address import parse_listed
 from ringipam.model.config import default_data_dir
 from ringipam.terminal.arguments import (
     DAEMON,
@@ -39,7 +39,7 @@ def add_commands(commands: Commands) -> None:
         "history",
         "who gave the range with ADDRESS to whom, and when",
         _history,
-        argument("address", "ADDRESS", type=checked(parse_address)),
+        argument("address", "ADDRESS", type=checked(parse_listed)),
         argument("--data-dir", "DIR", "read it from here, not from the daemon", type=Path),
         *DAEMON,
     )
@@ -81,7 +81,7 @@ def _history(options: Namespace) -> None:
         from ringipam.api.request import as_json
         from ringipam.node.store.history import history
 
-        data = as_json(history(options.data_dir, parse_address(options.address)))
+        data = as_json(history(options.data_dir, parse_listed(options.address)))
     else:
         data = client(options).history(options.address)
     if options.json:

@@ -9,13 +9,24 @@ import sys
 from argparse import Namespace
 from collections.abc import Callable, Iterable
 from datetime import UTC, datetime
-from pathlib import Path
 
 from ringipam.api.overview import GROUPED
 from ringipam.errors import NotFoundError, RequestError
-from ringipam.model.address import parse_address, parse_interface, parse_subnet
+from ringipam.model.address import address_text, parse_listed, parse_subnet
 from ringipam.model.config import OLDER_THAN_S, check_age
-from ringipam.model.lease import SHORT_ID_LENGTH, Lease, age_text, check_id, lasting_class, machine_id, user_id
+from ringipam.model.lease import (
+    DESCRIPTION,
+    MAC_LABEL,
+    SHORT_ID_LENGTH,
+    Lease,
+    age_text,
+    check_id,
+    check_mac,
+    lasting_class,
+    machine_id,
+    user_id,
+)
+from ringipam.model.text import read_argument
 from ringipam.terminal.arguments import (
     DAEMON,
     TIMEOUT,
@@ -27,8 +38,10 @@ from ringipam.terminal.arguments import (
     client,
     confirm,
     flag,
+    free_text,
 )
 from ringipam.terminal.output import (
+    labels_text,
     print_answer,
     print_csv,
     print_json,
@@ -54,6 +67,10 @@ def add_commands(commands: Commands) -> None:
         argument("--mac", "MAC", "with --machine: the interface with this MAC address"),
     )
     label = argument("--label", "KEY=VALUE", "only leases with this label", action="append", default=[], type=_label)
+    notes = (
+        argument("--description", "TEXT", "a note for people; repeat the command to change it", type=free_text),
+        argument("--label", "KEY=VALUE", "a label of a new lease", action="append", default=[], type=_label),
+    )
     age = checked(check_age, float)
     add_command(
         commands,
@@ -71,11 +88,15 @@ def add_commands(commands: Commands) -> None:
         ),
         argument("--pool", "NAME", "the pool of the address, instead of a subnet", default=""),
         argument("--block", "LEN", "allocate a whole block with this prefix length", type=int),
+        *notes,
         TIMEOUT,
         *DAEMON,
     )
-    interface = argument("interface", "ADDRESS/LEN", type=checked(parse_interface))
-    add_command(commands, "claim", "claim exactly this address for ID", _claim, *holder, interface, TIMEOUT, *DAEMON)
+    interface = argument(
+        "interface", "ADDRESS[/LEN]", "LEN is needed if several are possible", type=checked(parse_listed)
+    )
+    about = "claim exactly this address for ID"
+    add_command(commands, "claim", about, _claim, *holder, interface, *notes, TIMEOUT, *DAEMON)
     add_command(commands, "lookup", "print the addresses that ID has", _lookup, *holder, *DAEMON)
     address = argument("address", "ADDRESS", nargs="?")
     add_command(commands, "release", "release the addresses of ID, or one of them", _release, *holder, address, *DAEMON)
@@ -107,6 +128,7 @@ def add_commands(commands: Commands) -> None:
         argument("--id", "PATTERN", "only ids that match, such as 'web-*'", default=""),
         argument("--host", "NAME", "only leases that this host issued", default=""),
         argument("--pool", "NAME", "only addresses of this pool", default=""),
+        argument("--mac", "MAC", "only addresses of this interface of a machine, on any host", type=checked(check_mac)),
         argument("--class", "CLASS", "only leases of this class", dest="class_", default="", choices=CLASSES),
         label,
         argument("--older-than", "S", "only leases that are at least S seconds old", type=age, default=0.0),
@@ -136,17 +158,30 @@ def _allocate(options: Namespace) -> None:
     if options.subnet[1:] and (options.pool or options.block is not None):
         options.wrong_usage("--pool and --block cannot be combined with several --subnet")
     if options.subnet[1:]:
-        leases = client(options).allocate_all(holder, options.subnet, options.timeout)
+        leases = client(options).allocate_all(holder, options.subnet, options.timeout, _labels(options))
         print_answer(options, _as_json(leases), *(lease.interface for lease in leases))
     else:
         subnet = next(iter(options.subnet), None)
-        lease = client(options).allocate(holder, subnet, options.timeout, pool=options.pool, block=options.block)
-        print_answer(options, lease.as_json(), lease.interface)
+        labels, daemon = _labels(options), client(options)
+        leases = [daemon.allocate(holder, subnet, options.timeout, labels, pool=options.pool, block=options.block)]
+        print_answer(options, leases[0].as_json(), leases[0].interface)
+    _tell_unlabelled(options, leases)
+
+
+def _labels(options: Namespace) -> dict[str, str]:
+    return dict(options.label) | ({} if options.description is None else {DESCRIPTION: options.description})
+
+
+def _tell_unlabelled(options: Namespace, leases: Iterable[Lease]) -> None:
+    for lease in leases:
+        if keys := [key for key, value in options.label if key != DESCRIPTION and lease.labels.get(key) != value]:
+            warn(f"the label {', '.join(keys)} of {lease.address} was not set: a lease keeps the labels that it has")
 
 
 def _claim(options: Namespace) -> None:
-    lease = client(options).claim(_holder(options), options.interface, options.timeout)
+    lease = client(options).claim(_holder(options), options.interface, options.timeout, _labels(options))
     print_answer(options, lease.as_json(), lease.interface)
+    _tell_unlabelled(options, [lease])
     if answer := lease.foreign:
         warn(f"{lease.address} is in use already: {answer}")
 
@@ -165,7 +200,7 @@ def _release(options: Namespace) -> None:
         options.id, options.address = None, options.id  # `release --user NAME ADDRESS`
     if options.address is not None:
         try:
-            parse_address(options.address)
+            options.address = address_text(parse_listed(options.address))
         except RequestError as error:
             options.wrong_usage(error.message)
     holder = _holder(options)
@@ -188,16 +223,12 @@ def _reconcile(options: Namespace) -> None:
 
 def _read_ids(name: str) -> list[str]:
     """Read one id per line, and skip empty lines and comments that start with #. Raises RequestError."""
-    try:
-        text = sys.stdin.read() if name == "-" else Path(name).read_text()
-    except (OSError, ValueError) as error:  # ValueError: not text, or not a valid path
-        raise RequestError(f"cannot read the ids in {name}: {getattr(error, 'strerror', None) or 'no text'}") from None
-    lines = [line.strip() for line in text.splitlines()]
+    lines = [line.strip() for line in read_argument(name, f"the ids in {name}").splitlines()]
     return [check_id(line) for line in lines if line and not line.startswith("#")]
 
 
 def _label(text: str) -> tuple[str, str]:
-    key, equals, value = text.partition("=")
+    key, equals, value = free_text(text).partition("=")
     if not (key and equals):
         raise argparse.ArgumentTypeError(f"a label is KEY=VALUE, not {text!r}")
     return key, value
@@ -225,6 +256,8 @@ def _overview(options: Namespace) -> None:
 def _list(options: Namespace) -> None:
     from ringipam.api.leases import Leases
 
+    if options.mac:
+        options.cluster, options.label = True, [*options.label, (MAC_LABEL, check_mac(options.mac))]
     if options.by:
         _overview(options)
         return
@@ -245,7 +278,7 @@ def _list(options: Namespace) -> None:
         print_csv([lease.as_json() for lease in leases])
     elif leases:
         print_table(
-            ("ADDRESS", "ID", "HOST", "SINCE", "CLASS", "SUBNET"),
+            ("ADDRESS", "ID", "HOST", "SINCE", "CLASS", "SUBNET", "LABELS", "DESCRIPTION"),
             [
                 (
                     lease.interface,
@@ -254,9 +287,12 @@ def _list(options: Namespace) -> None:
                     f"{lease.since:%Y-%m-%d %H:%M:%SZ}",
                     lease.class_,
                     lease.subnet,
+                    labels_text(lease.user_labels),
+                    lease.description,
                 )
                 for lease in leases
             ],
+            optional=2,
         )
     for host, age_s in found.copied:
         warn(f"{host} cannot be reached: its leases as of {age_text(age_s)} ago")

@@ -7,11 +7,12 @@ import tomllib
 from argparse import Namespace
 from collections.abc import Iterator
 from functools import cache, partial
-from pathlib import Path
+from io import TextIOWrapper
 from typing import TYPE_CHECKING, Any
 
 from ringipam.errors import RequestError
 from ringipam.model.address import Range, parse_cidr
+from ringipam.model.text import place_in_toml, read_argument
 from ringipam.terminal.arguments import (
     DAEMON,
     YES,
@@ -55,14 +56,20 @@ def add_commands(commands: Commands) -> None:
 
 
 def _apply(options: Namespace) -> None:
-    plan, daemon = _read_plan(options.file), client(options)
+    (text, plan), daemon = _read_plan(options.file), client(options)
     if not options.dry_run:
         daemon.prime()  # without a ring there is nobody to share a plan with
     current = daemon.plan()
     seen = current["version"]
     if options.merge:
         plan = _merged(current["plan"], plan)
-    planned = daemon.apply(plan, based_on=seen, dry_run=True)
+    try:
+        planned = daemon.apply(plan, based_on=seen, dry_run=True)
+    except RequestError as error:
+        if not isinstance(keys := error.details.get("keys"), list) or not keys:
+            raise
+        name = "standard input" if options.file == "-" else options.file
+        raise RequestError(f"{place_in_toml(text, name, keys)}: {error.message}") from None
     if not options.json:
         for line in _differences(planned["changes"]):
             print(line)
@@ -125,11 +132,13 @@ def _confirm(options: Namespace, losses: list[str]) -> None:
             warn(f"warning: {loss}")
 
 
-def _read_plan(name: str) -> dict[str, Any]:
+def _read_plan(name: str) -> tuple[str, dict[str, Any]]:
+    """Return the text of a file, and the plan in it."""
+    text = read_argument(name, f"the plan in {name}")
     try:
-        return tomllib.loads(sys.stdin.read() if name == "-" else Path(name).read_text())
-    except (OSError, ValueError) as error:
-        raise RequestError(f"cannot read the plan in {name}: {getattr(error, 'strerror', None) or error}") from None
+        return text, tomllib.loads(text)
+    except ValueError as error:
+        raise RequestError(f"cannot read the plan in {name}: {error}") from None
     except RecursionError:
         raise RequestError(f"cannot read the plan in {name}: it is nested too deeply") from None
 
@@ -169,6 +178,8 @@ def _shown(value: object) -> str:
 def _export(found: dict[str, Any]) -> None:
     import tomli_w
 
+    if isinstance(sys.stdout, TextIOWrapper):
+        sys.stdout.reconfigure(encoding="utf-8")  # that is the encoding of TOML under any locale
     print(tomli_w.dumps(found["plan"]), end="")
 
 

@@ -7,8 +7,8 @@ from argparse import Namespace
 from typing import Any
 
 from ringipam.errors import RequestError
-from ringipam.model.address import parse_address, parse_span
-from ringipam.model.lease import age_text
+from ringipam.model.address import parse_listed, parse_span
+from ringipam.model.lease import Lease, age_text
 from ringipam.terminal.arguments import (
     DAEMON,
     YES,
@@ -23,6 +23,7 @@ from ringipam.terminal.arguments import (
 )
 from ringipam.terminal.output import (
     count_text,
+    labels_text,
     print_answer,
     print_fields,
     print_rows,
@@ -50,7 +51,7 @@ def add_commands(commands: Commands) -> None:
     add_command(commands, "ring", "show which host owns which addresses", view("ring", _ring, "family"), *DAEMON, old)
     add_command(commands, "peers", "show the other hosts", view("peers", _peers, "family"), *DAEMON, old)
     about = "show who has an address, who had it, and which host may issue it"
-    address = argument("address", "ADDRESS", type=checked(parse_address))
+    address = argument("address", "ADDRESS", type=checked(parse_listed))
     add_command(commands, "why", about, view("why", _why, "address"), address, *DAEMON)
     about = "show addresses that more than one host may use"
     conflicts = add_command(commands, "conflicts", about, view("conflicts", _conflicts, "family"), *DAEMON, old)
@@ -121,9 +122,13 @@ def _status(status: View) -> None:
 
 def _why(found: View) -> None:
     held = [f"{lease['id']} ({lease['class']}) on {lease['host']} since {lease['since']}" for lease in found["leases"]]
+    leases = list(map(Lease.from_json, found["leases"]))
     lines = [
         ("address", found["address"]),
         *(("holder", text) for text in held or [f"nobody: {found['free']}"]),
+        *(("note", lease.description) for lease in leases if lease.description),
+        *(("labels", labels_text(lease.user_labels)) for lease in leases if lease.user_labels),
+        *(("note", f"{name}: {text}") for name, text in found.get("descriptions", {}).items()),
         ("pool", found["pool"] or "none"),
         ("owner", found["owner"] or "no host"),
         *(("before", f"{one['id']} on {one['host']}, {one['since']} to {one['until']}") for one in found["past"][::-1]),

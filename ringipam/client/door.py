@@ -10,6 +10,7 @@ from urllib.parse import urlsplit
 
 from ringipam.errors import RequestError
 from ringipam.model.config import SOCKET_VARIABLE, default_socket
+from ringipam.model.text import read_text
 
 if TYPE_CHECKING:
     import ssl
@@ -64,12 +65,10 @@ def _token(path: str | Path | None) -> str | None:
     """Return the first word of the file."""
     if path is None:
         return None
-    try:
-        lines = Path(path).read_text("ascii").split()
-    except (OSError, UnicodeDecodeError) as error:
-        raise RequestError(
-            f"cannot read the token file {path}: {getattr(error, 'strerror', None) or 'no text'}"
-        ) from None
+    text = read_text(path, f"the token file {path}")
+    if not text.isascii():
+        raise RequestError(f"cannot read the token file {path}: it is not ASCII text")
+    lines = text.split()
     if not lines:
         raise RequestError(f"the token file {path} is empty")
     return lines[0]

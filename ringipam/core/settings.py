@@ -30,6 +30,8 @@ class Settings:
     excluded: tuple[Range, ...] = ()
     tags: tuple[str, ...] = ()
     """A pool of the address plan can be limited to hosts with certain tags."""
+    full_name: str = ""
+    """The name with the domain that this host knows to be its own, or ""."""
     quarantine_ms: int = 30_000
     named_ms: int = 30 * 24 * 3_600_000
     """How long a released address that somebody has asked for by name is issued to others only if none is free."""
@@ -81,7 +83,14 @@ class Settings:
     def observes(self) -> bool:
         """Whether this host leaves it to others to form the ring."""
         observer = self.init.mode is Mode.OBSERVER or not self.ranges
-        return observer or (self.init.mode is Mode.SEED and self.name not in self.init.seeds)
+        return observer or (self.init.mode is Mode.SEED and not any(map(self.is_called, self.init.seeds)))
+
+    def is_called(self, seed: str) -> bool:
+        """Whether a name in `--init seed=…` is this host's beyond doubt.
+
+        A name that is only similar may be that of a host which this one has not met. Both would form a ring (S5).
+        """
+        return seed == self.name or (seed.startswith(f"{self.name}.") and seed.lower() == self.full_name.lower())
 
     def rest_ms(self, *, strict: bool) -> int:
         """The usual rest of an address."""

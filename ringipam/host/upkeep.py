@@ -86,5 +86,5 @@ class PlanReader:
             self._read_s = trio.current_time()
             answer = await answer_to(self._asker, ShowPlan())
             if answer is not self._answer:
-                self._answer, self.version, self._plan = answer, answer.version, convert(answer.plan, Plan)
+                self._answer, self.version, self._plan = answer, answer.version, convert(answer.plan, Plan).bare()
         return self._plan

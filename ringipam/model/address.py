@@ -12,6 +12,7 @@ from dataclasses import dataclass
 from typing import NamedTuple
 
 from ringipam.errors import RequestError
+from ringipam.model.text import typed
 
 Network = ipaddress.IPv4Network | ipaddress.IPv6Network
 Address = ipaddress.IPv4Address | ipaddress.IPv6Address
@@ -128,6 +129,11 @@ def parse_address(text: str) -> int:
     return number_of(parsed)
 
 
+def parse_listed(text: str) -> int:
+    """Parse an address that somebody has typed or pasted, also as the `ADDRESS/LEN` of `list`; raises RequestError."""
+    return parse_interface(text)[0] if "/" in text else parse_address(typed(text))
+
+
 def parse_cidr(text: str) -> Cidr:
     """Parse `ADDRESS/LEN`, in which all bits after the prefix must be zero; raises RequestError."""
     address, prefix_len = parse_interface(text)
@@ -144,8 +150,8 @@ def parse_span(first: str, last: str | None) -> Range:
     """
     if last is None and "/" in first:
         return parse_cidr(first).range
-    start = parse_address(first)
-    end = parse_address(first if last is None else last)
+    start = parse_listed(first)
+    end = parse_listed(first if last is None else last)
     if family_of(start) != family_of(end) or end < start:
         raise RequestError(f"not a range of addresses: {first} to {last}")
     return Range(start, end + 1)
@@ -172,7 +178,7 @@ def parse_range(text: str) -> Cidr:
 
 def parse_interface(text: str) -> tuple[int, int]:
     """Parse `ADDRESS/LEN` into `(address, prefix_len)`; raises RequestError."""
-    host, slash, length = text.partition("/")
+    host, slash, length = typed(text).partition("/")
     address = parse_address(host)
     written = slash and length.isascii() and length.isdecimal() and len(length) <= 3  # int() rejects long texts
     bits = 32 if family_of(address) == 4 else 128

@@ -28,7 +28,8 @@ from ringipam.model.address import (
     parse_subnet,
     to_address,
 )
-from ringipam.model.names import check_name, check_tags
+from ringipam.model.names import TAGS_MAX, check_name, check_tags
+from ringipam.model.text import place_in_toml, probably_meant, read_text, typed
 
 PORT_DEFAULT = 6783
 PORT_MAX = 65535
@@ -88,7 +89,7 @@ def parse_init(text: str | None, peers: Sequence[str]) -> Init:
     if word == "consensus" and re.fullmatch(r"[0-9]{1,4}", value) and 1 <= int(value) <= 1000:
         return Init(Mode.CONSENSUS, electors=int(value))
     if word == "seed" and value:
-        names = value.split(",")
+        names = list(map(typed, value.split(",")))
         for name in names:
             check_name("a host's name", name)
         if len(set(names)) != len(names):
@@ -135,7 +136,7 @@ def format_endpoint(host: str, port: int) -> str:
 
 def peer_endpoint(text: str) -> str:
     """Return the `HOST:PORT` of a peer, with the default port if there is none; raises RequestError."""
-    host, port = parse_endpoint(text)
+    host, port = parse_endpoint(typed(text))
     if not host or not port:
         raise RequestError(f"not a peer's address, HOST or HOST:PORT: {text!r}")
     return format_endpoint(host, port)
@@ -324,6 +325,11 @@ class Config:
         return tuple(parse_span(text, None) for text in self.exclude)
 
     @property
+    def all_tags(self) -> tuple[str, ...]:
+        """The tags, and the host's name if there is room. So hosts of all releases know it by its name in `hosts`."""
+        return self.tags if self.name in self.tags else (*self.tags, self.name)[:TAGS_MAX]
+
+    @property
     def socket_permissions(self) -> tuple[int, int | None]:
         """The mode and the group id of the API's unix socket; None: the daemon's group."""
         mode = self.socket_mode
@@ -405,9 +411,10 @@ def load_config(path: Path | None, options: Mapping[str, object], kind: type[Con
 def _read_file(path: Path, kind: type[Config]) -> dict[str, object]:
     import tomllib  # here, as only `launch` needs it
 
+    text = read_text(path, f"the configuration {path}")
     try:
-        data = tomllib.loads(path.read_text())
-    except (OSError, ValueError) as error:
+        data = tomllib.loads(text)
+    except ValueError as error:
         raise RequestError(f"cannot read the configuration {path}: {error}") from None
     except RecursionError:
         raise RequestError(f"cannot read the configuration {path}: it is nested too deeply") from None
@@ -416,7 +423,8 @@ def _read_file(path: Path, kind: type[Config]) -> dict[str, object]:
     for name, value in data.items():
         key = name.replace("-", "_")
         if key not in known:
-            raise RequestError(f"{path}: unknown setting {key!r}; known are {', '.join(sorted(known))}")
+            place = place_in_toml(text, str(path), [name])
+            raise RequestError(f"{place}: unknown setting {key!r}: {probably_meant(key, known)}")
         try:
             settings[key] = convert(value, known[key], dec_hook=lambda kind, text: kind(text))
         except ValidationError as error:

@@ -15,6 +15,7 @@ from msgspec.structs import replace
 
 from ringipam.errors import RequestError
 from ringipam.model.address import IPV4, Address, Cidr, Network, Range, number_of
+from ringipam.model.text import typed
 
 ID_LENGTH_MAX = 256
 NAME_LENGTH_MAX = 64
@@ -39,6 +40,9 @@ VIA, ROLE, TICKET, NAMED = "ringipam.via", "ringipam.role", "ringipam.ticket", "
 STATE, SINCE, MARKED, FOREIGN = "state", "state since", "used", "used by MAC"
 MAC_LABEL, WITHHELD, FIRST_MAC, USED_BY, LAST_USE = "mac", "mac withheld", "first mac", "used by ", "last use"
 ENDING, MODE, PASSED = "ending", "mode", "passed"
+DESCRIPTION = "description"
+FIELDS = {STATE, SINCE, MARKED, FOREIGN, MAC_LABEL, WITHHELD, FIRST_MAC, LAST_USE, ENDING, MODE, PASSED, DESCRIPTION}
+DESCRIPTION_LENGTH_MAX = LABEL_LENGTH_MAX - len(DESCRIPTION)
 
 STATIC = "static"
 """The class of an address that was claimed."""
@@ -55,6 +59,10 @@ lease, as nobody can tell whether it is for the same container."""
 EXPOSED = "weave:expose"
 """The id under which Weave's clients claim an address for each host itself."""
 MAC = re.compile(r"[0-9a-f]{2}(:[0-9a-f]{2}){5}")
+MAC_SPELLINGS = (
+    r"[0-9a-f]{1,2}([:. -])[0-9a-f]{1,2}(\1[0-9a-f]{1,2}){4}"  # bytes, which some programs print without a leading zero
+    r"|[0-9a-f]{4}([:.-][0-9a-f]{4}){2}|[0-9a-f]{6}[:-]?[0-9a-f]{6}"
+)
 
 
 class _Text:
@@ -92,6 +100,8 @@ class Lease(Struct, frozen=True, gc=False):
     """UTC."""
     labels: Mapping[str, str] = field(default_factory=lambda: NO_LABELS)
 
+    description = _Text(DESCRIPTION)
+    """A note for people."""
     via = _Text(VIA)
     """The integration that made it. Only that one releases it."""
     role = _Text(ROLE)
@@ -130,6 +140,12 @@ class Lease(Struct, frozen=True, gc=False):
     def used_by(self) -> list[str]:
         """The machines that use the address of a user. It cannot be released then."""
         return [key.removeprefix(USED_BY) for key in self.labels if key.startswith(USED_BY) and key != FOREIGN]
+
+    @property
+    def user_labels(self) -> dict[str, str]:
+        """The labels that are neither a field nor the business of an integration."""
+        ours = ("ringipam.", USED_BY)
+        return {key: value for key, value in self.labels.items() if key not in FIELDS and not key.startswith(ours)}
 
     def changed(self, labels: Mapping[str, str]) -> Lease:
         """Return the lease with these changes of its labels. An empty value deletes one."""
@@ -350,11 +366,25 @@ def machine_id(name: str, mac: str | None = None) -> str:
 
 
 def check_mac(mac: str) -> str:
-    """Return a MAC address in lower case, or raise RequestError."""
+    """Return a MAC address in lower case and with colons, however it is written, or raise RequestError."""
+    found = str(mac)
+    if not MAC.fullmatch(found) and (match := re.fullmatch(MAC_SPELLINGS, typed(found).lower())):
+        digits = "".join(part.zfill(2) for part in re.split("[:. -]", match[0]))
+        found = bytes.fromhex(digits).hex(":")
     # No interface has the address of a group, which has an odd first byte, or only zeros.
-    if not MAC.fullmatch(str(mac).lower()) or int(mac[1], 16) % 2 or not mac.strip("0:"):
+    if not MAC.fullmatch(found) or int(found[1], 16) % 2 or not found.strip("0:"):
         raise RequestError(f"{mac!r} is no MAC address of an interface: write it like 02:00:5e:10:00:01")
-    return mac.lower()
+    return found
+
+
+def check_description(text: str) -> str:
+    """Return a note for people as one line, or raise RequestError."""
+    line = " ".join(filter(None, map(str.strip, typed(text).replace("\t", " ").splitlines())))
+    if len(line) > DESCRIPTION_LENGTH_MAX or not line.isprintable():
+        raise RequestError(f"a description has at most {DESCRIPTION_LENGTH_MAX} printable characters: {line[:40]!r}")
+    if len(line.encode("utf-16-le")) > 2 * DESCRIPTION_LENGTH_MAX:  # it would not fit into a shared document
+        raise RequestError(f"a description has at most {DESCRIPTION_LENGTH_MAX} characters, and emoji count twice")
+    return line
 
 
 def _check_name(name: str) -> str:

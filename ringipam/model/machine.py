@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
-from msgspec import DecodeError, Struct, json
+from json import dumps
+
+from msgspec import DecodeError, Struct, json, to_builtins
 
 from ringipam.errors import RequestError
 from ringipam.model.address import ALL_ADDRESSES, Cidr, parse_cidr
@@ -18,6 +20,12 @@ class Machine(Struct, frozen=True, omit_defaults=True):
     """The MAC address of its first interface."""
     floating: tuple[int, ...] = ()
     """The addresses of users that it uses. They are kept as long as a machine uses them."""
+    description: str = ""
+    """Earlier releases ignore it."""
+
+    def document(self) -> str:
+        """Like all documents, it is ASCII."""
+        return dumps(to_builtins(self), separators=(",", ":"))
 
 
 def read_subnets(content: str) -> tuple[Cidr, ...]:
@@ -35,4 +43,4 @@ def read_machine(content: str) -> Machine | None:
     except DecodeError:
         return None
     is_valid = len(machine.mac) == MAC_LENGTH and all(address in ALL_ADDRESSES for address in machine.floating)
-    return machine if is_valid else None
+    return machine if is_valid and machine.description.isprintable() else None

@@ -1,11 +1,12 @@
-"""Checks the names of hosts, pools and tags."""
+"""Checks the names of hosts, pools and tags, and finds the host that somebody means."""
 
 from __future__ import annotations
 
 import re
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 
-from ringipam.errors import RequestError
+from ringipam.errors import NotFoundError, RequestError
+from ringipam.model.text import typed
 
 NAME = re.compile(r"[A-Za-z0-9_]([A-Za-z0-9_.-]{0,61}[A-Za-z0-9_])?")
 TAGS_MAX = 16
@@ -25,3 +26,24 @@ def check_tags(tags: Sequence[str]) -> None:
         check_name("a tag", tag)
     if len(tags) > TAGS_MAX:
         raise RequestError(f"a host has at most {TAGS_MAX} tags, not {len(tags)}")
+
+
+def may_mean(text: str, name: str) -> bool:
+    """Whether a text is a host's name, apart from the case and from a domain that only one of them has."""
+    short, long = sorted((text.lower().removesuffix("."), name.lower()), key=len)
+    is_address = long.rpartition(".")[2].isdecimal()
+    return short == long or (long.startswith(f"{short}.") and not is_address)
+
+
+def host_named(names: Iterable[str], text: str) -> str:
+    """Return the one of `names` that somebody means, or the text itself if none fits. Raises NotFoundError for several.
+
+    Only the host that takes a request calls this. It passes on the exact name, so that all hosts decide alike.
+    """
+    text = typed(text)
+    found = sorted({name for name in names if may_mean(text, name)})
+    if text in found or not found:
+        return text
+    if len(found) > 1:
+        raise NotFoundError(f"{text} may be {', '.join(found)}: name one of them")
+    return found[0]

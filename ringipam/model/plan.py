@@ -6,9 +6,11 @@ import re
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import suppress
 from functools import cached_property
+from json import dumps
 from typing import Literal, TypeVar
 
 from msgspec import DecodeError, Struct, ValidationError, convert, json
+from msgspec.structs import replace
 
 from ringipam.errors import NotFoundError, RequestError
 from ringipam.model.address import (
@@ -19,18 +21,23 @@ from ringipam.model.address import (
     parse_address,
     parse_cidr,
     parse_interface,
+    parse_listed,
     parse_span,
     parse_subnet,
     to_address,
 )
 from ringipam.model.health import Check, Hooks
+from ringipam.model.lease import check_description
 from ringipam.model.names import check_name
+from ringipam.model.text import probably_meant, typed
 
 POOLS_MAX = 256
 DOCUMENT_LENGTH_MAX = 2_000
 """The longest document, as JSON."""
 POOL_PREFIX, GROUP_PREFIX = "pool/", "group/"
 """The names of documents about pools and groups start with them."""
+ABOUT = "about/"
+"""Before such a name, it gives the document with the description. Earlier releases would drop a pool that had one."""
 GROUPS_MAX = 500
 NOTIFIED_MAX = 1_024
 TAKEOVER_S, TAKEOVER_S_MIN = 8.0, 6.0
@@ -47,7 +54,9 @@ class ForHosts(Struct, frozen=True, kw_only=True):
     """What only some hosts may use."""
 
     hosts: tuple[str, ...] = ()
-    """Only hosts with one of these tags. Empty for all hosts."""
+    """Only hosts with one of these tags. Each host also has its name as a tag. Empty for all hosts."""
+    description: str = ""
+    """A note for people. The plan in effect has none, so that a new one disturbs nothing."""
 
     def admits(self, tags: tuple[str, ...]) -> bool:
         """Whether a host with these tags may use it."""
@@ -155,26 +164,58 @@ class Plan(Struct, frozen=True, forbid_unknown_fields=True, omit_defaults=True):
 
     def documents(self) -> dict[str, str]:
         """The plan as documents, by name. Hosts agree on each of them separately."""
+        return {name: json.encode(entry).decode() for name, entry in sorted(self.bare()._named().items())}
+
+    def descriptions(self) -> dict[str, str]:
+        """The further documents with the descriptions. Like all documents, they are ASCII."""
+        return {ABOUT + name: dumps(entry.description) for name, entry in self._named().items() if entry.description}
+
+    def described(self, contents: Mapping[str, str]) -> Plan:
+        """Return the plan with the descriptions that these documents have."""
+        return Plan(
+            {name: _described(pool, contents, POOL_PREFIX + name) for name, pool in self.pool.items()},
+            {name: _described(group, contents, GROUP_PREFIX + name) for name, group in self.group.items()},
+        )
+
+    def bare(self) -> Plan:
+        """Return the plan without descriptions."""
+        return self.described({})
+
+    def _named(self) -> dict[str, Pool | Group]:
         named: dict[str, Pool | Group] = {POOL_PREFIX + name: pool for name, pool in self.pool.items()}
-        named |= {GROUP_PREFIX + name: group for name, group in self.group.items()}
-        return {name: json.encode(content).decode() for name, content in sorted(named.items())}
+        return named | {GROUP_PREFIX + name: group for name, group in self.group.items()}
 
 
 Entry = TypeVar("Entry", Pool, Group)
+S = TypeVar("S", bound=Struct)
+
+
+def _described(entry: Entry, contents: Mapping[str, str], name: str) -> Entry:
+    text = description_in(contents, name)
+    return entry if text == entry.description else replace(entry, description=text)
+
+
+def description_in(contents: Mapping[str, str], name: str) -> str:
+    """Return the description of the pool or group whose document has this name, or ""."""
+    with suppress(KeyError, DecodeError, RequestError):
+        return check_description(json.decode(contents[ABOUT + name], type=str))
+    return ""
+
+
+class _Tables(Struct, forbid_unknown_fields=True):
+    pool: dict[str, object] = {}
+    group: dict[str, object] = {}
 
 
 def read_plan(data: object) -> Plan:
-    """Return the plan of an operator, or raise RequestError if anything in it is wrong."""
-    try:
-        plan = convert(data, Plan)
-    except ValidationError as error:
-        raise RequestError(f"the address plan: {error}") from None
-    _check_each("pool", plan.pool, POOLS_MAX, _check_new_pool)
+    """Return the plan of an operator, or raise RequestError. Its detail `keys` leads to what is wrong, if it can."""
+    tables = _converted(data, _Tables, ())
+    pools = _read_each("pool", tables.pool, POOLS_MAX, Pool, _new_pool)
+    plan = Plan(pools, _read_each("group", tables.group, GROUPS_MAX, Group, _new_group))
     if sum("dhcp" in pool.announce for pool in plan.pool.values()) > DHCP_POOLS_MAX:
         raise RequestError(f"the address plan has more than {DHCP_POOLS_MAX} pools for DHCP")
     for one, other in overlaps(plan.pool):
         raise RequestError(f"the pools {one} and {other} overlap")
-    _check_each("group", plan.group, GROUPS_MAX, _check_group)
     owners: dict[int, str] = {}
     for name, group in plan.group.items():
         for address, _, _ in group.placed:
@@ -183,15 +224,34 @@ def read_plan(data: object) -> Plan:
     return plan
 
 
-def _check_each(kind: str, named: Mapping[str, Entry], most: int, check: Callable[[Entry], None]) -> None:
+def _read_each(
+    kind: str, named: Mapping[str, object], most: int, form: type[Entry], check: Callable[[Entry], Entry]
+) -> dict[str, Entry]:
     if len(named) > most:
         raise RequestError(f"the address plan has {len(named)} {kind}s, at most {most} are allowed")
-    for name, entry in named.items():
+    found = {}
+    for name, data in named.items():
         check_name(f"the name of a {kind}", name)
+        entry = _converted(data, form, (kind, name))
         try:
-            check(entry)
+            found[name] = check(entry)
         except RequestError as error:
-            raise RequestError(f"{kind} {name}: {error.message}") from None
+            raise RequestError(f"{kind} {name}: {error.message}", keys=[kind, name]) from None
+    return found
+
+
+def _converted(data: object, form: type[S], keys: tuple[str, ...]) -> S:
+    try:
+        return convert(data, form)
+    except ValidationError as error:
+        wrong, _, path = str(error).partition(" - at `$")
+    inner = re.findall(r"\.(\w+)", path)
+    text = ": ".join([" ".join(keys) or "the address plan", *inner, wrong.removeprefix("Object contains ")])
+    if unknown := re.fullmatch("Object contains unknown field `(.*)`", wrong):
+        known = {"check": Check, "hooks": Hooks}[inner[0]] if inner else form
+        text += f": {probably_meant(unknown[1], known.__struct_fields__)}"
+        inner.append(unknown[1])
+    raise RequestError(text, keys=[*keys, *inner])
 
 
 def _check_group(group: Group) -> None:
@@ -215,7 +275,7 @@ def _check_group(group: Group) -> None:
 def _check_entry(entry: Pool | Group) -> None:
     for tag in entry.hosts:
         check_name("a tag in hosts", tag)
-    if (length := len(json.encode(entry))) > DOCUMENT_LENGTH_MAX:
+    if (length := len(json.encode(replace(entry, description="")))) > DOCUMENT_LENGTH_MAX:
         raise RequestError(f"it takes {length} characters, at most {DOCUMENT_LENGTH_MAX} are allowed: split it")
 
 
@@ -237,12 +297,45 @@ def _check_pool(pool: Pool) -> None:
     _check_entry(pool)
 
 
-def _check_new_pool(pool: Pool) -> None:
-    """Also refuse gateways that no host can have. Earlier releases accepted them, so they may be in existing plans."""
+def _new_pool(pool: Pool) -> Pool:
+    """Return a pool in the form that all releases read, or raise RequestError.
+
+    Also refuse gateways that no host can have. Earlier releases accepted them, so they may be in existing plans.
+    """
+    pool = replace(
+        _tidy(pool),
+        cidr=_word(pool.cidr),
+        exclude=tuple(map(_word, pool.exclude)),
+        gateway=_without_length(pool.gateway),
+        dns=tuple(map(_without_length, pool.dns)),
+        test=_without_length(pool.test),
+    )
     _check_pool(pool)
     subnet = pool.subnet
     if pool.gateway and subnet.family == 4 and parse_address(pool.gateway) not in subnet.issuable:
         raise RequestError(f"the gateway {pool.gateway} is the first or last address of {pool.cidr}, which no host has")
+    return pool
+
+
+def _new_group(group: Group) -> Group:
+    """Return a group in the form that all releases read, or raise RequestError."""
+    addresses, notify = tuple(map(_word, group.addresses)), tuple(map(_word, group.notify))
+    group = replace(_tidy(group), addresses=addresses, notify=notify, prefer=typed(group.prefer))
+    _check_group(group)
+    return group
+
+
+def _tidy(entry: Entry) -> Entry:
+    return replace(entry, hosts=tuple(map(typed, entry.hosts)), description=check_description(entry.description))
+
+
+def _word(text: str) -> str:
+    """Return an address or network without the spaces around it and its signs."""
+    return re.sub(r"\s*([/@])\s*", r"\1", typed(text))
+
+
+def _without_length(text: str) -> str:
+    return address_text(parse_listed(text)) if "/" in text else typed(text)
 
 
 def check_settle(settle_s: float) -> None:

@@ -6,14 +6,14 @@ The locale plays no part, so a file means the same on every host.
 from __future__ import annotations
 
 import codecs
-import os
 import re
 import sys
+from collections.abc import Collection, Sequence
+from pathlib import Path
 
 from ringipam.errors import RequestError
 
 FILE_SIZE_MAX = 64 << 20
-STDIN = "standard input"
 MARKS = (
     (codecs.BOM_UTF32_LE, "UTF-32"),  # it begins like that of UTF-16
     (codecs.BOM_UTF32_BE, "UTF-32"),
@@ -25,26 +25,28 @@ INVISIBLE = re.compile("[\u00ad\u200b\u200e\u200f\u202a-\u202e\u2060\ufeff]")
 """Soft hyphens, spaces without width, marks of direction and of byte order. They come along with what is pasted."""
 
 
-def read_text(path: str | os.PathLike[str], name: str = "") -> str:
+def read_text(path: str | Path, name: str = "") -> str:
     """Return the text of a file as `decode` does, or raise RequestError. Errors call it `name`, or by its path."""
     name = name or str(path)
     return decode(read_bytes(path, name), name)
 
 
-def read_argument(path: str) -> str:
+def read_argument(path: str, name: str) -> str:
     """Return the text of a file that a command was given, where `-` is standard input; raises RequestError."""
     if path != "-":
-        return read_text(path)
-    return decode(_limited(sys.stdin.buffer.read(FILE_SIZE_MAX + 1), STDIN), STDIN)
+        return read_text(path, name)
+    return decode(_limited(sys.stdin.buffer.read(FILE_SIZE_MAX + 1), name), name)
 
 
-def read_bytes(path: str | os.PathLike[str], name: str) -> bytes:
+def read_bytes(path: str | Path, name: str) -> bytes:
     """Return the content of a file, or raise RequestError."""
     try:
         with open(path, "rb") as file:
             return _limited(file.read(FILE_SIZE_MAX + 1), name)
     except OSError as error:
         raise RequestError(f"cannot read {name}: {error.strerror}") from None
+    except ValueError:
+        raise RequestError(f"cannot read {name}: that is not a valid path") from None
 
 
 def _limited(data: bytes, name: str) -> bytes:
@@ -94,3 +96,28 @@ def plain(text: str) -> str:
 def typed(text: str) -> str:
     """Return a word that somebody has typed or pasted, without the spaces around it."""
     return plain(text).strip()
+
+
+def probably_meant(key: str, known: Collection[str]) -> str:
+    """Return advice for somebody who has written an unknown key."""
+    from difflib import get_close_matches  # here, as only errors need it
+
+    close = get_close_matches(key.lower(), known, 1)
+    return f"did you mean `{close[0]}`?" if close else f"known are {', '.join(sorted(known))}"
+
+
+def place_in_toml(text: str, name: str, keys: Sequence[str]) -> str:
+    """Return `name` with the line of a key in valid TOML, if that can be found. `keys` lead to it from the top."""
+    import tomllib
+
+    # The parser keeps no lines. So the key gets the number of its line as a suffix, wherever it occurs.
+    word = re.compile(rf"(?<![\w-]){re.escape(keys[-1])}(?![\w-])")
+    lines = (word.sub(rf"\g<0>--{number}", line) for number, line in enumerate(text.split("\n"), 1))
+    try:
+        table = tomllib.loads("\n".join(lines))
+        for key in keys[:-1]:
+            table = table[key]
+        number = next(key.removeprefix(f"{keys[-1]}--") for key in table if key.startswith(f"{keys[-1]}--"))
+    except (ValueError, LookupError, TypeError, StopIteration):
+        return name
+    return f"{name}, line {number}"

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import socket
 from collections.abc import Callable
 
 from ringipam.core.durable import Change, PutMeta, Stored
@@ -52,7 +53,8 @@ def settings(config: Config, stored: Stored, bound_to: tuple[str, int], boot_id:
         init=parse_init(config.init, config.peers),
         dial=tuple(peer_endpoint(peer) for peer in config.peers),
         excluded=config.excluded,
-        tags=config.tags,
+        tags=config.all_tags,
+        full_name=_full_name(config.name),
         quarantine_ms=quarantine_ms,
         strict_rest_ms=max(STRICT_REST_MS, quarantine_ms),
         older_ring_ms=0 if is_loopback(parse_endpoint(config.listen_on)[0]) else OLDER_RING_MS,
@@ -61,6 +63,12 @@ def settings(config: Config, stored: Stored, bound_to: tuple[str, int], boot_id:
         routes=config.routes or "off",
         boot_id=boot_id,
     )
+
+
+def _full_name(name: str) -> str:
+    """Return the host's name with its domain, if the kernel knows one."""
+    full = socket.gethostname()
+    return full if full.startswith(f"{name}.") else ""
 
 
 def _address(config: Config, bound_to: tuple[str, int]) -> str:

@@ -12,7 +12,10 @@ explains how to create a strong password.
 
 from __future__ import annotations
 
+import codecs
 import hashlib
+import locale
+import logging
 import ssl
 from collections.abc import Iterator
 from contextlib import suppress
@@ -25,8 +28,11 @@ from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption,
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 from ringipam.errors import RequestError, StoreError
+from ringipam.model import text
 from ringipam.model.config import Config
 from ringipam.node.store.files import replace_file
+
+_log = logging.getLogger(__name__)
 
 Contexts = tuple[ssl.SSLContext, ssl.SSLContext]
 """The contexts for accepted and for dialled connections."""
@@ -116,7 +122,7 @@ def explain(error: BaseException | None) -> str:
 
 
 def _passwords(path: Path) -> list[bytes]:
-    passwords = [line.strip().encode() for line in read_text(path, "--password-file").splitlines() if line.strip()]
+    passwords = [line.strip().encode() for line in _password_text(path).splitlines() if line.strip()]
     if not passwords:
         raise RequestError(f"--password-file {path} is empty")
     if len(passwords) > PASSWORDS_MAX:
@@ -126,13 +132,21 @@ def _passwords(path: Path) -> list[bytes]:
     return passwords
 
 
+def _password_text(path: Path) -> str:
+    """Return the text of a password file. Nothing in it is tidied up, as the key must be the same in every release."""
+    name = f"--password-file {path}"
+    data = text.read_bytes(path, name)
+    if data.startswith(codecs.BOM_UTF8):
+        _log.warning("%s begins with a byte order mark, which counts as a part of the password", path)
+    try:
+        return data.decode(locale.getpreferredencoding(do_setlocale=False))
+    except UnicodeDecodeError:
+        return text.decode_exactly(data, name)
+
+
 def read_text(path: Path, option: str) -> str:
     """Return the text of a file that was given as an option. Raises RequestError."""
-    try:
-        return path.read_text()
-    except (OSError, UnicodeDecodeError) as error:
-        why = error.strerror if isinstance(error, OSError) else "it is not text"
-        raise RequestError(f"cannot read {option} {path}: {why}") from None
+    return text.read_text(path, f"{option} {path}")
 
 
 def _contexts(ca: str, ca_source: str, cert: Path, key: Path) -> Contexts:

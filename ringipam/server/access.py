@@ -94,15 +94,16 @@ def _has_token(request: Request, tokens: tuple[bytes, ...]) -> bool:
 
 def _tokens(path: Path) -> tuple[bytes, ...]:
     option = "--http-token-file"
+    text = tls.read_text(path, option)
+    if not text.isascii():
+        raise RequestError(f"cannot read {option} {path}: it is not ASCII text")
     try:
         mode = path.stat().st_mode
-        lines = path.read_text("ascii").split("\n")
-    except (OSError, UnicodeDecodeError) as error:
-        why = error.strerror if isinstance(error, OSError) else "it is not ASCII text"
-        raise RequestError(f"cannot read {option} {path}: {why}") from None
+    except OSError as error:
+        raise RequestError(f"cannot read {option} {path}: {error.strerror}") from None
     if mode & 0o077:
         raise RequestError(f"{option} {path} can be accessed by other users (mode {mode & 0o777:04o}): chmod 600 it")
-    tokens = tuple(line.strip().encode() for line in lines if line.strip())
+    tokens = tuple(line.strip().encode() for line in text.split("\n") if line.strip())
     if not tokens or len(tokens) > TOKENS_MAX or any(len(token) < TOKEN_LENGTH_MIN for token in tokens):
         raise RequestError(
             f"{option} {path} needs 1 to {TOKENS_MAX} tokens of at least {TOKEN_LENGTH_MIN} characters, one per line"

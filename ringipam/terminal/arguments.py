@@ -68,6 +68,14 @@ def checked(check: Callable[[Any], object], kind: Callable[[str], Any] = str) ->
     return parse
 
 
+def free_text(text: str) -> str:
+    """The type of an argument with any characters. Bytes that the locale does not know are read as UTF-8."""
+    try:
+        return text.encode(errors="surrogateescape").decode()
+    except UnicodeError:
+        raise argparse.ArgumentTypeError(f"not text in UTF-8: {text!a}") from None
+
+
 SOCKET = (
     argument("--socket", "PATH", "the daemon's socket, a path or http[s]://HOST:PORT; also from RINGIPAM_SOCKET"),
     argument("--token-file", "FILE", "over TCP: a file with the token; also from RINGIPAM_TOKEN_FILE"),

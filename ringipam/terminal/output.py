@@ -9,8 +9,13 @@ from argparse import Namespace
 from collections.abc import Iterable, Mapping, Sequence
 
 
+def shows_everything() -> bool:
+    """Whether standard output takes all characters, unlike under an ASCII locale."""
+    return (sys.stdout.encoding or "utf").lower().startswith("utf")
+
+
 def print_json(data: object) -> None:
-    print(json.dumps(data, indent=2, ensure_ascii=False))
+    print(json.dumps(data, indent=2, ensure_ascii=not shows_everything()))
 
 
 def print_answer(options: Namespace, data: object, *lines: str) -> None:
@@ -43,9 +48,12 @@ def print_csv(rows: Sequence[Mapping[str, object]]) -> None:
             )
 
 
-def print_table(titles: Sequence[str], rows: Iterable[Sequence[object]]) -> None:
-    """Print aligned columns. Columns of numbers are aligned to the right."""
+def print_table(titles: Sequence[str], rows: Iterable[Sequence[object]], optional: int = 0) -> None:
+    """Print aligned columns, numbers to the right. Of the last `optional` columns, empty ones are left out."""
     table = [list(row) for row in rows]
+    kept = [at for at in range(len(titles)) if at < len(titles) - optional or any(row[at] for row in table)]
+    if len(kept) < len(titles):
+        titles, table = [titles[at] for at in kept], [[row[at] for at in kept] for row in table]
     shown = [[str(cell) for cell in row] for row in table]
     widths = [max(map(len, column)) for column in zip(titles, *shown, strict=True)]
     right = [bool(table) and all(isinstance(row[at], int) for row in table) for at in range(len(titles))]
@@ -57,10 +65,10 @@ def print_table(titles: Sequence[str], rows: Iterable[Sequence[object]]) -> None
         print("  ".join(cells).rstrip())
 
 
-def print_rows(titles: Sequence[str], rows: Sequence[Sequence[object]], otherwise: str) -> None:
+def print_rows(titles: Sequence[str], rows: Sequence[Sequence[object]], otherwise: str, optional: int = 0) -> None:
     """Print a table, or a text if it has no rows."""
     if rows:
-        print_table(titles, rows)
+        print_table(titles, rows, optional)
     else:
         print(otherwise)
 
@@ -72,6 +80,10 @@ def size_text(size: int) -> str:
     if size & (size - 1) == 0:
         return f"2^{size.bit_length() - 1}"
     return f"{size:.1e}".replace("e+", "e")
+
+
+def labels_text(labels: Mapping[str, str]) -> str:
+    return ", ".join(f"{key}={value}" for key, value in sorted(labels.items()))
 
 
 def count_text(count: int, noun: str) -> str:

@@ -6,7 +6,7 @@ import json
 import os
 import subprocess
 import sys
-from io import StringIO
+from io import BytesIO, TextIOWrapper
 from pathlib import Path
 
 import pytest
@@ -212,7 +212,7 @@ def test_the_option_comes_before_the_environment(run: Run, book: FakeNode, tmp_p
         ["allocate", "c1", "--timeout", "nan"],
         ["allocate", "c1", "--frobnicate"],
         ["claim", "c1"],
-        ["claim", "c1", "10.32.0.9"],
+        ["claim", "c1", "10.32.0.9/"],
         ["release", "c1", "there"],
         ["allocate", "c1", "--user", "bob"],
         ["allocate", "c1", "--mac", "02:00:5e:10:00:01"],
@@ -282,7 +282,7 @@ def test_reconcile_releases_the_leases_of_those_whom_the_list_does_not_name(
 def test_reconcile_reads_standard_input(run: Run, book: FakeNode, monkeypatch: pytest.MonkeyPatch) -> None:
     run("allocate", "c1")
     run("allocate", "c2")
-    monkeypatch.setattr("sys.stdin", StringIO("c2\n"))
+    monkeypatch.setattr("sys.stdin", TextIOWrapper(BytesIO(b"c2\n")))
 
     released = json.loads(run("reconcile", "--live-ids", "-", "--json").out)["leases"]
 
@@ -294,7 +294,7 @@ def test_an_empty_list_releases_everything_only_if_that_is_meant(
 ) -> None:
     run("allocate", "c1")
 
-    monkeypatch.setattr("sys.stdin", StringIO("# nobody\n"))
+    monkeypatch.setattr("sys.stdin", TextIOWrapper(BytesIO(b"# nobody\n")))
     refused = run("reconcile", "--live-ids", "-")
     left = len(book.leases)
     looked = run("reconcile", "--live-ids", os.devnull, "--dry-run")
@@ -306,7 +306,7 @@ def test_an_empty_list_releases_everything_only_if_that_is_meant(
     assert meant.out == "released 10.32.0.1/12 of c1\n"
 
 
-@pytest.mark.parametrize("content", [b"c1\nCONTAINER ID   IMAGE\n", b"c1\n" + b"x" * 257, b"\xff\xfe", b"c\x001"])
+@pytest.mark.parametrize("content", [b"c1\nCONTAINER ID   IMAGE\n", b"c1\n" + b"x" * 257, b"\xff\xfec", b"c\x001"])
 def test_a_list_that_is_no_list_of_ids_is_refused_and_changes_nothing(
     run: Run, book: FakeNode, tmp_path: Path, content: bytes
 ) -> None:

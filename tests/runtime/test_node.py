@@ -76,7 +76,7 @@ async def test_arguments_may_be_text_or_objects(tmp_path: Path) -> None:
         lambda node: node.allocate("c1", timeout=0),
         lambda node: node.allocate("c1", timeout=float("nan")),
         lambda node: node.allocate("c1", labels={"a": 1}),
-        lambda node: node.claim("c1", "10.32.0.9"),
+        lambda node: node.claim("c1", "10.32.0.9/"),
         lambda node: node.release("c1", "10.32.0.9/12"),
         lambda node: node.connect("host 2"),
     ],

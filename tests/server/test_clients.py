@@ -165,7 +165,7 @@ async def test_what_makes_no_sense_is_refused(client: Any, served: FakeNode) -> 
         lambda: client.allocate("c1", subnet="nonsense"),
         lambda: client.allocate("c1", timeout=0),
         lambda: client.allocate("c1", labels={"a": "line\nbreak"}),
-        lambda: client.claim("c1", "10.32.0.9"),
+        lambda: client.claim("c1", "10.32.0.9/"),
         lambda: client.release("c1", address="a/b"),
     ):
         with pytest.raises(RequestError):

@@ -11,6 +11,7 @@ from ringipam.api.views import PendingReport
 from ringipam.core.leases.finder import Finder, Item, SingleRequest, Vacancy, claimed_by
 from ringipam.core.leases.lasting import Lasting
 from ringipam.core.leases.servers import Servers
+from ringipam.core.leases.wording import new_description
 from ringipam.core.members.election import Election
 from ringipam.core.part import Part, Verbs
 from ringipam.core.settings import name_of
@@ -155,7 +156,8 @@ class Allocator(Part):
         self._stop_searches(pending)
         if isinstance(answer, Leased) and answer.lease.class_ in LASTING:
             self._unconfirmed.add(request, answer)
-            self._lasting.confirm(answer.lease, pending.due_ms, partial(self._confirmed, request))
+            note = new_description(answer.lease, pending.items[0].verb.labels)
+            self._lasting.confirm(answer.lease, pending.due_ms, partial(self._confirmed, request), note)
         else:
             self.effects.reply(request, answer)
         return True

@@ -18,7 +18,8 @@ from ringipam.core.waiting import Waiting
 from ringipam.core.wire.leases import AddressFound, AddressQuery, PastLease
 from ringipam.errors import InUseError, NotReadyError
 from ringipam.model.address import address_text
-from ringipam.model.lease import SPARE, Lease, age_text, as_claimed
+from ringipam.model.lease import SPARE, Lease, age_text, as_claimed, machine_of
+from ringipam.model.plan import description_in
 
 READS_MAX = 100
 """Questions of other hosts that wait for the disk. A hostile member could otherwise send them without end."""
@@ -139,8 +140,18 @@ class Explaining(Part):
                 waits_for=sorted(map(name_of, silent)) if ending else [],
                 past=[PastLeaseReport(*one) for one in past],
                 missing=sorted(map(self.members.title, {*inquiry.silent, *silent})),
+                descriptions=self._descriptions(address, leases),
             ),
         )
+
+    def _descriptions(self, address: int, leases: list[Lease]) -> dict[str, str]:
+        names = (machine_of(lease.id).removeprefix("machine:") for lease in leases)
+        found = {
+            f"machine {name}": self.shared.machines[name].description for name in names if name in self.shared.machines
+        }
+        for kind, name in (("group", self.shared.group_at.get(address, "")), ("pool", self.pools.of(address))):
+            found[f"{kind} {name}"] = description_in(self.shared.contents, f"{kind}/{name}")
+        return {name: text for name, text in found.items() if text}
 
     def _why_free(self, address: int, owner: str) -> str:
         """What becomes of an address that nobody is known to have."""

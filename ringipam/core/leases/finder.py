@@ -12,6 +12,7 @@ from ringipam.api.leases import Allocate, AllocateBlock, ClaimAddress, Leased, S
 from ringipam.core.leases.confirmations import NO_COPIES
 from ringipam.core.leases.lasting import Lasting
 from ringipam.core.leases.servers import Servers
+from ringipam.core.leases.wording import holder_meant, new_description
 from ringipam.core.part import Part
 from ringipam.core.ring.intervals import difference
 from ringipam.core.settings import name_of
@@ -90,8 +91,8 @@ class Finder(Part):
         verb = item.verb
         if is_address(verb.id):
             raise RequestError(f"the id {verb.id} is an IP address: use the container's id, or `_` if it has none")
-        if lasting_class(verb.id) and not self.settings.copies:
-            raise RequestError(NO_COPIES)
+        if lasting_class(verb.id):
+            verb = item.verb = self._for_lasting(verb)
         if mac := self.shared.mac_of(verb.id):
             self._servers.check_mac(machine_of(verb.id), mac)
         item.sources, item.ranges, item.pools = (), (), self.pools.all
@@ -116,6 +117,12 @@ class Finder(Part):
             if not item.sources:
                 outside = f"the subnet {verb.subnet} does not lie inside {self.ranges}"
                 raise OutOfRangeError(self._obstacles.wrong_default() if verb.subnet is None else outside)
+
+    def _for_lasting(self, verb: SingleRequest) -> SingleRequest:
+        if not self.settings.copies:
+            raise RequestError(NO_COPIES)
+        meant = holder_meant(self, verb.id)
+        return verb if meant == verb.id else replace(verb, id=meant)
 
     def find(self, item: Item, taken: list[int], waiting: int) -> Leased | Vacancy | None:
         """Find what can be leased now, except `taken`; None means wait. Creates no lease yet.
@@ -226,6 +233,8 @@ class Finder(Part):
             return None  # all hosts will know it in a moment
         if not isinstance(verb, AllocateBlock) and verb.same and lease.labels != verb.labels:
             lease = replace(lease, labels=verb.labels)
+        elif note := new_description(lease, verb.labels):
+            lease = lease.changed(note)
         self.leases.asked[lease.lease] = self.effects.now  # it may be for a new container with the same id
         return Leased(lease, new=False)
 

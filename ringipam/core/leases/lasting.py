@@ -20,7 +20,19 @@ from ringipam.core.state import State
 from ringipam.core.waiting import Waiting
 from ringipam.core.wire.leases import Registration
 from ringipam.errors import NotFoundError, NotReadyError, RingIpamError
-from ringipam.model.lease import DEVICE, ENDING, EXPOSED, MAC_LABEL, PASSED, STATIC, VIA, WITHHELD, Lease, is_device
+from ringipam.model.lease import (
+    DEVICE,
+    ENDING,
+    EXPOSED,
+    MAC_LABEL,
+    NO_LABELS,
+    PASSED,
+    STATIC,
+    VIA,
+    WITHHELD,
+    Lease,
+    is_device,
+)
 from ringipam.model.plan import Pool
 
 RELEASE_MS = 4_000
@@ -61,8 +73,10 @@ class Lasting(Part):
         self.issue(new)
         self.confirm(new, self.effects.now + RELEASE_MS)
 
-    def confirm(self, lease: Lease, due_ms: int, on_result: OnResult = lambda _: None) -> None:
-        """Have a lease confirmed, and call `on_result` then, or with an error if that fails.
+    def confirm(
+        self, lease: Lease, due_ms: int, on_result: OnResult = lambda _: None, notes: Mapping[str, str] = NO_LABELS
+    ) -> None:
+        """Have a lease confirmed with the further labels `notes`, then call `on_result`, with an error if any.
 
         If a machine has another MAC address than the lease, no server offers the address to anybody for a moment.
         """
@@ -72,7 +86,7 @@ class Lasting(Part):
         def label(error: RingIpamError | None = None) -> None:
             if error is None:
                 labels = {MAC_LABEL: mac, WITHHELD: ""} if mac else users.first_labels(current)
-                self._confirmations.label(current, {ENDING: "", **labels}, due_ms, settle)
+                self._confirmations.label(current, {ENDING: "", **labels, **notes}, due_ms, settle)
             else:
                 on_result(error)
 

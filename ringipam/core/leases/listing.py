@@ -6,11 +6,14 @@ from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field
 from functools import partial
 
+from msgspec.structs import replace
 from sortedcontainers import SortedDict
 
 from ringipam.api.leases import Copied, LeaseList, Leases
 from ringipam.core.exchange import Exchange, Exchanges
 from ringipam.core.leases.book import scan
+from ringipam.core.leases.wording import holder_meant
+from ringipam.core.members.naming import host_meant
 from ringipam.core.part import Messages, Part, Verbs
 from ringipam.core.settings import name_of
 from ringipam.core.state import State
@@ -105,6 +108,8 @@ class Listings(Part):
 
         Every host knows all lasting leases. Those of addresses that this host owns count as its own.
         """
+        if verb.id and (meant := holder_meant(self, verb.id)) != verb.id:
+            verb = replace(verb, id=meant)
         lasting = self.register.of(verb.id) if verb.id is not None else self.register.held_within()
         if verb.id is None and not verb.cluster:
             lasting = [lease for lease in lasting if self.possession.ring.at(lease.at).owner == self.me]
@@ -131,6 +136,8 @@ class Listings(Part):
     def _where(self, verb: Leases) -> LeaseFilter:
         """The conditions of a request, with the addresses of its pool and the time instead of the age."""
         where = verb.where
+        if where.host:
+            where = where._replace(host=host_meant(self.members, where.host))
         if verb.pool:
             start, end = pool_named(self.pools.all, verb.pool).subnet.range
             where = where._replace(start=start, end=end)

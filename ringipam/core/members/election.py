@@ -29,6 +29,7 @@ from ringipam.core.wire.limits import COUNTER_MAX
 from ringipam.core.wire.members import Introduce
 from ringipam.model.address import Cidr
 from ringipam.model.config import Mode
+from ringipam.model.names import may_mean
 
 NO_BALLOT = Ballot(0, "")
 OLDER_RING_CHECK_MS = 1_000
@@ -189,13 +190,16 @@ class Election(Part):
         if not self.settings.ranges:
             return "this host has no --iprange, and waits for a link to a host that has a ring"
         if self._init.mode is Mode.SEED and self.settings.observes:
-            return f"--init seed={','.join(self._init.seeds)} does not name this host: it waits for those hosts"
+            seeds, name = self._init.seeds, self.settings.name
+            similar = next((seed for seed in seeds if may_mean(seed, name)), "")
+            advice = f". If {similar} means this host, call it {name} on all hosts" if similar else ""
+            return f"--init seed={','.join(seeds)} does not name this host: it waits for those hosts{advice}"
         if self.settings.observes:
             return "an observer waits for the others to form the ring, or for a link to a peer that has one"
         if self._init.mode in (Mode.LISTED, Mode.SEED):
-            seeds = sorted(set(self._init.seeds).difference(map(name_of, self._seeds())))
+            unmet = [self._unmet(seed) for seed in self._init.seeds if not self._called(seed)]
             listed = [address for address, peer in self._links.dialler.configured.items() if not self._linked(peer)]
-            missing = ", ".join(seeds if self._init.mode is Mode.SEED else listed)
+            missing = ", ".join(unmet if self._init.mode is Mode.SEED else listed)
             if missing:
                 return f"every named host must agree; not met yet: {missing}"
             unlisted = set(self._electors()).difference(self._links.dialler.configured.values())
@@ -235,7 +239,8 @@ class Election(Part):
             return Terms("consensus", self._init.electors, (), self.ranges.all)
         if self._init.mode is Mode.SEED:
             seeds = self._seeds()
-            agreed = sorted(map(name_of, seeds)) == list(self._init.seeds)
+            is_clear = all(len(self._called(seed)) == 1 for seed in self._init.seeds)
+            agreed = is_clear and len(seeds) == len(self._init.seeds)
             return Terms("listed", len(seeds), tuple(seeds), self.ranges.all) if agreed else None
         if self._init.mode is not Mode.LISTED:
             return None
@@ -249,7 +254,21 @@ class Election(Part):
 
     def _seeds(self) -> list[str]:
         """The linked peers that --init seed=… names, and this one if it does."""
-        return sorted(peer for peer in (self.me, *self._links.linked()) if name_of(peer) in self._init.seeds)
+        return sorted({peer for seed in self._init.seeds for peer in self._called(seed)})
+
+    def _called(self, seed: str) -> list[str]:
+        """The peers that a seed may be. With a domain, only those that take part, as each knows its own domain."""
+        found = [self.me] if self.settings.is_called(seed) else []
+        for peer in self._links.linked():
+            name = name_of(peer)
+            has_domain = seed.startswith(f"{name}.") and name not in self._init.seeds
+            if seed == name or (has_domain and not self._links.hello(peer).observer):
+                found.append(peer)
+        return found
+
+    def _unmet(self, seed: str) -> str:
+        similar = [name for name in map(name_of, self._links.linked()) if may_mean(seed, name)]
+        return f"{seed} (if that means {similar[0]}, call it so on all hosts)" if similar else seed
 
     def _quorum(self, terms: Terms) -> int:
         return terms.electors // 2 + 1 if terms.mode == "consensus" else terms.electors

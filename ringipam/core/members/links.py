@@ -12,7 +12,7 @@ from ringipam.core.durable import Stored
 from ringipam.core.events import Close, LinkUp, Send
 from ringipam.core.members.dialler import Dialler
 from ringipam.core.members.greetings import Greetings
-from ringipam.core.members.naming import matching, only
+from ringipam.core.members.naming import matching, only, spelled
 from ringipam.core.part import Part, Verbs
 from ringipam.core.settings import name_of
 from ringipam.core.state import State
@@ -136,7 +136,9 @@ class Links(Part):
         """Forget a peer, given by id, unique name, `name.uid-prefix` or address."""
         known = {*self.members.others(), *self.refusals(alone=False), *self.refusals(alone=True)}
         gone = [member.peer for member in self.members.all() if member.standing.gone]
-        chosen = only(matching(known, verb.peer) or matching(gone, verb.peer), verb.peer)
+        is_dialled = verb.peer in {parse_endpoint(address)[0] for address in self.dialler.targets}
+        name = verb.peer if is_dialled else spelled([self.me, *known, *gone], verb.peer)
+        chosen = only(matching(known, name) or matching(gone, name), name)
         if chosen in gone:
             self.members.hide(chosen)
         elif not self.dialler.forget(chosen or verb.peer, is_refused=self._refusals.pop(chosen, None) is not None):

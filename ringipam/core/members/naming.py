@@ -1,12 +1,14 @@
-"""Find the peer that an operator names: by peer id, by a unique host name, or by `name.uid-prefix`."""
+"""Finds the peer that an operator names. A peer goes by its id, its host name, or `name.uid-prefix`."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 
 from ringipam.core.gossip.membership import Membership
 from ringipam.core.settings import name_of
 from ringipam.errors import NotFoundError
+from ringipam.model.names import host_named, may_mean
+from ringipam.model.text import typed
 
 
 def matching(peers: Iterable[str], text: str) -> list[str]:
@@ -14,6 +16,27 @@ def matching(peers: Iterable[str], text: str) -> list[str]:
     matches = sorted(peer for peer in peers if peer.startswith(text) and len(text) >= len(name_of(peer)))
     exact = [peer for peer in matches if text in (peer, name_of(peer))]
     return exact if len(exact) == 1 else matches
+
+
+def spelled(peers: Collection[str], text: str) -> str:
+    """Return what an operator has typed with the host's own case and domain. `peers` are all, also departed ones.
+
+    What is exactly right for one peer never means another. Neither does `name.suffix`: that may be a mistyped uid, or
+    the uid of a forgotten peer, and must not stand for the host that has the name now.
+    """
+    text = typed(text)
+    if matching(peers, text):
+        return text
+    stem = text.removesuffix(".").rpartition(".")[0].lower()
+    return host_named((name for name in map(name_of, peers) if name.lower() != stem), text)
+
+
+def host_meant(members: Membership, text: str) -> str:
+    """Return the exact name of the host that an operator means, or the text if there is no such host."""
+    everybody = {member.peer for member in members.all()}
+    if text in map(name_of, everybody):
+        return text
+    return host_named((name_of(peer) for peer in everybody if not members.gone(peer)), text)
 
 
 def only(matches: list[str], text: str) -> str:
@@ -35,5 +58,6 @@ def resolved(members: Membership, text: str) -> str:
     everybody = [member.peer for member in members.all()]
     present = [peer for peer in everybody if not members.gone(peer)]
     if not (found := only(matching(present, text) or matching(everybody, text), text)):
-        raise NotFoundError(f"no peer {text} is known")
+        similar = sorted({name for name in map(name_of, present) if may_mean(text, name)})
+        raise NotFoundError(f"no peer {text} is known" + (f": did you mean {' or '.join(similar)}?" if similar else ""))
     return found

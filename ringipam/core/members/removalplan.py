@@ -6,7 +6,7 @@ from collections.abc import Sequence
 
 from ringipam.api.cluster import RemovalReport, RemovePeers, TargetReport
 from ringipam.core.leases.listing import Found, Listings
-from ringipam.core.members.naming import matching, resolved
+from ringipam.core.members.naming import matching, resolved, spelled
 from ringipam.core.members.pledges import Pledges
 from ringipam.core.part import Part
 from ringipam.core.settings import name_of
@@ -55,7 +55,8 @@ class RemovalPlans(Part):
         if not verb.peers:
             raise RequestError("name at least one host to be removed")
         found = []
-        for name in verb.peers:
+        known = [*self.members.not_upgraded, *(member.peer for member in self.members.all())]
+        for name in [spelled(known, text) for text in verb.peers]:
             if former := matching(self.members.not_upgraded, name):
                 # Before its upgrade, a host could have a peer in each of two rings.
                 found += [peer for peer in self.members.not_upgraded if name_of(peer) == name_of(former[0])]

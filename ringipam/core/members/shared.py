@@ -56,6 +56,8 @@ class SharedDocuments:
         self.contents: dict[str, str] = {}
         """The documents in effect, by name."""
         self.machines: dict[str, Machine] = {}
+        self._spellings: dict[str, tuple[str, ...]] = {}
+        """Name in lower case → the names of present and former machines that are not in lower case."""
         self._machines = 0
         """How many documents are about machines, or written by hosts about themselves."""
         self.machine_of_mac: dict[str, str] = {}
@@ -160,6 +162,8 @@ class SharedDocuments:
                 del self.machine_of_mac[former.mac]
             if machine is not None:
                 self.machines[own] = machine
+                if (lower := own.lower()) != own and own not in self._spellings.get(lower, ()):
+                    self._spellings[lower] = (*self._spellings.get(lower, ()), own)
                 self.machine_of_mac[machine.mac] = own
         elif kind == DHCP[:-1]:
             self.dhcp[own] = read_subnets(versions[0].content)
@@ -175,6 +179,19 @@ class SharedDocuments:
         self.named = {enclosing(address, length): device for address, length, device in placed if device}
         self.group_at = {address: name for name, group in groups.items() for address, *_ in group.placed}
         self.pools.set(self.plan.pool, self.group_at)
+
+    def machine_named(self, text: str) -> str:
+        """Return the name of the machine that differs from `text` in case at most, or else `text`.
+
+        Raises RequestError if there are several, and none is written like that.
+        """
+        lower = text.lower()
+        found = sorted(name for name in (lower, *self._spellings.get(lower, ())) if name in self.machines)
+        if text in found or not found:
+            return text
+        if len(found) > 1:
+            raise RequestError(f"{text} may be the machine {' or '.join(found)}: name one of them")
+        return found[0]
 
     def mac_of(self, holder: str) -> str:
         """Return the MAC address of the interface of a machine that holds a lease, or "" if it is not known."""

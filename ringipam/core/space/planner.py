@@ -2,26 +2,38 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from functools import partial
 from hashlib import blake2b
 
 from msgspec import DecodeError, json
+from msgspec.structs import replace
 
 from ringipam.api.cluster import Apply, ChangeReport, ChangesReport, PlanReport
 from ringipam.core.leases.explaining import Explaining
+from ringipam.core.members.naming import host_meant
 from ringipam.core.part import Part, Verbs
 from ringipam.core.state import State
 from ringipam.core.waiting import Waiting
 from ringipam.errors import FencedError, InUseError, NotReadyError, OutOfRangeError, RequestError, RingIpamError
 from ringipam.model.address import address_text, enclosing, parse_address
 from ringipam.model.lease import Lease, lasting_class
-from ringipam.model.plan import GROUP_PREFIX, POOL_PREFIX, Plan, check_groups_elsewhere, read_documents
+from ringipam.model.plan import (
+    ABOUT,
+    GROUP_PREFIX,
+    POOL_PREFIX,
+    Entry,
+    Plan,
+    check_groups_elsewhere,
+    description_in,
+    read_documents,
+)
 
 SEARCH_MS, CHECK_MS = 3_000, 100
 """How long to search for strangers at most, and how often to look whether that is over."""
 ASK_MS, ASKED_MAX = 1_000, 64
 """How long other hosts have to say who has an address, and about how many they are asked."""
-PLANNED = POOL_PREFIX, GROUP_PREFIX
+PLANNED = POOL_PREFIX, GROUP_PREFIX, ABOUT
 """The names of documents that `apply` writes start with one of these."""
 
 
@@ -75,11 +87,24 @@ class Planner(Part):
                     f"pool {name}: {pool.cidr} does not lie inside {self.ranges}: `ringipam range add` adds a range"
                 )
         check_groups_elsewhere(verb.plan)
-        plan = self.groups.decide(verb.plan)
+        plan = self.groups.decide(self._with_exact_names(verb.plan.bare()))
         if verb.based_on not in ("", self._version()):
             raise RequestError("the address plan was changed meanwhile: apply yours again to see the difference")
         self._requests.add(request, verb)
         self._search(request, plan, self.effects.now + SEARCH_MS)
+
+    def _with_exact_names(self, plan: Plan) -> Plan:
+        """Return the plan with each host as it calls itself. All hosts then compare names as they are."""
+        tags = {*self.settings.tags, *(tag for member in self.members.all() for tag in member.tags)}
+
+        def exact(entry: Entry) -> Entry:
+            hosts = (text if text in tags else host_meant(self.members, text) for text in entry.hosts)
+            return replace(entry, hosts=tuple(hosts))
+
+        groups = {name: replace(one, prefer=host_meant(self.members, one.prefer)) for name, one in plan.group.items()}
+        return Plan(
+            {name: exact(one) for name, one in plan.pool.items()}, {name: exact(one) for name, one in groups.items()}
+        )
 
     def _search(self, request: int, plan: Plan, due_ms: int) -> None:
         """Go on once strangers were searched for at the new addresses of groups."""
@@ -143,14 +168,15 @@ class Planner(Part):
         if verb.based_on not in ("", self._version()):
             raise RequestError("the address plan was changed meanwhile: apply yours again")
         before = {name: text for name, text in self.shared.contents.items() if name.startswith(PLANNED)}
-        after = plan.documents()
+        after = plan.documents() | verb.plan.descriptions()
         contested = {name for name in before if self.shared.documents[name][1:]}
         changed = [
             name for name in sorted({*before, *after}) if before.get(name) != after.get(name) or name in contested
         ]
         if not verb.dry_run:
             self.shared.change({name: after.get(name, "") for name in changed} | self.groups.documents(verb.plan, plan))
-        shown = [ChangeReport(name, _decoded(before.get(name)), _decoded(after.get(name))) for name in changed]
+        names = sorted({name.removeprefix(ABOUT) for name in changed} & {*before, *after})
+        shown = [ChangeReport(name, _decoded(before, name), _decoded(after, name)) for name in names]
         return ChangesReport(shown, self.groups.notes(plan, changed), self._version())
 
     def _check_strangers(self, plan: Plan) -> None:
@@ -173,7 +199,8 @@ class Planner(Part):
     def show(self) -> PlanReport:
         """The plan, as in the file of `ringipam apply`. It is the same object until something changes."""
         if self._shown_for is not self.shared.plan:
-            plan = json.decode(json.encode(self.groups.as_written(read_documents(self.shared.contents))))
+            written = self.groups.as_written(read_documents(self.shared.contents))
+            plan = json.decode(json.encode(written.described(self.shared.contents)))
             self._shown, self._shown_for = PlanReport(plan, self._version()), self.shared.plan
         return self._shown
 
@@ -183,11 +210,12 @@ class Planner(Part):
         return blake2b(repr(known).encode(), digest_size=8).hexdigest()
 
 
-def _decoded(content: str | None) -> dict[str, object] | None:
-    """The content of a document. One that no correct member writes is shown as text."""
-    if content is None:
+def _decoded(contents: Mapping[str, str], name: str) -> dict[str, object] | None:
+    """The content of a document, with its description. One that no correct member writes is shown as text."""
+    if (content := contents.get(name)) is None:
         return None
+    description = description_in(contents, name)
     try:
-        return json.decode(content, type=dict[str, object])
+        return json.decode(content, type=dict[str, object]) | ({"description": description} if description else {})
     except DecodeError:
         return {"invalid": content}

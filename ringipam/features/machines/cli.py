@@ -6,6 +6,7 @@ from argparse import Namespace
 from functools import partial
 from typing import Any
 
+from ringipam.model.lease import check_mac
 from ringipam.terminal.arguments import (
     DAEMON,
     TIMEOUT,
@@ -14,6 +15,7 @@ from ringipam.terminal.arguments import (
     add_group,
     argument,
     client,
+    free_text,
     view,
 )
 from ringipam.terminal.output import (
@@ -29,7 +31,16 @@ def add_commands(commands: Commands) -> None:
     name, address = argument("machine", "NAME"), argument("address", "ADDRESS")
     mac = argument("--mac", about="of the interface from which it boots", required=True)
     about = "add a machine, or change its MAC address once the old hardware is off"
-    add_command(actions, "add", about, _add, name, mac, *DAEMON)
+    add_command(
+        actions,
+        "add",
+        about,
+        _add,
+        name,
+        mac,
+        argument("--description", "TEXT", "a note for people", type=free_text),
+        *DAEMON,
+    )
     add_command(
         actions,
         "address",
@@ -50,9 +61,9 @@ def add_commands(commands: Commands) -> None:
 def _add(options: Namespace) -> None:
     daemon = client(options)
     former = {lease.mac for lease in daemon.lookup(f"machine:{options.machine}")}
-    daemon.add_machine(options.machine, options.mac)
+    daemon.add_machine(options.machine, options.mac, options.description)
     print_answer(options, {})
-    for mac in filter(None, former - {options.mac.lower()}):
+    for mac in filter(None, former - {check_mac(options.mac)}):
         warn(f"the old hardware of {options.machine} ({mac}) must be off: the new one gets its addresses")
 
 
@@ -74,7 +85,12 @@ def _remove(options: Namespace) -> None:
 
 
 def _list(found: dict[str, Any]) -> None:
-    rows = [
-        (one["machine"], one["mac"], " ".join(one["addresses"]), " ".join(one["floating"])) for one in found["machines"]
-    ]
-    print_rows(("MACHINE", "MAC", "ADDRESSES", "ALSO USES"), rows, "no machines: `ringipam machine add` adds one")
+    """One line for each interface."""
+    rows = []
+    for one in found["machines"]:
+        first, *others = one.get("interfaces") or [one]  # daemons of earlier releases do not tell them apart
+        notes = " ".join(one["floating"]), one.get("description", "")
+        rows.append((one["machine"], first["mac"], " ".join(first["addresses"]), *notes))
+        rows += [(one["machine"], other["mac"], " ".join(other["addresses"]), "", "") for other in others]
+    titles = "MACHINE", "MAC", "ADDRESSES", "ALSO USES", "DESCRIPTION"
+    print_rows(titles, rows, "no machines: `ringipam machine add` adds one", optional=1)

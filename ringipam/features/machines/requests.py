@@ -1,7 +1,6 @@
 """The requests about machines and their DHCP servers, and their answers."""
 
 from collections.abc import Mapping, Sequence
-from functools import partial
 from typing import Annotated, NamedTuple
 
 from msgspec import Struct
@@ -11,11 +10,19 @@ from ringipam.api.leases import Leased
 from ringipam.api.request import Outer, Report, Request, about, served
 from ringipam.errors import RequestError
 from ringipam.model.address import Cidr
-from ringipam.model.lease import Lease, check_mac
+from ringipam.model.lease import Lease, check_description, check_mac
 from ringipam.model.names import check_name
 from ringipam.model.plan import Pool
+from ringipam.model.text import typed
 
-MachineName = Annotated[str, Outer(check=partial(check_name, "the name of a machine"), name="machine")]
+MachineName = Annotated[
+    str, Outer(check=lambda text: check_name("the name of a machine", typed(str(text))), name="machine")
+]
+
+
+class InterfaceReport(Report):
+    mac: str
+    addresses: list[str]
 
 
 class MachineReport(Report):
@@ -23,6 +30,8 @@ class MachineReport(Report):
     mac: str
     addresses: list[str]
     floating: Annotated[list[str], about("Addresses of users that it also uses.")]
+    interfaces: Annotated[list[InterfaceReport], about("Which interface has which address, the first one first.")]
+    description: str
 
 
 class MachinesReport(Report):
@@ -41,6 +50,10 @@ class PutMachine(Request[None], frozen=True):
 
     name: MachineName
     mac: Annotated[str, Outer("A MAC address, such as 02:00:5e:10:00:01.", check_mac)]
+    description: Annotated[
+        str | None,
+        Outer("A note for people. Without it, the machine keeps the one that it has.", check_description, str),
+    ] = None
 
 
 class Addressed(NamedTuple):

@@ -5,10 +5,12 @@ A machine's own addresses are lasting leases, so they survive the loss of any ho
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
+from functools import partial
 from itertools import islice
+from typing import TypeVar
 
-from msgspec import json
+from msgspec.structs import replace
 
 from ringipam.api.leases import Allocate
 from ringipam.core.durable import Stored
@@ -16,15 +18,17 @@ from ringipam.core.leases.allocator import Allocator
 from ringipam.core.leases.confirmations import OnResult
 from ringipam.core.leases.lasting import Lasting, after_all
 from ringipam.core.leases.servers import Servers
+from ringipam.core.leases.wording import holder_meant
 from ringipam.core.part import Part, Verbs
 from ringipam.core.peer import Peer
 from ringipam.core.settings import name_of
 from ringipam.core.state import State
-from ringipam.errors import InUseError, NotFoundError, NotReadyError, RingIpamError
+from ringipam.errors import InUseError, NotFoundError, NotReadyError, RequestError, RingIpamError
 from ringipam.features.machines.dhcp import Dhcp
 from ringipam.features.machines.requests import (
     AddressMachine,
     AssociateMachine,
+    InterfaceReport,
     MachineReport,
     MachinesReport,
     NoteUse,
@@ -36,6 +40,7 @@ from ringipam.features.machines.requests import (
 from ringipam.model.address import address_text
 from ringipam.model.lease import LAST_USE, USED_BY, Lease, lasting_class, machine_id
 from ringipam.model.machine import MACHINE, Machine
+from ringipam.model.plan import DOCUMENT_LENGTH_MAX
 
 LOOKED_MAX = 256
 """How many addresses a host looks for on its networks at a time."""
@@ -43,6 +48,8 @@ NOTE_MS = 3_000
 """How long this host tries to note the last use of an address."""
 CHANGE_MS = 10_000
 """How long DHCP servers may take to learn of another MAC address."""
+
+Named = TypeVar("Named", PutMachine, AddressMachine, AssociateMachine, RemoveMachine)
 
 
 def parts(peer: Peer, stored: Stored) -> list[Part]:
@@ -61,13 +68,17 @@ class Machines(Part):
 
     def verbs(self) -> Verbs:
         return {
-            PutMachine: self._put,
-            AddressMachine: self._address,
-            AssociateMachine: self._associate,
-            RemoveMachine: self._remove,
+            PutMachine: partial(self._named, self._put),
+            AddressMachine: partial(self._named, self._address),
+            AssociateMachine: partial(self._named, self._associate),
+            RemoveMachine: partial(self._named, self._remove),
             NoteUse: self._note_use,
             ShowMachines: self._show,
         }
+
+    def _named(self, handle: Callable[[int, Named], None], request: int, verb: Named) -> None:
+        """Handle a request with the name of its machine as that was added."""
+        handle(request, replace(verb, name=holder_meant(self, machine_id(verb.name)).removeprefix("machine:")))
 
     def _known(self, name: str) -> Machine:
         machine = self.shared.machines.get(name)
@@ -76,7 +87,7 @@ class Machines(Part):
         return machine
 
     def _store(self, name: str, machine: Machine | None) -> None:
-        self.shared.change({f"{MACHINE}{name}": json.encode(machine).decode() if machine else ""})
+        self.shared.change({f"{MACHINE}{name}": machine.document() if machine else ""})
 
     def _put(self, request: int, verb: PutMachine) -> None:
         """Add a machine, or change the MAC address of its first interface, which keeps its addresses."""
@@ -94,7 +105,11 @@ class Machines(Part):
                 )
         leases = self.register.of(machine_id(verb.name)) if former and former.mac != verb.mac else []
         self._lasting.check_servers(leases)
-        self._store(verb.name, Machine(verb.mac, former.floating if former else ()))
+        machine = replace(former, mac=verb.mac) if former else Machine(verb.mac)
+        if verb.description is not None:
+            machine = replace(machine, description=verb.description)
+        _check_size(verb.name, machine)
+        self._store(verb.name, machine)
 
         def done(error: RingIpamError | None) -> None:
             self._changing.discard(verb.name)
@@ -124,7 +139,8 @@ class Machines(Part):
         shown = address_text(verb.address)
         is_marked = lease is not None and verb.name in lease.used_by  # perhaps by a request that failed
         if verb.on:
-            self._known(verb.name)
+            machine = self._known(verb.name)
+            _check_size(verb.name, replace(machine, floating=tuple({*machine.floating, verb.address})))
         if verb.on and (lease is None or lasting_class(lease.id) != "user"):
             raise NotFoundError(f"{shown} belongs to no user: `ringipam allocate --user` gives one")
         if not verb.on and not is_marked and verb.address not in self._known(verb.name).floating:
@@ -134,7 +150,7 @@ class Machines(Part):
             known = self.shared.machines.get(verb.name)
             if error is None and known is not None:
                 floating = {*known.floating, verb.address} if verb.on else {*known.floating} - {verb.address}
-                self._store(verb.name, Machine(known.mac, tuple(sorted(floating))))
+                self._store(verb.name, replace(known, floating=tuple(sorted(floating))))
             self.effects.reply(request, error)
 
         self._mark([lease] if lease is not None else [], verb.name, "1" if verb.on else "", done)
@@ -188,21 +204,27 @@ class Machines(Part):
         self.effects.reply(
             request,
             MachinesReport(
-                [
-                    MachineReport(
-                        machine=name,
-                        mac=machine.mac,
-                        addresses=[str(one.address) for one in self.register.of_all(machine_id(name), held=True)],
-                        floating=list(map(address_text, machine.floating)),
-                    )
-                    for name, machine in sorted(self.shared.machines.items())
-                ],
+                [self._shown(name, machine) for name, machine in sorted(self.shared.machines.items())],
                 {
                     name_of(peer): list(map(str, subnets))
                     for peer, subnets in self.shared.dhcp.items()
                     if subnets and not self.members.gone(peer)
                 },
             ),
+        )
+
+    def _shown(self, name: str, machine: Machine) -> MachineReport:
+        leases = self.register.of_all(machine_id(name), held=True)
+        by_mac: dict[str, list[str]] = {machine.mac: []}
+        for lease in leases:
+            by_mac.setdefault(self.shared.mac_for(lease), []).append(str(lease.address))
+        return MachineReport(
+            machine=name,
+            mac=machine.mac,
+            addresses=[str(lease.address) for lease in leases],
+            floating=list(map(address_text, machine.floating)),
+            interfaces=[InterfaceReport(*one) for one in by_mac.items()],
+            description=machine.description,
         )
 
     def warnings(self) -> list[str]:
@@ -217,3 +239,8 @@ class Machines(Part):
                     both = " and ".join(f"{one.address} ({one.id})" for one in same)
                     found.append(f"one interface has {both}: find out which one it uses, and release the other one")
         return found
+
+
+def _check_size(name: str, machine: Machine) -> None:
+    if len(machine.document()) > DOCUMENT_LENGTH_MAX:
+        raise RequestError(f"too much to note about the machine {name}: shorten its description, or detach addresses")

@@ -54,10 +54,13 @@ def _groups(found: dict[str, Any]) -> None:
             group["why"],
             " ".join(group["others"]) or "nobody",
             group["mode"],
+            group.get("description", ""),
         )
         for group in found["groups"]
     ]
-    print_table(("GROUP", "ADDRESSES", "HOST", "SINCE", "WHY", "COULD TAKE OVER", "MODE"), rows)
+    print_table(
+        ("GROUP", "ADDRESSES", "HOST", "SINCE", "WHY", "COULD TAKE OVER", "MODE", "DESCRIPTION"), rows, optional=1
+    )
     for group in found["groups"]:
         for host, why in group["problems"].items():
             print(f"{host} cannot have {group['group']} now, or not all of it: {why}")

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from ringipam.core.members.naming import host_meant
 from ringipam.core.part import Part, Verbs
 from ringipam.core.settings import name_of
 from ringipam.core.state import State
@@ -20,7 +21,7 @@ from ringipam.features.virtual.requests import (
 from ringipam.features.virtual.voters import Voters
 from ringipam.model.address import address_text
 from ringipam.model.lease import time_text
-from ringipam.model.plan import Group
+from ringipam.model.plan import GROUP_PREFIX, Group, description_in
 
 
 class GroupReports(Part):
@@ -37,11 +38,11 @@ class GroupReports(Part):
         group = self.shared.plan.group.get(verb.group)
         if group is None:
             raise NotFoundError(f"there is no group {verb.group[:80]!r}: `ringipam groups` shows all groups")
-        if verb.host:
-            peers = [peer for peer in (self.me, *self._groups.others()) if name_of(peer) == verb.host]
+        if host := host_meant(self.members, verb.host):
+            peers = [peer for peer in (self.me, *self._groups.others()) if name_of(peer) == host]
             if not any(self._groups.is_able(peer, verb.group, group) for peer in peers):
-                raise RequestError(f"{verb.host} cannot take {verb.group} now: `ringipam groups` shows who can")
-        self.shared.change({f"{PINNED}{verb.group}": verb.host})
+                raise RequestError(f"{host} cannot take {verb.group} now: `ringipam groups` shows who can")
+        self.shared.change({f"{PINNED}{verb.group}": host})
         self.effects.reply(request, None)
 
     def _drain(self, request: int, verb: Drain) -> None:
@@ -80,6 +81,7 @@ class GroupReports(Part):
             why=self._why(name, group, host, best),
             others=sorted(set(able) - {host}),
             problems=self._problems(name, group),
+            description=description_in(self.shared.contents, f"{GROUP_PREFIX}{name}"),
         )
 
     def _problems(self, name: str, group: Group) -> dict[str, str]:

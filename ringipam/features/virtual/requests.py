@@ -20,6 +20,7 @@ class GroupReport(Report):
     why: str
     others: Annotated[list[str], about("Hosts that could take it over.")]
     problems: Annotated[dict[str, str], about("Hosts that cannot have it now, or not all of it, and why.")]
+    description: str = ""
 
 
 class VoterReport(Report):

@@ -1,0 +1,23 @@
+"""What a request means for the leases that exist: whose they are, and which description they get."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+from ringipam.core.part import Part
+from ringipam.model.lease import DESCRIPTION, LABELS_MAX, NO_LABELS, Lease, machine_of
+
+
+def holder_meant(part: Part, holder: str) -> str:
+    """Return an id with the name of its machine as that was added. An id that has leases of its own stays."""
+    machine = machine_of(holder)
+    if not machine or part.register.of_all(machine, held=True):
+        return holder
+    return f"machine:{part.shared.machine_named(machine.removeprefix('machine:'))}{holder.removeprefix(machine)}"
+
+
+def new_description(lease: Lease, labels: Mapping[str, str]) -> Mapping[str, str]:
+    """Return the change of labels by which a lease gets the description of a repeated request, if there is room."""
+    if DESCRIPTION not in labels or labels[DESCRIPTION] == lease.description:
+        return NO_LABELS
+    return {DESCRIPTION: labels[DESCRIPTION]} if len({*lease.labels, DESCRIPTION}) <= LABELS_MAX else NO_LABELS

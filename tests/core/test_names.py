@@ -1,0 +1,98 @@
+"""Hosts and machines in other spellings, and where that must not count."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import Any
+
+import pytest
+from solo import ME, Solo
+from test_machines import MAC, OTHER, address_of, with_machine
+
+from ringipam.api.cluster import Apply, Prime, ShowPlan
+from ringipam.api.leases import Allocate, Leases, Release
+from ringipam.core.members.naming import spelled
+from ringipam.core.wire.election import Prepare
+from ringipam.errors import RequestError
+from ringipam.features.machines.requests import PutMachine, ShowMachines
+from ringipam.model.machine import Machine
+from ringipam.model.plan import read_plan
+
+B = "b.00000000bbbb"
+
+
+def electing(seeds: str, full_name: str, *peers: str, observer: bool = False) -> list[tuple[str, ...]]:
+    """The acceptors of the ballots that a host proposes."""
+    solo = Solo(init=f"seed={seeds}")
+    solo.settings = replace(solo.settings, full_name=full_name)
+    solo.restart()
+    for peer in peers:
+        solo.link(peer, cluster="", observer=observer)
+    solo.ask(Prime(5_000))
+    solo.wait(1_000)
+    assert not solo.peer.cluster
+    return [body.terms.acceptors for _, body in solo.sent if isinstance(body, Prepare)]
+
+
+def test_s5_a_seed_may_have_the_domain_that_the_host_knows_to_be_its_own() -> None:
+    assert electing("b.x.org,me.X.org", "me.x.org", B)[0] == (B, ME)
+
+
+@pytest.mark.parametrize(("seeds", "full_name"), [("me.x.org", "me.y.org"), ("me.x.org", ""), ("ME", "me.x.org")])
+def test_s5_a_host_with_a_similar_name_is_no_seed(seeds: str, full_name: str) -> None:
+    assert not electing(seeds, full_name)
+
+
+def test_s5_a_seed_with_a_domain_is_one_host_that_takes_part() -> None:
+    assert not electing("b.x.org,me", "", B, observer=True)
+    assert not electing("b.x.org,me", "", B, "b.00000000cccc")
+    assert not electing("b.x.org,b.y.org,me", "", B)
+
+
+def test_the_name_of_a_peer_to_remove_never_comes_to_mean_another_one() -> None:
+    peers = [B, "B.00000000cccc", "c.00000000dddd"]
+    meant = {"b": "b", "C": "c", "c.x.org": "c", "c.0000dead": "c.0000dead", "C.lan": "C.lan", "c.000": "c.000"}
+    assert {text: spelled(peers, text) for text in meant} == meant
+    with pytest.raises(RequestError, match="may be B, b"):
+        spelled(peers, "b.x.org")
+
+
+def test_a_plan_has_exact_names_and_a_description_changes_no_pool() -> None:
+    solo = Solo()
+    solo.link(B)
+    pool = {"cidr": "10.0.0.0/28", "hosts": ["B.x.org", "edge"]}
+    solo.answer(Apply(read_plan({"pool": {"p": pool}})))
+    before = solo.peer.state.shared.documents["pool/p"]
+
+    answer: Any = solo.answer(Apply(read_plan({"pool": {"p": {**pool, "description": "Büro"}}})))
+    shown: Any = solo.answer(ShowPlan())
+
+    assert [change["name"] for change in answer["changes"]] == ["pool/p"]
+    assert shown["plan"]["pool"]["p"] == {"cidr": "10.0.0.0/28", "hosts": ["b", "edge"], "description": "Büro"}
+    assert solo.peer.state.shared.documents["pool/p"] == before
+    solo.answer(Apply(read_plan({})))
+    assert "about/pool/p" not in solo.peer.state.shared.contents
+
+
+def test_a_machine_in_another_case_is_the_same_machine() -> None:
+    solo = with_machine()
+    address = address_of(solo, "m1")
+    solo.answer(PutMachine("M1", MAC, "Büro"))
+    solo.answer(PutMachine("m1", MAC))
+
+    again: Any = solo.answer(Allocate("machine:M1", None, 1_000, pool="metal"))
+    found: Any = solo.answer(Leases("machine:M1"))
+    shown: Any = solo.answer(ShowMachines())
+
+    assert address_of(solo, "M1") == again.lease.at == found.leases[0].at == address
+    assert [(one["machine"], one["description"]) for one in shown["machines"]] == [("m1", "Büro")]
+    assert solo.answer(Release("machine:M1")) == found
+
+
+def test_two_machines_that_differ_in_case_stay_two() -> None:
+    solo = with_machine()
+    solo.peer.state.shared.change({"machine/ab": Machine(OTHER).document()})
+    solo.peer.state.shared.change({"machine/AB": Machine("02:00:5e:10:00:09").document()})
+
+    assert address_of(solo, "ab") != address_of(solo, "AB")
+    assert "may be the machine AB or ab" in str(solo.answer(PutMachine("Ab", OTHER)))
