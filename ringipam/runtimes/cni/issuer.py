@@ -25,7 +25,13 @@ _Request = Allocate | ClaimAddress
 
 
 def address_request(
-    container: str, ipam: Ipam, ranges: RangeSet, address: int | None, labels: Mapping[str, str], held: Sequence[Lease]
+    container: str,
+    ipam: Ipam,
+    ranges: RangeSet,
+    address: int | None,
+    labels: Mapping[str, str],
+    held: Sequence[Lease],
+    same: tuple[str, ...] = SAME,
 ) -> _Request:
     """Return the request for `address`, or else for any address of a set. `held` are the attachment's leases."""
     settle_ms = ipam.settle_ms
@@ -38,7 +44,7 @@ def address_request(
             ADD_MS,
             labels={**labels, NAMED: "1"},
             class_="container",
-            same=SAME,
+            same=same,
             settle_ms=settle_ms,
             is_new=True,
         )
@@ -56,7 +62,7 @@ def address_request(
         first.span,
         first.avoid,
         tuple(others),
-        SAME,
+        same,
         pool,
         0 if pool else settle_ms,
     )

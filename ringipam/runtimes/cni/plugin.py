@@ -11,7 +11,7 @@ from ringipam.errors import NoSpaceError, RequestTimeoutError, RingIpamError
 from ringipam.kernel.routes import may_change_routes
 from ringipam.model.address import Cidr, to_address
 from ringipam.model.lease import Lease
-from ringipam.runtimes.cni import results
+from ringipam.runtimes.cni import results, routetable
 from ringipam.runtimes.cni.attachments import BOOT, INTERFACE, NETNS, NETNS_ID, NETWORK, SET, Attachments
 from ringipam.runtimes.cni.call import Call, NetworkConfig, asked_version, brief, check_names, parse_call
 from ringipam.runtimes.cni.errors import (
@@ -48,6 +48,7 @@ class Plugin:
         self.tombstones = Tombstones(tombstones, self.replay)
         self._leases = attachments
         self._issuer = Issuer(attachments)
+        self._route_table = routetable.RouteTable(attachments)
         self._reads = trio.CapacityLimiter(READS_AT_ONCE)
         self._default: tuple[Cidr, ...] = ()
         self._default_until_s = 0.0
@@ -65,9 +66,14 @@ class Plugin:
         """Return what the program prints. Raises CniError."""
         if call.command == "VERSION":
             return results.versions(asked_version(call.stdin))
-        network = NetworkConfig(call.stdin)
+        is_by_args = routetable.is_meant(call)
+        network = routetable.network_of(call) if is_by_args else NetworkConfig(call.stdin)
         try:
             network.check(call.command)
+            if is_by_args:
+                if call.command == "ADD" and not self.tombstones.empty:
+                    await self.tombstones.clear()
+                return await self._route_table.answer(call, network)
             if call.command not in ("STATUS", "GC"):
                 check_names(call)
             return await self._verbs[call.command](call, network) or b""

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 
 from ringipam.errors import RequestError
-from ringipam.model.address import address_text, parse_address, parse_interface
+from ringipam.model.address import address_text, parse_listed
 from ringipam.runtimes.cni.call import NetworkConfig, Section, brief, wrong
 from ringipam.runtimes.cni.errors import BAD_CONFIG, BAD_ENVIRONMENT, CniError, about
 from ringipam.runtimes.cni.ranges import SETS_MAX, RangeSet, range_with
@@ -17,17 +17,20 @@ LISTS = ("cni.dev/valid-attachments", "cni.dev/attachments")
 """The key of SPEC, and the one that earlier versions of libcni wrote."""
 
 
-def read_args(args: str) -> dict[str, str]:
-    """Parse CNI_ARGS (`KEY=VALUE;KEY=VALUE`) like libcni.
-
-    Raises CniError 4, also for unknown keys unless IgnoreUnknown is set.
-    """
+def split_args(args: str) -> dict[str, str]:
+    """Parse CNI_ARGS (`KEY=VALUE;KEY=VALUE`) like libcni. Raises CniError 4."""
     found: dict[str, str] = {}
     for pair in args.split(";") if args else ():
         key, equals, value = pair.partition("=")
         if not equals or "=" in value:
             raise CniError(BAD_ENVIRONMENT, f"CNI_ARGS is KEY=VALUE;KEY=VALUE, unlike {brief(pair)}")
         found[key] = value
+    return found
+
+
+def read_args(args: str) -> dict[str, str]:
+    """Like `split_args`, but also refuse unknown keys unless IgnoreUnknown is set."""
+    found = split_args(args)
     ignore = found.get("IgnoreUnknown", "false").lower()
     if ignore not in TRUE + FALSE:
         raise CniError(BAD_ENVIRONMENT, f"IgnoreUnknown of CNI_ARGS is 1 or 0, true or false, not {brief(ignore)}")
@@ -75,7 +78,7 @@ def _parse(text: object, where: str, number: int) -> int:
     if not isinstance(text, str):
         raise wrong(where, "a list of strings", text)
     with about(where, number):
-        return parse_interface(text)[0] if "/" in text else parse_address(text)
+        return parse_listed(text)
 
 
 def valid_attachments(network: NetworkConfig) -> set[tuple[str, str]] | None:
