@@ -51,9 +51,7 @@ def test_the_documented_runtime_goes_on_working(releases: dict[str, Release], tm
 
 @pytest.mark.parametrize("commit", [path.parent.parent.name for path in HERE.glob("*/programs/plan.toml")])
 def test_the_plan_uses_every_setting_of_its_release(releases: dict[str, Release], commit: str) -> None:
-    program = (
-        "from ringipam.model.plan import Plan; from msgspec import json; print(json.encode(json.schema(Plan)).decode())"
-    )
+    program = "from ringipam.plan import Plan; from msgspec import json; print(json.encode(json.schema(Plan)).decode())"
     release = releases[commit]
     done = subprocess.run(
         [sys.executable, "-P", "-c", program], env=release.environment, stdout=subprocess.PIPE, check=True
