@@ -214,7 +214,7 @@ class InTheSimulator:
 
     def run(self) -> None:
         tape = self.tape
-        with recording((sim.host, "Peer"), (sim.host, "Outbox"), lambda *_: self._peer()) as tapes:
+        with recording((sim.host, "Peer"), (sim.host, "Outbox"), lambda *_, **__: self._peer()) as tapes:
             for entry in tape.inputs:
                 self._feed(entry)
         self._entries = tapes[0].entries
