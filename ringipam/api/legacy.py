@@ -185,10 +185,8 @@ class DualStack(Interface):
     async def answered(self, verb: Verb, answer: Answer) -> Answer:
         """Add what an answer had: `universe`, and if this host was launched with `iprange6` the part about that.
 
-        So the answers to these requests are in their JSON form from here on.
+        So the answers to the requests in `WITH_OLD_FIELDS` are in their JSON form from here on.
         """
-        if not isinstance(verb, WITH_OLD_FIELDS):
-            return answer
         own = self.config
         shown: Json = as_json(answer)
         if not (isinstance(own, Config) and own.iprange6):

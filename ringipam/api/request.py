@@ -89,6 +89,12 @@ class Outer(Struct, frozen=True, eq=False):
     also: Any = None
     """The library also takes objects of this type, in place of their text."""
 
+    def parse(self, value: Any) -> Any:
+        """Return the value of the field for that of a user. Raises RequestError."""
+        if self.also:
+            value = str(value)
+        return self.check(value) if self.check else value
+
 
 class Operation:
     """A request as users see it. Most is worked out on first use, so that the command line starts quickly."""
@@ -115,15 +121,24 @@ class Operation:
                 )
         return found
 
+    @cached_property
+    def _parameters(self) -> tuple[dict[str, Any], dict[str, tuple[str, Outer]], dict[str, Any]]:
+        """By the library's names, the defaults and the fields. Then what the defaults are in the struct."""
+        fields = self.fields.items()
+        return (
+            {outer.parameter: outer.default for _, outer in fields},
+            {outer.parameter: (key, outer) for key, outer in fields},
+            {key: outer.parse(outer.default) for key, outer in fields if outer.default not in (None, REQUIRED)},
+        )
+
     def parse(self, arguments: Mapping[str, Any]) -> Verb:
         """Return the request for arguments with the library's names. Raises RequestError."""
-        values = {}
-        for key, outer in self.fields.items():
-            value = arguments.get(outer.parameter, outer.default)
-            if value is not None:
-                if outer.also:
-                    value = str(value)
-                values[key] = outer.check(value) if outer.check else value
+        defaults, fields, usual = self._parameters
+        values = usual.copy()
+        for name, value in arguments.items():
+            if value is not None and value != defaults.get(name, value):
+                key, outer = fields[name]
+                values[key] = outer.parse(value)
         return self._make(**values)
 
     def form(self, path: str) -> type[Struct]:

@@ -265,7 +265,7 @@ Change = (
 )
 """`Rows` are changes of the quarantine, as `Space` reports them."""
 
-UNCOUNTED = (PutPublished, PutPosition)
+UNCOUNTED = frozenset((PutPublished, PutPosition))
 """A commit of only these is not counted. Otherwise two idle peers would report new positions to each other for ever."""
 
 
@@ -305,14 +305,6 @@ class Stored:
         match change:
             case PutMeta(key, value):
                 self.meta[key] = value
-            case DropMeta(key):
-                self.meta.pop(key, None)
-            case PutRange(found):
-                self.ranges[found.start] = found.prefix_len
-            case PutTokens(removed, put):
-                for start in removed:
-                    self.tokens.pop(start, None)
-                self.tokens.update(put)
             case PutLease(lease):
                 self.leases[lease.lease] = lease
             case DropLease(lease_id):
@@ -321,6 +313,14 @@ class Stored:
                 for start in dropped:
                     self.quarantine.pop(start, None)
                 self.quarantine.update((rest.start, rest) for rest in rows)
+            case DropMeta(key):
+                self.meta.pop(key, None)
+            case PutRange(found):
+                self.ranges[found.start] = found.prefix_len
+            case PutTokens(removed, put):
+                for start in removed:
+                    self.tokens.pop(start, None)
+                self.tokens.update(put)
             case PutMember(peer, address, standing):
                 self.members[peer] = Membered(address, standing)
             case PutAcceptor():

@@ -79,7 +79,7 @@ class Effects:
             self.warnings[key] = text
             self.log("warning", text, kind=key.partition(" ")[0])
 
-    def drain(self, numbered: Callable[[Sequence[Change]], Change | None]) -> list[Effect]:
+    def drain(self, numbered: Callable[[Sequence[Change], int], Change | None]) -> list[Effect]:
         """The effects of this step. Its changes are one record in front of all other effects, so nobody sees anything
         that a crash could undo (docs/design.md, "Output commit"; safety.md S19).
 
@@ -87,7 +87,7 @@ class Effects:
         """
         effects, self._effects = self._effects, []
         if self._changes:
-            number = numbered(self._changes)
+            number = numbered(self._changes, self.now)
             if number is not None:
                 self._changes.append(number)
             effects.insert(0, Persist(tuple(self._changes)))

@@ -8,10 +8,10 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Iterable
-from itertools import dropwhile, takewhile
+from itertools import dropwhile
+from operator import countOf
 
 from ringipam.api.leases import AllLeased, Leased
-from ringipam.api.request import Answer
 from ringipam.core.durable import Change, DropLease
 from ringipam.core.events import Close, Dial, Effect, FindPastLeases, LeaseEnded, Log, Persist, Rebuild, Reply, Send
 from ringipam.errors import NotReadyError
@@ -43,18 +43,21 @@ class Outbox:
 
     def commit(self) -> tuple[Change, ...]:
         """Start a commit of all waiting changes. Empty if there are none, or during a commit."""
-        if self._committing or not self._queue:
+        if self._committing:
             return ()
-        # Changes after a Rebuild come from the old peer, and must not get into the data of the new one.
-        until = takewhile(lambda effect: not isinstance(effect, Rebuild), self._queue)
-        waiting = [effect for effect in until if isinstance(effect, Persist)]
-        self._committing = len(waiting)
-        return tuple(change for persist in waiting for change in persist.changes)
+        changes: list[Change] = []
+        for effect in self._queue:
+            if isinstance(effect, Persist):
+                self._committing += 1
+                changes += effect.changes
+            elif isinstance(effect, Rebuild):
+                break  # later changes come from the old peer, and must not get into the data of the new one
+        return tuple(changes)
 
     @property
     def wanted(self) -> bool:
         """Whether `commit` would return changes once the visible effects are executed."""
-        return not self._committing and any(isinstance(effect, Persist) for effect in self._queue)
+        return not self._committing and Persist in map(type, self._queue)
 
     @property
     def awaited(self) -> int | None:
@@ -65,7 +68,7 @@ class Outbox:
     @property
     def alone(self) -> bool:
         """Whether the next commit has the changes of one step only."""
-        return sum(isinstance(effect, Persist) for effect in self._queue) == 1
+        return countOf(map(type, self._queue), Persist) == 1
 
     @property
     def committing(self) -> bool:
@@ -76,24 +79,18 @@ class Outbox:
 
         If a lease was released while its answer waited, the answer becomes an error, as the address is free again.
         """
-        done, self._committing = self._committing, 0
-        dropped = {
-            change.lease
-            for effect in self._queue
-            if isinstance(effect, Persist)
-            for change in effect.changes
-            if isinstance(change, DropLease)
-        }
+        dropped: set[str] = set()
         kept: deque[Effect] = deque()
         for effect in self._queue:
-            if done and isinstance(effect, Persist):
-                done -= 1
-            elif dropped and isinstance(effect, Reply) and not dropped.isdisjoint(_told(effect.answer)):
-                text = "the lease was released again before its holder was told: ask again"
-                kept.append(Reply(effect.request, NotReadyError(text)))
-            else:
-                kept.append(effect)
-        self._queue = kept
+            if isinstance(effect, Persist):
+                for change in effect.changes:
+                    if isinstance(change, DropLease):
+                        dropped.add(change.lease)
+                if self._committing:
+                    self._committing -= 1
+                    continue
+            kept.append(effect)
+        self._queue = deque([_unless_dropped(effect, dropped) for effect in kept]) if dropped else kept
 
     def failed(self) -> None:
         """The commit failed. Drop everything after it; the peer is rebuilt from the disk (safety.md S14)."""
@@ -101,7 +98,11 @@ class Outbox:
         self._committing = 0
 
 
-def _told(answer: Answer) -> list[str]:
-    """The numbers of the leases in an answer."""
-    leased = answer.leased if isinstance(answer, AllLeased) else (answer,) if isinstance(answer, Leased) else ()
-    return [one.lease.lease for one in leased]
+def _unless_dropped(effect: Effect, dropped: set[str]) -> Effect:
+    """Return the effect, or an error in place of an answer with one of these leases."""
+    if isinstance(effect, Reply) and isinstance(answer := effect.answer, (Leased, AllLeased)):
+        leased = answer.leased if isinstance(answer, AllLeased) else (answer,)
+        if any(one.lease.lease in dropped for one in leased):
+            text = "the lease was released again before its holder was told: ask again"
+            return Reply(effect.request, NotReadyError(text))
+    return effect

@@ -146,15 +146,15 @@ class Peer:
         self.state.effects.now = max(now, self.state.effects.now)
         self._came_by = 0
         match event:
-            case Received(link, message):
-                self._receive(link, message)
-            case NotUnderstood(link, kind):
-                self._links.not_understood(link, kind)
             case Asked(request, verb):
                 try:
                     self._verbs.get(type(verb), _refuse)(request, verb)
                 except RingIpamError as error:
                     self.state.effects.reply(request, error)
+            case Received(link, message):
+                self._receive(link, message)
+            case NotUnderstood(link, kind):
+                self._links.not_understood(link, kind)
             case DeadlinePassed():
                 self.state.timers.run()
             case Cancelled(request):
@@ -255,7 +255,7 @@ class Peer:
             self._searches.advance()
         if self._has_entered and state.members.rumours.hot:
             self._spreading.note_rumours()
-        return effects.drain(lambda changes: state.history.commits.commit(changes, effects.now))
+        return effects.drain(state.history.commits.commit)
 
     def _enter(self) -> None:
         self.election.plan()

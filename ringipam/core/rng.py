@@ -12,10 +12,9 @@ _GAMMA = 0x9E3779B97F4A7C15
 _ALPHABET = "0123456789ABCDEFGHJKMNPQRSTVWXYZ"
 """Crockford's base 32: five bits a character, in the order of ASCII."""
 _PAIRS = tuple(high + low for high in _ALPHABET for low in _ALPHABET)
-_NUMBER_BITS = range(70, -1, -10)
 _LENGTH = 16
 _CHANCE_BITS = 35
-_DRAWS = 16
+_SKIPPED = 15 * _GAMMA
 
 
 class Rng:
@@ -86,6 +85,9 @@ class Rng:
         """
         drawn = self.bits64() >> (64 - _CHANCE_BITS)
         # Skip as many numbers as 16 random characters would take, so that recorded seeds still give the same runs.
-        self._state = (self._state + (_DRAWS - 1) * _GAMMA) & _MASK
-        self._last = number = max(now << _CHANCE_BITS | drawn, self._last + 1)
-        return "".join([_PAIRS[number >> shift & 1023] for shift in _NUMBER_BITS])
+        self._state = (self._state + _SKIPPED) & _MASK
+        self._last = n = max(now << _CHANCE_BITS | drawn, self._last + 1)
+        return (
+            f"{_PAIRS[n >> 70 & 1023]}{_PAIRS[n >> 60 & 1023]}{_PAIRS[n >> 50 & 1023]}{_PAIRS[n >> 40 & 1023]}"
+            f"{_PAIRS[n >> 30 & 1023]}{_PAIRS[n >> 20 & 1023]}{_PAIRS[n >> 10 & 1023]}{_PAIRS[n & 1023]}"
+        )

@@ -78,7 +78,7 @@ class Cidr:
 
     @property
     def size(self) -> int:
-        return 1 << (self.bits - self.prefix_len)
+        return 1 << ((32 if IPV4 <= self.start < IPV4_END else 128) - self.prefix_len)
 
     @property
     def range(self) -> Range:

@@ -169,7 +169,10 @@ class Lease(Struct, frozen=True, gc=False):
     @property
     def span(self) -> Range:
         """All its addresses: the whole block, or one."""
-        return self.block.range if self.class_ == BLOCK else Range(self.at, self.at + 1)
+        if self.class_ == BLOCK:
+            return self.block.range
+        at = number_of(self.address)
+        return Range(at, at + 1)
 
     @property
     def interface(self) -> str:
@@ -412,9 +415,9 @@ OURS = {
 
 def check_new_holder(holder: str) -> str:
     """Return the id of somebody who can be given an address, or raise RequestError."""
-    for ours, instead in OURS.items():
-        if holder.startswith(ours):
-            raise RequestError(f"ids that begin with {ours} are {instead}")
+    kind, colon, _ = holder.partition(":")
+    if (ours := kind + colon) in OURS:
+        raise RequestError(f"ids that begin with {ours} are {OURS[ours]}")
     return check_id(holder)
 
 

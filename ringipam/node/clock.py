@@ -28,6 +28,7 @@ class Clock:
         self, wall_s: Callable[[], float] = time.time, read_suspended_s: Callable[[], float] = suspended_s
     ) -> None:
         self._wall_s = wall_s
+        self._trio_s = trio.lowlevel.current_clock().current_time
         self._read_suspended_s = read_suspended_s
         self._suspended_s = read_suspended_s()
         self._base_s = wall_s() - trio.current_time() - self._suspended_s
@@ -35,11 +36,11 @@ class Clock:
     def now(self) -> int:
         """Return the time in milliseconds since 1970."""
         self._suspended_s = max(self._suspended_s, self._read_suspended_s())
-        return int((self._base_s + trio.current_time() + self._suspended_s) * 1000)
+        return int((self._base_s + self._trio_s() + self._suspended_s) * 1000)
 
-    def behind_ms(self) -> int:
-        """Return how far the host's clock is ahead of this one, as somebody has corrected it."""
-        return int(self._wall_s() * 1000) - self.now()
+    def behind_ms(self, now: int) -> int:
+        """Return how far the host's clock is ahead of `now`, as somebody has corrected it."""
+        return int(self._wall_s() * 1000) - now
 
     def trio_time(self, at_ms: int) -> float:
         """Convert `at_ms` to seconds of trio's clock."""

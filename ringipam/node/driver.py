@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import logging
 import math
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from typing import assert_never
 
 import trio
@@ -29,6 +29,7 @@ from ringipam.core.events import (
 from ringipam.core.outbox import Outbox
 from ringipam.core.peer import Peer
 from ringipam.errors import NotReadyError, PeerError, RingIpamError, StoreError
+from ringipam.model.plan import Pool
 from ringipam.node.clock import Clock
 from ringipam.node.disk import Disk
 from ringipam.node.past import PastLeases
@@ -92,6 +93,11 @@ class Driver:
     def start(self) -> None:
         self._outbox.push(self._peer.start(self._clock.now()))
         self._advance()
+
+    @property
+    def pools(self) -> Mapping[str, Pool]:
+        """The pools by which the next request is decided. They may not be on disk yet, so users must not see them."""
+        return self._peer.state.pools.all
 
     def handle(self, event: Event) -> None:
         """Pass an event to the peer. Raises PeerError if the peer rejects a message."""
@@ -187,8 +193,9 @@ class Driver:
         if self._stopped:
             return
         try:
-            self._peer.note_clock(self._clock.behind_ms())
-            effects = self._peer.step(event, self._clock.now())
+            now = self._clock.now()
+            self._peer.note_clock(self._clock.behind_ms(now))
+            effects = self._peer.step(event, now)
         except PeerError:
             raise
         except Exception as error:
@@ -220,18 +227,18 @@ class Driver:
     def _show(self) -> None:
         for effect in self._outbox.visible():
             match effect:
-                case Send(link, message):
-                    self._carrier.send(link, message)
                 case Reply(request, answer):
                     self._answer(request, answer)
+                case LeaseEnded(lease, until_ms):
+                    self._past.add(lease, until_ms)
+                case Send(link, message):
+                    self._carrier.send(link, message)
                 case Dial(address):
                     self._carrier.dial(address)
                 case Close(link, reason):
                     self._carrier.close(link, reason)
                 case Log(level, text, peer, kind):
                     self._log.log(LEVELS[level.upper()], "%s", text, extra={"peer": peer, "kind": kind})
-                case LeaseEnded(lease, until_ms):
-                    self._past.add(lease, until_ms)
                 case FindPastLeases():
                     self._lookups.send_nowait(effect)
                 case Rebuild():

@@ -11,7 +11,7 @@ from typing import Any
 import trio
 
 from ringipam.api.host import Farewell
-from ringipam.api.legacy import DualStack
+from ringipam.api.legacy import WITH_OLD_FIELDS, DualStack
 from ringipam.api.request import Answer, Verb
 from ringipam.api.views import History, StatusReport
 from ringipam.core.durable import Stored
@@ -127,6 +127,13 @@ class Node(DualStack):
         """`HOST:PORT`, with the actual port if the configured port is 0."""
         return format_endpoint(*bound_to(self._listeners[0]))
 
+    def may_have_pool(self, unique_by: str) -> bool:
+        """Whether the plan may have a pool of this kind. False holds until the caller lets other tasks run."""
+        backend = self._backend
+        if not isinstance(backend, Driver) or backend.failure is not None:
+            return True
+        return any(pool.unique_by == unique_by for pool in backend.pools.values())
+
     async def perform(self, kind: type[Verb], /, **arguments: Any) -> Any:
         return kind.result(await kind.operation.parse(arguments).send(self.ask))
 
@@ -143,6 +150,8 @@ class Node(DualStack):
                     raise
                 await replaced.wait()  # nothing of the request was kept, so it can be repeated
                 continue
+            if not isinstance(verb, WITH_OLD_FIELDS):
+                return answer
             if isinstance(answer, StatusReport):
                 answer.warnings += self.warnings
             return await self.answered(verb, answer)

@@ -5,11 +5,11 @@ from __future__ import annotations
 import logging
 from collections.abc import Sequence
 from contextlib import suppress
-from dataclasses import replace
 from http import HTTPStatus
 from time import perf_counter
 
 import trio
+from msgspec.structs import replace
 
 from ringipam.api.cluster import Prime
 from ringipam.api.request import Report, as_json

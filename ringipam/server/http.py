@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Mapping
-from dataclasses import dataclass
 from email.utils import formatdate
 from functools import lru_cache
 from http import HTTPStatus
 
 from httptools import HttpParserError, HttpParserUpgrade, HttpRequestParser
+from msgspec import Struct
 
 HEAD_SIZE_MAX = 16 * 1024
 """The maximum size of the request line and headers, in bytes."""
@@ -19,11 +19,11 @@ BODY_SIZE_MAX = 512 * 1024
 JSON = "application/json"
 TEXT = "text/plain; charset=utf-8"
 
+NO_CONTENT = HTTPStatus.NO_CONTENT
 CONTINUE = b"HTTP/1.1 100 Continue\r\n\r\n"
 
 
-@dataclass(frozen=True, slots=True)
-class Request:
+class Request(Struct, frozen=True):
     method: str
     path: str
     """Still percent-encoded, as a segment may contain an encoded slash."""
@@ -34,8 +34,7 @@ class Request:
     keep_alive: bool
 
 
-@dataclass(frozen=True, slots=True)
-class Response:
+class Response(Struct, frozen=True):
     status: int
     body: bytes = b""
     content_type: str = JSON
@@ -158,6 +157,6 @@ def _date(second: int) -> str:
 def render(response: Response, now: float, *, keep_alive: bool, with_body: bool = True) -> bytes:
     """Return the bytes of a response at this time, in seconds since 1970. Answers to HEAD have no body."""
     head = _head(response.status, response.content_type, response.allow, keep_alive, _date(int(now)))
-    if response.status == HTTPStatus.NO_CONTENT:
+    if response.status == NO_CONTENT:
         return head + b"\r\n\r\n"
     return b"%b%d\r\n\r\n%b" % (head, len(response.body), response.body if with_body else b"")

@@ -23,8 +23,7 @@ class Asker(Protocol):
         ...
 
 
-@dataclass(frozen=True, slots=True)
-class Arguments:
+class Arguments(Struct, frozen=True):
     """The parameters of a request."""
 
     path: Mapping[str, str]
@@ -74,8 +73,9 @@ READS = "/healthz", "/readyz", "/metrics", "/v1/"
 class Router:
     def __init__(self, routes: Sequence[Route]) -> None:
         self._literal = {(route.method, route.path): route for route in routes if "{" not in route.path}
+        self._parameters = {route.path: in_path(route.path) for route in routes}
         self._shapes: dict[re.Pattern[str], dict[str, Route]] = {}
-        for route in routes:
+        for route in sorted(routes, key=lambda route: "{" not in route.path):  # `_literal` finds the others
             shape = re.compile(re.sub(r"{\w+}", "([^/]+)", route.path))
             assert route.method not in self._shapes.get(shape, {}), f"two routes for {route.method} {route.path}"
             self._shapes.setdefault(shape, {})[route.method] = route
@@ -94,7 +94,7 @@ class Router:
             if (match := shape.fullmatch(path)) is None:
                 continue
             if (route := routes.get(method)) is not None:
-                return route, dict(zip(in_path(route.path), map(_decode, match.groups()), strict=True))
+                return route, dict(zip(self._parameters[route.path], map(_decode, match.groups()), strict=True))
             allowed |= routes.keys()
         raise NoRouteError(", ".join(sorted(allowed)))
 

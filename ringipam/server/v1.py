@@ -31,6 +31,8 @@ STATUS_OF_ERROR = {
     "no_space": HTTPStatus.INSUFFICIENT_STORAGE,
 }
 
+OK, CREATED = HTTPStatus.OK, HTTPStatus.CREATED
+
 _encode = json.Encoder(enc_hook=str).encode
 
 
@@ -92,9 +94,9 @@ def _response(request: Verb, answer: object) -> Response:
     match answer:
         case Leased(lease, new, unreached):
             shown = lease.as_json() | ({"unreached": unreached} if unreached else {})
-            return json_response(HTTPStatus.CREATED if new else HTTPStatus.OK, shown)
+            return json_response(CREATED if new else OK, shown)
         case AllLeased(leased):
-            status = HTTPStatus.CREATED if any(one.new for one in leased) else HTTPStatus.OK
+            status = CREATED if any(one.new for one in leased) else OK
             return json_response(status, {"leases": [lease.as_json() for lease in answer.leases]})
         case LeaseList() if isinstance(request, Leases) and request.cluster:
             shown = answer.as_json()
@@ -102,7 +104,7 @@ def _response(request: Verb, answer: object) -> Response:
             shown = {"leases": [lease.as_json() for lease in leases]}
         case _:
             shown = of_family(as_json(answer) or {}, request.family if isinstance(request, View) else None)
-    return json_response(HTTPStatus.OK, shown)
+    return json_response(OK, shown)
 
 
 def _route(operation: Operation, path: str, show: Callable[[], Awaitable[object]] | None = None) -> Route:
@@ -112,7 +114,7 @@ def _route(operation: Operation, path: str, show: Callable[[], Awaitable[object]
         request = operation.parse(asdict(_read(form, arguments)))
         return _response(request, await (show() if show else request.send(asker.ask)))
 
-    codes = (HTTPStatus.OK, HTTPStatus.CREATED) if name in ("allocate", "claim") else (HTTPStatus.OK,)
+    codes = (OK, CREATED) if name in ("allocate", "claim") else (OK,)
     answers = dict.fromkeys(map(int, codes), operation.answer)
     about = (operation.kind.__doc__ or "").partition("\n")[0]
     return Route(operation.method, path, name, about, respond, refusal, answers, operation.permission, form)

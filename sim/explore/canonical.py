@@ -29,6 +29,7 @@ IRRELEVANT = frozenset(
         "since_ms",
         "warnings",
         "ring_changes",  # caches, and what tells whether they are outdated
+        "_gap",
         "_owners",
         "_owners_at",
         "_others",

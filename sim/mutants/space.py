@@ -56,7 +56,7 @@ MUTANTS = (
         "design, possession",
         "An address that is issued stays among the free ones.",
         ("exception", "NoAddressLeasedTwice", "NothingLeaks", "RisesFromEveryRecord"),
-        (Edit(Use._take, "self._effects.store_rests(self._hold(lease.at))", "pass"),),
+        (Edit(Use._take, "self._effects.store_rests(self._hold(address))", "pass"),),
     ),
     Mutant(
         "released-and-lost",
@@ -170,7 +170,7 @@ MUTANTS = (
         "design, narrowed",
         "An address comes from the whole subnet, whatever part of it was asked for.",
         ("AnswersFitTheQuestion",),
-        (Edit(Ranges.issuable, "if source.span is not None:", "if False:"),),
+        (Edit(Ranges.extents, "if source.span is not None:", "if False:"),),
         shown=Shown(6),
     ),
     Mutant(

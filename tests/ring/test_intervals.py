@@ -135,11 +135,11 @@ def test_runs_are_ranges_without_a_gap_that_hold_just_these_addresses(addresses:
 
 
 def _empty(intervals: Intervals) -> None:
-    intervals._ends[20] = 20
+    intervals._starts[20] = 20
 
 
 def _touching(intervals: Intervals) -> None:
-    intervals._ends[8] = 9
+    intervals._starts[9] = 8
     intervals.size += 1
 
 

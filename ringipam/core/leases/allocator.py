@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from functools import partial
+
+from msgspec import Struct
 
 from ringipam.api.cluster import Prime
 from ringipam.api.leases import AllLeased, Allocate, AllocateAll, AllocateBlock, ClaimAddress, Leased
@@ -53,13 +54,14 @@ OURS_ONLY = (MAC_LABEL, WITHHELD, LAST_USE, ENDING)
 Request = Allocate | AllocateBlock | ClaimAddress | AllocateAll | Prime
 
 
-@dataclass(slots=True)
-class _Pending:
+class _Pending(Struct):
     """A request without an answer."""
 
     verb: Request
     items: tuple[Item, ...]
     due_ms: int
+    claimed: tuple[int, ...] = ()
+    """The addresses that some items claim, so that the others must not get them."""
 
 
 class Allocator(Part):
@@ -100,18 +102,16 @@ class Allocator(Part):
 
     def ask(self, request: int, verb: Request) -> None:
         now = self.effects.now
-        match verb:
-            case Prime():
-                items: tuple[Item, ...] = ()
-            case AllocateAll():
-                items = tuple(Item(one, now) for one in verb.requests)
-                if any(lasting_class(item.verb.id) for item in items):
-                    raise RequestError("a user or machine gets one address per request: send one request per subnet")
-            case _:
-                items = (Item(verb, now),)
-        for item in items:
+        if isinstance(verb, SingleRequest):
+            pending = _Pending(verb, (Item(verb, now, lasting_class(verb.id)),), now + verb.timeout_ms)
+        else:
+            singles = verb.requests if isinstance(verb, AllocateAll) else ()
+            if any(lasting_class(one.id) for one in singles):
+                raise RequestError("a user or machine gets one address per request: send one request per subnet")
+            claimed = tuple(one.address for one in singles if isinstance(one, ClaimAddress))
+            pending = _Pending(verb, tuple(Item(one, now, "") for one in singles), now + verb.timeout_ms, claimed)
+        for item in pending.items:
             self._finder.set_sources(item)
-        pending = _Pending(verb, items, now + verb.timeout_ms)
         if not self._attempt(request, pending):
             self.requests.add(request, pending, verb.timeout_ms)
         if not self.possession.cluster:
@@ -128,10 +128,9 @@ class Allocator(Part):
         if not pending.items:
             # A newcomer has a ring before it has learned it.
             return self.possession.complete() and self._finish(request, pending, None)
-        found: list[Leased | Vacancy] = []
-        claimed = [item.verb.address for item in pending.items if isinstance(item.verb, ClaimAddress)]
+        found: list[tuple[SingleRequest, Leased | Vacancy]] = []
+        taken = [*pending.claimed]
         for item in pending.items:
-            taken = claimed + [each.address if isinstance(each, Vacancy) else each.lease.at for each in found]
             try:
                 one = self._finder.find(item, taken, len(self.requests.open) + 1)
             except RingIpamError as error:
@@ -140,16 +139,16 @@ class Allocator(Part):
                 item.waiter.found = one is not None
                 self._retrying.within(RETRY_MS)
             if one is not None:
-                found.append(one)
+                found.append((item.verb, one))
+                taken.append(one.address if isinstance(one, Vacancy) else one.lease.at)
         if len(found) < len(pending.items):
             return False
-        leased = tuple(
-            self.save_labels(one)
-            if isinstance(one, Leased)
-            else self.issue(item.verb, one, alone=item.verb is pending.verb)
-            for item, one in zip(pending.items, found, strict=True)
-        )
-        return self._finish(request, pending, AllLeased(leased) if isinstance(pending.verb, AllocateAll) else leased[0])
+        if isinstance(pending.verb, AllocateAll):
+            return self._finish(request, pending, AllLeased(tuple(self._store(*each, alone=False) for each in found)))
+        return self._finish(request, pending, self._store(*found[0]))
+
+    def _store(self, verb: SingleRequest, found: Leased | Vacancy, *, alone: bool = True) -> Leased:
+        return self.save_labels(found) if isinstance(found, Leased) else self.issue(verb, found, alone=alone)
 
     def _finish(self, request: int, pending: _Pending, answer: Leased | AllLeased | RingIpamError | None) -> bool:
         self.requests.cancel(request)
@@ -186,18 +185,19 @@ class Allocator(Part):
         return leased
 
     def issue(self, verb: SingleRequest, found: Vacancy, *, alone: bool = True) -> Leased:
-        address, subnet, issuable = found
+        address, subnet, issuable = found.address, found.subnet, found.issuable
         shown = to_address(address)
-        labels, class_ = verb.labels or NO_LABELS, self._finder.class_of(verb)
+        labels, class_ = verb.labels or NO_LABELS, found.class_ or self._finder.class_of(verb)
         if class_ == DEVICE and not alone:  # all or none are stored here, and other hosts learn of it in a moment
             class_ = STATIC
         if class_ in LASTING:  # these labels are ours
             labels = {
                 key: value for key, value in labels.items() if key not in OURS_ONLY and not key.startswith(USED_BY)
             }
-        if mac := self.shared.mac_of(verb.id):
-            labels = {**labels, MAC_LABEL: mac}
-        if answer := self.use.stranger(address):  # something uses it already, and the claim is for that
+            if mac := self.shared.mac_of(verb.id):
+                labels = {**labels, MAC_LABEL: mac}
+        # No address is chosen that something uses already, but a claim can be for that.
+        if issuable is None and (answer := self.use.stranger(address)):
             labels = {**labels, FOREIGN: answer}
         lease = Lease(
             lease=self.rng.number(self.effects.now),

@@ -190,6 +190,8 @@ class LeaseBook:
 
         A host has the whole of a spare block on its interface, so nothing of that is issued.
         """
+        if not self._blocks:
+            return []
         over = self.block_over(subnet.start)
         is_its = over is not None and over.block.range.covers(subnet) and not spare_pool(over.id)
         return [] if is_its else self.in_blocks(*subnet)
@@ -197,6 +199,8 @@ class LeaseBook:
     def unavailable(self, source: Source, taken: Iterable[int] = ()) -> list[Range]:
         """The addresses of a source that a request must not get: those in blocks, excluded by it, or `taken`."""
         avoid = (*source.avoid, *taken)
+        if not (avoid or self._blocks):
+            return []
         within = source.subnet.range
         blocks = self.in_blocks(*within) if source.pooled else self.in_other_blocks(within)
         return [*blocks, *(Range(address, address + 1) for address in avoid)]

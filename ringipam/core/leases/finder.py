@@ -3,9 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass, field
-from typing import NamedTuple
 
+from msgspec import Struct
 from msgspec.structs import replace
 
 from ringipam.api.leases import Allocate, AllocateBlock, ClaimAddress, Leased, Source
@@ -41,32 +40,35 @@ from ringipam.model.plan import Pool, pool_named
 
 RELINK_MS = 3_000
 """How long a request waits for the link to an unreachable owner to return, before it fails for lack of space."""
-
+MEMBER = Standing.MEMBER
 
 SingleRequest = Allocate | AllocateBlock | ClaimAddress
 """A request for one address or block."""
 
 
-class Vacancy(NamedTuple):
+class Vacancy(Struct, frozen=True, gc=False):
     """An address or block that can be leased now."""
 
     address: int
     subnet: Cidr
     issuable: Range | None = None
     """For an allocation: the range that it was chosen from."""
+    class_: str = ""
+    """That of the lease, if it is known already."""
 
 
-@dataclass(slots=True)
-class Item:
+class Item(Struct):
     """One address or block of a request."""
 
     verb: SingleRequest
     since_ms: int
+    lasting: str
+    """The `lasting_class` of its id."""
     sources: tuple[Source, ...] = ()
     """Where it may come from; empty until the cluster's ranges are known."""
     ranges: tuple[Cidr, ...] = ()
     """The cluster's ranges when `sources` was set."""
-    pools: Mapping[str, Pool] = field(default_factory=dict)
+    pools: Mapping[str, Pool] = {}
     """The pools at that time."""
     source_index: int = 0
     """The source that other hosts are asked for."""
@@ -91,9 +93,9 @@ class Finder(Part):
         verb = item.verb
         if is_address(verb.id):
             raise RequestError(f"the id {verb.id} is an IP address: use the container's id, or `_` if it has none")
-        if lasting_class(verb.id):
+        if item.lasting:
             verb = item.verb = self._for_lasting(verb)
-        if mac := self.shared.mac_of(verb.id):
+        if item.lasting and (mac := self.shared.mac_of(verb.id)):
             self._servers.check_mac(machine_of(verb.id), mac)
         item.sources, item.ranges, item.pools = (), (), self.pools.all
         if not self.ranges.all:  # not known until this host has joined a ring
@@ -129,20 +131,17 @@ class Finder(Part):
 
         Raises an error if waiting is of no use. `waiting` is the number of requests.
         """
-        named = getattr(item.verb, "pool", "") and item.pools is not self.pools.all
-        if named or item.ranges != self.ranges.all:  # a pool or the ranges have changed meanwhile
+        verb = item.verb
+        # The ranges or a pool may have changed meanwhile.
+        if item.ranges != self.ranges.all or (item.pools is not self.pools.all and getattr(verb, "pool", "")):
             self.stop_search(item)
             item.source_index, item.blocks = 0, None
             self.set_sources(item)
             if not item.sources:
                 return None
-        match item.verb:
-            case Allocate() as verb:
-                return self._find_address(item, verb, taken, waiting)
-            case AllocateBlock() as verb:
-                return self._find_block(item, verb)
-            case ClaimAddress() as verb:
-                return self._find_claimed(item, verb)
+        if isinstance(verb, Allocate):
+            return self._find_address(item, verb, taken, waiting)
+        return self._find_claimed(item, verb) if isinstance(verb, ClaimAddress) else self._find_block(item, verb)
 
     def _find_address(self, item: Item, verb: Allocate, taken: list[int], waiting: int) -> Leased | Vacancy | None:
         if verb.id != ANONYMOUS:
@@ -153,18 +152,19 @@ class Finder(Part):
                 )
                 if in_subnet and lease.class_ != BLOCK and _same_labels(lease, verb) and lease.at not in taken:
                     return self._existing(lease, verb)
-        if self._must_wait(verb):
+        class_ = item.lasting or verb.class_
+        if self._must_wait(class_):
             return None
         self._check_pools(item.sources)
         space, resting, must_wait = self.use.space, None, False
         for source in item.sources:
-            issuable = self.ranges.issuable(source)
+            _, issuable = self.ranges.extents(source)
             if item.waiter is not None and space.pick(*issuable) is None:
                 continue  # a request that waits is tried often, and this test is cheap
             address, searches = self.use.choose(self._available(source, taken), waiting)
             must_wait |= searches
             if address is not None:
-                found = Vacancy(address, source.subnet, issuable)
+                found = Vacancy(address, source.subnet, issuable, class_)
                 if len(item.sources) == 1 or space.free.first(address, address + 1) is not None:
                     return found
                 resting = resting or found  # issued only if no other source has a free address
@@ -203,11 +203,11 @@ class Finder(Part):
             raise OutOfRangeError(self.pools.refusal(sources[0].subnet))
 
     def _is_open(self, source: Source) -> bool:
-        return bool(self.pools.available(source.subnet.range, self.ranges.issuable(source)))
+        return bool(self.pools.available(*self.ranges.extents(source)))
 
     def _available(self, source: Source, taken: Iterable[int]) -> list[Range]:
         """The addresses of a source that a request may get, if this host possesses them."""
-        pieces = self.pools.available(source.subnet.range, self.ranges.issuable(source))
+        pieces = self.pools.available(*self.ranges.extents(source))
         unavailable = self.leases.unavailable(source, taken)
         return difference(pieces, unavailable) if unavailable else pieces
 
@@ -247,15 +247,15 @@ class Finder(Part):
         is_for_device = isinstance(verb, ClaimAddress) and self._lasting.is_for_device(verb, verb.address)
         return DEVICE if is_for_device else verb.class_
 
-    def _must_wait(self, verb: SingleRequest | None = None) -> bool:
-        """Whether this host cannot issue a new lease yet. Raise an error if it never will."""
+    def _must_wait(self, class_: str = "") -> bool:
+        """Whether this host cannot issue a new lease of a class yet. Raise an error if it never will."""
         if self.history.fenced:
             raise FencedError(f"this host issues nothing: {self.history.fenced}")
         if self.history.on_hold or not self.possession.cluster:
             return True
-        if self.members.me.standing is not Standing.MEMBER:
+        if self.members.me.standing is not MEMBER:
             raise NotReadyError(LEAVING)
-        return bool(verb is not None and self.class_of(verb) in LASTING and self._lasting.obstacle())
+        return class_ in LASTING and bool(self._lasting.obstacle())
 
     def _find_block(self, item: Item, verb: AllocateBlock) -> Leased | Vacancy | None:
         """Find a free block here, else ask other hosts for blocks of theirs, one at a time."""
@@ -301,9 +301,8 @@ class Finder(Part):
         return None
 
     def _find_claimed(self, item: Item, verb: ClaimAddress) -> Leased | Vacancy | None:
-        shown = to_address(verb.address)
-        subnet = enclosing(verb.address, verb.prefix_len)
-        within = None if self.class_of(verb) in LASTING else subnet.range
+        subnet, class_ = enclosing(verb.address, verb.prefix_len), self.class_of(verb)
+        within = None if class_ in LASTING else subnet.range
         if (holder := self.use.holder(verb.address, within)) is not None:
             lease = holder.lease
             is_same = holder.id == verb.id and (lease is None or self._is_for(lease, verb))
@@ -314,7 +313,8 @@ class Finder(Part):
         if self.ranges.all and self.ranges.of(verb.address) is None:
             if self.ranges.may_contain(verb.address):
                 return None  # until this host knows whether that range was added
-            if lasting_class(verb.id):
+            shown = to_address(verb.address)
+            if item.lasting:
                 raise OutOfRangeError(
                     f"{shown} lies outside {self.ranges}: users and machines can only claim addresses inside"
                 )
@@ -324,7 +324,7 @@ class Finder(Part):
             return Vacancy(verb.address, subnet)
         if refusal := self.pools.refusal_of_host(verb.address):
             raise OutOfRangeError(refusal)
-        if self._must_wait(verb):
+        if self._must_wait(class_):
             return None
         return self._find_possessed(item, verb, subnet)
 
@@ -346,9 +346,9 @@ class Finder(Part):
         if self.use.must_search(verb.address, verb.address + 1):
             return None
         is_new = verb.is_new or (verb.id.startswith("group:") and verb.address not in self.use.configured)
-        gateways = (name for name, pool in self.pools.all.items() if pool.gateway == address_text(verb.address))
-        if verb.is_new and (name := next(gateways, "")):
-            raise InUseError(f"{to_address(verb.address)} is the gateway of the pool {name}")
+        for name, pool in self.pools.all.items() if verb.is_new else ():
+            if pool.gateway == address_text(verb.address):
+                raise InUseError(f"{to_address(verb.address)} is the gateway of the pool {name}")
         if not verb.id.startswith(("group:", GATEWAY)) and (need := self.use.own_of_another(verb.address)) is not None:
             raise InUseError(f"{to_address(verb.address)} is used by {need}: claim it on that host")
         if is_new and (user := self.use.stranger(verb.address)):

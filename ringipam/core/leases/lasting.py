@@ -57,8 +57,9 @@ class Lasting(Part):
     def is_for_device(self, claim: Lease | ClaimAddress, address: int) -> bool:
         """Whether somebody claims an address by hand that no host issues. That lasts longer than this host."""
         pool = self.pools.all.get(self.pools.of(address))
-        is_by_hand = claim.class_ == STATIC and VIA not in claim.labels and claim.id != EXPOSED
-        return is_by_hand and pool is not None and not pool.managed and self.settings.copies > 0
+        if pool is None or pool.managed:
+            return False
+        return claim.class_ == STATIC and VIA not in claim.labels and claim.id != EXPOSED and self.settings.copies > 0
 
     def issue(self, lease: Lease) -> None:
         """Record a new lease of an address that this host possesses. Call `confirm` before anybody is told."""
@@ -110,7 +111,8 @@ class Lasting(Part):
 
     def of(self, holder: str) -> list[Lease]:
         """The lasting leases that a request for `holder` on this host means. Devices of two hosts can have one id."""
-        return [one for one in self.register.of(holder) if not is_device(one) or one.host == self.settings.name]
+        leases = self.register.of(holder)
+        return leases and [one for one in leases if not is_device(one) or one.host == self.settings.name]
 
     # ── release ──────────────────────────────────────────────────────────────────────────────────
 

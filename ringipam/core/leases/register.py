@@ -65,7 +65,7 @@ class Register:
 
     def of(self, holder: str, *, held: bool = True) -> list[Lease]:
         """The leases of a holder, oldest first, or with `held` false those that have ended."""
-        return self._leases(self._addresses.get(holder, ()), held)
+        return self._leases(self._addresses[holder], held) if holder in self._addresses else []
 
     def of_all(self, holder: str, *, held: bool) -> list[Lease]:
         """Like `of`, but for a machine also the leases of all its interfaces."""

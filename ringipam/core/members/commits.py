@@ -37,7 +37,7 @@ class CommitHistory:
 
     def commit(self, changes: Sequence[Change], now: int) -> PutMeta | None:
         """Count a commit of these changes; the result belongs to it. None if such changes are not counted."""
-        if all(isinstance(change, UNCOUNTED) for change in changes):
+        if UNCOUNTED.issuperset(map(type, changes)):
             return None
         self.number += 1
         leased = [change.lease.lease for change in changes if type(change) is PutLease]

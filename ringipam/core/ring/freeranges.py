@@ -22,10 +22,10 @@ class FreeRanges(Intervals):
 
     __slots__ = ("_listed",)
 
-    def _fill(self, ends: dict[int, int]) -> None:
-        super()._fill(ends)
+    def _fill(self, starts: dict[int, int]) -> None:
+        super()._fill(starts)
         by_order: dict[int, list[int]] = {}
-        for start, end in ends.items():
+        for end, start in starts.items():
             if order := _order(start, end):
                 by_order.setdefault(order, []).append(end)
         self._listed = {order: SortedList(those) for order, those in by_order.items()}
@@ -38,7 +38,7 @@ class FreeRanges(Intervals):
         found = None
         for ends in self._at_least(size):
             for end in ends.irange(minimum=lo + size):
-                start = max(self._start_of(end), lo)
+                start = max(self._starts[end], lo)
                 block = -(-start // size) * size
                 if block + size <= min(end, hi):
                     found = block if found is None else min(found, block)
@@ -67,25 +67,21 @@ class FreeRanges(Intervals):
 
     def _last_of(self, ends: SortedList, lo: int, hi: int, size: int) -> int | None:
         """Return the start of the highest block of `size` in the ranges that end at `ends`."""
-        across = next(self._starts(hi - 1, hi), None)
-        top = hi if across is None else self._ends[across]
+        top = next(self._ends(hi - 1, hi), hi)
         for end in ends.irange(minimum=lo + size, maximum=top, reverse=True):
             block: int = (min(end, hi) // size - 1) * size
-            if block >= max(self._start_of(end), lo):
+            if block >= max(self._starts[end], lo):
                 return block
         return None
 
     def _at_least(self, size: int) -> Iterator[SortedList]:
         return (ends for order, ends in self._listed.items() if ends and 1 << order >= size)
 
-    def _start_of(self, end: int) -> int:
-        return next(self._starts(end - 1, end))
-
     def _cut(self, lower: int, upper: int, start: int, end: int) -> None:
         super()._cut(lower, upper, start, end)
         order = _order(lower, upper)
-        if lower == start and end < upper and _order(end, upper) == order:
-            return  # the lowest addresses were issued: the end is indexed already
+        if lower == start and end <= (upper >> order) - 1 << order:
+            return  # the lowest addresses were issued, and the highest block is left: the end is indexed already
         self._unlist(order, upper)
         self._list(lower, start)
         self._list(end, upper)

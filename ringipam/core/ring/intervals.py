@@ -8,6 +8,8 @@ from sortedcontainers import SortedDict
 
 from ringipam.model.address import Range
 
+NO_GAP = (0, 0)
+
 
 class Intervals:
     """A set of addresses.
@@ -16,28 +18,31 @@ class Intervals:
 
     * Ranges are not empty, do not overlap and do not touch. So equal sets have equal ranges.
     * `size` is the sum of their sizes.
+    * No range ends inside `_gap`, and one at its end.
 
     With n ranges, `add` and `discard` take O(log n + ranges merged or removed), and queries O(log n + results).
     """
 
-    __slots__ = ("_ends", "size")
+    __slots__ = ("_gap", "_starts", "size")
 
     def __init__(self, ranges: Iterable[tuple[int, int]] = ()) -> None:
-        self._fill(dict(merged(ranges)))
+        self._fill({end: start for start, end in merged(ranges)})
 
-    def _fill(self, ends: dict[int, int]) -> None:
+    def _fill(self, starts: dict[int, int]) -> None:
         """Replace all ranges."""
-        self._ends = SortedDict(ends)
-        """The start of each range → its end."""
-        self.size = sum(ends.values()) - sum(ends)
+        self._starts = SortedDict(starts)
+        """The end of each range → its start. The lowest addresses are issued first, which then changes no key."""
+        self._gap = NO_GAP
+        """The address of the last search, and the next end after it. Most allocations ask about the same range."""
+        self.size = sum(starts) - sum(starts.values())
         """The number of addresses."""
 
     def __len__(self) -> int:
         """Return the number of ranges."""
-        return len(self._ends)
+        return len(self._starts)
 
     def __iter__(self) -> Iterator[Range]:
-        return (Range(start, end) for start, end in self._ends.items())
+        return (Range(start, end) for end, start in self._starts.items())
 
     def __contains__(self, address: object) -> bool:
         return isinstance(address, int) and self.first(address, address + 1) is not None
@@ -56,12 +61,14 @@ class Intervals:
 
     def discard(self, start: int, end: int) -> None:
         """Remove `[start, end)`. The set need not contain all of it."""
-        index = self._ends.bisect_right(start)
-        if index and start < end:
-            lower, upper = self._ends.peekitem(index - 1)
-            if upper >= end:  # it lies in one range, as is nearly always the case
-                self._cut(lower, upper, start, end)
-                return
+        if start >= end or (found := self._after(start)) is None:
+            return
+        upper, lower = found
+        if lower <= start and end <= upper:  # it lies in one range, as is nearly always the case
+            self._cut(lower, upper, start, end)
+            return
+        if end <= lower:
+            return
         for touching in self._touching(start, end):
             self._drop(touching)
             self._put(touching.start, min(touching.end, start))
@@ -69,37 +76,32 @@ class Intervals:
 
     def discard_all(self, holes: Iterable[tuple[int, int]]) -> None:
         """Remove many ranges, sorted and without overlaps. O(all ranges), instead of O(log n) for each."""
-        self._fill(dict(_without(self._ends.items(), holes)))
+        self._fill({end: start for start, end in _without(self, holes)})
 
     def within(self, lo: int, hi: int) -> Iterator[Range]:
         """Yield the ranges in `[lo, hi)`, in order and clipped to it. Do not change the set meanwhile."""
-        for start in self._starts(lo, hi):
-            yield Range(max(start, lo), min(self._ends[start], hi))
+        for end in self._ends(lo, hi):
+            yield Range(max(self._starts[end], lo), min(end, hi))
 
     def within_reversed(self, lo: int, hi: int) -> Iterator[Range]:
         """Yield the same ranges as `within`, from the highest to the lowest."""
         if lo >= hi:
             return
-        for start in self._ends.irange(maximum=hi - 1, reverse=True):
-            end = self._ends[start]
-            if end <= lo:
-                return
-            yield Range(max(start, lo), min(end, hi))
+        across = self._after(hi - 1)
+        top = across[0] if across is not None and across[1] < hi else hi - 1
+        for end in self._starts.irange(lo + 1, top, reverse=True):
+            yield Range(max(self._starts[end], lo), min(end, hi))
 
     def count(self, lo: int, hi: int, at_most: int | None = None) -> int:
         """Count the addresses in `[lo, hi)`, up to `at_most`."""
-        return total_size(self.within(lo, hi), at_most) if self._ends else 0
+        return total_size(self.within(lo, hi), at_most) if self._starts else 0
 
     def first(self, lo: int, hi: int) -> int | None:
         """Return the lowest address in `[lo, hi)`, or None. O(log n)."""
-        index = self._ends.bisect_right(lo)
-        if index and self._ends.peekitem(index - 1)[1] > lo < hi:
-            return lo
-        if index < len(self._ends):
-            start: int = self._ends.peekitem(index)[0]
-            if start < hi:
-                return start
-        return None
+        if not self._starts or (found := self._after(lo)) is None:
+            return None
+        first = max(lo, found[1])
+        return first if first < hi else None
 
     def check(self) -> None:
         """Assert the invariants of the class."""
@@ -109,40 +111,51 @@ class Intervals:
             assert before is None or before < start, f"range at {start} touches none before it"
             before = end
         assert self.size == sum(found.size for found in self), "size is the sum of the sizes"
+        known, end = self._gap
+        assert not end or next(self._starts.irange(known + 1), None) == end, "the last search is still true"
 
-    def _starts(self, lo: int, hi: int) -> Iterator[int]:
-        """Yield the starts of the ranges that overlap `[lo, hi)`."""
-        if lo >= hi:
-            return
-        index = self._ends.bisect_right(lo)
-        if index:
-            lower, end = self._ends.peekitem(index - 1)
-            if end > lo:
-                yield lower
-        if index < len(self._ends):
-            yield from self._ends.irange(lo + 1, hi - 1)
+    def _after(self, address: int) -> tuple[int, int] | None:
+        """Return the end and the start of the range that contains an address, or else of the next one."""
+        known, end = self._gap
+        if not known <= address < end:
+            index = self._starts.bisect_right(address)
+            if index == len(self._starts):
+                return None
+            end = self._starts.peekitem(index)[0]
+            self._gap = address, end
+        return end, self._starts[end]
+
+    def _ends(self, lo: int, hi: int) -> Iterator[int]:
+        """Yield the ends of the ranges that overlap `[lo, hi)`."""
+        if lo < hi and self._starts:
+            for end in self._starts.irange(lo + 1):
+                if self._starts[end] >= hi:
+                    return
+                yield end
 
     def _touching(self, lo: int, hi: int) -> list[Range]:
         """Return the ranges that overlap `[lo, hi)`, not clipped to it."""
-        return [Range(start, self._ends[start]) for start in self._starts(lo, hi)]
+        return [Range(self._starts[end], end) for end in self._ends(lo, hi)]
 
     def _cut(self, lower: int, upper: int, start: int, end: int) -> None:
         """Remove `[start, end)` from the range `[lower, upper)`, which contains it."""
         if lower < start:
-            self._ends[lower] = start
-        else:
-            del self._ends[lower]
+            self._starts[start], self._gap = lower, NO_GAP
         if end < upper:
-            self._ends[end] = upper
+            self._starts[upper] = end
+        else:
+            del self._starts[upper]
+            self._gap = NO_GAP
         self.size -= end - start
 
     def _drop(self, found: Range) -> None:
-        del self._ends[found.start]
+        del self._starts[found.end]
+        self._gap = NO_GAP
         self.size -= found.size
 
     def _put(self, start: int, end: int) -> None:
         if start < end:
-            self._ends[start] = end
+            self._starts[end], self._gap = start, NO_GAP
             self.size += end - start
 
 

@@ -79,6 +79,10 @@ class Quarantine:
         """Yield the rests in `[lo, hi)`, in order and clipped to it. Do not change the quarantine meanwhile."""
         return (rest._replace(start=max(rest.start, lo), end=min(rest.end, hi)) for rest in self._overlapping(lo, hi))
 
+    def at(self, address: int) -> Resting | None:
+        """Return the rest that contains an address, not clipped to it."""
+        return next(self._overlapping(address, address + 1), None) if self._rows else None
+
     def rest(self, start: int, end: int, until: int, strict: bool = False) -> Rows:
         """Make `[start, end)` rest until `until`. This replaces earlier rests."""
         if start >= end:
@@ -86,15 +90,17 @@ class Quarantine:
         before = self.discard(start, end)
         rested = Resting(start, end, until, strict)
         self._put(rested)
+        if not before:
+            return Rows((), (rested,))
         return Rows(tuple(key for key in before.dropped if key != start), tuple(sorted((*before.put, rested))))
 
     def discard(self, start: int, end: int) -> Rows:
         """Remove `[start, end)`. Where a resting range extends beyond it, that part continues to rest."""
-        if not self._rows:
+        if not self._rows or not (overlapping := list(self._overlapping(start, end))):
             return NO_ROWS
         dropped: list[int] = []
         put: list[Resting] = []
-        for resting in list(self._overlapping(start, end)):
+        for resting in overlapping:
             self._drop(resting)
             if resting.start < start:
                 put.append(resting._replace(end=start))
@@ -165,14 +171,12 @@ class Quarantine:
     def _drop(self, resting: Resting) -> None:
         del self._rows[resting.start]
         self._due.remove((resting.until, resting.start))
-        self._note(resting.start - resting.end)
+        self.size -= resting.end - resting.start
+        self.next_wake = self._due[0][0] if self._due else None
 
     def _put(self, resting: Resting) -> None:
         self._rows[resting.start] = resting
         self._due.add((resting.until, resting.start))
-        self._note(resting.end - resting.start)
-
-    def _note(self, grown: int) -> None:
-        """Update the cached values after `size` has grown by this many addresses."""
-        self.size += grown
-        self.next_wake = self._due[0][0] if self._due else None
+        self.size += resting.end - resting.start
+        if self.next_wake is None or resting.until < self.next_wake:
+            self.next_wake = resting.until

@@ -7,7 +7,7 @@ from itertools import chain, islice
 
 from ringipam.core.ring.freeranges import FreeRanges
 from ringipam.core.ring.intervals import difference, total_size
-from ringipam.core.ring.quarantine import Quarantine, Resting, Rows
+from ringipam.core.ring.quarantine import NO_ROWS, Quarantine, Resting, Rows
 from ringipam.model.address import Range
 
 __all__ = ["Resting", "Rows", "Space"]
@@ -57,7 +57,8 @@ class Space:
 
     def remove(self, start: int, end: int) -> Rows:
         """Remove `[start, end)`, as it was issued, granted or lost."""
-        self._take(start, end)
+        if self._take(start, end) == end - start:
+            return NO_ROWS  # all were free, so none rests
         return self._quarantine.discard(start, end)
 
     def remove_all(self, leased: Sequence[Range]) -> None:
@@ -79,10 +80,13 @@ class Space:
             self.free.add(resting.start, resting.end)
         return Rows(tuple(resting.start for resting in woken), ())
 
-    def _take(self, start: int, end: int) -> None:
+    def _take(self, start: int, end: int) -> int:
+        """Returns how many of the addresses were free."""
         before = self.free.size
         self.free.discard(start, end)
-        self.taken_total += before - self.free.size
+        taken = before - self.free.size
+        self.taken_total += taken
+        return taken
 
     # ── queries ──────────────────────────────────────────────────────────────────────────────────
 
@@ -122,6 +126,10 @@ class Space:
     def resting(self, lo: int, hi: int) -> Iterator[Resting]:
         """Return the rests in `[lo, hi)`, in order and clipped to it."""
         return self._quarantine.within(lo, hi)
+
+    def rest_at(self, address: int) -> Resting | None:
+        """Return the rest that contains an address, not clipped to it."""
+        return self._quarantine.at(address)
 
     def count_free(self, lo: int, hi: int, at_most: int | None = None) -> int:
         """Count the free addresses in `[lo, hi)`, up to `at_most`."""

@@ -46,7 +46,10 @@ class Pools:
 
     def of(self, address: int) -> str:
         """The name of the pool that contains an address, or ""."""
-        return next((name for name, pool in self.all.items() if address in pool.subnet.range), "")
+        for name, pool in self.all.items():
+            if address in pool.subnet.range:
+                return name
+        return ""
 
     def admit(self, tags: tuple[str, ...], address: int) -> bool:
         """Whether a host with these tags may issue this address, if it owns it."""

@@ -41,7 +41,8 @@ class Ranges:
         """Where this host asks for free addresses before it needs one."""
         self.reserved: dict[Cidr, list[Range]] = {}
         """The addresses of each range that are never issued, such as its network address."""
-        self._issuable: dict[Source, Range] = {}
+        self._spans: tuple[tuple[int, int, Cidr], ...] = ()
+        self._extents: dict[Source, tuple[Range, Range]] = {}
         self._not_added = stored.meta.get(NOT_ADDED)
         if "cluster" in stored.meta:
             self._set(Cidr(*found) for found in stored.ranges.items())
@@ -84,7 +85,8 @@ class Ranges:
 
     def _set(self, ranges: Iterable[Cidr]) -> None:
         self.all = tuple(sorted(ranges, key=lambda one: one.start))
-        self._issuable.clear()
+        self._spans = tuple((*one.range, one) for one in self.all)
+        self._extents.clear()
         family = min((one.family for one in self.all), default=4)
         self.default = (
             tuple(Source(one) for one in self.all if one.family == family)
@@ -98,8 +100,8 @@ class Ranges:
 
     def of(self, address: int) -> Cidr | None:
         """The range that contains an address."""
-        for one in self.all:
-            if one.start <= address < one.start + one.size:
+        for start, end, one in self._spans:
+            if start <= address < end:
                 return one
         return None
 
@@ -118,17 +120,21 @@ class Ranges:
 
     def issuable(self, source: Source) -> Range:
         """The addresses of a source that may be issued. They lie in one of the ranges, even if the subnet is larger."""
-        found = self._issuable.get(source)
+        return self.extents(source)[1]
+
+    def extents(self, source: Source) -> tuple[Range, Range]:
+        """The addresses of the subnet of a source, and those that are `issuable`."""
+        found = self._extents.get(source)
         if found is None:
             wanted = source.subnet.issuable
             if source.span is not None:
                 whole = wanted if source.subnet.size > 2 else source.subnet.range
                 wanted = source.span.intersect(whole) or Range(wanted.start, wanted.start)
             within = next((one.range for one in self.all if one.range.intersect(wanted)), ALL_ADDRESSES)
-            found = wanted.intersect(within) or Range(wanted.start, wanted.start)
-            if len(self._issuable) >= RANGES_MAX:
-                self._issuable.clear()
-            self._issuable[source] = found
+            found = source.subnet.range, wanted.intersect(within) or Range(wanted.start, wanted.start)
+            if len(self._extents) >= RANGES_MAX:
+                self._extents.clear()
+            self._extents[source] = found
         return found
 
     def sources(self, verb: Allocate) -> tuple[Source, ...]:

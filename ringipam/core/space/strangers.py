@@ -15,9 +15,11 @@ answers. An operator can accept an answer, for example of a device that answers 
 
 from __future__ import annotations
 
+from bisect import bisect_left, bisect_right
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
-from itertools import islice
+from functools import lru_cache
+from itertools import chain, islice
 from typing import NamedTuple
 
 from sortedcontainers import SortedDict
@@ -25,7 +27,7 @@ from sortedcontainers import SortedDict
 from ringipam.core.effects import Effects
 from ringipam.core.members.members import Members
 from ringipam.core.members.shared import SharedDocuments
-from ringipam.core.ring.intervals import difference, to_ranges
+from ringipam.core.ring.intervals import difference, merged, to_ranges
 from ringipam.core.ring.space import Space
 from ringipam.core.settings import Settings, name_of
 from ringipam.core.space.needs import FOUND, HAD, HAD_MS, OWN
@@ -71,6 +73,28 @@ class Need(NamedTuple):
         return f"{self.host}, as {self.use}"
 
 
+class _Networks(NamedTuple):
+    cidrs: tuple[Cidr, ...] = ()
+    ranges: tuple[Range, ...] = ()
+    bounds: tuple[int, ...] = ()
+    """The starts and ends of the merged ranges, in order."""
+
+
+NO_NETWORKS = _Networks()
+
+
+@lru_cache(maxsize=256)
+def _outside(pieces: tuple[Range, ...], holes: tuple[Range, ...]) -> tuple[Range, ...]:
+    """Cached, as the arguments change only with the plan and the members, and each allocation asks."""
+    return tuple(difference(pieces, holes)) if holes else pieces
+
+
+@lru_cache(maxsize=256)
+def _inside(pieces: tuple[Range, ...], networks: tuple[Range, ...]) -> tuple[Range, ...]:
+    """Cached like `_outside`."""
+    return tuple(both for piece in pieces for one in networks if (both := one.intersect(piece)))
+
+
 class Strangers:
     def __init__(self, settings: Settings, shared: SharedDocuments, members: Members, effects: Effects) -> None:
         self._me = settings.peer
@@ -79,7 +103,7 @@ class Strangers:
         self._effects = effects
         self._told: tuple[tuple[Cidr, ...], tuple[tuple[Cidr, ...], ...]] = ((), ())
         """What the daemon said of its networks, and of those of bridges."""
-        self._near: tuple[Cidr, ...] = ()
+        self._near = NO_NETWORKS
         self._near_for: object = None
         self._heard_ms = 0
         """When the daemon last said where it can search."""
@@ -104,9 +128,12 @@ class Strangers:
     @property
     def needed(self) -> Mapping[int, Need]:
         """The addresses that members need themselves, and those that they had some days ago."""
-        near = self.near
-        at = self._shared.needs_changes, self._members.departures, len(self._members), self._effects.now // HOUR_MS
-        key = *at, near
+        self._update_needed()
+        return self._needed
+
+    def _update_needed(self) -> None:
+        near, members = self._networks().cidrs, self._members
+        key = self._shared.needs_changes, members.departures, len(members), self._effects.now // HOUR_MS, near
         if key != self._needed_for:
             self._needed_for = key
             present = {self._me, *self._members.others()}
@@ -123,7 +150,6 @@ class Strangers:
                     own.add(address)  # it has told nothing yet
                 self._needed |= dict.fromkeys(own, Need(name_of(peer), OWN))
             self._spans = tuple(to_ranges(sorted(self._needed)))
-        return self._needed
 
     def _is_missed(self, peer: str) -> bool:
         """Whether a host that has left or was removed may come back with its addresses, or still uses them."""
@@ -171,11 +197,13 @@ class Strangers:
 
     def without(self, pieces: Sequence[Range]) -> Sequence[Range]:
         """The parts of these ranges that nobody else is known to use."""
-        if not (self.needed or self.taken):
-            return pieces
+        self._update_needed()
+        unneeded = _outside(tuple(pieces), self._spans)
+        if not self.taken:
+            return unneeded
         taken = [Range(at, at + 1) for one in pieces for at in self.taken.irange(one.start, one.end - 1)]
-        used = [*self._spans, *(one for one in taken if not self.is_accepted(one.start))]
-        return difference(pieces, used) if used else pieces
+        used = [one for one in taken if not self.is_accepted(one.start)]
+        return difference(unneeded, used) if used else unneeded
 
     @property
     def is_watched(self) -> bool:
@@ -185,8 +213,11 @@ class Strangers:
     @property
     def near(self) -> tuple[Cidr, ...]:
         """The networks in which this host searches."""
+        return self._networks().cidrs
+
+    def _networks(self) -> _Networks:
         if self._effects.now >= self._heard_ms + SILENT_MS:
-            return ()
+            return NO_NETWORKS
         key = self._told, self._shared.needs_changes, len(self._members)
         if key != self._near_for:
             self._near_for = key
@@ -195,7 +226,9 @@ class Strangers:
             members = set(self._members_addresses())
             silent = not self._shared.needs.keys() >= set(self._members.others())
             outer = (nets for nets in bridges if silent or any(at in one.range for one in nets for at in members))
-            self._near = (*own, *(one for nets in outer for one in nets))
+            near = (*own, *(one for nets in outer for one in nets))
+            ranges = tuple(one.range for one in near)
+            self._near = _Networks(near, ranges, tuple(chain(*merged(ranges))))
         return self._near
 
     def _members_addresses(self) -> Iterator[int]:
@@ -216,9 +249,14 @@ class Strangers:
         if end - start > WANTED_MAX:
             return False  # a block that would take too long
         is_awake = self.is_watched and self._effects.now < self._heard_ms + SILENT_MS
-        if is_awake and any(start in network.range for network, _ in self._shared.named.items() - self.named.items()):
+        unseen = self._shared.named.items() - self.named.items()
+        if unseen and is_awake and any(start in network.range for network, _ in unseen):
             return True  # until the daemon has said whether it can search there
-        near = filter(None, (one.range.intersect(Range(start, end)) for one in self.near))
+        networks = self._networks()
+        before = bisect_right(networks.bounds, start)
+        if before % 2 == 0 and before == bisect_left(networks.bounds, end):
+            return False  # it lies between the networks
+        near = filter(None, (one.intersect(Range(start, end)) for one in networks.ranges))
         unknown = [at for span in near for at in range(*span) if at not in self._clear and not self._answered(at)]
         self.want(unknown, urgent=True)
         return bool(unknown)
@@ -235,8 +273,7 @@ class Strangers:
 
         `waiting` is the number of requests. For so many addresses more are searched. `named` is passed to `pick_from`.
         """
-        networks = [one.range for one in self.near]
-        near = [both for piece in pieces for one in networks if (both := one.intersect(piece))]
+        near = _inside(tuple(pieces), self._networks().ranges)
         if not near:
             return space.pick_from(pieces, named), False
         far = difference(pieces, near)
@@ -320,8 +357,10 @@ class Strangers:
 
     def begins(self, address: int) -> None:
         """An address gets a holder, or loses it. The next one needs another search."""
-        self._clear.pop(address, None)
-        self.taken.pop(address, None)
+        if address in self._clear:
+            del self._clear[address]
+        if address in self.taken:
+            del self.taken[address]
 
     def forget_old(self) -> None:
         """Forget the results of old searches, so that addresses which strangers have given up are tried again."""

@@ -220,20 +220,22 @@ class Use(Holders):
         self._effects.retry_requests = True
 
     def _take(self, lease: Lease) -> None:
-        self._strangers.begins(lease.at)
-        if self._ranges.of(lease.at) is not None:
-            self._effects.store_rests(self._hold(lease.at))
+        address = lease.at
+        self._strangers.begins(address)
+        if self._ranges.of(address) is not None:
+            self._effects.store_rests(self._hold(address))
 
     def _hold(self, address: int) -> Rows:
         """Take an address that has a holder out of `space`. If that ends soon, a strict rest goes on."""
-        if rest := next(self.space.resting(address, address + 1), None):
+        if rest := self.space.rest_at(address):
             self._objections[address] = rest.until if rest.strict else 0
         return self.space.remove(address, address + 1)
 
     def end(self, lease: Lease) -> bool:
         """Delete a lease of this host. Returns whether this host may issue its addresses again."""
+        start, end = lease.span
         self._leases.remove(lease)
-        self._strangers.begins(lease.at)
+        self._strangers.begins(start)
         self._effects.change(DropLease(lease.lease))
         self._effects.emit(LeaseEnded(lease, self._effects.now + self._effects.behind_ms))
         for rival in list(self._history.rivals.values()):
@@ -241,7 +243,7 @@ class Use(Holders):
                 map(partial(exclude_each_other, rival), self.held(*rival.span))
             ):
                 self.begin(rival)
-        return self.free(*lease.span, was_named=lease.class_ == STATIC or lease.is_named)
+        return self.free(start, end, was_named=lease.class_ == STATIC or lease.is_named)
 
     def end_lasting(self, change: Registration) -> Registration:
         """End a lease that all hosts know, after they have confirmed that. Returns the change that tells them."""

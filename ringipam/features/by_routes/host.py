@@ -6,8 +6,9 @@ keeps the leases and routes of this host in agreement.
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager, suppress
+from functools import partial
 from pathlib import Path
 
 import trio
@@ -59,7 +60,7 @@ NO_RIGHT = "this daemon may not change routes, so it has no addresses that are u
 @asynccontextmanager
 async def open_host(host: Host) -> AsyncIterator[None]:
     holdings = Holdings(host.asker, BOOT_ID.read_text().partition("-")[0], is_able=may_change_routes())
-    host.asker = ByRoutesAsker(host.asker, holdings)
+    host.asker = ByRoutesAsker(host.asker, holdings, partial(host.node.may_have_pool, "routes"))
     host.warn_by(holdings.warnings)
     host.published_routes.append(holdings.shown)
     host.before_stop.append(holdings.close)
@@ -70,8 +71,9 @@ async def open_host(host: Host) -> AsyncIterator[None]:
 class ByRoutesAsker:
     """Answers requests for such addresses, and passes all others on to the node."""
 
-    def __init__(self, asker: Asker, holdings: Holdings) -> None:
+    def __init__(self, asker: Asker, holdings: Holdings, may_have_pools: Callable[[], bool] = lambda: True) -> None:
         self.holdings = holdings
+        self._may_have_pools = may_have_pools
         self._asker = asker
         self._locks = KeyedLock()
         self._reader = PlanReader(asker)
@@ -108,8 +110,9 @@ class ByRoutesAsker:
 
     async def _source(self, verb: Single) -> Scope | None:
         """Return where the address comes from, or None if the ring decides."""
-        if isinstance(verb, Allocate) and not verb.pool and not verb.settle_ms:
-            return None  # the most frequent request needs no plan
+        is_named = not isinstance(verb, Allocate) or verb.pool
+        if not verb.settle_ms and not (is_named and self._may_have_pools()):
+            return None  # the most frequent requests need no plan
         return source_of(verb, await self._planned())
 
     async def _lease_all(self, verb: AllocateAll) -> Answer:

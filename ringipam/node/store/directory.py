@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import fcntl
 import os
+from operator import attrgetter
 from pathlib import Path
 
 from ringipam.errors import StoreError
@@ -18,6 +19,8 @@ MARKER_TEXT = """\
 This directory contains a ringipam database, ringipam.db. If that file is missing, the node no longer knows which
 addresses it has issued, and must not start with its old identity: move the whole directory away instead.
 """
+
+_identity = attrgetter("st_ino", "st_dev")
 
 
 def new_peer_advice(directory: Path) -> str:
@@ -39,7 +42,8 @@ class Directory:
         self.initialised = self._marker.exists()
         """Whether a peer was ever created in this directory."""
         self._lock = lock
-        self._in_use: dict[Path, os.stat_result] = {}
+        self._in_use: list[tuple[str, tuple[int, int]]] = []
+        """The paths of the database and its log, each with the inode and device that it had."""
 
     @classmethod
     def acquire(cls, path: Path, *, existing: bool = False) -> Directory:
@@ -77,14 +81,17 @@ class Directory:
 
     def remember_files(self) -> None:
         """Remember the identity of the open files, for `displaced`."""
-        self._in_use = {file: file.stat() for file in (self.database, self.log)}
+        self._in_use = [(path, _identity(os.stat(path))) for path in (str(self.database), str(self.log))]
 
-    def displaced(self, file: Path) -> bool:
+    def displaced(self, *, with_log: bool = True) -> bool:
         """Return whether an open file is no longer at its path: deleted, moved, replaced, or hidden by a mount."""
         try:
-            return not os.path.samestat(file.stat(), self._in_use[file])
+            for path, identity in self._in_use if with_log else self._in_use[:1]:
+                if _identity(os.stat(path)) != identity:
+                    return True
         except OSError:
             return True
+        return False
 
     def mark(self) -> None:
         """Record on disk that this directory has a peer. From now on, a missing or empty database means lost data."""

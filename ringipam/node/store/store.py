@@ -104,7 +104,7 @@ class Store:
 
     def verify_files(self) -> None:
         """Raise StoreError if the database or its log is no longer at its path, because a restart would not find it."""
-        if self._directory.displaced(self._directory.database) or self._directory.displaced(self._directory.log):
+        if self._directory.displaced():
             raise self._displaced()
 
     def reopen(self) -> None:
@@ -113,7 +113,7 @@ class Store:
         The old connection stays open until its log is merged into the database. If the log file was deleted, its data
         exists nowhere else, and `ringipam backup` can still read it from the open file.
         """
-        if self._directory.displaced(self._directory.database):
+        if self._directory.displaced(with_log=False):
             raise self._displaced()
         if self._db is not None:
             try:

@@ -168,7 +168,8 @@ def _extent(first: str, last: str) -> Range:
 
 
 def _ends(start: int, end: int) -> Row:
-    return address_text(start), address_text(end - 1)
+    first = address_text(start)
+    return first, first if end - start == 1 else address_text(end - 1)
 
 
 def _flag(value: int) -> bool:

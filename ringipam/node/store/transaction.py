@@ -20,6 +20,8 @@ HISTORY_ROWS_MAX = 100_000
 ROWS_PER_STATEMENT = (64, 16, 4, 1)
 """The numbers of rows in one statement. They are few, as SQLite caches a limited number of prepared statements."""
 DROPPED = object()
+UNLIKE_ENTRIES = (Record, PutAcceptor, BeginAnew)
+"""The changes that do something else than to set or drop entries of a dictionary."""
 BY_FIELD = {table.field: (name, table) for name, table in TABLES.items()}
 
 
@@ -48,16 +50,16 @@ def write(db: sqlite3.Connection, changes: Iterable[Change]) -> None:
     """Apply `changes` to the tables within the open transaction, as `Stored.apply` applies them to the state."""
     changed = _Changed()
     for change in changes:
-        if isinstance(change, Record):
+        if not isinstance(change, UNLIKE_ENTRIES):
+            changed.apply(change)
+        elif isinstance(change, Record):
             _record(db, change.lines)
         elif isinstance(change, PutAcceptor):
             changed.touched["acceptor"] = {1: change}
-        elif isinstance(change, BeginAnew):
+        else:
             _write_entries(db, changed.touched)
             _begin_anew(db, change)
             changed = _Changed()
-        else:
-            changed.apply(change)
     _write_entries(db, changed.touched)
 
 
@@ -71,8 +73,17 @@ def write_all(db: sqlite3.Connection, stored: Stored, history: Iterable[Recorded
 def _write_entries(db: sqlite3.Connection, tables: dict[str, dict[Any, Any]]) -> None:
     for field, entries in tables.items():
         name, table = BY_FIELD[field]
-        _execute(db, _deletion, name, [table.key_values(key) for key, value in entries.items() if value is DROPPED])
-        _insert(db, name, [table.row(key, value) for key, value in entries.items() if value is not DROPPED])
+        dropped, put = [], []
+        for key, value in entries.items():
+            if value is DROPPED:
+                dropped.append(table.key_values(key))
+            else:
+                row = table.row(key, value)
+                put.append((*row, row_sum(name, row)))
+        if dropped:
+            _execute(db, _deletion, name, dropped)
+        if put:
+            _execute(db, _insertion, name, put)
 
 
 def _insert(db: sqlite3.Connection, table: str, rows: Iterable[Row]) -> None:
@@ -81,8 +92,11 @@ def _insert(db: sqlite3.Connection, table: str, rows: Iterable[Row]) -> None:
 
 def _execute(db: sqlite3.Connection, statement: Callable[[str, int, int], str], table: str, rows: list[Row]) -> None:
     """Execute `statement(table, rows, columns)` with all `rows`, as many at a time as possible."""
+    if len(rows) == 1:
+        db.execute(statement(table, 1, len(rows[0])), rows[0])
+        return
     start = 0
-    for size in ROWS_PER_STATEMENT if rows else ():
+    for size in ROWS_PER_STATEMENT:
         while len(rows) - start >= size:
             db.execute(statement(table, size, len(rows[0])), [*chain(*rows[start : start + size])])
             start += size

@@ -9,6 +9,7 @@ from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from difflib import get_close_matches
+from functools import lru_cache
 from typing import Any, TypeVar
 
 from ringipam.errors import RequestError
@@ -32,6 +33,9 @@ NAME = re.compile(r"[a-zA-Z0-9][a-zA-Z0-9_.\-]*")
 NAME_LENGTH_MAX = LABEL_LENGTH_MAX - len("ringipam.network")
 INTERFACE_LENGTH_MAX = 15
 """The kernel's IFNAMSIZ, without the zero byte."""
+
+CONFIGS_CACHED = 8
+"""Most calls repeat the configuration of an earlier one."""
 
 T = TypeVar("T")
 
@@ -175,6 +179,10 @@ class NetworkConfig(Section):
                 f"name must have at most {NAME_LENGTH_MAX} letters, digits, '_', '.' and '-', and begin with a letter"
                 f" or digit, not {brief(name)}"
             )
+
+
+read_network = lru_cache(maxsize=CONFIGS_CACHED)(NetworkConfig)
+"""Returns the same object for the same input, so what is read from it can be cached too. Nothing may change it."""
 
 
 def asked_version(stdin: bytes) -> str:

@@ -13,7 +13,7 @@ from ringipam.model.address import Cidr, to_address
 from ringipam.model.lease import Lease
 from ringipam.runtimes.cni import results, routetable
 from ringipam.runtimes.cni.attachments import BOOT, INTERFACE, NETNS, NETNS_ID, NETWORK, SET, Attachments
-from ringipam.runtimes.cni.call import Call, NetworkConfig, asked_version, brief, check_names, parse_call
+from ringipam.runtimes.cni.call import Call, NetworkConfig, asked_version, brief, check_names, parse_call, read_network
 from ringipam.runtimes.cni.errors import (
     ATTACHED,
     BAD_CONFIG,
@@ -67,7 +67,7 @@ class Plugin:
         if call.command == "VERSION":
             return results.versions(asked_version(call.stdin))
         is_by_args = routetable.is_meant(call)
-        network = routetable.network_of(call) if is_by_args else NetworkConfig(call.stdin)
+        network = routetable.network_of(call) if is_by_args else read_network(call.stdin)
         try:
             network.check(call.command)
             if is_by_args:

@@ -11,7 +11,7 @@ from itertools import combinations
 from ringipam.errors import NotFoundError, RequestError
 from ringipam.model.address import SUBNET_SIZE_MIN, Cidr, Range, parse_address, parse_cidr, to_address
 from ringipam.model.plan import SETTLE_S, check_settle, pool_named
-from ringipam.runtimes.cni.call import NetworkConfig, Section, wrong
+from ringipam.runtimes.cni.call import CONFIGS_CACHED, NetworkConfig, Section, wrong
 from ringipam.runtimes.cni.errors import about
 from ringipam.server.questions import planned_pools
 from ringipam.server.routes import Asker
@@ -68,12 +68,9 @@ class Ipam(Section):
 
 async def read_ipam(network: NetworkConfig, asker: Asker) -> Ipam:
     """Return `ipam`, with the subnet and gateway of its `pool`."""
-    if network.data.get("ipam") is None:
-        raise RequestError("ipam is missing in the network configuration")
-    ipam = network.section("ipam")
-    ipam.check_keys(IPAM_KEYS)
-    if not (name := ipam.text("pool")):
-        return Ipam(ipam.data)
+    ipam, name = _written_ipam(network)
+    if isinstance(ipam, Ipam):
+        return ipam
     if ipam.text("subnet"):
         raise RequestError("ipam names a subnet and a pool: remove one of them")
     try:
@@ -84,7 +81,19 @@ async def read_ipam(network: NetworkConfig, asker: Asker) -> Ipam:
     return Ipam({"gateway": pool.gateway} | ipam.data | shared)
 
 
-def read_sets(network: NetworkConfig, ipam: Ipam, default: Sequence[Cidr]) -> list[RangeSet]:
+@lru_cache(maxsize=CONFIGS_CACHED)
+def _written_ipam(network: NetworkConfig) -> tuple[Section, str]:
+    """Return `ipam` and the name of its pool. It is an `Ipam` already if it names none."""
+    if network.data.get("ipam") is None:
+        raise RequestError("ipam is missing in the network configuration")
+    ipam = network.section("ipam")
+    ipam.check_keys(IPAM_KEYS)
+    name = ipam.text("pool")
+    return ipam if name else Ipam(ipam.data), name
+
+
+@lru_cache(maxsize=CONFIGS_CACHED)
+def read_sets(network: NetworkConfig, ipam: Ipam, default: tuple[Cidr, ...]) -> list[RangeSet]:
     """Return the sets of ranges in order: those of runtimeConfig, the single range, and those of `ranges`.
 
     If there are none, the default subnets are the only set.

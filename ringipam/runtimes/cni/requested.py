@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from functools import lru_cache
 
 from ringipam.errors import RequestError
 from ringipam.model.address import address_text, parse_listed
-from ringipam.runtimes.cni.call import NetworkConfig, Section, brief, wrong
+from ringipam.runtimes.cni.call import CONFIGS_CACHED, NetworkConfig, Section, brief, wrong
 from ringipam.runtimes.cni.errors import BAD_CONFIG, BAD_ENVIRONMENT, CniError, about
 from ringipam.runtimes.cni.ranges import SETS_MAX, RangeSet, range_with
 
@@ -48,10 +49,12 @@ def read_requested(network: NetworkConfig, args: Mapping[str, str], sets: Sequen
     If `args` of the configuration names addresses, IP of CNI_ARGS is ignored (CONVENTIONS, "CNI_ARGS": "the plugin
     should ignore the CNI_ARGS if args carries the equivalent").
     """
-    named = _addresses(network.section("args").section("cni"))
-    wanted = named + _addresses(network.section("runtimeConfig"))
+    named, of_runtime = _configured(network)
+    wanted = named + of_runtime
     if not named and args.get("IP"):
         wanted += [_parse(item.strip(), "IP of CNI_ARGS", BAD_ENVIRONMENT) for item in args["IP"].split(",")]
+    if not wanted:
+        return [None] * len(sets)
     left = list(dict.fromkeys(wanted))
     chosen = []
     for ranges in sets:
@@ -65,6 +68,11 @@ def read_requested(network: NetworkConfig, args: Mapping[str, str], sets: Sequen
         texts = ", ".join(map(address_text, left))
         raise RequestError(f"requested, but in no free set of ranges of this network: {texts}")
     return chosen
+
+
+@lru_cache(maxsize=CONFIGS_CACHED)
+def _configured(network: NetworkConfig) -> tuple[list[int], list[int]]:
+    return _addresses(network.section("args").section("cni")), _addresses(network.section("runtimeConfig"))
 
 
 def _addresses(section: Section) -> list[int]:

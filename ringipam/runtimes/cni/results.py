@@ -5,6 +5,7 @@ from __future__ import annotations
 import errno
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
+from functools import lru_cache
 from typing import Any
 
 from msgspec.json import encode
@@ -13,7 +14,7 @@ from ringipam.errors import RequestError
 from ringipam.model.address import address_text, parse_address, parse_interface
 from ringipam.model.lease import Lease
 from ringipam.node.store.files import read_file
-from ringipam.runtimes.cni.call import VERSIONS, NetworkConfig, Section, brief, wrong
+from ringipam.runtimes.cni.call import CONFIGS_CACHED, VERSIONS, NetworkConfig, Section, brief, wrong
 from ringipam.runtimes.cni.errors import BAD_CONFIG, IO_FAILURE, CniError, about
 from ringipam.runtimes.cni.ranges import ONE_OF_A_FAMILY, AddressRange
 
@@ -62,6 +63,7 @@ def versions(asked: str) -> bytes:
     return encode({"cniVersion": asked, "supportedVersions": VERSIONS}) + b"\n"
 
 
+@lru_cache(maxsize=CONFIGS_CACHED)
 def read_routes(ipam: Section) -> list[dict[str, object]]:
     routes = ipam.items("routes", "routes")
     if len(routes) > ROUTES_MAX:
