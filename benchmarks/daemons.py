@@ -29,14 +29,15 @@ def daemon(directory: Path, *options: str, iprange: str = RANGES[4], name: str |
 
 @contextlib.contextmanager
 def process(
-    directory: Path, *options: str, iprange: str = RANGES[4], name: str | None = None
+    directory: Path, *options: str, iprange: str = RANGES[4], name: str | None = None, source: Path | None = None
 ) -> Iterator[subprocess.Popen[bytes]]:
-    """Start a daemon, and end it after the `with` block."""
+    """Start a daemon, and end it after the `with` block. `source` may be the directory of another commit."""
     directory.mkdir(parents=True, exist_ok=True)
     command = [sys.executable, "-m", "ringipam", "launch", "--iprange", iprange, "--listen", "127.0.0.1:0"]
     command += ["--name", name or directory.name, "--data-dir", str(directory / "data")]
+    command += ["--socket", str(directory / "s"), *options]
     with (directory / "log").open("w") as log:
-        started = subprocess.Popen([*command, "--socket", str(directory / "s"), *options], stdout=log, stderr=log)
+        started = subprocess.Popen(command, stdout=log, stderr=log, cwd=source)
     try:
         yield started
     finally:

@@ -20,10 +20,10 @@ ROOT = Path(__file__).parent.parent
 class Worker:
     """The parent's side. Raises RuntimeError if the child ends; the reason is on standard error then."""
 
-    def __init__(self, command: Sequence[str]) -> None:
+    def __init__(self, command: Sequence[str], source: Path = ROOT) -> None:
         pipe = subprocess.PIPE
         self._name = " ".join(command)
-        self._process = subprocess.Popen(command, stdin=pipe, stdout=pipe, text=True, cwd=ROOT)
+        self._process = subprocess.Popen(command, stdin=pipe, stdout=pipe, text=True, cwd=source)
         self.pid = self._process.pid
         self.ready = self._answer()
 
@@ -56,9 +56,9 @@ class Worker:
         return answer
 
 
-def python(module: str, *arguments: object) -> Worker:
-    """Start a module of this package as a worker."""
-    return Worker([sys.executable, "-m", f"benchmarks.{module}", *map(str, arguments)])
+def python(module: str, *arguments: object, source: Path = ROOT) -> Worker:
+    """Start a module of this package as a worker. `source` may be the directory of another commit."""
+    return Worker([sys.executable, "-m", f"benchmarks.{module}", *map(str, arguments)], source)
 
 
 def say(answer: dict[str, Any]) -> None:

@@ -1,0 +1,26 @@
+"""Provides the source of an earlier commit, to measure it beside the working tree."""
+
+from __future__ import annotations
+
+import subprocess
+import tempfile
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+
+from benchmarks.worker import ROOT
+
+
+@contextmanager
+def source_of(commit: str | None) -> Iterator[Path]:
+    """Yield a directory with `ringipam` and `benchmarks` of a commit; for None, the working tree."""
+    if commit is None:
+        yield ROOT
+        return
+    command = ["git", "archive", "--end-of-options", commit, "ringipam", "benchmarks"]
+    archive = subprocess.run(command, cwd=ROOT, capture_output=True, check=False)
+    if archive.returncode:
+        raise SystemExit(f"cannot read the commit {commit}: {archive.stderr.decode().strip()}")
+    with tempfile.TemporaryDirectory(prefix="ringipam-") as directory:
+        subprocess.run(["tar", "-x", "-C", directory], input=archive.stdout, check=True)
+        yield Path(directory)
