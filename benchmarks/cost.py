@@ -1,6 +1,6 @@
 """Counts the instructions that the interpreter runs for a request, in process and in the daemon, by package.
 
-    python -m benchmarks.cost [--json] [--commit COMMIT] [--functions REQUEST]
+    python -m benchmarks.cost [--json] [--commit COMMIT] [--functions REQUEST | --save]
 
 Unlike times, the counts are equal on every machine with the same Python and the same libraries. So a test compares them
 with those in docs/cost.json. The method is described in benchmarks/counting.py.
@@ -20,7 +20,9 @@ from collections.abc import Mapping
 from pathlib import Path
 
 from benchmarks.commits import source_of
+from benchmarks.worker import ROOT
 
+STATED = ROOT / "docs" / "cost.json"
 PLACES = ("in process", "daemon")
 PYTHON = f"{sys.version_info.major}.{sys.version_info.minor}"
 LIBRARIES = {"trio": "trio", "outcome": "trio", "attr": "trio", "sortedcontainers": "sortedcontainers"}
@@ -57,11 +59,19 @@ def by_package(functions: Mapping[str, int]) -> Counts:
     return {"total": found.total(), "own": own, **dict(found.most_common())}
 
 
+def save(rows: Mapping[str, Counts]) -> None:
+    stated = json.loads(STATED.read_text())
+    stated[PYTHON] = {name: {"total": row["total"], "own": row["own"]} for name, row in rows.items()}
+    STATED.write_text(json.dumps(stated, indent=1) + "\n")
+
+
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--json", action="store_true", help="machine-readable")
     parser.add_argument("--commit", help="count this commit instead of the working tree")
-    parser.add_argument("--functions", metavar="REQUEST", help='list the functions of one row, as "daemon, allocate"')
+    either = parser.add_mutually_exclusive_group()
+    either.add_argument("--save", action="store_true", help="state these figures for this Python in docs/cost.json")
+    either.add_argument("--functions", metavar="REQUEST", help='list the functions of one row, as "daemon, allocate"')
     options = parser.parse_args()
     places = [place for place in PLACES if (options.functions or place).startswith(place)]
     with source_of(options.commit) as source:
@@ -72,6 +82,8 @@ def main() -> None:
         rows = {options.functions: dict(Counter(rows[options.functions]).most_common())}
     else:
         parser.error(f"there is no row {options.functions!r}: run without --functions to see them")
+    if options.save:
+        save(rows)
     if options.json:
         print(json.dumps({PYTHON: rows}, indent=1))
     elif options.functions:

@@ -45,7 +45,7 @@ def stop_clocks() -> None:
     """Call this before trio and ringipam are imported. Like the originals, the replacements run no instructions."""
     now = partial(getitem, clock_s, 0)
     vars(time).update(time=now, perf_counter=now, clock_gettime=defaultdict(float).__getitem__)
-    random.Random.random = staticmethod(partial(float, 0.5))  # type: ignore[method-assign,assignment]
+    random.Random.random = staticmethod(partial(float, 0.5))  # type: ignore[method-assign]
 
 
 class Instructions:

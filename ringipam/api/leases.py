@@ -316,7 +316,9 @@ class Leases(Request[LeaseList], frozen=True):
             wanted = check_labels(json.decode(labels)) if labels else {}
         except DecodeError:
             raise RequestError(f"labels is a JSON object, not {labels!r:.80}") from None
-        where = check_filter(LeaseFilter(match, host, class_, wanted))
+        where = (
+            check_filter(LeaseFilter(match, host, class_, wanted)) if match or host or class_ or wanted else EVERY_LEASE
+        )
         return cls(holder, cluster, where=where, pool=pool, older_than_ms=round(older_than_s * 1000))
 
 

@@ -110,7 +110,9 @@ def to_address(address: int) -> Address:
 
 def address_text(address: int) -> str:
     """Return an address as text, IPv4 in dotted form."""
-    return str(to_address(address))
+    if IPV4 <= address < IPV4_END:
+        return "{}.{}.{}.{}".format(*(address - IPV4).to_bytes(4))
+    return str(ipaddress.IPv6Address(address))
 
 
 def number_of(address: Address) -> int:

@@ -147,9 +147,8 @@ class LeaseBook:
         self.asked.pop(lease.lease, None)
         if not self.changed.pop(lease.lease, False):  # a lease that is not copied yet costs nothing
             self.changed[lease.lease] = False
-        left = tuple(other for other in self._by_id[lease.id] if other.lease != lease.lease)
-        if left:
-            self._by_id[lease.id] = left
+        if len(same_id := self._by_id[lease.id]) > 1:
+            self._by_id[lease.id] = tuple(other for other in same_id if other.lease != lease.lease)
         else:
             del self._by_id[lease.id]
         if lease.class_ == BLOCK:

@@ -133,7 +133,7 @@ class Finder(Part):
         """
         verb = item.verb
         # The ranges or a pool may have changed meanwhile.
-        if item.ranges != self.ranges.all or (item.pools is not self.pools.all and getattr(verb, "pool", "")):
+        if item.ranges != self.ranges.all or (item.pools is not self.pools.all and getattr(verb, "pool", "") != ""):
             self.stop_search(item)
             item.source_index, item.blocks = 0, None
             self.set_sources(item)

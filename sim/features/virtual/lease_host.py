@@ -184,7 +184,7 @@ class Host:
             self.answer = message
 
     def _settle(self) -> None:
-        for effect in self.state.effects.drain(lambda _: None):
+        for effect in self.state.effects.drain(lambda *_: None):
             if isinstance(effect, Persist):
                 for change in effect.changes:
                     self.stored.apply(change)
