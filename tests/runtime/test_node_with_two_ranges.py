@@ -211,3 +211,15 @@ async def test_a_host_leaves_with_all_of_its_ranges(tmp_path: Path) -> None:
             return [shown["owned"] for shown in ranges] == [1 << 20, 1 << 80]
 
         await until(owns_everything)
+
+
+async def test_a_node_knows_at_once_which_kinds_of_pools_its_plan_has(tmp_path: Path) -> None:
+    """Otherwise the daemon would let the ring decide about an address that is unique by routes."""
+    async with open_node(config(tmp_path)) as node:
+        await node.prime()
+        assert not node.may_have_pool("routes")
+
+        await node.apply({"pool": {"edge": {"cidr": "10.200.0.0/24", "unique_by": "routes"}}})
+
+        assert node.may_have_pool("routes")
+        assert not node.may_have_pool("ring")
