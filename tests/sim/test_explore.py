@@ -14,9 +14,11 @@ from msgspec import structs
 from ringipam.api.leases import Allocate, ClaimAddress, Release
 from ringipam.core import effects, outbox
 from ringipam.core.durable import Change, PutAcceptor, PutMember, PutTokens
-from ringipam.core.events import Persist, Send
-from ringipam.core.leases import allocator
+from ringipam.core.events import Cancelled, Persist, Send
+from ringipam.core.leases.finder import Finder, Vacancy
+from ringipam.core.leases.releases import Releases
 from ringipam.core.members import election
+from ringipam.core.peer import Peer
 from ringipam.core.ring import ring
 from ringipam.core.ring.ring import Ring
 from ringipam.core.settings import Settings
@@ -330,29 +332,30 @@ def everything_is_mine(patch: pytest.MonkeyPatch) -> None:
 
 
 def a_release_frees_whatever_the_id_holds(patch: pytest.MonkeyPatch) -> None:
-    release = allocator.Releases.release
+    release = Releases.release
 
-    def careless(self: allocator.Allocator, request: int, verb: Release) -> None:
+    def careless(self: Releases, request: int, verb: Release) -> None:
         release(self, request, structs.replace(verb, lease=None))
 
-    patch.setattr(allocator.Allocator, "release", careless)
+    patch.setattr(Releases, "release", careless)
 
 
 def callers_that_left_are_served(patch: pytest.MonkeyPatch) -> None:
-    patch.setattr(allocator.Allocator, "cancel", lambda *_: None)
+    step = Peer.step
+    patch.setattr(Peer, "step", lambda self, event, now: [] if type(event) is Cancelled else step(self, event, now))
 
 
 def asking_again_is_a_new_request(patch: pytest.MonkeyPatch) -> None:
-    find = allocator.Finder._find_address
+    find = Finder._find_address
 
-    def forgetful(self: allocator.Allocator, *asked: Any) -> object:
+    def forgetful(self: Finder, *asked: Any) -> object:
         of, self.leases.of = self.leases.of, lambda _: []  # type: ignore[method-assign,assignment]
         try:
             return find(self, *asked)
         finally:
             self.leases.of = of  # type: ignore[method-assign]
 
-    patch.setattr(allocator.Allocator, "_find_address", forgetful)
+    patch.setattr(Finder, "_find_address", forgetful)
 
 
 def a_newcomer_needs_no_witness(patch: pytest.MonkeyPatch) -> None:
@@ -360,10 +363,10 @@ def a_newcomer_needs_no_witness(patch: pytest.MonkeyPatch) -> None:
 
 
 def claims_ask_nobody(patch: pytest.MonkeyPatch) -> None:
-    def at_once(self: allocator.Allocator, item: object, verb: ClaimAddress) -> object:
-        return allocator._Found(verb.address, enclosing(verb.address, verb.prefix_len))
+    def at_once(self: Finder, item: object, verb: ClaimAddress) -> object:
+        return Vacancy(verb.address, enclosing(verb.address, verb.prefix_len))
 
-    patch.setattr(allocator.Allocator, "_find_claimed", at_once)
+    patch.setattr(Finder, "_find_claimed", at_once)
 
 
 TWICE = (Allocate("a1", None, 1_000), Allocate("a1", None, 1_000))

@@ -13,7 +13,7 @@ import pytest
 
 import sim.shrink
 from ringipam.api.leases import Allocate
-from ringipam.core.leases import allocator
+from ringipam.core.leases.finder import Finder
 from sim.__main__ import main
 from sim.faults import KINDS, Fault
 from sim.mutants import applied
@@ -130,10 +130,10 @@ def test_another_checkers_failure_is_no_success(plant: Planting) -> None:
 
 
 def test_exceptions_are_the_same_if_their_type_is(monkeypatch: pytest.MonkeyPatch) -> None:
-    def broken(self: allocator.Allocator, waiting: object, wanted: object, verb: Allocate, taken: object) -> None:
+    def broken(self: Finder, item: object, verb: Allocate, *_: object) -> None:
         raise {"h1": ZeroDivisionError, "h2": LookupError}.get(self.me.partition(".")[0], OSError)(verb.id)
 
-    monkeypatch.setattr(allocator.Allocator, "_find_address", broken)
+    monkeypatch.setattr(Finder, "_find_address", broken)
     before = attempt(Plan(2))
     assert before is not None
 
