@@ -5,6 +5,7 @@ Pools only restrict. Whether this host may issue an address at all is decided by
 
 from __future__ import annotations
 
+from bisect import bisect_left, bisect_right
 from collections.abc import Iterable, Mapping
 
 from ringipam.core.ring.intervals import Intervals, difference, merged, to_ranges
@@ -26,11 +27,19 @@ class Pools:
         """The addresses of pools with DHCP since the start. Machines go on when their pool is removed."""
         self._virtual: list[Range] = []
         """The addresses of groups, which are issued to nobody else."""
+        self._borders: list[int] = []
+        self._names = [""]
+        """The pool before the first of the borders, and after each of them."""
         self._unavailable: dict[tuple[Range, bool], list[Range]] = {}
         self._available: dict[tuple[Range, Range], list[Range]] = {}
 
     def set(self, pools: Mapping[str, Pool], virtual: Iterable[int]) -> None:
         self.all = pools
+        self._borders = borders = sorted({border for pool in pools.values() for border in pool.subnet.range})
+        self._names = [""] * (len(borders) + 1)
+        for name, pool in reversed(list(pools.items())):  # where pools overlap, the first one counts
+            first, last = (bisect_left(borders, border) for border in pool.subnet.range)
+            self._names[first + 1 : last + 1] = [name] * (last - first)
         for pool in pools.values():
             if "dhcp" in pool.announce:
                 self.had_dhcp.add(*pool.subnet.range)
@@ -46,10 +55,7 @@ class Pools:
 
     def of(self, address: int) -> str:
         """The name of the pool that contains an address, or ""."""
-        for name, pool in self.all.items():
-            if address in pool.subnet.range:
-                return name
-        return ""
+        return self._names[bisect_right(self._borders, address)]
 
     def admit(self, tags: tuple[str, ...], address: int) -> bool:
         """Whether a host with these tags may issue this address, if it owns it."""
