@@ -17,8 +17,8 @@ from container_runtimes import Cni, Docker, Engine, Manual
 from trio.testing import MockClock
 
 from ringipam.core.rng import Rng
+from ringipam.model.attachment import NETNS_ID
 from ringipam.model.lease import VIA, Lease
-from ringipam.runtimes.cni.attachments import NETNS_ID
 
 MEMORY_DISK = Path("/dev/shm")
 QUIET_S = 900

@@ -12,8 +12,9 @@ from ringipam.api.host import CheckGateway
 from ringipam.api.leases import AllLeased, Allocate, AllocateAll, ClaimAddress, Leased, Source
 from ringipam.errors import InUseError, RequestError
 from ringipam.model.address import Cidr
+from ringipam.model.attachment import SET
 from ringipam.model.lease import NAMED, VIA, Lease, gateway_id, network
-from ringipam.runtimes.cni.attachments import SAME, SET, Attachments
+from ringipam.runtimes.cni.attachments import SAME, Attachments
 from ringipam.runtimes.cni.ranges import AddressRange, Ipam, RangeSet, range_with
 from ringipam.runtimes.cni.results import Issued
 

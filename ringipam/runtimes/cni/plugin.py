@@ -10,9 +10,10 @@ import trio
 from ringipam.errors import NoSpaceError, RequestTimeoutError, RingIpamError
 from ringipam.kernel.routes import may_change_routes
 from ringipam.model.address import Cidr, to_address
+from ringipam.model.attachment import BOOT, INTERFACE, NETNS, NETNS_ID, NETWORK, SET
 from ringipam.model.lease import Lease
 from ringipam.runtimes.cni import results, routetable
-from ringipam.runtimes.cni.attachments import BOOT, INTERFACE, NETNS, NETNS_ID, NETWORK, SET, Attachments
+from ringipam.runtimes.cni.attachments import Attachments
 from ringipam.runtimes.cni.call import Call, NetworkConfig, asked_version, brief, check_names, parse_call, read_network
 from ringipam.runtimes.cni.errors import (
     ATTACHED,

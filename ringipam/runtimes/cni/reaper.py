@@ -28,8 +28,9 @@ import logging
 import trio
 
 from ringipam.errors import RingIpamError
+from ringipam.model.attachment import BOOT, NETNS, NETNS_ID, SEEN_FROM
 from ringipam.model.lease import Lease
-from ringipam.runtimes.cni.attachments import BOOT, NETNS, NETNS_ID, SEEN_FROM, Attachments
+from ringipam.runtimes.cni.attachments import Attachments
 from ringipam.runtimes.leases import AbandonedLeases
 
 CHECK_INTERVAL_S = 30.0

@@ -24,9 +24,10 @@ from ringipam.errors import RequestError
 from ringipam.kernel.netlink import Netlink
 from ringipam.kernel.routes import Route, delete_route, put_route, way_to
 from ringipam.model.address import Cidr, Range, enclosing, family_of, parse_interface, parse_subnet
+from ringipam.model.attachment import BOOT, SET
 from ringipam.model.lease import VIA
 from ringipam.runtimes.cni import results
-from ringipam.runtimes.cni.attachments import BOOT, SET, Attachments
+from ringipam.runtimes.cni.attachments import Attachments
 from ringipam.runtimes.cni.call import Call, NetworkConfig, brief, check_names
 from ringipam.runtimes.cni.errors import BAD_ENVIRONMENT, CniError, about
 from ringipam.runtimes.cni.issuer import UNDO_S, address_request
