@@ -75,7 +75,8 @@ def _operation(route: Route) -> Schema:
     named = in_path(route.path)
     schema: Schema = {"properties": {}}
     if route.form is not None:
-        (schema,) = json.schema_components([route.form])[1].values()
+        (form,), structs = json.schema_components([route.form], ref_template="{name}")
+        schema = _inlined(form, structs)
     for field in schema["properties"].values():
         if field.get("default", "") is None:  # it can be left out, but it cannot be null
             del field["default"]
@@ -102,6 +103,16 @@ def _operation(route: Route) -> Schema:
         if route.method == "PUT" and "timeout_s" in others:  # all fields can be in the query, but clients use this one
             operation["parameters"].append(_parameter("timeout_s", "query", others["timeout_s"], False))
     return operation
+
+
+def _inlined(schema: Any, structs: dict[str, Schema]) -> Any:
+    """Return a schema with the structs in place of the references to them."""
+    if isinstance(schema, list):
+        return [_inlined(item, structs) for item in schema]
+    if not isinstance(schema, dict):
+        return schema
+    whole = structs[schema["$ref"]] if "$ref" in schema else schema
+    return {key: _inlined(value, structs) for key, value in whole.items()}
 
 
 def _parameter(name: str, where: str, schema: Schema, required: bool) -> Schema:
