@@ -47,6 +47,7 @@ from ringipam.terminal.output import (
     print_json,
     print_table,
     warn,
+    write_xlsx,
 )
 
 CLASSES = ("container", "static", "block", "user", "machine", "group", "spare")
@@ -134,6 +135,7 @@ def add_commands(commands: Commands) -> None:
         argument("--older-than", "S", "only leases that are at least S seconds old", type=age, default=0.0),
         argument("--sort", about="sort by this column (address)", choices=tuple(SORTED_BY), default="address"),
         flag("--csv", "print comma-separated values, with all columns"),
+        argument("--xlsx", "FILE", "write the same into a workbook"),
         *DAEMON,
     )
 
@@ -240,6 +242,8 @@ def _overview(options: Namespace) -> None:
     found = client(options).overview(options.by)
     if options.json:
         print_json(found)
+    elif options.xlsx:
+        write_xlsx(options.xlsx, found["rows"])
     elif options.csv:
         print_csv(found["rows"])
     elif found["rows"]:
@@ -258,6 +262,8 @@ def _list(options: Namespace) -> None:
 
     if options.mac:
         options.cluster, options.label = True, [*options.label, (MAC_LABEL, check_mac(options.mac))]
+    if options.xlsx and (options.csv or options.json):
+        options.wrong_usage("--xlsx cannot be combined with --csv or --json")
     if options.by:
         _overview(options)
         return
@@ -274,6 +280,8 @@ def _list(options: Namespace) -> None:
     leases = sorted(found.leases, key=SORTED_BY[options.sort])
     if options.json:
         print_json({**(found.as_json() if options.cluster else {}), **_as_json(leases)})
+    elif options.xlsx:
+        write_xlsx(options.xlsx, [lease.as_json() for lease in leases])
     elif options.csv:
         print_csv([lease.as_json() for lease in leases])
     elif leases:

@@ -6,7 +6,9 @@ import csv
 import json
 import sys
 from argparse import Namespace
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+
+from ringipam.errors import RequestError
 
 
 def shows_everything() -> bool:
@@ -38,14 +40,50 @@ def print_fields(fields: Iterable[tuple[str, str]]) -> None:
 
 
 def print_csv(rows: Sequence[Mapping[str, object]]) -> None:
-    """Print objects with the same keys as comma-separated values, with a line of titles. Nested values are JSON."""
+    """Print objects with the same keys as comma-separated values, with a line of titles. Nested values are JSON.
+
+    What a spreadsheet would take for a formula gets an apostrophe in front.
+    """
+    writer = csv.writer(sys.stdout, lineterminator="\n")
+    for row in _cells(rows):
+        writer.writerow(f"'{cell}" if isinstance(cell, str) and _is_formula(cell) else cell for cell in row)
+
+
+def unquoted_cell(cell: str) -> str:
+    """Return a cell without the apostrophe that `print_csv` has added."""
+    return cell.removeprefix("'") if _is_formula(cell) else cell
+
+
+def _is_formula(cell: str) -> bool:
+    return cell.lstrip("'").startswith(("=", "+", "-", "@"))
+
+
+def write_xlsx(path: str, rows: Sequence[Mapping[str, object]]) -> None:
+    """Write the same table as `print_csv` into a workbook, without any formula. Raises RequestError."""
+    from openpyxl import Workbook
+    from openpyxl.cell import WriteOnlyCell
+
+    def text(value: str) -> object:
+        cell = WriteOnlyCell(sheet, f"'{value}" if value.startswith("'") and _is_formula(value) else value)
+        cell.data_type, cell.quotePrefix = "s", True  # it also stays text when somebody edits it
+        return cell
+
+    try:
+        with open(path, "wb") as file:
+            book = Workbook(write_only=True)
+            sheet = book.create_sheet("leases")
+            for row in _cells(rows):
+                sheet.append([text(one) if isinstance(one, str) and _is_formula(one) else one for one in row])
+            book.save(file)
+    except OSError as error:
+        raise RequestError(f"cannot write {path}: {error.strerror}") from None
+
+
+def _cells(rows: Sequence[Mapping[str, object]]) -> Iterator[list[object]]:
     if rows:
-        writer = csv.DictWriter(sys.stdout, list(rows[0]), lineterminator="\n")
-        writer.writeheader()
-        for row in rows:
-            writer.writerow(
-                {key: json.dumps(value) if isinstance(value, dict | list) else value for key, value in row.items()}
-            )
+        yield list(rows[0])
+    for row in rows:
+        yield [json.dumps(value) if isinstance(value, dict | list) else value for value in row.values()]
 
 
 def print_table(titles: Sequence[str], rows: Iterable[Sequence[object]], optional: int = 0) -> None:
