@@ -88,7 +88,7 @@ class Peer:
         self.election = election = Election(state, links, stored)
         usage = Usage(state)
         self._spreading = Spreading(state, links, usage)
-        self._searches = searches = Searches(state, self._router)
+        self.searches = searches = Searches(state, self._router)
         obstacles = Obstacles(state, election, searches)
         self._donor = Donor(state, links, stored)
         self.confirmations = Confirmations(state, self._donor)
@@ -220,7 +220,7 @@ class Peer:
         """The lengths of all queues and caches that could grow without bound."""
         return {
             "waiting requests": len(self.allocator.requests.open),
-            "searches": self._searches.under_way,
+            "searches": self.searches.under_way,
             "requests held for a witness": self._donor.held,
             **self._links.counts(),
             **self._router.counts(),
@@ -239,7 +239,7 @@ class Peer:
                 users.note_changes(effects.registered)
             effects.registered.clear()
         if effects.moved:
-            self._searches.moved(effects.moved)
+            self.searches.moved(effects.moved)
             effects.moved.clear()
         if effects.retry_requests:
             effects.retry_requests = False
@@ -251,8 +251,8 @@ class Peer:
             self._lookout.answer()
         if state.leases.changed:
             self._replication.note_changes()
-        if self._searches.under_way:
-            self._searches.advance()
+        if self.searches.under_way:
+            self.searches.advance()
         if self._has_entered and state.members.rumours.hot:
             self._spreading.note_rumours()
         return effects.drain(state.history.commits.commit)

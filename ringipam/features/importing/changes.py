@@ -1,0 +1,357 @@
+"""Compares what was found with the cluster, and decides what each entry becomes. It changes nothing."""
+
+from __future__ import annotations
+
+import re
+from collections import Counter
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import Any, NamedTuple
+
+from ringipam.errors import RequestError
+from ringipam.features.importing.found import Choices, Entry, Found, FoundGroup, Remark, Subnet, as_name
+from ringipam.features.importing.requests import Claim, NewMachine
+from ringipam.model.address import Cidr, address_text, enclosing, family_of, parse_address, parse_interface
+from ringipam.model.lease import (
+    ANONYMOUS,
+    BLOCK,
+    DESCRIPTION,
+    DESCRIPTION_LENGTH_MAX,
+    GATEWAY,
+    STATIC,
+    Lease,
+    check_id,
+    check_labels,
+    check_new_holder,
+    lasting_class,
+    machine_id,
+    machine_of,
+)
+from ringipam.model.plan import POOLS_MAX, Pool, read_plan
+
+COLLISION = (
+    "another host has containers at the same addresses, as both have used this subnet. Import the rest with --partial,"
+    " switch the network to ringipam, and restart the listed containers of this host: they get new addresses. Until"
+    " then, do not connect the networks of the two hosts"
+)
+
+
+class Cluster(NamedTuple):
+    """The cluster before the import."""
+
+    host: str
+    ranges: Sequence[Cidr]
+    default_subnet: Cidr
+    plan: dict[str, Any]
+    version: str
+    leases: Sequence[Lease]
+    machines: Mapping[str, str]
+    """Name → MAC address."""
+    obstacles: Mapping[str, Any]
+
+
+class Step(NamedTuple):
+    place: str
+    kind: str
+    """What the address becomes: device, machine, user, container, static or block."""
+    claim: Claim
+
+
+@dataclass
+class Changes:
+    pools: dict[str, dict[str, Any]] = field(default_factory=dict)
+    machines: list[NewMachine] = field(default_factory=list)
+    steps: list[Step] = field(default_factory=list)
+    groups: dict[str, dict[str, Any]] = field(default_factory=dict)
+    unchanged: int = 0
+    problems: list[Remark] = field(default_factory=list)
+    notes: list[Remark] = field(default_factory=list)
+
+    def __bool__(self) -> bool:
+        return bool(self.pools or self.machines or self.steps or self.groups)
+
+
+class Subnets:
+    """Finds the subnets that contain an address, in a time that does not depend on their number."""
+
+    def __init__(self, subnets: Iterable[Cidr]) -> None:
+        self._all = set(subnets)
+        self._lens = sorted({(one.family, one.prefix_len) for one in self._all}, reverse=True)
+
+    def of(self, address: int) -> list[Cidr]:
+        """The smallest comes first."""
+        family = family_of(address)
+        around = (enclosing(address, length) for its_family, length in self._lens if its_family == family)
+        return [one for one in around if one in self._all]
+
+
+def with_entries(plan: Mapping[str, Any], pools: Mapping[str, Any], groups: Mapping[str, Any]) -> dict[str, Any]:
+    """Return a plan with further pools and groups."""
+    return {**plan, "pool": {**plan.get("pool", {}), **pools}, "group": {**plan.get("group", {}), **groups}}
+
+
+def decide(found: Found, cluster: Cluster, choices: Choices) -> Changes:
+    """Return what has to be done. Raises RequestError if a question has no answer."""
+    return _Decision(found, cluster, choices).make()
+
+
+class _Decision:
+    def __init__(self, found: Found, cluster: Cluster, choices: Choices) -> None:
+        self._found, self._cluster, self._choices = found, cluster, choices
+        self._changes = Changes(problems=list(found.problems), notes=list(found.notes))
+        plan = _pools_of(cluster.plan)
+        self._pools = {pool.subnet: (name, pool) for name, pool in plan.items()}
+        self._in_pools = Subnets(self._pools)
+        self._in_ranges = Subnets(cluster.ranges)
+        self._leases = {lease.at: lease for lease in cluster.leases}
+        self._blocks = {lease.block: lease for lease in cluster.leases if lease.class_ == BLOCK}
+        self._in_blocks = Subnets(self._blocks)
+        self._own = {parse_address(text): user for text, user in cluster.obstacles["own"].items()}
+        self._virtual = {
+            at: name for name, group in cluster.plan.get("group", {}).items() for at in _addresses_of(group)
+        }
+        self._macs = dict(cluster.machines)
+        self._names = {name.lower(): name for name in cluster.machines}
+        self._machine_of_mac = {lease.mac: _machine_name(lease.id) for lease in cluster.leases if lease.mac}
+        self._machine_of_mac |= {mac: name for name, mac in cluster.machines.items()}
+        self._listed_macs = {entry.mac for entry in found.entries}
+        self._seen: dict[int, Entry] = {}
+        self._collides = False
+
+    def make(self) -> Changes:
+        changes, inside = self._changes, []
+        for entry in self._found.entries:
+            if self._in_ranges.of(entry.address):
+                inside.append(entry)
+            else:
+                subnet = enclosing(entry.address, entry.prefix_len) if entry.prefix_len else "CIDR"
+                text = f"{address_text(entry.address)} lies outside the cluster's ranges"
+                changes.problems.append(Remark(entry.place, f"{text}: `ringipam range add {subnet}` adds one"))
+        self._complete(inside)
+        if self._found.wants_pools and self._choices.pools:
+            self._add_pools(inside)
+        # A block is leased before the addresses in it. In the order of addresses, a batch has few owners.
+        for entry in sorted(inside, key=lambda entry: (entry.class_ != BLOCK, entry.address)):
+            try:
+                self._add_entry(entry)
+            except RequestError as error:
+                changes.problems.append(Remark(entry.place, error.message))
+        for group in self._found.groups:
+            try:
+                self._add_group(group)
+            except RequestError as error:
+                changes.problems.append(Remark(group.place, error.message))
+        self._sum_up()
+        return changes
+
+    # ── subnets and pools ────────────────────────────────────────────────────────────────────────
+
+    def _complete(self, entries: Sequence[Entry]) -> None:
+        """Give each entry a prefix length: that of its lease, of the file's subnet, or of its pool. Otherwise ask."""
+        declared = Subnets(subnet.cidr for subnet in self._found.subnets)
+        told = (enclosing(one.address, one.prefix_len) for one in entries if one.prefix_len is not None)
+        beside = Subnets(subnet for subnet in told if subnet.size > 1)
+        for entry in entries:
+            if entry.prefix_len is not None:
+                continue
+            at = entry.address
+            if at in self._leases:
+                entry.prefix_len = self._leases[at].prefix_len
+            elif len(subnets := declared.of(at)[:1] or beside.of(at) or self._in_pools.of(at)) == 1:
+                entry.prefix_len = subnets[0].prefix_len
+            else:
+                entry.prefix_len = self._asked_len(entry)
+
+    def _asked_len(self, entry: Entry) -> int:
+        family, lens = family_of(entry.address), self._choices.prefix_lens
+        if family not in lens:
+            question = f"{entry.place}: what is the prefix length of {address_text(entry.address)}"
+            possible = range(1, 33) if family == 4 else range(33, 129)
+            lens[family] = int(self._choices.ask(question, "--prefix-len LEN", list(map(str, possible))))
+        return lens[family]
+
+    def _add_pools(self, entries: Sequence[Entry]) -> None:
+        """Make an unmanaged pool of each subnet that nothing else uses, so that its devices outlive this host."""
+        subnets = {subnet.cidr: subnet for subnet in self._found.subnets}
+        for entry in entries:
+            cidr = enclosing(entry.address, entry.prefix_len or 0)
+            if cidr not in subnets and cidr.size >= 4 and entry.address not in self._leases:
+                subnets[cidr] = Subnet(entry.place, cidr)
+        listed, candidates = {entry.address for entry in entries}, Subnets(subnets)
+        issued = (one for one in self._cluster.leases if one.at not in listed and one.class_ in ("container", BLOCK))
+        used = {cidr for lease in issued for cidr in candidates.of(lease.at)}
+        for cidr, subnet in sorted(subnets.items(), key=lambda item: (item[0].size, item[0].start)):
+            if any(pool.range.covers(cidr.range) for pool in self._in_pools.of(cidr.start)):
+                continue
+            if why := self._against_pool(cidr, used):
+                self._changes.notes.append(Remark(subnet.place, f"{cidr} becomes no pool: {why}"))
+            else:
+                self._add_pool(subnet)
+        self._in_pools = Subnets(self._pools)
+
+    def _against_pool(self, cidr: Cidr, used: set[Cidr]) -> str:
+        if not any(whole.range.covers(cidr.range) for whole in self._cluster.ranges):
+            return "it does not lie inside a range of the cluster"
+        if cidr.size < 4:
+            return "it is too small"
+        if cidr.range.covers(self._cluster.default_subnet.range) or cidr in used:
+            return "containers get addresses from it"
+        if len(self._pools) >= POOLS_MAX:
+            return f"the plan can have only {POOLS_MAX} pools"
+        inner = (name for other, (name, _) in self._pools.items() if other.range.intersect(cidr.range))
+        return next((f"it overlaps the pool {name}" for name in inner), "")
+
+    def _add_pool(self, subnet: Subnet) -> None:
+        name, cidr = as_name(f"net-{subnet.cidr}"), subnet.cidr
+        if name in self._cluster.plan.get("pool", {}):
+            self._changes.notes.append(Remark(subnet.place, f"{cidr} becomes no pool: the name {name} is taken"))
+            return
+        settings: dict[str, Any] = {"cidr": str(cidr), "managed": False}
+        if subnet.gateway and parse_address(subnet.gateway) in cidr.issuable:
+            settings["gateway"] = subnet.gateway
+        if subnet.description:
+            settings[DESCRIPTION] = self._description(subnet.place, subnet.description)
+        self._changes.pools[name] = settings
+        self._pools[cidr] = name, Pool(str(cidr), managed=False)
+
+    # ── addresses ────────────────────────────────────────────────────────────────────────────────
+
+    def _add_entry(self, entry: Entry) -> None:
+        at, shown = entry.address, address_text(entry.address)
+        if (first := self._seen.setdefault(at, entry)) is not entry:
+            if (first.id, first.name, first.mac) == (entry.id, entry.name, entry.mac):
+                return
+            raise RequestError(f"{shown} has another holder in {first.place}")
+        holder, machine = self._holder(entry, shown)
+        if (lease := self._leases.get(at)) is not None:
+            self._compare(entry, holder, lease)
+            return
+        if at in self._own:
+            self._changes.notes.append(Remark(entry.place, f"{shown} needs no lease: it is used by {self._own[at]}"))
+            return
+        pool = self._check(entry, holder, shown)
+        labels = entry.labels
+        description = self._description(entry.place, entry.description)
+        if description:
+            labels = {**labels, DESCRIPTION: description}
+        claim = Claim(
+            ANONYMOUS if holder == shown else holder,
+            f"{shown}/{entry.prefix_len}",
+            entry.class_,  # type: ignore[arg-type]
+            check_labels(labels),
+        )
+        if machine:
+            self._machine_of_mac[entry.mac] = machine
+            if machine not in self._macs and holder == machine_id(machine):
+                self._macs[machine], self._names[machine.lower()] = entry.mac, machine
+                self._changes.machines.append(NewMachine(machine, entry.mac, description))
+        is_device = entry.class_ == STATIC and pool and not pool.managed and self._cluster.obstacles["keeps_copies"]
+        kind = lasting_class(holder) or ("device" if is_device and not entry.is_local else entry.class_)
+        self._changes.steps.append(Step(entry.place, kind, claim))
+
+    def _holder(self, entry: Entry, shown: str) -> tuple[str, str]:
+        """Return the id of an entry, and the name of its machine if it has a MAC address."""
+        if entry.mac:
+            return self._interface(entry)
+        if entry.id:
+            return check_id(entry.id) if entry.id.startswith(GATEWAY) else check_new_holder(entry.id), ""
+        name = re.sub(r"[\s:]+", "-", entry.name)
+        if name in ("", ANONYMOUS) or re.fullmatch(r"[0-9.]+\.[0-9]+", name):
+            name = f"device-{shown.replace(':', '-')}"
+        return check_id(name), ""
+
+    def _interface(self, entry: Entry) -> tuple[str, str]:
+        owner = self._machine_of_mac.get(entry.mac, "")
+        name = _machine_name(entry.id) or as_name(entry.name) or owner or f"mac-{entry.mac.replace(':', '')}"
+        if name not in self._macs and not entry.id:
+            name = self._names.get(name.lower(), name)
+        if owner not in ("", name):
+            raise RequestError(f"{entry.mac} belongs to the machine {owner}, not to {name}")
+        first = self._macs.get(name, entry.mac)
+        if first != entry.mac and first not in self._listed_macs and not owner and "@" not in entry.id:
+            raise RequestError(
+                f"the machine {name} has {first}. If {entry.mac} replaces that, run `ringipam machine add` first;"
+                " if it is a further interface, list both"
+            )
+        return entry.id or machine_id(name, None if first == entry.mac else entry.mac), name
+
+    def _compare(self, entry: Entry, holder: str, lease: Lease) -> None:
+        is_elsewhere = entry.is_local and lease.host != self._cluster.host
+        if lease.id != holder or is_elsewhere:
+            self._collides |= is_elsewhere and lease.class_ == "container"
+            raise RequestError(f"{lease.address} of {holder} is in use by {lease.id} on {lease.host}")
+        self._changes.unchanged += 1
+
+    def _check(self, entry: Entry, holder: str, shown: str) -> Pool | None:
+        """Raise RequestError if this host must not or cannot claim an address without a lease. Returns its pool."""
+        at, obstacles = entry.address, self._cluster.obstacles
+        if entry.host not in ("", self._cluster.host):
+            raise RequestError(f"{shown} is for a container of {entry.host}: import the file there")
+        if at in self._virtual:
+            raise RequestError(f"{shown} is a virtual address of the group {self._virtual[at]}")
+        for block in map(self._blocks.__getitem__, self._in_blocks.of(at)):
+            if block.host != self._cluster.host or lasting_class(holder) or (entry.prefix_len or 0) < block.prefix_len:
+                raise RequestError(f"{shown} lies in the block {block.subnet} of {block.id} on {block.host}")
+        if lasting_class(holder) and obstacles["lasting"]:
+            raise RequestError(f"{holder} can get no address: {obstacles['lasting']}")
+        for name, pool in map(self._pools.__getitem__, self._in_pools.of(at)):
+            if pool.unique_by == "routes":
+                raise RequestError(f"{shown} lies in the pool {name}, whose addresses are unique by routes")
+            if name in obstacles["pools"]:
+                raise RequestError(obstacles["pools"][name])
+            return pool
+        return None
+
+    def _description(self, place: str, text: str) -> str:
+        line = " ".join(text.split())
+        if not line.isprintable():
+            line = "".join(filter(str.isprintable, line))
+        cut = line.encode("utf-16-le")[: 2 * DESCRIPTION_LENGTH_MAX].decode("utf-16-le", "ignore")  # emoji count twice
+        if cut != line:
+            self._changes.notes.append(Remark(place, f"the note is cut to {DESCRIPTION_LENGTH_MAX} characters"))
+        return cut.rstrip()
+
+    # ── groups ───────────────────────────────────────────────────────────────────────────────────
+
+    def _add_group(self, group: FoundGroup) -> None:
+        read_plan({"group": {group.name: group.settings}})
+        addresses = _addresses_of(group.settings)
+        groups = {self._virtual.get(at) for at in addresses}
+        if len(groups) == 1 and None not in groups and groups.isdisjoint(self._changes.groups):
+            self._changes.unchanged += len(addresses)
+            return
+        for at in addresses:
+            if at in self._virtual:
+                raise RequestError(f"{address_text(at)} is in the group {self._virtual[at]} already")
+            if (lease := self._leases.get(at)) is not None:
+                raise RequestError(f"{lease.address} is in use by {lease.id} on {lease.host}")
+        if group.name in self._virtual.values():
+            raise RequestError(f"there is a group {group.name} with other addresses: rename one of them")
+        self._virtual |= dict.fromkeys(addresses, group.name)
+        self._changes.groups[group.name] = group.settings
+
+    def _sum_up(self) -> None:
+        kinds, notes = Counter(step.kind for step in self._changes.steps), self._changes.notes
+        if self._collides:
+            notes.append(Remark("", COLLISION))
+        if kinds[STATIC] and self._found.wants_pools:
+            text = f"static addresses end when {self._cluster.host} is removed"
+            notes.append(Remark("", f"{text}. In a pool with `managed = false` they outlive it"))
+        if kinds["machine"] and self._changes.pools:
+            notes.append(Remark("", 'new pools serve no DHCP. For that, make them managed, with announce = ["dhcp"]'))
+
+
+def _pools_of(plan: Mapping[str, Any]) -> dict[str, Pool]:
+    """Return the pools with the settings that matter here. A newer daemon may know more of them."""
+    return {
+        name: Pool(pool["cidr"], managed=pool.get("managed", True), unique_by=pool.get("unique_by", "ring"))
+        for name, pool in plan.get("pool", {}).items()
+    }
+
+
+def _addresses_of(group: Mapping[str, Any]) -> list[int]:
+    return [parse_interface(text.partition("@")[0])[0] for text in group["addresses"]]
+
+
+def _machine_name(holder: str) -> str:
+    return machine_of(holder).removeprefix("machine:")

@@ -1,0 +1,188 @@
+"""The commands `import` and `hand-back`."""
+
+from __future__ import annotations
+
+import sys
+from argparse import ArgumentTypeError, Namespace
+from collections import Counter
+from collections.abc import Iterator, Sequence
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from ringipam.errors import RequestError
+from ringipam.terminal.arguments import DAEMON, TIMEOUT, YES, Commands, add_command, argument, client, confirm, flag
+from ringipam.terminal.output import count_text, print_answer, print_json, warn
+
+if TYPE_CHECKING:
+    from ringipam.features.importing.changes import Changes
+    from ringipam.features.importing.found import Choices, Found
+
+FORMATS = ("table", "hosts", "dhcpd", "dnsmasq", "keepalived", "vippy", "weave", "docker")
+ROLES = ("address", "prefix", "name", "mac", "note")
+SHOWN_MAX = 20
+"""Lines of one kind, unless `--dry-run` asks for all."""
+TRIES = 3
+NOUNS = {"static": "claim", "machine": "machine lease", "user": "user lease"}
+
+
+def add_commands(commands: Commands) -> None:
+    add_command(
+        commands,
+        "import",
+        "take over addresses from a spreadsheet, a configuration file or another system",
+        _import,
+        argument("file", "FILE", "a file, - for standard input, or host-local's directory /var/lib/cni/networks"),
+        flag("--dry-run", "only show what would be done, all of it"),
+        flag("--partial", "go on although something cannot be taken over"),
+        flag("--no-pools", "make no pools of the subnets"),
+        argument("--format", about="what the file is (recognised by its content)", choices=FORMATS),
+        argument(
+            "--column",
+            "ROLE=COLUMN",
+            f"the title or letter of the column with the {', '.join(ROLES)}; or none",
+            action="append",
+            default=[],
+            type=_column,
+        ),
+        argument(
+            "--prefix-len",
+            "LEN",
+            "for addresses of which nothing tells it; up to 32 for IPv4, more for IPv6",
+            action="append",
+            default=[],
+            type=_prefix_len,
+        ),
+        argument("--unnamed", about="rows with nothing but an address", choices=("used", "free"), default=""),
+        argument("--network", "NAME", "Weave Net: the CNI network of the containers", default=""),
+        argument("--prefer", "HOST", "keepalived: the host whose file this is", default=""),
+        YES,
+        TIMEOUT,
+        *DAEMON,
+    )
+    add_command(
+        commands,
+        "hand-back",
+        "write the addresses of this host's CNI containers into host-local's directory",
+        _hand_back,
+        argument("directory", "DIR", "usually /var/lib/cni/networks", type=Path),
+        *DAEMON,
+    )
+
+
+def _column(text: str) -> tuple[str, str]:
+    role, _, column = text.partition("=")
+    if role not in ROLES or not column:
+        raise ArgumentTypeError(f"write ROLE=COLUMN with one of the roles {', '.join(ROLES)}, not {text!r}")
+    return role, column
+
+
+def _prefix_len(text: str) -> int:
+    if text.lstrip("/") not in map(str, range(1, 129)):
+        raise ArgumentTypeError(f"a prefix length is 1 to 128, not {text!r}")
+    return int(text.lstrip("/"))
+
+
+def _choices(options: Namespace) -> Choices:
+    from ringipam.features.importing.found import Choices
+
+    def ask(question: str, option: str, answers: Sequence[str]) -> str:
+        possible = f"{answers[0]} to {answers[-1]}" if answers[0].isdecimal() else ", ".join(answers)
+        for _ in range(TRIES if sys.stdin.isatty() and not options.yes else 0):
+            print(f"{question}? [{possible}] ", end="", file=sys.stderr, flush=True)
+            typed = sys.stdin.readline().strip().lstrip("/").casefold()
+            for answer in answers:
+                if answer.casefold() == typed:
+                    return answer
+        raise RequestError(f"{question}? Say it with {option} ({possible})")
+
+    lens = {4 if length <= 32 else 6: length for length in options.prefix_len}
+    columns, pools = dict(options.column), not options.no_pools
+    return Choices(ask, columns, lens, options.unnamed, options.network, options.prefer, pools)
+
+
+def _import(options: Namespace) -> int:
+    from ringipam.features.importing.changes import decide
+    from ringipam.features.importing.formats import read
+    from ringipam.features.importing.transfer import carry_out, check_plan, look_at
+
+    choices = _choices(options)
+    found, daemon = read(options.file, options.format, choices), client(options)
+    if any(entry.is_local for entry in found.entries):
+        _check_local(options)
+    if not options.dry_run:
+        daemon.prime(timeout=options.timeout)
+    cluster = look_at(daemon, found.notes)
+    changes = decide(found, cluster, choices)
+    refusal = check_plan(daemon, cluster, changes)
+    if changes.problems and not options.partial:
+        refusal = f"correct what cannot be taken over ({len(changes.problems):,}), or leave it out with --partial"
+    is_due = bool(changes) and not refusal and not options.dry_run
+    if not options.json or (is_due and not options.yes):
+        for line in _lines(found, changes, None if options.dry_run else SHOWN_MAX):
+            print(line, file=sys.stderr if options.json else sys.stdout)
+        sys.stdout.flush()
+    if is_due:
+        confirm(options, "import this")
+        carry_out(daemon, cluster, changes, options.timeout)
+    if options.json:
+        print_json({"done": is_due, **_as_json(found, changes)})
+    elif not refusal and not options.dry_run:
+        print("imported" if is_due else "no changes")
+    if refusal:
+        warn(f"nothing {'would be' if options.dry_run else 'was'} imported: {refusal}")
+    return 1 if refusal else 0
+
+
+def _check_local(options: Namespace) -> None:
+    from ringipam.client.door import daemon_address
+
+    if daemon_address(options.socket, options.token_file, options.ca, options.cert, options.key).path is None:
+        raise RequestError("containers get their leases from their own host: run this there, with the daemon's socket")
+
+
+def _lines(found: Found, changes: Changes, most: int | None) -> Iterator[str]:
+    yield f"read as {found.format}"
+    for lines in (
+        [f"+ pool {name}: {pool['cidr']}, not managed" for name, pool in changes.pools.items()],
+        [f"+ {kind} {claim.address} {claim.id.removeprefix(f'{kind}:')}" for _, kind, claim in changes.steps],
+        [f"+ group {name}: {_settings(group)}" for name, group in changes.groups.items()],
+        [f"note: {note}" for note in changes.notes if note.place],
+        [f"cannot take over {problem}" for problem in changes.problems],
+    ):
+        yield from lines[:most]
+        if most is not None and len(lines) > most:
+            yield f"  and {len(lines) - most:,} more, which --dry-run shows"
+    yield from (f"note: {note}" for note in changes.notes if not note.place)
+    counts = {"pool": len(changes.pools), **Counter(step.kind for step in changes.steps), "group": len(changes.groups)}
+    new = ", ".join(count_text(count, NOUNS.get(kind, kind)) for kind, count in counts.items() if count)
+    yield f"new: {new or 'nothing'}; there already: {changes.unchanged:,}; left out: {len(changes.problems):,}"
+
+
+def _settings(settings: dict[str, object]) -> str:
+    from msgspec import json
+
+    return ", ".join(f"{key}: {json.encode(value).decode()}" for key, value in settings.items())
+
+
+def _as_json(found: Found, changes: Changes) -> dict[str, object]:
+    return {
+        "format": found.format,
+        "pools": changes.pools,
+        "groups": changes.groups,
+        "machines": [{"machine": one.machine, "mac": one.mac} for one in changes.machines],
+        "addresses": [
+            {"place": place, "becomes": kind, "id": claim.id, "address": claim.address, "labels": claim.labels}
+            for place, kind, claim in changes.steps
+        ],
+        "unchanged": changes.unchanged,
+        "problems": [problem._asdict() for problem in changes.problems],
+        "notes": [note._asdict() for note in changes.notes],
+    }
+
+
+def _hand_back(options: Namespace) -> None:
+    from ringipam.features.importing.formats.hostlocal import write
+
+    _check_local(options)
+    written = write(options.directory, client(options).leases())
+    print_answer(options, {"written": list(map(str, written))}, *(f"wrote {path}" for path in written))

@@ -1,0 +1,67 @@
+"""Recognises the format of a file by its content, and reads it."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable
+from pathlib import Path
+
+from ringipam.errors import RequestError
+from ringipam.features.importing.formats import containers, failover, hostlocal, reservations, sheets, table
+from ringipam.features.importing.found import Choices, Found
+from ringipam.model.text import decode, read_bytes
+
+BOLT = bytes.fromhex("edda0ced")
+"""Bytes 16 to 19 of a BoltDB file."""
+SIGNS = {
+    "vippy": r'"vips"\s*:\s*\[',
+    "weave": r'\{\s*"owned"\s*:|\A\s*(weave:expose|[0-9a-f]{12}) +([0-9a-f]{2}:){5}[0-9a-f]{2}( +[0-9.]+/[0-9]+)* *$',
+    "docker": r'"IPAM"\s*:\s*\{|\A\s*(\[\s*)?\{\s*"',
+    "keepalived": r"^[ \t]*(vrrp_instance|virtual_server|global_defs)\s",
+    "dhcpd": r"^[ \t]*(host\s+\S+\s*(#.*\s*)?\{|subnet\s+\S+\s+netmask\s|subnet6\s+\S+\s*\{)",
+    "dnsmasq": r"^[ \t]*dhcp-(host|range|hostsfile|hostsdir)[ \t]*=",
+}
+"""What only a file of this format contains. The first that matches counts."""
+READERS: dict[str, Callable[[str, str, Found, Choices], None]] = {
+    "hosts": reservations.read_hosts,
+    "dhcpd": reservations.read_dhcpd,
+    "dnsmasq": reservations.read_dnsmasq,
+    "keepalived": failover.read_keepalived,
+    "vippy": failover.read_vippy,
+    "weave": containers.read_weave,
+    "docker": containers.read_docker,
+}
+"""All formats of text except tables. A reader takes the text and the name of its file."""
+
+
+def read(path: str, format_: str | None, choices: Choices) -> Found:
+    """Read a file or host-local's directory. Raises RequestError if nothing in it can be understood."""
+    name, found = "standard input" if path == "-" else path, Found()
+    if path != "-" and Path(path).is_dir():
+        found.format = "host-local"
+        hostlocal.read(Path(path), found)
+        return found
+    data = read_bytes("/dev/stdin" if path == "-" else path, name)
+    if data[16:20] == BOLT:
+        raise RequestError(f"{name} is a database of Weave Net or Docker: import {containers.SOURCES} instead")
+    if sheets.is_workbook(data):
+        found.format = "table"
+        table.read(sheets.of_workbook(data, name), found, choices)
+    else:
+        text = decode(data, name)
+        found.format = format_ or _format_of(text)
+        if found.format == "table":
+            table.read([sheets.of_text(text, name)], found, choices)
+        else:
+            READERS[found.format](text, name, found, choices)
+    is_understood = found.problems or (found.notes and found.format != "table")  # any text is a table
+    if not (found.entries or found.subnets or found.groups or is_understood):
+        raise RequestError(f"found no address in {name}, read as {found.format}: --format says what else it is")
+    return found
+
+
+def _format_of(text: str) -> str:
+    for format_, sign in SIGNS.items():
+        if re.search(sign, text[:1_000_000], re.MULTILINE):
+            return format_
+    return "hosts" if reservations.is_hosts(text) else "table"

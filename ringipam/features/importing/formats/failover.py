@@ -1,0 +1,152 @@
+"""Reads keepalived.conf and vippy.conf, whose virtual addresses become groups of the address plan."""
+
+from __future__ import annotations
+
+import re
+from typing import Any
+
+from msgspec import Struct, json
+
+from ringipam.errors import RequestError
+from ringipam.features.importing.formats.braces import Statement, parse
+from ringipam.features.importing.found import Choices, Found, FoundGroup, as_name, parse_host, parse_json
+from ringipam.model.address import Cidr, address_text, enclosing
+from ringipam.model.plan import NOTIFIED_MAX
+
+ADDRESSES = ("virtual_ipaddress", "virtual_ipaddress_excluded")
+HOOKS = {"notify_master": "up", "notify_backup": "down"}
+TAKEN = (*ADDRESSES, *HOOKS, "interface", "state", "nopreempt", "track_script", "group")
+OF_VRRP = re.compile(r"virtual_router_id|priority|advert_int|authentication|unicast_.*|mcast_src_ip|garp_.*|version")
+"""Settings that only keepalived's protocol needs."""
+CHECK = {"interval": "interval_s", "timeout": "timeout_s", "rise": "rise", "fall": "fall"}
+
+
+def _placed(text: str, device: str) -> str:
+    """Both programs take an address without a length for a network of its own."""
+    address, prefix_len = parse_host(text)
+    length = Cidr(address, 0).bits if prefix_len is None else prefix_len
+    return f"{address_text(address)}/{length}" + (f"@{device}" if device else "")
+
+
+# ── keepalived ───────────────────────────────────────────────────────────────────────────────────
+
+
+def read_keepalived(text: str, name: str, found: Found, choices: Choices) -> None:
+    top = parse(text, name, end="\n", comment="#!")
+    instances = {one.word(1): one for one in top.all("vrrp_instance")}
+    for one in top.block:
+        if one.word(0).startswith(("include", "@", "$", "~")):
+            found.problem(one.place, f"{one.word(0)} is not evaluated: import a file that has the result")
+        elif one.word(0) not in ("vrrp_instance", "vrrp_sync_group", "vrrp_script", "global_defs"):
+            found.note(one.place, f"{one.word(0)} is not taken over: ringipam only moves addresses")
+    for sync in top.all("vrrp_sync_group"):
+        names = [word for group in sync.all("group") for one in group.block for word in one.words]
+        members = [instances.pop(one) for one in names if one in instances]
+        found.attempt(sync.place, _read_group, [sync, *members], top, found, choices)
+    for one in instances.values():
+        found.attempt(one.place, _read_group, [one], top, found, choices)
+
+
+def _read_group(parts: list[Statement], top: Statement, found: Found, choices: Choices) -> None:
+    """Make one group of an instance, or of a sync group and its instances."""
+    name, place = as_name(parts[0].word(1)), parts[0].place
+    whole = Statement(place, [], [one for part in parts for one in part.block])
+    for one in whole.block:
+        if one.word(0).startswith(("include", "@", "$", "~")):
+            raise RequestError(f"{one.word(0)} in {one.place} is not evaluated: write the instance without it")
+        if one.word(0) not in TAKEN and not OF_VRRP.fullmatch(one.word(0)):
+            found.note(one.place, f"{one.word(0)} is not taken over")
+    settings: dict[str, Any] = {"addresses": [text for part in parts for text in _addresses(part)]}
+    if whole.value("state").upper() == "MASTER":
+        if choices.prefer:
+            settings["prefer"] = choices.prefer
+        else:
+            found.note(place, f"{name} prefers no host, as the file does not name its own: --prefer HOST does")
+    if whole.all("nopreempt"):
+        settings["failback"] = False
+    commands: dict[str, str] = {}
+    if check := _check(whole, top, commands, found):
+        settings["check"] = check
+    for key, event in HOOKS.items():
+        if command := whole.value(key):
+            settings.setdefault("hooks", {})[event] = hook = as_name(f"{name:.50}-{event}")
+            commands[hook] = command
+    for key, command in commands.items():
+        found.note(place, f"each host needs this under [commands] in ringipam.toml: {_toml(key)} = {_toml(command)}")
+    found.groups.append(FoundGroup(place, name, settings))
+
+
+def _addresses(instance: Statement) -> list[str]:
+    lines = (line.words for key in ADDRESSES for block in instance.all(key) for line in block.block)
+    usual = instance.value("interface")
+    return [_placed(words[0], words[words.index("dev") + 1] if "dev" in words[:-1] else usual) for words in lines]
+
+
+def _check(whole: Statement, top: Statement, commands: dict[str, str], found: Found) -> dict[str, Any]:
+    tracked = {line.word(0): line for block in whole.all("track_script") for line in block.block}
+    if not tracked:
+        return {}
+    if len(tracked) > 1:
+        raise RequestError(f"a group has one check: join {' and '.join(tracked)} in one script")
+    name, line = tracked.popitem()
+    script = next(iter(top.all("vrrp_script", name)), None)
+    if script is None or not script.value("script"):
+        raise RequestError(f"there is no vrrp_script {name} with a script")
+    if script.value("weight") not in ("", "0") or "weight" in line.words:
+        found.note(script.place, "weight is not taken over: a host that fails the check hands the group over")
+    commands[as_name(name)] = " ".join(script.all("script")[0].words[1:])
+    check: dict[str, Any] = {"command": as_name(name), "rise": 1, "fall": 1}  # keepalived's defaults
+    for key, ours in CHECK.items():
+        if text := script.value(key):
+            if not re.fullmatch(r"[0-9]{1,6}(\.[0-9]{1,6})?", text):
+                raise RequestError(f"{key} of {name} is not a number: {text[:80]!r}")
+            check[ours] = float(text) if "." in text else int(text)
+    return check
+
+
+def _toml(text: str) -> str:
+    return json.encode(text).decode()
+
+
+# ── vippy ────────────────────────────────────────────────────────────────────────────────────────
+
+
+class _Vip(Struct):
+    ip: str
+    interface: str = ""
+
+
+class _Vippy(Struct):
+    vips: list[list[str | _Vip]]
+    notify: list[str | _Vip] = []
+    plugins: Any = None
+
+
+def read_vippy(text: str, name: str, found: Found, _: Choices) -> None:
+    config = parse_json(text, name, _Vippy, "it is no configuration of vippy")
+    if config.plugins:
+        found.note(name, "plugins are not taken over: give the groups a check and hooks")
+    for number, items in enumerate(config.vips, 1):
+        first = next((one.ip for one in items if isinstance(one, _Vip)), "")
+        line = text.count("\n", 0, text.find(f'"{first}"', text.find('"vips"')) + 1) + 1
+        found.attempt(f"{name}:{line}", _read_vips, f"{name}:{line}", number, items, config, found)
+
+
+def _read_vips(place: str, number: int, items: list[str | _Vip], config: _Vippy, found: Found) -> None:
+    vips = [one for one in items if isinstance(one, _Vip)]
+    settings: dict[str, Any] = {"addresses": [_placed(one.ip, one.interface) for one in vips]}
+    if items and isinstance(items[0], str):
+        settings["prefer"] = items[0]
+    own = [_network(one.ip) for one in vips]
+    told = (_network(one.ip) for one in config.notify if isinstance(one, _Vip))
+    near = [subnet for subnet in told if any(subnet.range.intersect(one.range) for one in own)]
+    if sum(subnet.size for subnet in near) > NOTIFIED_MAX:
+        found.note(place, f"notify is not taken over, as it has more than {NOTIFIED_MAX} addresses")
+    elif near:
+        settings["notify"] = list(map(str, near))
+    found.groups.append(FoundGroup(place, as_name(f"vip-{vips[0].ip.partition('/')[0] if vips else number}"), settings))
+
+
+def _network(text: str) -> Cidr:
+    address, prefix_len = parse_host(text)
+    return enclosing(address, Cidr(address, 0).bits if prefix_len is None else prefix_len)

@@ -1,0 +1,107 @@
+"""Reads and writes the state of the CNI plugin host-local.
+
+It has a directory for each network. In it, each address is a file with the container's id and the interface in two
+lines, `last_reserved_ip.N` has the latest address of the Nth set of ranges, and `lock` is held during a change.
+"""
+
+from __future__ import annotations
+
+import fcntl
+import re
+import time
+from collections.abc import Iterable, Iterator
+from contextlib import ExitStack, contextmanager, suppress
+from pathlib import Path
+
+from ringipam.errors import RequestError
+from ringipam.features.importing.formats.running import Running
+from ringipam.features.importing.found import Entry, Found
+from ringipam.model.address import address_text, enclosing, family_of, parse_address
+from ringipam.model.attachment import INTERFACE, NETWORK
+from ringipam.model.lease import Lease
+from ringipam.model.text import read_text
+
+LOCK, LAST = "lock", "last_reserved_ip"
+LOCK_TRIES, LOCK_PAUSE_S = 200, 0.05
+NETWORK_NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.-]*")
+"""As the CNI specification has it."""
+
+
+def read(directory: Path, found: Found) -> None:
+    """Read the directory of one network, or that of all. Raises RequestError."""
+    try:
+        candidates = (directory.resolve(), *sorted(one for one in directory.iterdir() if one.is_dir()))
+        networks = [one for one in candidates if (one / LOCK).exists() or any(one.glob(f"{LAST}*"))]
+        if not networks:
+            raise RequestError(f"{directory} is not host-local's directory, which usually is /var/lib/cni/networks")
+        running = Running()
+        for network in networks:
+            with _locked(network, "r"):
+                _read_network(network, running, found)
+    except OSError as error:
+        raise RequestError(f"cannot read {error.filename or directory}: {error.strerror}") from None
+
+
+def _read_network(network: Path, running: Running, found: Found) -> None:
+    sets: dict[int, int] = {}
+    for path in network.glob(f"{LAST}.*"):
+        with suppress(RequestError, ValueError):
+            sets[int(path.suffix[1:])] = parse_address(read_text(path).strip())
+    before = len(found.entries)
+    for path in sorted(network.iterdir()):
+        if path.name != LOCK and not path.name.startswith(LAST):
+            found.attempt(str(path), _read_address, path, sets, running, found)
+    subnets = {enclosing(one.address, one.prefix_len) for one in found.entries[before:] if one.prefix_len}
+    for subnet in sorted(subnets, key=lambda subnet: subnet.start):
+        text = f'if the configuration of {subnet} names no gateway, add "gateway": "{address_text(subnet.start + 1)}"'
+        found.note(str(network), f"{text} when you switch it to ringipam")
+
+
+def _read_address(path: Path, sets: dict[int, int], running: Running, found: Found) -> None:
+    address = parse_address(path.name)
+    container, _, interface = read_text(path).strip().partition("\n")
+    if not container:
+        found.note(str(path), "the file names no container, as host-local was interrupted")
+        return
+    seen = running.at(address)
+    if seen is None:
+        found.note(str(path), "no running container was seen with this address; it is taken over all the same")
+    same = [number for number, last in sets.items() if family_of(last) == family_of(address)]
+    set_ = min(same, key=lambda number: sets[number] ^ address, default=0)
+    labels = running.labels(address, path.parent.name, interface.strip(), set_)
+    length = seen.prefix_len if seen else None
+    found.add(Entry(str(path), address, length, id=container, class_="container", labels=labels, is_local=True))
+
+
+def write(directory: Path, leases: Iterable[Lease]) -> list[Path]:
+    """Give each lease of a CNI container its file. Returns those that were missing or named another container."""
+    written = []
+    try:
+        for lease in sorted(leases, key=lambda lease: lease.at):
+            network = lease.labels.get(NETWORK, "")
+            if lease.via == "cni" and NETWORK_NAME.fullmatch(network):
+                path = directory / network / str(lease.address)
+                content = f"{lease.id}\r\n{lease.labels.get(INTERFACE, '')}".encode()
+                path.parent.mkdir(parents=True, exist_ok=True)
+                with _locked(path.parent, "a"):
+                    if not path.exists() or path.read_bytes() != content:
+                        path.write_bytes(content)
+                        written.append(path)
+    except OSError as error:
+        raise RequestError(f"cannot write {error.filename or directory}: {error.strerror}") from None
+    return written
+
+
+@contextmanager
+def _locked(network: Path, mode: str) -> Iterator[None]:
+    with ExitStack() as stack:
+        if mode == "a" or (network / LOCK).exists():
+            file = stack.enter_context((network / LOCK).open(mode))
+            for _ in range(LOCK_TRIES):
+                with suppress(BlockingIOError):
+                    fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
+                    break
+                time.sleep(LOCK_PAUSE_S)
+            else:
+                raise RequestError(f"host-local keeps {network / LOCK} locked: try again")
+        yield

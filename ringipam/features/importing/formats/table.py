@@ -1,0 +1,234 @@
+"""Reads tables as people keep them, as NetBox and phpIPAM export them, and as `ringipam list` does.
+
+A sheet is a sequence of sections. Each begins with a row of column titles, except perhaps the first. A row with a
+single cell is a heading; if it names a subnet, that counts.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import suppress
+
+from msgspec import DecodeError, json
+
+from ringipam.errors import RequestError
+from ringipam.features.importing.formats.columns import Columns, is_network, key_of, recognise, role_of
+from ringipam.features.importing.formats.sheets import Row, Sheet
+from ringipam.features.importing.found import Choices, Entry, Found, Subnet, parse_host, parse_mask
+from ringipam.model.address import Cidr, address_text, enclosing, parse_address, parse_interface
+from ringipam.model.lease import (
+    BLOCK,
+    LASTING,
+    MAC_LABEL,
+    STATIC,
+    TICKET,
+    VIA,
+    check_labels,
+    check_mac,
+    machine_of,
+    spare_pool,
+)
+from ringipam.terminal.output import unquoted_cell
+
+ADDRESS = re.compile(r"[0-9]+\.[0-9]+\.[0-9]+|[0-9a-fA-F]*:[0-9a-fA-F]*:[0-9a-fA-F:]*[0-9a-fA-F]{3}|::")
+"""Finds what may be meant as an address."""
+CIDR = re.compile(r"[0-9a-fA-F.:]{3,45}/[0-9]{1,3}")
+FREE = ("free", "available", "unused", "unassigned", "frei")
+EXPORTED = ("id", "address", "prefixlen", "class", "host", "labels")
+"""Columns of `ringipam list --csv`."""
+
+
+def read(sheets: Iterable[Sheet], found: Found, choices: Choices) -> None:
+    understood = set()
+    for sheet in sheets:
+        before = len(found.entries), len(found.subnets), len(found.problems)
+        for titles, rows in _sections(sheet.rows):
+            keys = list(map(key_of, titles))
+            if set(EXPORTED) <= set(keys):
+                found.format = "a list of leases"
+                for number, row in rows:
+                    cells = dict.fromkeys(keys, "") | dict(zip(keys, map(unquoted_cell, row), strict=False))
+                    found.attempt(f"{sheet.place}{number}", _read_lease, f"{sheet.place}{number}", cells, found)
+            elif rows:
+                columns = _Section(sheet.place, titles, rows, found, choices).read()
+                if columns and columns not in understood:
+                    understood.add(columns)
+                    found.note(f"{sheet.place}{rows[0][0]}", f"the columns are {columns}")
+        if understood and sheet.rows and before == (len(found.entries), len(found.subnets), len(found.problems)):
+            found.note(sheet.place.rstrip(":"), "there is no address in it")
+
+
+def _sections(rows: Sequence[Row]) -> Iterator[tuple[list[str], list[Row]]]:
+    titles: list[str] = []
+    body: list[Row] = []
+    has_data = False
+    for row in rows:
+        cells = row[1]
+        if any(map(ADDRESS.search, cells)):
+            has_data |= len(cells) - cells.count("") > 1
+        elif _are_titles(cells, is_first=not (has_data or titles)):
+            yield titles, body
+            titles, body = cells, []
+            continue
+        body.append(row)
+    yield titles, body
+
+
+def _are_titles(cells: list[str], *, is_first: bool) -> bool:
+    roles = [role_of(cell) for cell in cells if cell]
+    if "address" in roles or ("prefix" in roles and sum(map(bool, roles)) > 1):
+        return True
+    return is_first and len(roles) > 1
+
+
+class _Section:
+    def __init__(self, sheet: str, titles: list[str], rows: list[Row], found: Found, choices: Choices) -> None:
+        self._sheet, self._rows, self._found, self._choices = sheet, rows, found, choices
+        self._columns = Columns(titles)
+        self._has_names = False
+
+    def read(self) -> str:
+        """Read all rows. Returns how the columns were understood; "" if there are only headings."""
+        titles, found = self._columns.titles, self._found
+        data = [row for _, row in self._rows if (titles or any(map(ADDRESS.search, row))) and not _is_heading(row)]
+        if data:
+            self._columns = recognise(titles, data, f"{self._sheet}{self._rows[0][0]}", self._choices)
+            self._has_names = any(self._columns.cells(role, row) for row in data for role in ("name", "mac", "note"))
+        for number, row in self._rows:
+            place = f"{self._sheet}{number}"
+            found.attempt(place, self._read_heading if _is_heading(row) else self._read_row, place, row)
+            if self._choices.unnamed == "?":
+                self._ask_about(place, row)
+        is_of_addresses = self._columns.roles.get("address") or self._columns.roles.get("prefix")
+        return str(self._columns) if is_of_addresses else ""
+
+    def _ask_about(self, place: str, row: list[str]) -> None:
+        """Asked outside of `attempt`, as a missing answer ends the import."""
+        question = f"{place}: is an address without a name or a note used or free"
+        self._choices.unnamed = self._choices.ask(question, "--unnamed", ("used", "free"))
+        self._found.attempt(place, self._read_row, place, row)
+
+    def _read_heading(self, place: str, row: list[str]) -> None:
+        text = " ".join(filter(None, row))
+        if not text.startswith("#") and (match := CIDR.search(text)):
+            with suppress(RequestError):
+                if is_network(*(named := parse_interface(match[0]))):
+                    rest = (text[: match.start()] + text[match.end() :]).strip(" -:–")
+                    self._add_subnet(Subnet(place, enclosing(*named), rest))
+                    return
+        if ADDRESS.search(text):
+            self._found.note(place, f"taken for a heading or a comment: {text[:80]!r}")
+
+    def _add_subnet(self, subnet: Subnet) -> None:
+        self._found.wants_pools = True
+        if not self._found.subnets or self._found.subnets[-1][1:] != subnet[1:]:
+            self._found.subnets.append(subnet)
+
+    def _read_row(self, place: str, row: list[str]) -> None:
+        cells, found = self._columns.cells, self._found
+        texts = [text for cell in cells("address", row) for text in _several(cell)]
+        name, note, status = " ".join(cells("name", row)), "; ".join(cells("note", row)), cells("status", row)
+        prefix_len, subnet = _prefix_of(cells("prefix", row))
+        gateway = next((address_text(parse_host(one)[0]) for one in cells("gateway", row) if ADDRESS.match(one)), "")
+        if not texts:
+            self._read_without_address(place, row, Subnet(place, subnet, note or name, gateway) if subnet else None)
+            return
+        mac = next(map(check_mac, cells("mac", row)), "")
+        is_free = any(one.casefold() in FREE for one in status) or (not mac and (name or note).casefold() in FREE)
+        for address, own_len in list(map(parse_host, texts)):
+            length = _length(address, own_len, prefix_len, subnet, is_alone=len(texts) == 1)
+            if length is not None and is_network(address, length):
+                self._add_subnet(Subnet(place, enclosing(address, length), note or name, gateway))
+            elif is_free or (self._has_names and not (name or note or mac or status) and not self._is_used()):
+                if self._choices.unnamed != "?":
+                    found.note(place, f"{address_text(address)} is free")
+            else:
+                if gateway and length is not None:
+                    self._add_subnet(Subnet(place, enclosing(address, length), "", gateway))
+                found.wants_pools = True
+                found.add(Entry(place, address, length, name, mac, note))
+
+    def _is_used(self) -> bool:
+        self._choices.unnamed = self._choices.unnamed or "?"
+        return self._choices.unnamed == "used"
+
+    def _read_without_address(self, place: str, row: list[str], subnet: Subnet | None) -> None:
+        if subnet and not self._columns.roles.get("address"):
+            self._add_subnet(subnet)
+        elif stray := next(filter(ADDRESS.search, self._others(row)), ""):
+            raise RequestError(f"{stray[:80]!r} is not in the column of the addresses: --column address=… names that")
+        elif self._columns.roles.get("address"):
+            self._found.note(place, "the row has no address")
+
+    def _others(self, row: list[str]) -> Iterator[str]:
+        roles = self._columns.roles
+        known = {at for role in ("prefix", "gateway", "mac", "other") for at in roles.get(role, ())}
+        return (cell for at, cell in enumerate(row) if at not in known)
+
+
+def _is_heading(row: list[str]) -> bool:
+    """Whether a row is a comment, or has one cell that is not just the address of a host."""
+    cells = list(filter(None, row))
+    if cells[0].startswith("#") and not cells[0][1:].isdecimal() and not cells[0].endswith(("!", "?", "N/A")):
+        return True
+    if len(cells) > 1:
+        return False
+    with suppress(RequestError):
+        return is_network(*parse_host(cells[0]))
+    return not re.fullmatch(r"[0-9./ ,-]*[0-9]\.[0-9]+\.[0-9]+\.[0-9./ ,-]*", cells[0])
+
+
+def _several(cell: str) -> list[str]:
+    parts = [part for part in re.split(r"[\s,;]+", cell) if part]
+    return parts if parts[1:] and all(map(ADDRESS.match, parts)) else [cell]
+
+
+def _prefix_of(cells: list[str]) -> tuple[int | None, Cidr | None]:
+    """Return the prefix length that these cells tell, and the subnet if they tell that too."""
+    lens, start = set(), None
+    for cell in cells:
+        if ADDRESS.match(cell) and not cell.startswith("255."):
+            start, length = parse_host(cell)
+            lens |= {length} if length is not None else set()
+        else:
+            lens.add(parse_mask(cell))
+    if len(lens) > 1:
+        raise RequestError(f"these name different prefix lengths: {', '.join(cells)}")
+    if not lens:
+        return None, None
+    length = lens.pop()
+    return length, None if start is None else enclosing(*parse_interface(f"{address_text(start)}/{length}"))
+
+
+def _length(address: int, own: int | None, of_row: int | None, subnet: Cidr | None, *, is_alone: bool) -> int | None:
+    """Return the prefix length of an address. A row with addresses of both families tells it for one of them."""
+    is_ipv4 = Cidr(address, 0).family == 4
+    if of_row is None or (not is_alone and is_ipv4 != (of_row <= 32)):
+        return own
+    if subnet is not None and address not in subnet.range:
+        raise RequestError(f"{address_text(address)} does not lie inside {subnet}")
+    if own not in (None, of_row) or (is_ipv4 and of_row > 32):
+        raise RequestError(f"the prefix length {of_row} does not fit {address_text(address)}{f'/{own}' if own else ''}")
+    return of_row
+
+
+def _read_lease(place: str, cells: dict[str, str], found: Found) -> None:
+    holder, class_ = cells["id"], cells["class"]
+    if class_ == "group" or spare_pool(holder):
+        found.note(place, f"{holder} gets its address from the address plan")
+        return
+    if not holder or class_ not in (*LASTING, STATIC, BLOCK, "container"):
+        raise RequestError(f"not the id and class of a lease: {holder[:80]!r}, {class_[:80]!r}")
+    try:
+        labels = check_labels(json.decode(cells["labels"] or "{}"))
+    except (DecodeError, RecursionError):
+        raise RequestError(f"the labels are not JSON: {cells['labels'][:80]!r}") from None
+    if TICKET in labels:
+        raise RequestError(f"{cells['address']} is unique by routes: only its container can ask for it")
+    address = parse_address(cells["address"])
+    prefix_len = _length(address, None, parse_mask(cells["prefixlen"]), None, is_alone=True)
+    mac = check_mac(labels[MAC_LABEL]) if machine_of(holder) and labels.get(MAC_LABEL) else ""
+    host = cells["host"] if class_ in (BLOCK, "container") or VIA in labels else ""
+    class_ = STATIC if class_ in LASTING else class_  # the id tells that
+    found.add(Entry(place, address, prefix_len, mac=mac, id=holder, class_=class_, labels=labels, host=host))

@@ -1,0 +1,145 @@
+"""What was read from a file, in the same form for every format."""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import Any, NamedTuple, TypeVar
+
+from msgspec import Struct, ValidationError, convert
+
+from ringipam.errors import RequestError
+from ringipam.model.address import Cidr, parse_address, parse_interface
+from ringipam.model.lease import NO_LABELS, STATIC
+
+T = TypeVar("T")
+
+ROWS_MAX = 200_000
+
+
+class Entry(Struct, gc=False):
+    """An address and its holder."""
+
+    place: str
+    """The file and the line."""
+    address: int
+    prefix_len: int | None
+    name: str = ""
+    """As people wrote it. The id is made of it."""
+    mac: str = ""
+    description: str = ""
+    id: str = ""
+    """Instead of `name`, if a program has chosen it."""
+    class_: str = STATIC
+    labels: Mapping[str, str] = NO_LABELS
+    is_local: bool = False
+    """It runs on this host, so the same id on another host is somebody else."""
+    host: str = ""
+    """Only this host can take it over."""
+
+
+class Subnet(NamedTuple):
+    place: str
+    cidr: Cidr
+    description: str = ""
+    gateway: str = ""
+
+
+class FoundGroup(NamedTuple):
+    place: str
+    name: str
+    settings: dict[str, Any]
+    """As in the address plan."""
+
+
+class Remark(NamedTuple):
+    place: str
+    text: str
+
+    def __str__(self) -> str:
+        return f"{self.place}: {self.text}" if self.place else self.text
+
+
+@dataclass
+class Found:
+    format: str = ""
+    entries: list[Entry] = field(default_factory=list)
+    subnets: list[Subnet] = field(default_factory=list)
+    groups: list[FoundGroup] = field(default_factory=list)
+    problems: list[Remark] = field(default_factory=list)
+    """What cannot be taken over. The operator has to agree that it is left out."""
+    notes: list[Remark] = field(default_factory=list)
+    wants_pools: bool = False
+    """Whether the subnets of the entries are networks of devices, from which no host should issue addresses."""
+
+    def add(self, entry: Entry) -> None:
+        self.entries.append(entry)
+        if len(self.entries) > ROWS_MAX:
+            raise TooLargeError(f"{entry.place}: there are more than {ROWS_MAX:,} addresses: split the file")
+
+    def problem(self, place: str, text: str) -> None:
+        self.problems.append(Remark(place, text))
+
+    def note(self, place: str, text: str) -> None:
+        self.notes.append(Remark(place, text))
+
+    def attempt(self, place: str, read: Callable[..., None], *arguments: Any) -> None:
+        """Read one row or statement. Its RequestError becomes a problem."""
+        try:
+            read(*arguments)
+        except TooLargeError:
+            raise
+        except RequestError as error:
+            self.problem(place, error.message)
+
+
+class TooLargeError(RequestError):
+    """Ends the reading of a file."""
+
+
+@dataclass
+class Choices:
+    """What the operator has decided, and a way to ask for more."""
+
+    ask: Callable[[str, str, Sequence[str]], str]
+    """Takes a question, the option that answers it, and the possible answers. Raises RequestError if nobody answers."""
+    columns: dict[str, str] = field(default_factory=dict)
+    prefix_lens: dict[int, int] = field(default_factory=dict)
+    """By family, for addresses of which nothing else tells it."""
+    unnamed: str = ""
+    network: str = ""
+    prefer: str = ""
+    pools: bool = True
+
+
+def parse_host(text: str) -> tuple[int, int | None]:
+    """Parse an address with or without its prefix length; raises RequestError."""
+    return parse_interface(text) if "/" in text else (parse_address(text), None)
+
+
+def parse_mask(text: str) -> int:
+    """Parse `24`, `/24` or `255.255.255.0`, or `24,00` of a spreadsheet; raises RequestError."""
+    if (match := re.fullmatch(r"/? ?([0-9]{1,3})([.,]0+)?", text)) and int(match[1]) <= 128:
+        return int(match[1])
+    if re.fullmatch(r"255(\.[0-9]{1,3}){3}", text):
+        bits = "".join(f"{int(part):08b}" for part in text.split("."))
+        if len(bits) == 32 and "01" not in bits:
+            return bits.count("1")
+    raise RequestError(f"not a prefix length or a mask: {text[:80]!r}")
+
+
+def parse_json(text: str, name: str, kind: type[T], advice: str) -> T:
+    """Raises RequestError, with the line if the syntax is wrong."""
+    try:
+        return convert(json.loads(text), kind)
+    except json.JSONDecodeError as error:
+        raise RequestError(f"{name}:{error.lineno}: this is not JSON: {error.msg}") from None
+    except (ValidationError, ValueError, RecursionError) as error:
+        raise RequestError(f"cannot read {name} ({error}): {advice}") from None
+
+
+def as_name(text: str) -> str:
+    """Return the nearest valid name of a machine, pool, group or command; "" if there is none."""
+    return re.sub(r"[^A-Za-z0-9_.-]+", "-", text).strip("-.")[:63].rstrip("-.")

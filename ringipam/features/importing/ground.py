@@ -1,0 +1,25 @@
+"""The requests that prepare an import, and that rules.py answers."""
+
+from typing import Annotated
+
+from ringipam.api.request import Report, Request, about, served
+from ringipam.model.address import Range
+
+
+class ObstaclesReport(Report):
+    own: Annotated[dict[str, str], about("Addresses that other hosts have by themselves, with their user.")]
+    pools: Annotated[dict[str, str], about("Pools in which this host can claim nothing, with the reason.")]
+    lasting: Annotated[str, about("Why no machine or user can get an address now. Empty if they can.")]
+    keeps_copies: Annotated[bool, about("Whether the address of a device can outlive this host.")]
+    has_others: Annotated[bool, about("Whether the cluster has other hosts, which confirm such leases.")]
+
+
+@served("GET /v1/import/obstacles", "import_obstacles", "read")
+class ShowObstacles(Request[ObstaclesReport], frozen=True):
+    """Return why this host would refuse claims of addresses that have no lease."""
+
+
+class Gather(Request[None], frozen=True):
+    """Try to become the owner of these ranges. The answer does not tell whether that has worked."""
+
+    spans: tuple[Range, ...]

@@ -1,0 +1,159 @@
+"""The requests that make or undo a batch of an import. Each is a number of ordinary requests, which share commits."""
+
+import os
+from collections.abc import Awaitable, Callable, Iterable, Sequence
+from contextlib import suppress
+from functools import partial
+from itertools import groupby
+from typing import Annotated, Any, Literal
+
+from msgspec import Struct, ValidationError, convert, field
+
+from ringipam.api.fields import Timeout, own_labels
+from ringipam.api.leases import AllocateBlock, ClaimAddress, Release
+from ringipam.api.request import OPERATIONS, Answer, Outer, Request, Verb, served
+from ringipam.errors import NotFoundError, RequestError, RingIpamError, error_from_code
+from ringipam.features.importing.ground import Gather, ObstaclesReport, ShowObstacles
+from ringipam.model.address import Range, enclosing, parse_interface
+from ringipam.model.attachment import NETNS, NETNS_ID, SEEN_FROM
+from ringipam.model.lease import BLOCK, GATEWAY, check_former_holder, check_id, check_new_holder
+
+Ask = Callable[[Verb], Awaitable[Answer]]
+
+BATCH_MAX = 1_000
+AT_ONCE, AT_ONCE_WITH_OTHERS = 100, 25
+"""Requests that share a commit. With many, another host that is busy takes longer to confirm lasting leases than their
+owner waits until it asks again, and the repetitions slow it down further."""
+GATHERED_BITS = 8
+"""Addresses that differ only in so many of their last bits are fetched from their owner together."""
+
+
+class Claim(Struct, frozen=True, forbid_unknown_fields=True, omit_defaults=True, gc=False):
+    id: str
+    address: str
+    """`ADDRESS/LEN`."""
+    class_: Literal["static", "container", "block"] = field(default="static", name="class")
+    labels: dict[str, str] = {}
+
+
+class NewMachine(Struct, frozen=True, forbid_unknown_fields=True, omit_defaults=True, gc=False):
+    machine: str
+    mac: str
+    description: str = ""
+
+
+class MadeLease(Struct, frozen=True, forbid_unknown_fields=True, gc=False):
+    id: str
+    lease: str
+
+
+def _batch(kind: Any, items: object) -> list[Any]:
+    try:
+        found: list[Any] = convert(items, list[kind])
+    except ValidationError as error:
+        raise RequestError(str(error)) from None
+    if len(found) > BATCH_MAX:
+        raise RequestError(f"a list has at most {BATCH_MAX} items, not {len(found)}")
+    return found
+
+
+def _listed(kind: Any, about: str) -> Outer:
+    return Outer(about, partial(_batch, kind), list[kind], default=[])
+
+
+@served("POST /v1/import", "import_batch", "admin")
+class ImportBatch(Request[None], frozen=True):
+    """Add up to 1,000 machines, then claim up to 1,000 addresses. It may be repeated.
+
+    After an error, some of them may have been made. The error's `index` is that of the claim or the machine.
+    """
+
+    machines: Annotated[Sequence[NewMachine], _listed(NewMachine, "As for `PUT /v1/machines/{machine}`.")]
+    claims: Annotated[Sequence[Claim], _listed(Claim, "Each with `id`, and `address` as ADDRESS/LEN.")]
+    timeout_ms: Timeout
+
+    async def send(self, ask: Ask) -> None:
+        machines = [
+            _of_machines("add_machine", machine=one.machine, mac=one.mac, description=one.description or None)
+            for one in self.machines
+        ]
+        claims = [_request_for(one, self.timeout_ms) for one in self.claims]
+        known = await ask(ShowObstacles())
+        assert isinstance(known, ObstaclesReport)
+        await _ask_all(ask, machines, AT_ONCE)
+        if spans := _spans(one.address for one in claims if isinstance(one, ClaimAddress)):
+            await ask(Gather(spans))
+        await _ask_all(ask, claims, AT_ONCE_WITH_OTHERS if known.has_others else AT_ONCE)
+
+
+@served("POST /v1/import/undo", "undo_batch", "admin")
+class UndoBatch(Request[None], frozen=True):
+    """Release up to 1,000 leases by their numbers, then remove up to 1,000 machines. What is gone is no error."""
+
+    leases: Annotated[Sequence[MadeLease], _listed(MadeLease, "Each with `id` and `lease`.")]
+    machines: Annotated[Sequence[str], _listed(str, "Their names.")]
+
+    async def send(self, ask: Ask) -> None:
+        async def unless_gone(verb: Verb) -> None:
+            with suppress(NotFoundError):
+                await ask(verb)
+
+        releases = [Release(check_former_holder(one.id), lease=one.lease) for one in self.leases]
+        removals = [_of_machines("remove_machine", machine=name) for name in self.machines]
+        await _ask_all(unless_gone, releases)
+        await _ask_all(unless_gone, removals)
+
+
+def _of_machines(method: str, **arguments: object) -> Verb:
+    """Return the request that a method of the library sends."""
+    for operation in OPERATIONS:
+        if operation.name == method:
+            return operation.parse(arguments)
+    raise RequestError("this node runs without the feature for machines")
+
+
+def _request_for(claim: Claim, timeout_ms: int) -> ClaimAddress | AllocateBlock:
+    holder = check_id(claim.id) if claim.id.startswith(GATEWAY) else check_new_holder(claim.id)
+    (address, prefix_len), labels = parse_interface(claim.address), own_labels(claim.labels)
+    if claim.class_ == BLOCK:
+        return AllocateBlock(holder, prefix_len, enclosing(address, prefix_len), timeout_ms, labels)
+    if NETNS in labels and not _is_visible(labels[NETNS], labels.get(NETNS_ID, "")):
+        labels.pop(SEEN_FROM, None)  # otherwise the daemon would take the container for gone
+    return ClaimAddress(holder, address, prefix_len, timeout_ms, labels=labels, class_=claim.class_)
+
+
+def _is_visible(path: str, namespace: str) -> bool:
+    if not os.path.normpath(path).startswith(("/proc/", "/run/", "/var/run/")):  # elsewhere, `stat` may block
+        return False
+    try:
+        status = os.stat(path)
+    except OSError:
+        return False
+    return f"{status.st_dev}:{status.st_ino}" == namespace
+
+
+def _spans(addresses: Iterable[int]) -> tuple[Range, ...]:
+    """Return the ranges from the first to the last of neighbouring addresses."""
+    near = (list(same) for _, same in groupby(sorted(addresses), lambda address: address >> GATHERED_BITS))
+    return tuple(Range(same[0], same[-1] + 1) for same in near if same[1:])
+
+
+async def _ask_all(ask: Ask, verbs: Sequence[Verb], at_once: int = AT_ONCE_WITH_OTHERS) -> None:
+    """Send requests side by side. After an error no further one begins, and it is raised when all have ended."""
+    import trio
+
+    left = enumerate(verbs)
+    errors: list[RingIpamError] = []
+
+    async def work() -> None:
+        while not errors and (next_one := next(left, None)):
+            try:
+                await ask(next_one[1])
+            except RingIpamError as error:
+                errors.append(error_from_code(error.code, error.message, {**error.details, "index": next_one[0]}))
+
+    async with trio.open_nursery() as nursery:
+        for _ in verbs[:at_once]:
+            nursery.start_soon(work)
+    if errors:
+        raise errors[0]

@@ -1,0 +1,66 @@
+"""Prepares an import: says what would be refused, and gets neighbouring addresses from their owners in one piece.
+
+A claim of another host's address costs a grant, and up to two tokens of the ring. So this host first asks for whole
+ranges. The owner grants one as it grants a block: if all of it is free, and it has enough left. If it refuses, each
+claim asks for its own address.
+"""
+
+from __future__ import annotations
+
+from ringipam.core.durable import Stored
+from ringipam.core.leases.lasting import Lasting
+from ringipam.core.part import Part, Verbs
+from ringipam.core.peer import Peer
+from ringipam.core.space.search import Searches, Waiter
+from ringipam.core.state import State
+from ringipam.core.waiting import Waiting
+from ringipam.features.importing.ground import Gather, ObstaclesReport, ShowObstacles
+from ringipam.model.address import Range, address_text
+
+GATHER_MS = 2_000
+CHECK_MS = 5
+
+
+def parts(peer: Peer, stored: Stored) -> list[Part]:
+    return [Ground(peer.state, peer.searches, peer.lasting)]
+
+
+class Ground(Part):
+    def __init__(self, state: State, searches: Searches, lasting: Lasting) -> None:
+        super().__init__(state)
+        self._searches = searches
+        self._lasting = lasting
+        self._gathering: Waiting[list[Waiter]] = Waiting(state, lambda _: None, self._stop)
+        self._timer = self.timers.new(self._check)
+
+    def verbs(self) -> Verbs:
+        return {ShowObstacles: self._show, Gather: self._gather}
+
+    def _show(self, request: int, _: ShowObstacles) -> None:
+        own = {address_text(at): user for at in self.strangers.needed if (user := self.use.own_of_another(at))}
+        refusals = {name: self.pools.refusal_of_host(pool.subnet.start) for name, pool in self.pools.all.items()}
+        pools = {name: refusal for name, refusal in refusals.items() if refusal}
+        copies, others = self.settings.copies > 0, bool(self.members.others())
+        self.effects.reply(request, ObstaclesReport(own, pools, self._lasting.obstacle(), copies, others))
+
+    def _gather(self, request: int, verb: Gather) -> None:
+        is_able = self.possession.complete() and not self.history.on_hold
+        waiters = [
+            self._searches.add_waiter(Range(start, end), end - start, exact=True)
+            for span in (verb.spans if is_able else ())
+            for start, end, claim in self.possession.ring.segments(*span)
+            if claim.owner not in ("", self.me) and end - start > 1
+        ]
+        self._gathering.add(request, waiters, GATHER_MS)
+        self._check()
+
+    def _check(self) -> None:
+        for request, waiters in self._gathering.items():
+            if any(map(self._searches.open_donors, waiters)):
+                self._timer.within(CHECK_MS)
+            else:
+                self._gathering.answer(request, None)
+
+    def _stop(self, waiters: list[Waiter]) -> None:
+        for waiter in waiters:
+            self._searches.remove_waiter(waiter)

@@ -1,0 +1,144 @@
+"""Carries out an import in batches, and undoes it if a step fails.
+
+The order is pools, machines, addresses, groups. A claim makes a device only if its pool exists, and a group comes up at
+once, so it is made when nothing else can fail. Every step can be repeated, so a command that was killed is completed
+by running it again.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from typing import TYPE_CHECKING, TypeVar
+
+from msgspec import json
+from tqdm import tqdm
+
+from ringipam.api.leases import Leases
+from ringipam.errors import RequestError, RingIpamError
+from ringipam.features.importing.changes import Changes, Cluster, with_entries
+from ringipam.features.importing.found import Remark
+from ringipam.features.importing.requests import MadeLease
+from ringipam.model.address import parse_cidr
+from ringipam.model.lease import ANONYMOUS, BLOCK, Lease
+from ringipam.terminal.output import warn
+
+if TYPE_CHECKING:
+    from ringipam import Client
+
+T = TypeVar("T")
+
+BATCH = 500
+"""Few enough for one request even if the network is searched for each address."""
+BATCH_SIZE_MAX = 400_000
+"""In bytes. The daemon takes bodies of 512 KB."""
+REMAINS = "a part of the import may remain: repeat the command to complete it, or with --dry-run to see what is missing"
+
+
+def look_at(daemon: Client, notes: list[Remark]) -> Cluster:
+    """Return the state of the cluster. What is missing in it is added to `notes`."""
+    status, plan, listed = daemon.status(), daemon.plan(), daemon.perform(Leases, cluster=True)
+    for host in (*listed.unreachable, *(copied.host for copied in listed.copied)):
+        notes.append(Remark("", f"{host} cannot be reached: the import fails if it needs an address of that host"))
+    machines = daemon.machines()["machines"] if hasattr(daemon, "machines") else []  # a feature adds that method
+    return Cluster(
+        status["peer"]["name"],
+        [parse_cidr(one["range"]) for one in status["ranges"]],
+        parse_cidr(status["subnet"]),
+        plan["plan"],
+        plan["version"],
+        listed.leases,
+        {one["machine"]: one["mac"] for one in machines},
+        daemon.import_obstacles(),
+    )
+
+
+def check_plan(daemon: Client, cluster: Cluster, changes: Changes) -> str:
+    """Return why the daemon would refuse the new pools and groups, or ""."""
+    if changes.pools or changes.groups:
+        try:
+            planned = daemon.apply(with_entries(cluster.plan, changes.pools, changes.groups), dry_run=True)
+        except RequestError as error:
+            advice = ". If keepalived or vippy has the address, stop that on all hosts first"
+            return error.message + (advice if changes.groups else "")
+        changes.notes += [Remark("", note) for note in planned["notes"]]
+    return ""
+
+
+def carry_out(daemon: Client, cluster: Cluster, changes: Changes, timeout: float) -> None:
+    """Make all changes. Raises RingIpamError, which says whether anything remains."""
+    try:
+        _make(daemon, cluster, changes, timeout)
+    except KeyboardInterrupt:
+        warn(REMAINS)
+        raise
+    except RingIpamError as error:
+        try:
+            _undo(daemon, cluster, changes)
+        except RingIpamError as failed:
+            raise type(failed)(f"{error.message}. Undoing failed too ({failed.message}), so {REMAINS}") from None
+        except KeyboardInterrupt:
+            warn(f"{error.message}; {REMAINS}")
+            raise
+        raise type(error)(f"{error.message}. Nothing was imported") from None
+
+
+def _make(daemon: Client, cluster: Cluster, changes: Changes, timeout: float) -> None:
+    version = cluster.version
+    if changes.pools:
+        version = daemon.apply(with_entries(cluster.plan, changes.pools, {}), based_on=version)["version"]
+    for _, machines in _batches(changes.machines, "machines"):
+        daemon.import_batch(machines=machines, timeout=timeout)
+    blocks = sum(step.kind == BLOCK for step in changes.steps)
+    for steps in (changes.steps[:blocks], changes.steps[blocks:]):
+        for start, claims in _batches([step.claim for step in steps], "addresses"):
+            try:
+                daemon.import_batch(claims=claims, timeout=timeout)
+            except RingIpamError as error:
+                if isinstance(index := error.details.get("index"), int):
+                    raise type(error)(f"{steps[start + index].place}: {error.message}") from None
+                raise
+    if changes.groups:
+        daemon.apply(with_entries(cluster.plan, changes.pools, changes.groups), based_on=version)
+
+
+def _undo(daemon: Client, cluster: Cluster, changes: Changes) -> None:
+    """Remove what the import was to make, and what exists now. Its answers do not tell that: one may be lost."""
+    wanted = {(step.claim.id, step.claim.address) for step in changes.steps}
+
+    def is_made(lease: Lease) -> bool:
+        holder = ANONYMOUS if lease.id == str(lease.address) else lease.id
+        return lease.host == cluster.host and (holder, lease.interface) in wanted
+
+    made = [MadeLease(lease.id, lease.lease) for lease in daemon.leases() if is_made(lease)]
+    for _, leases in _batches(made, "undoing addresses"):
+        daemon.undo_batch(leases=leases)
+    if changes.machines:
+        unused = {(one["machine"], one["mac"]) for one in daemon.machines()["machines"] if not one["addresses"]}
+        names = [one.machine for one in changes.machines if (one.machine, one.mac) in unused]
+        for _, machines in _batches(names, "undoing machines"):
+            daemon.undo_batch(machines=machines)
+    now = daemon.plan()
+    plan = dict(now["plan"])
+    for kind, new in (("pool", changes.pools), ("group", changes.groups)):
+        if kind in plan:
+            plan[kind] = {name: one for name, one in plan[kind].items() if not _is_as_made(one, new.get(name))}
+    if plan != now["plan"]:
+        daemon.apply(plan, based_on=now["version"])
+
+
+def _is_as_made(settings: dict[str, object], made: dict[str, object] | None) -> bool:
+    """Whether a pool or group is the one of this import, and not one of another operator with the same name."""
+    return made is not None and all(settings.get(key) == made.get(key) for key in ("cidr", "managed", "addresses"))
+
+
+def _batches(items: Sequence[T], title: str) -> Iterator[tuple[int, Sequence[T]]]:
+    """Yield parts that fit into a request, each with the index of its first item. Shows progress on a terminal."""
+    with tqdm(desc=title, total=len(items), unit="", disable=None, leave=False, delay=0.5) as progress:
+        start = 0
+        while start < len(items):
+            batch = items[start : start + BATCH]
+            while len(json.encode(batch)) > BATCH_SIZE_MAX and batch[1:]:
+                batch = batch[: len(batch) // 2]
+            yield start, batch
+            start += len(batch)
+            progress.update(len(batch))

@@ -1,0 +1,186 @@
+"""What `import` does to real daemons: all or nothing, once, and back from their own lists."""
+
+from __future__ import annotations
+
+import csv
+import io
+import json
+import socket
+import time
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+from typing import Any
+
+import openpyxl
+import pytest
+from process import Daemon
+from running import Run
+
+from ringipam import Client
+
+SAMPLES = Path(__file__).parent / "samples"
+Launch = Callable[..., tuple[Daemon, Client]]
+
+
+def held(client: Client) -> set[tuple[object, ...]]:
+    leases = client.leases(cluster=True)
+    return {(one.id, one.interface, one.class_, *sorted(one.labels.items())) for one in leases}
+
+
+def free_port() -> int:
+    with socket.socket() as probe:
+        probe.bind(("127.0.0.1", 0))
+        return int(probe.getsockname()[1])
+
+
+def two_hosts(launch: Launch) -> tuple[tuple[Daemon, Client], tuple[Daemon, Client]]:
+    """h1 owns the lower half of the range, and h2 the one from 10.40.0.0 on. Commands use h1."""
+    listen = f"127.0.0.1:{free_port()}"
+    second = launch("--listen", listen, "--init", "seed=h1,h2", name="h2")
+    first = launch("--init", "seed=h1,h2", listen)
+    first[1].allocate("user:ready", "10.33.0.0/24")  # waits until both know each other
+    first[1].release("user:ready")
+    return first, second
+
+
+def test_an_import_asks_and_its_repetition_changes_nothing(launch: Launch, run: Run) -> None:
+    _, client = launch()
+    assert run("import", SAMPLES / "office.csv").status == 2, "there is no terminal to ask on"
+    assert (client.leases(), client.plan()["plan"]) == ([], {})
+
+    for name, new in (("office.csv", "2 pools, 2 devices, 2 machine leases"), ("keepalived.conf", "2 groups")):
+        done = run("import", SAMPLES / name, "--yes")
+        assert done.out.splitlines()[-2:] == [f"new: {new}; there already: 0; left out: 0", "imported"], done
+        before = client.leases(), client.plan(), client.machines()
+        assert run("import", SAMPLES / name).out.splitlines()[-1] == "no changes"
+        assert (client.leases(), client.plan(), client.machines()) == before
+
+    assert [(one["machine"], one["mac"], one["addresses"]) for one in client.machines()["machines"]] == [
+        ("build1", "02:00:5e:10:00:02", ["10.42.0.5"]),
+        ("nas1", "02:00:5e:10:00:01", ["10.41.0.30"]),
+    ]
+    assert client.lookup("printer1")[0].labels == {"description": "Second floor, left"}
+
+
+def test_a_taken_address_stops_everything_unless_it_is_left_out(launch: Launch, run: Run) -> None:
+    _, client = launch()
+    client.claim("other", "10.41.0.21/24")
+
+    refused = run("import", SAMPLES / "office.csv", "--yes")
+    assert refused.status == 1
+    assert "office.csv:3: 10.41.0.21 of camera1 is in use by other on h1" in refused.out
+    assert [lease.id for lease in client.leases()] == ["other"]
+
+    assert run("import", SAMPLES / "office.csv", "--yes", "--partial").status == 0
+    assert {lease.id for lease in client.leases()} == {"other", "printer1", "machine:nas1", "machine:build1"}
+
+
+@pytest.mark.parametrize("kind", ["csv", "xlsx"])
+def test_a_list_is_read_again_and_has_no_formula(launch: Launch, run: Run, tmp_path: Path, kind: str) -> None:
+    _, first = launch()
+    formulas = ["=1+1", "+1", "-1", "@A1", "'=1", "''-", "'a"]
+    for holder in (*formulas, "_", "user:ann"):
+        first.allocate(holder, labels={"description": '=HYPERLINK("x"), Köln'})
+    first.allocate("inside", first.allocate("block", block=28).subnet)
+    assert run("import", SAMPLES / "dhcpd.conf", "--yes", "--no-pools").status == 0
+    first.claim("machine:nas1@02:00:5e:10:00:09", "10.41.0.9/24")
+    first.claim("six", "fd00:41::9/64")
+
+    path = tmp_path / f"leases.{kind}"
+    if kind == "csv":
+        path.write_text(text := run("list", "--csv").out)
+        assert not [cell for row in csv.reader(io.StringIO(text)) for cell in row if cell[0] in "=+-@"]
+    else:
+        assert run("list", "--xlsx", path).status == 0
+        cells: list[Any] = [cell for row in openpyxl.load_workbook(path).active for cell in row]
+        assert {cell.data_type for cell in cells} == {"s", "n"}
+        assert {cell.value for cell in cells} >= {"=1+1", "+1", "-1", "@A1"}
+    assert run("import", path).out.splitlines()[-1] == "no changes"
+
+    _, second = launch(directory="anew")
+    assert run("import", path, "--yes").status == 0
+    assert held(second) == held(first)
+    assert [(one["machine"], one["mac"]) for one in second.machines()["machines"]] == [
+        ("build1", "02:00:5e:10:00:02"),
+        ("nas1", "02:00:5e:10:00:01"),
+    ]
+
+
+def test_addresses_of_another_host_come_in_one_piece_and_outlive_the_importer(
+    launch: Launch, run: Run, tmp_path: Path
+) -> None:
+    (daemon, first), (_, second) = two_hosts(launch)
+    (tmp_path / "file").write_text("ip,name\n" + "".join(f"10.41.0.{n}/24,d{n}\n" for n in range(2, 250, 2)))
+    tokens = len(first.ring()["tokens"])
+
+    assert run("import", tmp_path / "file", "--yes").status == 0
+
+    assert len(first.ring()["tokens"]) <= tokens + 2
+    daemon.kill()
+    assert [lease.interface for lease in second.lookup("d248")] == ["10.41.0.248/24"]
+
+
+def test_a_step_that_fails_undoes_all_others_and_a_repetition_completes(
+    launch: Launch, run: Run, tmp_path: Path
+) -> None:
+    (_, first), _ = two_hosts(launch)
+    first.allocate("stays")
+    # No host serves this pool, which shows only when a machine claims an address of it.
+    first.apply({"pool": {"metal": {"cidr": "10.41.0.0/24", "announce": ["dhcp"]}}})
+    (tmp_path / "file").write_text(
+        "ip,name,mac\n10.34.0.5/24,device,\n10.34.0.6/24,fine,02005e100001\n10.41.0.7/24,unserved,02005e100002\n"
+    )
+    before = held(first), first.plan()["plan"], first.machines()
+
+    done = run("import", tmp_path / "file", "--yes", "--timeout", "1")
+
+    assert done.status == 1
+    assert f"{tmp_path}/file:4: " in done.err
+    assert done.err.endswith("Nothing was imported\n")
+    assert (held(first), first.plan()["plan"], first.machines()) == before
+
+    # What a killed command leaves: the pool, a machine without its address, and some addresses.
+    first.apply({"pool": {"net-10.34.0.0-24": {"cidr": "10.34.0.0/24", "managed": False}}})
+    first.add_machine("fine", "02:00:5e:10:00:01")
+    first.claim("device", "10.34.0.5/24")
+    assert json.loads(run("import", tmp_path / "file", "--yes", "--json").out)["unchanged"] == 1
+    assert {one[0] for one in held(first)} == {"stays", "device", "machine:fine", "machine:unserved"}
+
+
+def test_if_the_daemon_dies_the_command_says_what_remains(launch: Launch, run: Run, tmp_path: Path) -> None:
+    daemon, client = launch()
+    client.prime()
+    client.apply({"pool": {"metal": {"cidr": "10.41.0.0/24", "announce": ["dhcp"]}}})
+    (tmp_path / "file").write_text("ip,name,mac\n10.34.0.5/24,device,\n10.41.0.7/24,unserved,02005e100002\n")
+
+    with ThreadPoolExecutor() as pool:
+        running = pool.submit(run, "import", tmp_path / "file", "--yes")
+        assert any(client.lookup("device") or time.sleep(0.02) for _ in range(1_000))
+        daemon.kill()  # while the machine waits for a DHCP server
+        done = running.result()
+
+    assert done.status == 3
+    assert "Undoing failed too" in done.err
+    assert "repeat the command to complete it" in done.err
+
+
+def test_two_hosts_with_one_subnet_of_host_local_collide(launch: Launch, run: Run, tmp_path: Path) -> None:
+    (_, first), (daemon, _) = two_hosts(launch)
+    for host, count in (("h2", 2), ("h1", 3)):
+        network = tmp_path / f"networks-{host}" / "podman"
+        network.mkdir(parents=True)
+        (network / "lock").touch()
+        for number in range(2, 2 + count):
+            (network / f"10.44.0.{number}").write_bytes(f"{host}-c{number}\r\neth0".encode())
+    options = "--yes", "--prefix-len", "16"
+    assert run("import", tmp_path / "networks-h2", *options, "--socket", daemon.socket).status == 0
+
+    done = run("import", tmp_path / "networks-h1", *options)
+
+    assert done.status == 1
+    assert "10.44.0.2 of h1-c2 is in use by h2-c2 on h2" in done.out
+    assert "10.44.0.3 of h1-c3 is in use by h2-c3 on h2" in done.out
+    assert "restart the listed containers" in done.out
+    assert run("import", tmp_path / "networks-h1", *options, "--partial").status == 0
+    assert [lease.id for lease in first.leases()] == ["h1-c4"]
