@@ -14,8 +14,9 @@ from pathlib import Path
 from ringipam.errors import RequestError
 
 ROOT = Path(__file__).parents[1]
-SINGLE = ("ringipam/model/address.py", "ringipam/model/lease.py", "ringipam/core/wire/kinds.py")
-"""Modules with messages are left out: their encoding follows from annotations, which mypyc erases."""
+SINGLE = ("ringipam/model/address.py", "ringipam/core/wire/kinds.py")
+"""Modules with messages are left out: their encoding follows from annotations, which mypyc erases. It would also
+turn the labels of `Lease` into fields of its struct."""
 PACKAGES = (
     "ringipam/core/ring",
     "ringipam/core/gossip",

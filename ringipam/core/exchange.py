@@ -9,7 +9,6 @@ for that to a later question (safety.md S16). Only the first answer of a peer th
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
-from dataclasses import dataclass, field
 from functools import partial
 from typing import Generic, Protocol, TypeVar
 
@@ -29,16 +28,20 @@ class Numbered(Protocol):
 A = TypeVar("A", bound=Numbered)
 
 
-@dataclass(slots=True, eq=False)
 class Exchange(Generic[A]):
-    number: int
-    question: Body
-    silent: list[str]
-    """The peers that have not answered, including those that cannot be reached."""
-    due_ms: int
-    done: Callable[[Exchange[A]], None]
-    timer: Timer
-    answers: dict[str, A] = field(default_factory=dict)
+    def __init__(
+        self,
+        number: int,
+        question: Body,
+        peers: Iterable[str],
+        due_ms: int,
+        done: Callable[[Exchange[A]], None],
+        timer: Timer,
+    ) -> None:
+        self.number, self.question, self.due_ms, self.done, self.timer = number, question, due_ms, done, timer
+        self.silent = list(peers)
+        """The peers that have not answered, including those that cannot be reached."""
+        self.answers: dict[str, A] = {}
 
 
 class Exchanges(Generic[A]):
@@ -61,7 +64,7 @@ class Exchanges(Generic[A]):
         """Send `question(number)`. If no peer can be reached, `done` is called at once."""
         self.last = number = self.last + 1
         timer, due_ms = self._state.timers.new(partial(self._go_on, number)), self._state.effects.now + timeout_ms
-        exchange = self._open[number] = Exchange(number, question(number), list(peers), due_ms, done, timer)
+        exchange = self._open[number] = Exchange(number, question(number), peers, due_ms, done, timer)
         self._go_on(number, is_first=True)
         return exchange
 

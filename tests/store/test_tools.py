@@ -13,6 +13,7 @@ from pathlib import Path
 import pytest
 from test_store_damage import CLAIM, DEFINITIONS, ME, START, directory, fill, forge, lease, loaded, spoil
 
+from ringipam.api.request import as_json
 from ringipam.core.durable import (
     BeginAnew,
     Change,
@@ -466,7 +467,7 @@ def test_history_is_what_is_recorded_of_the_ranges_around_an_address(tmp_path: P
     at_ms = {offset: _times(tmp_path, START + offset) for offset in (0, 7, 8, 11, 12, 15, 16)}
 
     assert at_ms == {0: [5], 7: [5], 8: [5, 9], 11: [5, 9], 12: [5], 15: [5], 16: []}
-    assert history(tmp_path, START + 8)["history"][1] == {  # type: ignore[index]
+    assert as_json(history(tmp_path, START + 8))["history"][1] == {  # type: ignore[index]
         "at_ms": 9,
         "first": "10.32.0.8",
         "last": "10.32.0.11",
@@ -481,7 +482,7 @@ def test_history_is_what_is_recorded_of_the_ranges_around_an_address(tmp_path: P
 
 
 def _times(directory: Path, address: int) -> list[int]:
-    lines = history(directory, address)["history"]
+    lines = as_json(history(directory, address))["history"]
     assert isinstance(lines, list)
     return [line["at_ms"] for line in lines]
 
@@ -492,8 +493,8 @@ def test_history_reaches_to_both_ends_of_all_addresses(tmp_path: Path) -> None:
     store.close()
 
     for address in (0, START, 9 << 100, (1 << 128) - 1):
-        assert history(tmp_path, address)["address"] == address_text(address)
-        assert len(history(tmp_path, address)["history"]) == 1  # type: ignore[arg-type]
+        assert as_json(history(tmp_path, address))["address"] == address_text(address)
+        assert len(as_json(history(tmp_path, address))["history"]) == 1  # type: ignore[arg-type]
 
 
 def test_the_audit_log_forgets_the_oldest(tmp_path: Path) -> None:
