@@ -65,7 +65,7 @@ class TapeClock(Clock):
     def now(self) -> int:
         return self.ms
 
-    def behind_ms(self) -> int:
+    def behind_ms(self, now: int) -> int:
         return 0
 
     def trio_time(self, at_ms: int) -> float:
