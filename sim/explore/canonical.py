@@ -85,6 +85,13 @@ class _Walk:
     def _dict(self, value: Mapping[object, object]) -> object:
         return tuple([(self.plain(key), self.plain(item)) for key, item in value.items()])
 
+    def _timers(self, value: Timers) -> object:
+        """When they are due. All parts share them, so that is said once."""
+        if id(value) in self._met:
+            return None
+        self._met[id(value)] = len(self._met)
+        return tuple(self.plain(due_ms) for due_ms, _ in value.queue)
+
     def _object(self, value: object) -> object:
         """The attributes of an object, or its number if it is mutable and was met before, as two parts may share it."""
         kind: type = type(value)
@@ -105,7 +112,7 @@ def _way(kind: type) -> Callable[[_Walk, Any], object]:
     if issubclass(kind, tuple | list | deque | SortedList):
         return _Walk._sequence
     if kind is Timers:
-        return lambda walk, value: tuple(walk.plain(due_ms) for due_ms, _ in value.queue)
+        return _Walk._timers
     if issubclass(kind, dict):
         return _Walk._dict
     if issubclass(kind, set | frozenset):
