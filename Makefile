@@ -35,15 +35,18 @@ launch: install  ## run a node; its state is in .state/
 	@$(VENV)/bin/ringipam launch --iprange $(IPRANGE) --data-dir $(STATE)/data --socket $(STATE)/ringipam.sock
 
 # Three workers a core, as many tests mostly wait.
-test: lint       ## run every check and test
-	$(PY) -m pytest --numprocesses $$(($$(nproc) * 3)) --dist loadfile --no-loadscope-reorder --durations=40
+PYTEST := $(PY) -m pytest --numprocesses $$(($$(nproc) * 3)) --dist loadfile --no-loadscope-reorder --durations=20
 
-test-long: env   ## run the tests that `make test` shortens, with all seeds, kills and variants
-	RINGIPAM_LONG=1 $(PY) -m pytest --numprocesses $$(($$(nproc) * 2)) --dist loadfile $$(grep -rl 'from effort import' tests)
+test: lint       ## run the checks and the tests, apart from those of tests/long.toml
+	$(PYTEST) -m 'not long'
 
-check: lint      ## run the checks and the fast tests, in less than a minute
+test-long: env   ## run the long tests, and with all seeds and kills those that `make test` shortens
+	RINGIPAM_LONG=1 $(PYTEST) -m 'long or effort'
+
+QUICK := safety_rules removal disputes lasting_copies hostile_and_rare found_by_* one_place range_errors warnings pools
+check: lint      ## run the checks and the tests of the safety rules
 	$(PY) -m pytest -q --numprocesses $$(nproc) -p no:schemathesis -m 'not slow' --hypothesis-profile quick \
-		tests/core $(wildcard tests/features/*/rules) tests/ring tests/server tests/test_*.py
+		$(QUICK:%=tests/core/test_%.py) tests/ring tests/test_lease.py tests/test_layout.py
 
 lint: env        ## check style, types and layers
 	$(VENV)/bin/ruff check .

@@ -5,9 +5,12 @@ from __future__ import annotations
 import gc
 import os
 import shutil
+import tomllib
 from collections.abc import Generator
+from pathlib import Path
 
 import pytest
+from effort import times
 from hypothesis import HealthCheck, settings
 
 from ringipam.features import FEATURES
@@ -19,15 +22,24 @@ settings.load_profile("suite")
 # Most of the time goes into simulations, which leave little for the collector.
 gc.set_threshold(100_000, 20, 20)
 
+LONG = tomllib.loads((Path(__file__).parent / "long.toml").read_text())
 NO_SKIPS = bool(os.environ.get("RINGIPAM_NO_SKIPS"))
 
 
+@pytest.hookimpl(tryfirst=True)  # before `-m` looks at the markers
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
     """Run files with slow tests first, so that no worker starts one when the others have finished. Skip tests that need
     root or missing programs, and leave out those that need a feature which was deleted."""
     if without := [item for item in items if _lacks_a_feature(item)]:
         config.hook.pytest_deselected(items=without)
         items[:] = [item for item in items if not _lacks_a_feature(item)]
+    for item in items:
+        if item.name.removeprefix("test_").startswith(
+            (*LONG.get(item.nodeid.partition("::")[0][len("tests/") :], ()),)
+        ):
+            item.add_marker("long")
+        if getattr(getattr(item, "module", None), "times", None) is times:
+            item.add_marker("effort")
     slow = {item.path for item in items if item.get_closest_marker("slow")}
     items.sort(key=lambda item: item.path not in slow)
     missing = _missing()

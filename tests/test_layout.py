@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import tomllib
 from pathlib import Path
 
 import pytest
@@ -27,3 +28,13 @@ def test_every_folder_of_a_feature_is_in_the_list(tree: str) -> None:
     names = {path.relative_to(folder).parts[0].removesuffix(".py") for path in files}
 
     assert names - {"__init__"} <= {*FEATURES}
+
+
+def test_the_list_of_long_tests_names_tests_and_files_that_exist() -> None:
+    tests = Path(__file__).parent
+    for name, rows in tomllib.loads((tests / "long.toml").read_text()).items():
+        if name.startswith("features/") and name.split("/")[1] not in FEATURES:
+            continue
+        for beginning, instead in rows.items():
+            assert f"def test_{beginning}" in (tests / name).read_text(), (name, beginning)
+            assert (tests / instead).exists(), instead

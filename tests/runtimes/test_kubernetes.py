@@ -30,7 +30,7 @@ MANIFEST = "ringipam-daemonset.yaml"
 DAEMONS = ("--namespace=kube-system",)
 
 # Without this the daemon never releases the address of a container that nobody reports as stopped.
-SEES_NAMESPACES = "from ringipam.runtimes.cni.netns import Machine; print(bool(Machine().in_use()))"
+SEES_NAMESPACES = "from ringipam.runtimes.cni.netns import Kernel; print(bool(Kernel().in_use()))"
 
 # Prints who answers at a URL, as a service chooses another pod each time.
 FETCH = "for n in 1 2 3 4 5 6 7 8; do timeout 5 busybox wget -qO- $0/hostname; done"
