@@ -1,4 +1,4 @@
-# `make launch` runs a node; `make test` runs every check and test. `make` alone lists the targets.
+# `make launch` runs a node; `make test` runs the checks and tests. `make` alone lists the targets.
 VENV := .venv
 PY := $(VENV)/bin/python
 PIP := $(PY) -m pip install --quiet --disable-pip-version-check
