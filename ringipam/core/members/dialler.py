@@ -66,9 +66,7 @@ class Dialler(Part):
     def forget(self, peer: str, *, is_refused: bool) -> bool:
         """Stop dialling a peer, an address, or all ports of a host. Returns False if it was unknown."""
         at = self._address_of(peer)
-        addresses = [
-            a for a, t in self.targets.items() if peer in (a, t.peer, a.rpartition(":")[0].strip("[]")) or a == at
-        ]
+        addresses = [a for a, t in self.targets.items() if peer in (a, t.peer, host_of(a)) or a == at]
         for address in addresses:
             del self.targets[address]
             self.effects.warnings.pop(f"dial {address}", None)
@@ -191,3 +189,8 @@ class Dialler(Part):
             target.logged.clear()
             target.silent = False
         self.effects.warnings.pop(f"dial {address}", None)
+
+
+def host_of(address: str) -> str:
+    """Return the host of `HOST:PORT`. Never fails, as other hosts may introduce any text as an address."""
+    return address.rpartition(":")[0].strip("[]")

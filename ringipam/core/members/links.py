@@ -10,7 +10,7 @@ from msgspec.structs import replace
 from ringipam.api.cluster import Connect, Forget
 from ringipam.core.durable import Stored
 from ringipam.core.events import Close, LinkUp, Send
-from ringipam.core.members.dialler import Dialler
+from ringipam.core.members.dialler import Dialler, host_of
 from ringipam.core.members.greetings import Greetings
 from ringipam.core.members.naming import matching, only, spelled
 from ringipam.core.part import Part, Verbs
@@ -136,7 +136,7 @@ class Links(Part):
         """Forget a peer, given by id, unique name, `name.uid-prefix` or address."""
         known = {*self.members.others(), *self.refusals(alone=False), *self.refusals(alone=True)}
         gone = [member.peer for member in self.members.all() if member.standing.gone]
-        is_dialled = verb.peer in {parse_endpoint(address)[0] for address in self.dialler.targets}
+        is_dialled = verb.peer in map(host_of, self.dialler.targets)
         name = verb.peer if is_dialled else spelled([self.me, *known, *gone], verb.peer)
         chosen = only(matching(known, name) or matching(gone, name), name)
         if chosen in gone:
