@@ -37,7 +37,7 @@ def main(argv: Sequence[str] | None = None) -> int:
         sys.stdout.reconfigure(errors="backslashreplace")  # do not fail on characters that the terminal cannot show
     try:
         arguments = sys.argv[1:] if argv is None else list(argv)
-        options = _parser(arguments[:1]).parse_args(arguments)
+        options = build_parser(arguments[:1]).parse_args(arguments)
         status: int | None = options.run(options)
         sys.stdout.flush()
         return status or OK
@@ -60,8 +60,8 @@ def _fail(error: RingIpamError, status: int) -> int:
     return status
 
 
-def _parser(command: Sequence[str]) -> Parser:
-    """Create the parser, with only the group of `command`: creating all groups takes as long as running a command."""
+def build_parser(command: Sequence[str] = ()) -> Parser:
+    """Create the parser. With `command`, only its group: creating all groups takes as long as running a command."""
     parser = Parser(prog="ringipam", description="Addresses for containers, from a range that hosts share.")
     parser.add_argument("--version", action=_Version, nargs=0, default=argparse.SUPPRESS, help="print the version")
     # With `prog`, argparse does not format a usage line, which is slow.
