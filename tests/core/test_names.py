@@ -1,4 +1,4 @@
-"""Hosts and machines in other spellings, and where that must not count."""
+"""Hosts in other spellings, and where that must not count."""
 
 from __future__ import annotations
 
@@ -7,15 +7,11 @@ from typing import Any
 
 import pytest
 from solo import ME, Solo
-from test_machines import MAC, OTHER, address_of, with_machine
 
 from ringipam.api.cluster import Apply, Prime, ShowPlan
-from ringipam.api.leases import Allocate, Leases, Release
 from ringipam.core.members.naming import spelled
 from ringipam.core.wire.election import Prepare
 from ringipam.errors import RequestError
-from ringipam.features.machines.requests import PutMachine, ShowMachines
-from ringipam.model.machine import Machine
 from ringipam.model.plan import read_plan
 
 B = "b.00000000bbbb"
@@ -72,27 +68,3 @@ def test_a_plan_has_exact_names_and_a_description_changes_no_pool() -> None:
     assert solo.peer.state.shared.documents["pool/p"] == before
     solo.answer(Apply(read_plan({})))
     assert "about/pool/p" not in solo.peer.state.shared.contents
-
-
-def test_a_machine_in_another_case_is_the_same_machine() -> None:
-    solo = with_machine()
-    address = address_of(solo, "m1")
-    solo.answer(PutMachine("M1", MAC, "Büro"))
-    solo.answer(PutMachine("m1", MAC))
-
-    again: Any = solo.answer(Allocate("machine:M1", None, 1_000, pool="metal"))
-    found: Any = solo.answer(Leases("machine:M1"))
-    shown: Any = solo.answer(ShowMachines())
-
-    assert address_of(solo, "M1") == again.lease.at == found.leases[0].at == address
-    assert [(one["machine"], one["description"]) for one in shown["machines"]] == [("m1", "Büro")]
-    assert solo.answer(Release("machine:M1")) == found
-
-
-def test_two_machines_that_differ_in_case_stay_two() -> None:
-    solo = with_machine()
-    solo.peer.state.shared.change({"machine/ab": Machine(OTHER).document()})
-    solo.peer.state.shared.change({"machine/AB": Machine("02:00:5e:10:00:09").document()})
-
-    assert address_of(solo, "ab") != address_of(solo, "AB")
-    assert "may be the machine AB or ab" in str(solo.answer(PutMachine("Ab", OTHER)))

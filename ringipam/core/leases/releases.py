@@ -10,7 +10,7 @@ from ringipam.api.leases import LeaseList, Reconcile, Release
 from ringipam.core.leases.allocator import Allocator
 from ringipam.core.leases.book import matches, no_such_lease
 from ringipam.core.leases.lasting import Lasting
-from ringipam.core.leases.wording import holder_meant
+from ringipam.core.leases.wording import holder_to_end
 from ringipam.core.part import Part, Verbs
 from ringipam.core.space.demand import Demand
 from ringipam.core.state import State
@@ -50,7 +50,7 @@ class Releases(Part):
         """Release leases. Their addresses rest before they are issued again (S20, S22)."""
         leases = [lease for lease in self.leases.of(verb.id) if matches(lease, verb)]
         if not leases and (lasting_class(verb.id) or self.register.of_all(verb.id, held=True)):
-            verb = replace(verb, id=holder_meant(self, verb.id))
+            verb = replace(verb, id=holder_to_end(self, verb.id))
             for lease in self.register.of(verb.id):
                 if matches(lease, verb) and (users := self.shared.machines_with(lease.at)):
                     first = f"`ringipam machine detach {users[0]} {lease.address}`"

@@ -6,6 +6,7 @@ from collections.abc import Mapping
 
 from ringipam.core.part import Part
 from ringipam.model.lease import DESCRIPTION, LABELS_MAX, NO_LABELS, Lease, machine_of
+from ringipam.model.machine import MACHINE
 
 
 def holder_meant(part: Part, holder: str) -> str:
@@ -14,6 +15,16 @@ def holder_meant(part: Part, holder: str) -> str:
     if not machine or part.register.of_all(machine, held=True):
         return holder
     return f"machine:{part.shared.machine_named(machine.removeprefix('machine:'))}{holder.removeprefix(machine)}"
+
+
+def holder_to_end(part: Part, holder: str) -> str:
+    """Like `holder_meant`, for a request that ends leases. A name that was in use never comes to mean another machine.
+
+    Two machines can differ only in case. A repeated request would otherwise end the leases of the second one.
+    """
+    machine = machine_of(holder)
+    was_added = MACHINE + machine.removeprefix("machine:") in part.shared.documents
+    return holder if was_added or part.register.of_all(machine, held=False) else holder_meant(part, holder)
 
 
 def new_description(lease: Lease, labels: Mapping[str, str]) -> Mapping[str, str]:

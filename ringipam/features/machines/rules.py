@@ -18,7 +18,7 @@ from ringipam.core.leases.allocator import Allocator
 from ringipam.core.leases.confirmations import OnResult
 from ringipam.core.leases.lasting import Lasting, after_all
 from ringipam.core.leases.servers import Servers
-from ringipam.core.leases.wording import holder_meant
+from ringipam.core.leases.wording import holder_meant, holder_to_end
 from ringipam.core.part import Part, Verbs
 from ringipam.core.peer import Peer
 from ringipam.core.settings import name_of
@@ -78,7 +78,8 @@ class Machines(Part):
 
     def _named(self, handle: Callable[[int, Named], None], request: int, verb: Named) -> None:
         """Handle a request with the name of its machine as that was added."""
-        handle(request, replace(verb, name=holder_meant(self, machine_id(verb.name)).removeprefix("machine:")))
+        meant = holder_to_end if isinstance(verb, RemoveMachine) else holder_meant
+        handle(request, replace(verb, name=meant(self, machine_id(verb.name)).removeprefix("machine:")))
 
     def _known(self, name: str) -> Machine:
         machine = self.shared.machines.get(name)
