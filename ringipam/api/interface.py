@@ -89,18 +89,21 @@ class Interface(AsyncMethods, ABC):
     async def _only_length(self, address: int) -> str:
         """Return the prefix length of the only network that is known to contain an address, or raise RequestError.
 
-        That is its pool, or else the default subnet, or else its range. The subnets of leases count, too.
+        That is its pool, or else the default subnet, or else its range. The subnets of leases count, too. In a pool,
+        only its own leases do, as others get none of its addresses.
         """
 
         def around(cidrs: Iterable[str]) -> set[int]:
             return {cidr.prefix_len for cidr in map(parse_cidr, cidrs) if address in cidr.range}
 
         pools, status = (await self.perform(ShowPlan))["plan"].get("pool", {}), await self.status()
+        name = next((name for name, pool in pools.items() if around([pool["cidr"]])), "")
+        leases = await self._leases(Leases, cluster=True, pool=name)
         lengths = (
             around(pool["cidr"] for pool in pools.values())
             or around(status["subnet"].split())
             or around(one["range"] for one in status["ranges"])
-        ) | around(map(str, {lease.subnet for lease in await self.leases(cluster=True)}))
+        ) | around(map(str, {lease.subnet for lease in leases}))
         shown = address_text(address)
         if len(lengths) != 1:
             choices = " or ".join(f"{shown}/{length}" for length in sorted(lengths)) or f"{shown}/LEN"

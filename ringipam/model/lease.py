@@ -41,7 +41,6 @@ STATE, SINCE, MARKED, FOREIGN = "state", "state since", "used", "used by MAC"
 MAC_LABEL, WITHHELD, FIRST_MAC, USED_BY, LAST_USE = "mac", "mac withheld", "first mac", "used by ", "last use"
 ENDING, MODE, PASSED = "ending", "mode", "passed"
 DESCRIPTION = "description"
-FIELDS = {STATE, SINCE, MARKED, FOREIGN, MAC_LABEL, WITHHELD, FIRST_MAC, LAST_USE, ENDING, MODE, PASSED, DESCRIPTION}
 DESCRIPTION_LENGTH_MAX = LABEL_LENGTH_MAX - len(DESCRIPTION)
 
 STATIC = "static"
@@ -144,8 +143,12 @@ class Lease(Struct, frozen=True, gc=False):
     @property
     def user_labels(self) -> dict[str, str]:
         """The labels that are neither a field nor the business of an integration."""
-        ours = ("ringipam.", USED_BY)
-        return {key: value for key, value in self.labels.items() if key not in FIELDS and not key.startswith(ours)}
+        fields, ours = {DESCRIPTION, ENDING}, ("ringipam.", USED_BY)
+        if spare_pool(self.id):
+            fields |= {STATE, SINCE, MARKED}
+        elif lasting_class(self.id):
+            fields |= {MAC_LABEL, WITHHELD, FIRST_MAC, LAST_USE, MODE, PASSED}
+        return {key: value for key, value in self.labels.items() if key not in fields and not key.startswith(ours)}
 
     def changed(self, labels: Mapping[str, str]) -> Lease:
         """Return the lease with these changes of its labels. An empty value deletes one."""

@@ -31,7 +31,7 @@ settle = 0.05
 def host() -> Iterator[Host]:
     with TemporaryDirectory() as name, Lab(Path(name), 1) as lab:
         host = lab.hosts[0]
-        host.launch("--routes", "off", "--listen", "127.0.0.1:0")
+        host.launch("--routes", "off", "--watch", "none", "--listen", "127.0.0.1:0")
         (plan := Path(name, "plan")).write_bytes(PLAN.replace("\n", "\r\n").encode("utf-16"))
         assert main(["apply", str(plan), "--yes", "--socket", str(host.socket)]) == 0
         yield host
@@ -42,9 +42,10 @@ def test_notes_are_shown_and_addresses_are_taken_as_listed(host: Host, capsys: p
         assert main([*arguments, "--socket", str(host.socket)]) == status, capsys.readouterr().err
         return "".join(capsys.readouterr())
 
+    assert cli("allocate", "c0").endswith("/12\n")
     assert cli("claim", "c1", " 10.32.4.9", "--label", "team=web", "--description", "old") == "10.32.4.9/24\n"
     cli("allocate", "c1", "--pool", "office", "--description", "Drucker, 2. Stock")
-    assert cli("list", "--host", "H1").splitlines()[1].endswith("team=web  Drucker, 2. Stock")
+    assert cli("list", "--host", "H1", "--id", "c1").splitlines()[1].endswith("team=web  Drucker, 2. Stock")
     why = cli("why", "10.32.4.9/24")
     assert "note     Drucker, 2. Stock\nlabels   team=web\nnote     pool office: Büro\n" in why
     cli("release", "c1", "10.32.4.9/24")
@@ -64,6 +65,22 @@ def test_notes_are_shown_and_addresses_are_taken_as_listed(host: Host, capsys: p
         ["m1", "02:00:5e:10:00:02", second],
     ]
     assert [line.split()[0] for line in cli("list", "--mac", "02005e100002").splitlines()[1:]] == [f"{second}/24"]
+
+
+def test_a_label_is_shown_whatever_its_key_means_for_other_leases(host: Host) -> None:
+    labels = {"mac": "none", "mode": "test", "state": "new"}
+    address = json.loads(host.http("POST", "/v1/leases", json.dumps({"id": "c4", "labels": labels}))[1])["address"]
+
+    assert "mac=none, mode=test, state=new" in host.cli("why", address)
+
+
+def test_the_note_of_an_address_that_is_unique_by_routes_can_be_changed(host: Host) -> None:
+    for note in ("old", "new", ""):
+        body = {"id": "c5", "pool": "vxlan", "labels": {"description": note}}
+        host.http("POST", "/v1/leases", json.dumps(body))
+        (lease,) = host.view("leases?id=c5")["leases"]
+        assert lease["labels"].get("description", "") == note
+    assert host.http("DELETE", "/v1/leases/c5")[0] == 200
 
 
 def test_a_note_under_an_ascii_locale(host: Host) -> None:
@@ -104,6 +121,9 @@ def test_the_calls_of_vxlan_cni(host: Host) -> None:
     assert address in call(host, "ADD", "c2", f"CIDR={address};{link}")[1]
     assert call(host, "DEL", "c1", f"CIDR={address};{link}") == (200, "")
     assert len(routed(host)) == 2, "a repeated DEL leaves the address to its next user"
+
+    assert call(host, "DEL", "c1", add) == (200, "")
+    assert len(routed(host)) == 2, "the host's address is released only by name"
 
     run(*host.inside, "ip", "route", "add", "10.60.0.5", "dev", "br0", "proto", "192")  # from before the move
     for cidr in ("10.60.0.5/28", address, gateway):

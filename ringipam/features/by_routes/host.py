@@ -27,6 +27,7 @@ from ringipam.api.leases import (
     Release,
 )
 from ringipam.api.request import Answer, Verb
+from ringipam.core.leases.wording import new_description
 from ringipam.core.ring.intervals import difference
 from ringipam.errors import (
     InUseError,
@@ -177,9 +178,13 @@ class ByRoutesAsker:
         return None
 
     async def _relabel(self, lease: Lease, verb: Single) -> Leased | None:
-        """Store the labels of a repeated request, as they say where the container runs now. None if the lease ended."""
-        labels = {**verb.labels, TICKET: lease.ticket}
-        if not verb.same or labels == lease.labels:
+        """Store the description of a repeated request, or all labels if they say where the container runs now.
+
+        Returns None if the lease has ended.
+        """
+        noted = lease.changed(new_description(lease, verb.labels))
+        labels = {**verb.labels, TICKET: lease.ticket} if verb.same else noted.labels
+        if labels == lease.labels:
             return Leased(lease, new=False)
         try:
             answer = await answer_to(self._asker, recorded_again(lease, labels))

@@ -103,7 +103,7 @@ class RouteTable:
         return Ipam({"uniqueBy": "routes"})
 
     async def _delete(self, call: Call, subnet: Cidr, named: int | None) -> None:
-        """Release the named address, or else those of the container in the subnet."""
+        """Release the named address, or else those of the container in the subnet that the host does not use."""
         if named is None:
             leases = [one for one in await self._leases.of(call.container) if one.at in subnet.range]
         else:
@@ -113,7 +113,8 @@ class RouteTable:
                 _withdraw(netlink, named)
             for lease in leases:
                 way = way_to(netlink, lease.at)
-                if CALL in lease.labels and (lease.id == call.container or (way is not None and way.is_local)):
+                is_hosts = way is not None and way.is_local
+                if CALL in lease.labels and (named is not None if is_hosts else lease.id == call.container):
                     _withdraw(netlink, lease.at)
                     await self._leases.release(lease)
 
