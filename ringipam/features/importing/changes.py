@@ -116,6 +116,7 @@ class _Decision:
         self._machine_of_mac |= {mac: name for name, mac in cluster.machines.items()}
         self._listed_macs = {entry.mac for entry in found.entries}
         self._seen: dict[int, Entry] = {}
+        self._named: dict[str, Entry] = {}
         self._collides = False
 
     def make(self) -> Changes:
@@ -172,7 +173,7 @@ class _Decision:
 
     def _add_pools(self, entries: Sequence[Entry]) -> None:
         """Make an unmanaged pool of each subnet that nothing else uses, so that its devices outlive this host."""
-        subnets = {subnet.cidr: subnet for subnet in self._found.subnets}
+        subnets = self._declared()
         for entry in entries:
             cidr = enclosing(entry.address, entry.prefix_len or 0)
             if cidr not in subnets and cidr.size >= 4 and entry.address not in self._leases:
@@ -188,6 +189,24 @@ class _Decision:
             else:
                 self._add_pool(subnet)
         self._in_pools = Subnets(self._pools)
+
+    def _declared(self) -> dict[Cidr, Subnet]:
+        """Join what several rows say about one subnet."""
+        subnets: dict[Cidr, Subnet] = {}
+        gateways: dict[Cidr, set[str]] = {}
+        for one in self._found.subnets:
+            first = subnets.get(one.cidr, one)
+            subnets[one.cidr] = first._replace(description=first.description or one.description)
+            if one.gateway:
+                gateways.setdefault(one.cidr, set()).add(one.gateway)
+        for cidr, named in gateways.items():
+            if len(named) == 1 and parse_address(min(named)) in cidr.issuable:
+                subnets[cidr] = subnets[cidr]._replace(gateway=min(named))
+            else:
+                why = "the file names several" if len(named) > 1 else f"{min(named)} is no address of it"
+                self._changes.notes.append(Remark(subnets[cidr].place, f"{cidr} gets no gateway: {why}"))
+                subnets[cidr] = subnets[cidr]._replace(gateway="")
+        return subnets
 
     def _against_pool(self, cidr: Cidr, used: set[Cidr]) -> str:
         if not any(whole.range.covers(cidr.range) for whole in self._cluster.ranges):
@@ -207,7 +226,7 @@ class _Decision:
             self._changes.notes.append(Remark(subnet.place, f"{cidr} becomes no pool: the name {name} is taken"))
             return
         settings: dict[str, Any] = {"cidr": str(cidr), "managed": False}
-        if subnet.gateway and parse_address(subnet.gateway) in cidr.issuable:
+        if subnet.gateway:
             settings["gateway"] = subnet.gateway
         if subnet.description:
             settings[DESCRIPTION] = self._description(subnet.place, subnet.description)
@@ -219,9 +238,8 @@ class _Decision:
     def _add_entry(self, entry: Entry) -> None:
         at, shown = entry.address, address_text(entry.address)
         if (first := self._seen.setdefault(at, entry)) is not entry:
-            if (first.id, first.name, first.mac) == (entry.id, entry.name, entry.mac):
-                return
-            raise RequestError(f"{shown} has another holder in {first.place}")
+            self._check_repeated(first, entry)
+            return
         holder, machine = self._holder(entry, shown)
         if (lease := self._leases.get(at)) is not None:
             self._compare(entry, holder, lease)
@@ -249,6 +267,16 @@ class _Decision:
         kind = lasting_class(holder) or ("device" if is_device and not entry.is_local else entry.class_)
         self._changes.steps.append(Step(entry.place, kind, claim))
 
+    def _check_repeated(self, first: Entry, entry: Entry) -> None:
+        shown, holder = address_text(entry.address), (entry.id, entry.name, entry.mac)
+        has_other_note = entry.description not in ("", first.description)
+        if (first.id, first.name, first.mac) != holder or (has_other_note and not any(holder)):
+            raise RequestError(f"{shown} has another holder in {first.place}")
+        if first.prefix_len != entry.prefix_len:
+            raise RequestError(f"{shown} has another prefix length in {first.place}")
+        if has_other_note:
+            self._changes.notes.append(Remark(entry.place, f"the note is left out: {shown} is in {first.place} too"))
+
     def _holder(self, entry: Entry, shown: str) -> tuple[str, str]:
         """Return the id of an entry, and the name of its machine if it has a MAC address."""
         if entry.mac:
@@ -262,7 +290,7 @@ class _Decision:
 
     def _interface(self, entry: Entry) -> tuple[str, str]:
         owner = self._machine_of_mac.get(entry.mac, "")
-        name = _machine_name(entry.id) or as_name(entry.name) or owner or f"mac-{entry.mac.replace(':', '')}"
+        name = _machine_name(entry.id) or self._valid_name(entry) or owner or f"mac-{entry.mac.replace(':', '')}"
         if name not in self._macs and not entry.id:
             name = self._names.get(name.lower(), name)
         if owner not in ("", name):
@@ -275,11 +303,26 @@ class _Decision:
             )
         return entry.id or machine_id(name, None if first == entry.mac else entry.mac), name
 
+    def _valid_name(self, entry: Entry) -> str:
+        """Return the name of an entry's machine, or "". Different names must not become one machine."""
+        name = as_name(entry.name)
+        if not entry.name.isascii() and not all(as_name(one) for one in entry.name if one.isalpha()):
+            name, entry.description = "", entry.description or entry.name  # the rest would not tell the machine
+        if name != entry.name:
+            instead = f"it becomes {name}" if name else "its MAC address names it"
+            self._changes.notes.append(Remark(entry.place, f"a machine cannot be named {entry.name[:80]!r}: {instead}"))
+        first = self._named.setdefault(name.lower(), entry)
+        if name and first.name.lower() != entry.name.lower():
+            raise RequestError(f"{entry.name[:80]!r} and the name in {first.place} would both be {name}: rename one")
+        return name
+
     def _compare(self, entry: Entry, holder: str, lease: Lease) -> None:
         is_elsewhere = entry.is_local and lease.host != self._cluster.host
         if lease.id != holder or is_elsewhere:
             self._collides |= is_elsewhere and lease.class_ == "container"
             raise RequestError(f"{lease.address} of {holder} is in use by {lease.id} on {lease.host}")
+        if entry.prefix_len != lease.prefix_len:
+            self._changes.notes.append(Remark(entry.place, f"the lease stays {lease.interface}"))
         self._changes.unchanged += 1
 
     def _check(self, entry: Entry, holder: str, shown: str) -> Pool | None:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import re
+import unicodedata
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple, TypeVar
@@ -142,4 +143,6 @@ def parse_json(text: str, name: str, kind: type[T], advice: str) -> T:
 
 def as_name(text: str) -> str:
     """Return the nearest valid name of a machine, pool, group or command; "" if there is none."""
+    if not text.isascii():
+        text = re.sub("[\u0300-\u036f]", "", unicodedata.normalize("NFKD", text)).replace("ß", "ss")
     return re.sub(r"[^A-Za-z0-9_.-]+", "-", text).strip("-.")[:63].rstrip("-.")

@@ -82,6 +82,10 @@ def saved(tmp_path: Path, text: str) -> Path:
     return tmp_path / "file"
 
 
+def instance(settings: str = "", addresses: str = "203.0.113.1") -> str:
+    return f"vrrp_instance a {{\n{settings}\nvirtual_ipaddress {{\n{addresses}\n}}\n}}\n"
+
+
 @pytest.mark.parametrize("name", EXPECTED)
 def test_a_sample_means_the_same_however_it_was_saved(run: Run, tmp_path: Path, name: str) -> None:
     copy = saved(tmp_path, text := (SAMPLES / name).read_text(encoding="utf-8"))
@@ -104,8 +108,17 @@ def test_a_sample_means_the_same_however_it_was_saved(run: Run, tmp_path: Path, 
         "sep=|\nWhat|Where|Net|Card|Comment\nprinter1|10.41.0.20|10.41.0.0/24||Second floor, left\n"
         'camera1|10.41.0.21|||Entrance\nnas1|10.41.0.30||02:00:5e:10:00:01|"Backups of the\nKöln office"\n'
         "build1|10.42.0.5|10.42.0.0/16|02:00:5e:10:00:02\n",
+        "Name,IP,MAC,Note,,Name,IP,MAC,Note\n"
+        'printer1,10.41.0.20/24,N/A,"Second floor, left",,camera1,10.41.0.21,,Entrance\n'
+        "nas1,10.41.0.30,02005e100001,Backups of the Köln office\n,,,,,build1,10.42.0.5/16,02005e100002\n",
+        'Name,CIDR,MAC,Note,Bought\nprinter1,10.41.0.20/24,,"Second floor, left",2020\n#old,10.41.0.21/24\n'
+        "camera1,10.41.0.21/24,,Entrance\nIP addresses\nnas1,10.41.0.30/24,02005e100001,Backups of the Köln office\n"
+        "build1,10.42.0.5/16,02005e100002\n",
+        "IP             Name      MAC           Note\n10.41.0.20/24  printer1                Second floor, left\n"
+        "10.41.0.21     camera1                 Entrance\n"
+        "10.41.0.30     nas1      02005e100001  Backups of the Köln office\n10.42.0.5/16   build1    02005e100002\n",
     ],
-    ids=["German Excel", "no titles", "unknown titles"],
+    ids=["German Excel", "no titles", "unknown titles", "side by side", "headings", "aligned"],
 )
 def test_a_table_is_understood_as_people_keep_it(run: Run, tmp_path: Path, text: str) -> None:
     assert addresses(planned(run, saved(tmp_path, text))) == OFFICE
@@ -200,6 +213,7 @@ def test_entries_of_vippy_become_groups(run: Run) -> None:
             "name=C",
             ["device 10.41.0.5/24 x", "device 10.41.0.6/24 y"],
         ),
+        ("ip,name,network\n10.41.0.5/24,a,20\n", "--column", "prefix=none", ["device 10.41.0.5/24 a"]),
         ("ip,name\n10.41.0.5/24,a\n10.41.0.6/24,\n", "--unnamed", "free", ["device 10.41.0.5/24 a"]),
     ],
 )
@@ -234,6 +248,21 @@ def test_what_is_ambiguous_is_asked_or_refused_with_its_option(
         ('host a { }\ninclude "more.conf";\n', 2, "import more.conf too"),
         ("dhcp-host=02:00:5e:10:00:01,02:00:5e:10:00:02,10.41.0.5\n", 1, "several interfaces share"),
         ("vrrp_instance a {\n virtual_ipaddress {\n $VIP\n }\n}\n", 1, "not an IP address"),
+        ("10041000020,a\n10.41.0.5/24,b\n", 1, "neither an IP address nor the title"),
+        ("ip\n10.41.0.5/24\n2041-01-10\n", 3, "not an IP address"),
+        ("ip,name\n10.41.0.5/24,a\n10.41.0.6;b\n", 3, "is a single cell"),
+        ("ip,mask\n10.41.0.5,0\n", 2, "does not fit"),
+        ("ip,vrf,note\n10.41.0.5/24,red,one\n10.41.0.5/24,blue,two\n", 3, "has another holder in"),
+        ("ip,name\n10.41.0.5/24,a\n10.41.0.5/16,a\n", 3, "has another prefix length in"),
+        ("ip,name,mac\n10.41.0.5/24,a+b,02005e100001\n10.41.0.6/24,a/b,02005e100002\n", 3, "would both be a-b"),
+        ("dhcp-host=02:00:5e:10:00:01,10.41.0.5x\n", 1, "neither an address"),
+        ("dhcp-host=02:00:5e:10:00,10.41.0.5\n", 1, "neither an address"),
+        (instance() + instance(addresses="203.0.113.2"), 7, "has an instance a too"),
+        (instance(addresses="203.0.113.1 203.0.113.2"), 1, "has several addresses"),
+        (instance(addresses="203.0.113.1 dev ${LAN}"), 1, "${LAN} is not evaluated"),
+        (instance("notify_master /a\nnotify_master /b"), 1, "has one hook"),
+        (instance("track_script { c weight 2 reverse }") + "vrrp_script c { script /c }", 1, "cannot be reversed"),
+        (instance() + "vrrp_sync_group g { group { a b } }", 7, "there is no vrrp_instance b"),
     ],
 )
 def test_what_cannot_be_taken_over_is_listed_with_line_and_reason(
@@ -245,6 +274,37 @@ def test_what_cannot_be_taken_over_is_listed_with_line_and_reason(
     assert reason in listed
     assert done.status == 1
     assert json.loads(run("list", "--json").out) == {"leases": []}
+
+
+@pytest.mark.parametrize(
+    ("text", "note"),
+    [
+        ("name,ip,iLO\na,10.41.0.5/24,10.41.1.5\n", "again with --column address=iLO"),
+        ("ip,name\n10.41.0.5/24,Smith, John\n", "'John' is left out"),
+        ("ip,gateway\n10.41.0.5/24,10.41.0.1\n10.41.0.6/24,10.41.0.2\n", "gets no gateway"),
+        ("dhcp-range=10.41.0.9,static\naddn-hosts=/etc/more\n", "import /etc/more too"),
+        (instance(addresses="203.0.113.1/24 brd 203.0.113.255"), "brd 203.0.113.255 is not taken over"),
+        (instance('notify_master "/a && /b"'), "runs without a shell"),
+        (instance(r'notify_master "sh -c \"a # b\""'), r'"a-up" = "sh -c \"a # b\""'),
+    ],
+)
+def test_what_is_left_out_has_a_note(run: Run, tmp_path: Path, text: str, note: str) -> None:
+    assert note in run("import", saved(tmp_path, text), "--dry-run").out
+
+
+@pytest.mark.parametrize(
+    ("text", "result"),
+    [
+        ("fd00:41:0:1:2:3:4:5/64,a\n", ["device fd00:41:0:1:2:3:4:5/64 a"]),
+        ("Host a { Hardware Ethernet 2:0:5e:10:0:1; Fixed-Address 10.41.0.5; }", ["machine 10.41.0.5/24 machine:a"]),
+        (
+            "ip,name,mac\n10.41.0.5,Büro,02005e100001\n10.41.0.6,打印机1,02005e100002\n",
+            ["machine 10.41.0.5/24 machine:Buro", "machine 10.41.0.6/24 machine:mac-02005e100002 打印机1"],
+        ),
+    ],
+)
+def test_unusual_spellings_are_understood(run: Run, tmp_path: Path, text: str, result: list[str]) -> None:
+    assert addresses(planned(run, saved(tmp_path, text), "--prefix-len", "24")) == result
 
 
 def _bomb(path: Path) -> None:
@@ -268,6 +328,8 @@ def _huge(path: Path) -> None:
         (lambda path: path.write_text('ip,name\n10.41.0.5/24,"a\n10.41.0.6/24,b\n'), ":2: a quote is not closed"),
         (lambda path: path.write_text("host a {\n"), ":1: its { is not closed"),
         (lambda path: path.write_text('\n# shop\n[{"Name": "a", "IPAM": {}}]'), ":2: this is not JSON"),
+        (lambda path: path.write_text("host a {\n next-server b\n fixed-address 10.41.0.5;\n}"), ":2: a semicolon is"),
+        (lambda path: path.write_text("id,address,prefix_len,host,class\na,10.41.0.5,24,h1,static\n"), "column labels"),
         (lambda path: path.write_text("Dear all\n"), "found no address"),
         (Path.mkdir, "is not host-local's directory"),
     ],

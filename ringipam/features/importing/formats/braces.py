@@ -33,7 +33,8 @@ class Statement:
 def parse(text: str, name: str, *, end: str, comment: str) -> Statement:
     """Return a statement with the file as its block. `end` ends statements. Raises RequestError."""
     semicolon = ";," if end == ";" else ""
-    tokens = re.finditer(rf'"[^"\n]*"|[{comment}].*|[{{}}\n{semicolon}]|[^\s{{}}"{comment}{semicolon}]+', text)
+    quoted, bare = r'"(?:\\.|[^"\\\n])*+"', rf'(?:\$\{{\w+\}}|[^\s{{}}"{comment}{semicolon}])++'
+    tokens = re.finditer(rf"{quoted}|[{comment}].*|[{{}}\n{semicolon}]|{bare}", text)
     open_, line, count = [Statement(name, [])], 1, 0
     current: Statement | None = None
     for token in (match[0] for match in tokens):
@@ -53,7 +54,9 @@ def parse(text: str, name: str, *, end: str, comment: str) -> Statement:
                 current = Statement(f"{name}:{line}", [])
                 open_[-1].block.append(current)
                 count += 1
-            current.words.append(token.strip('"'))
+            word = token[1:-1].replace('\\"', '"') if token[0] == '"' else token
+            is_keyword = end == ";" and current.words in ([], ["hardware"], ["option"])  # dhcpd ignores their case
+            current.words.append(word.lower() if is_keyword else word)
         if count > STATEMENTS_MAX:
             raise TooLargeError(f"{name} has more than {STATEMENTS_MAX:,} statements: split it")
     if open_[1:]:

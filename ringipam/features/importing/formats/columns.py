@@ -28,6 +28,9 @@ NAME_TITLES = ("hostname", "dnsname", "fqdn", "name", "host", "devicename", "ser
 NAME = re.compile(r"(?=.*[A-Za-z])[\w.-]+")
 SAMPLED = 500
 NONE = "none"
+EMPTY = frozenset(("", "-", "--", "---", "–", "—", "n/a", "N/A"))
+NETWORK = re.compile(r"(sub)?(net|netz)(work|werk)?")
+"""Below these titles, a number can be a prefix length or a VLAN."""
 
 
 @dataclass
@@ -36,10 +39,12 @@ class Columns:
 
     titles: list[str]
     roles: dict[str, list[int]] = field(default_factory=dict)
+    further: list[int] = field(default_factory=list)
+    """Columns of addresses that have no role."""
 
     def cells(self, role: str, row: Sequence[str]) -> list[str]:
         """Return the cells of a role that are not empty."""
-        return [row[at] for at in self.roles.get(role, ()) if at < len(row) and row[at] not in ("", "-", "—", "n/a")]
+        return [row[at] for at in self.roles.get(role, ()) if at < len(row) and row[at] not in EMPTY]
 
     def title(self, at: int) -> str:
         """Return the title of a column, or its letter if that does not tell it from others."""
@@ -64,7 +69,7 @@ def recognise(titles: list[str], rows: Sequence[list[str]], place: str, choices:
     """Return the columns of these rows. Asks if there is a doubt, which may raise RequestError."""
     columns, width = Columns(titles), max(len(titles), *map(len, rows))
     sample = rows[:: len(rows) // SAMPLED + 1]
-    values = [[row[at] for row in sample if at < len(row) and row[at]] for at in range(width)]
+    values = [[row[at] for row in sample if at < len(row) and row[at] not in EMPTY] for at in range(width)]
     told = {role: _named(columns, width, text, place) for role, text in choices.columns.items()}
     free = [at for at in range(width) if not any(at in found for found in told.values())]
     by_role: dict[str, list[int]] = {}
@@ -78,17 +83,22 @@ def recognise(titles: list[str], rows: Sequence[list[str]], place: str, choices:
     for role, test in (("address", _is_address), ("prefix", _is_prefix)):
         if role not in told:
             roles[role] = [at for at in roles.get(role, ()) if not values[at] or _some(test, values[at])]
-    if not roles["address"] and "address" not in told and not unknown:
+    contents = _contents(has_titles=bool(titles))
+    if not roles["address"] and "address" not in told and not any(contents["address"](values[at]) for at in unknown):
         roles["address"] = [at for at in roles["prefix"] if _most(_is_host, values[at])]  # "CIDR"
         roles["prefix"] = [at for at in roles["prefix"] if at not in roles["address"]]
-    for role, fits in _contents(has_titles=bool(titles)).items():
+    numbered = [at for at in roles["prefix"] if _most(str.isdecimal, values[at])]
+    may_be_vlan = any(NETWORK.fullmatch(key_of(columns.title(at))) for at in numbered)
+    for role, fits in contents.items():
         if role not in told and not roles.get(role):
             roles[role] = [at for at in unknown if values[at] and fits(values[at])]
             unknown = [at for at in unknown if at not in roles[role]]
-        if role not in told and _is_in_doubt(role, [values[at] for at in roles[role]]):
+        if role not in told and (may_be_vlan if role == "prefix" else _is_in_doubt(role, values, roles[role])):
             answers = [*map(columns.title, roles[role]), NONE]
             answer = choices.ask(f"{place}: which column has the {role}", f"--column {role}=COLUMN", answers)
             roles[role] = _named(columns, width, answer, place)
+    used = {at for found in roles.values() for at in found}
+    columns.further = [at for at in range(width) if at not in used and contents["address"](values[at])]
     return columns
 
 
@@ -103,7 +113,8 @@ def _contents(*, has_titles: bool) -> dict[str, Callable[[list[str]], bool]]:
     }
 
 
-def _is_in_doubt(role: str, columns: list[list[str]]) -> bool:
+def _is_in_doubt(role: str, values: list[list[str]], candidates: list[int]) -> bool:
+    columns = [values[at] for at in candidates]
     if role == "address":  # one for IPv4 and one for IPv6 are both meant
         families = [{family_of(parse_host(cell)[0]) for cell in cells if _is_address(cell)} for cells in columns]
         return sum(map(len, families)) > len(set().union(*families))

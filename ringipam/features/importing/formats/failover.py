@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Iterator
+from itertools import pairwise
 from typing import Any
 
 from msgspec import Struct, json
@@ -19,6 +21,7 @@ TAKEN = (*ADDRESSES, *HOOKS, "interface", "state", "nopreempt", "track_script", 
 OF_VRRP = re.compile(r"virtual_router_id|priority|advert_int|authentication|unicast_.*|mcast_src_ip|garp_.*|version")
 """Settings that only keepalived's protocol needs."""
 CHECK = {"interval": "interval_s", "timeout": "timeout_s", "rise": "rise", "fall": "fall"}
+SHELL = re.compile(r"[|&;<>$`]")
 
 
 def _placed(text: str, device: str) -> str:
@@ -33,7 +36,10 @@ def _placed(text: str, device: str) -> str:
 
 def read_keepalived(text: str, name: str, found: Found, choices: Choices) -> None:
     top = parse(text, name, end="\n", comment="#!")
-    instances = {one.word(1): one for one in top.all("vrrp_instance")}
+    instances: dict[str, Statement] = {}
+    for one in top.all("vrrp_instance"):
+        if (first := instances.setdefault(one.word(1), one)) is not one:
+            found.problem(one.place, f"{first.place} has an instance {one.word(1)} too: rename one of them")
     for one in top.block:
         if one.word(0).startswith(("include", "@", "$", "~")):
             found.problem(one.place, f"{one.word(0)} is not evaluated: import a file that has the result")
@@ -41,6 +47,8 @@ def read_keepalived(text: str, name: str, found: Found, choices: Choices) -> Non
             found.note(one.place, f"{one.word(0)} is not taken over: ringipam only moves addresses")
     for sync in top.all("vrrp_sync_group"):
         names = [word for group in sync.all("group") for one in group.block for word in one.words]
+        if missing := [one for one in names if one not in instances]:
+            found.problem(sync.place, f"there is no vrrp_instance {missing[0]}, or it is in another group")
         members = [instances.pop(one) for one in names if one in instances]
         found.attempt(sync.place, _read_group, [sync, *members], top, found, choices)
     for one in instances.values():
@@ -56,30 +64,58 @@ def _read_group(parts: list[Statement], top: Statement, found: Found, choices: C
             raise RequestError(f"{one.word(0)} in {one.place} is not evaluated: write the instance without it")
         if one.word(0) not in TAKEN and not OF_VRRP.fullmatch(one.word(0)):
             found.note(one.place, f"{one.word(0)} is not taken over")
-    settings: dict[str, Any] = {"addresses": [text for part in parts for text in _addresses(part)]}
+    settings: dict[str, Any] = {"addresses": [text for part in parts for text in _addresses(part, found)]}
     if whole.value("state").upper() == "MASTER":
         if choices.prefer:
             settings["prefer"] = choices.prefer
         else:
             found.note(place, f"{name} prefers no host, as the file does not name its own: --prefer HOST does")
+    elif choices.prefer:
+        found.note(place, f"{name} does not prefer {choices.prefer}, as it has no `state MASTER`")
     if whole.all("nopreempt"):
         settings["failback"] = False
     commands: dict[str, str] = {}
     if check := _check(whole, top, commands, found):
         settings["check"] = check
     for key, event in HOOKS.items():
-        if command := whole.value(key):
+        if command := _hook(whole, key, found):
             settings.setdefault("hooks", {})[event] = hook = as_name(f"{name:.50}-{event}")
             commands[hook] = command
-    for key, command in commands.items():
-        found.note(place, f"each host needs this under [commands] in ringipam.toml: {_toml(key)} = {_toml(command)}")
+    _note_commands(place, commands, found)
     found.groups.append(FoundGroup(place, name, settings))
 
 
-def _addresses(instance: Statement) -> list[str]:
-    lines = (line.words for key in ADDRESSES for block in instance.all(key) for line in block.block)
-    usual = instance.value("interface")
-    return [_placed(words[0], words[words.index("dev") + 1] if "dev" in words[:-1] else usual) for words in lines]
+def _note_commands(place: str, commands: dict[str, str], found: Found) -> None:
+    for key, command in commands.items():
+        found.note(place, f"each host needs this under [commands] in ringipam.toml: {_toml(key)} = {_toml(command)}")
+        if SHELL.search(command) and not re.match(r"\S*sh -c ", command):
+            found.note(place, f"{key} runs without a shell and its variables: if it needs them, put it into a script")
+
+
+def _hook(whole: Statement, key: str, found: Found) -> str:
+    if len({one.word(1) for one in whole.all(key)}) > 1:
+        raise RequestError(f"a group has one hook for {key}: join the commands of its instances in one script")
+    for one in whole.all(key):
+        if one.words[2:]:
+            found.note(one.place, f"{' '.join(one.words[2:])!r} is not taken over: hooks run as the daemon's user")
+    return whole.value(key)
+
+
+def _addresses(instance: Statement, found: Found) -> Iterator[str]:
+    for line in (line for key in ADDRESSES for block in instance.all(key) for line in block.block):
+        text, *rest = line.words
+        device = instance.value("interface")
+        if "dev" in rest[:-1]:
+            device = rest.pop(rest.index("dev") + 1)
+            rest.remove("dev")
+        if "$" in device:
+            raise RequestError(f"{device} is not evaluated: write the instance without it")
+        for before, word in pairwise(["", *rest]):
+            if re.match(r"[0-9]+\.[0-9]+\.|[0-9a-fA-F]*:.*:", word) and before not in ("brd", "broadcast", "peer"):
+                raise RequestError(f"{line.place} has several addresses: write each in a line of its own")
+        if rest:
+            found.note(line.place, f"{' '.join(rest)} is not taken over")
+        yield _placed(text, device)
 
 
 def _check(whole: Statement, top: Statement, commands: dict[str, str], found: Found) -> dict[str, Any]:
@@ -92,6 +128,11 @@ def _check(whole: Statement, top: Statement, commands: dict[str, str], found: Fo
     script = next(iter(top.all("vrrp_script", name)), None)
     if script is None or not script.value("script"):
         raise RequestError(f"there is no vrrp_script {name} with a script")
+    if any("reverse" in one.words for one in (line, *script.all("weight"))):
+        raise RequestError(f"a check cannot be reversed: let {name} succeed on a healthy host")
+    for one in script.block:
+        if one.word(0) not in ("script", "weight", *CHECK):
+            found.note(one.place, f"{one.word(0)} is not taken over")
     if script.value("weight") not in ("", "0") or "weight" in line.words:
         found.note(script.place, "weight is not taken over: a host that fails the check hands the group over")
     commands[as_name(name)] = " ".join(script.all("script")[0].words[1:])

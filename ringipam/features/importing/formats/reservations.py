@@ -5,7 +5,7 @@ from __future__ import annotations
 import io
 import re
 from collections.abc import Iterator
-from itertools import islice
+from itertools import islice, pairwise
 
 from ringipam.errors import RequestError
 from ringipam.features.importing.formats.braces import Statement, parse
@@ -16,6 +16,7 @@ from ringipam.model.lease import check_mac
 HOSTS_LINE = re.compile(r"([0-9.]{7,15}|[0-9a-fA-F]*:[0-9a-fA-F:.]+(%\w+)?)(\s+(?=[\w.-]*[A-Za-z])[\w.-]+)+")
 IPV4 = re.compile(r"[0-9]+(\.[0-9]+){3}")
 MAC = re.compile(r"([0-9]+-)?[0-9a-fA-F*]{1,2}([:-][0-9a-fA-F*]{1,2}){5,}")
+MISTYPED = re.compile(r"[:;/]|[0-9]+\.[0-9]+\.[0-9]+|^([0-9a-fA-F]{2}-){4}")
 LEASE_TIME = re.compile(r"[0-9]+[smhdw]?|infinite")
 DYNAMIC = "the server gives these addresses to any device; they are not taken over"
 INCLUDED = "other files are not read: import {} too"
@@ -38,8 +39,13 @@ def is_hosts(text: str) -> bool:
 
 def read_hosts(text: str, name: str, found: Found, _: Choices) -> None:
     found.wants_pools = True
+    aliased = ""
     for place, content, comment in _lines(text, name):
-        found.attempt(place, _read_host, place, content.split(), comment, found)
+        before, words = len(found.entries), content.split()
+        found.attempt(place, _read_host, place, words, comment, found)
+        aliased = aliased or (place if words[2:] and len(found.entries) > before else "")
+    if aliased:
+        found.note(aliased, "only the first name of an address is taken over. If these are columns, use --format table")
 
 
 def _read_host(place: str, words: list[str], comment: str, found: Found) -> None:
@@ -61,6 +67,8 @@ def read_dhcpd(text: str, name: str, found: Found, _: Choices) -> None:
 
 def _read_block(outer: Statement, found: Found) -> None:
     for one in outer.block:
+        if _lacks_semicolon(one):
+            raise RequestError(f"{one.place}: a semicolon is missing")
         match one.word(0):
             case "host":
                 found.attempt(one.place, _read_reservation, one, found)
@@ -73,6 +81,16 @@ def _read_block(outer: Statement, found: Found) -> None:
             case _:
                 pass
         _read_block(one, found)
+
+
+def _lacks_semicolon(statement: Statement) -> bool:
+    """Whether a statement has swallowed the next one, and that tells an address."""
+    return any(
+        word in ("fixed-address", "fixed-address6")
+        or (word, after) == ("hardware", "ethernet")
+        or (word in ("host", "subnet", "subnet6") and bool(statement.block))
+        for word, after in pairwise(statement.words[1:])
+    )
 
 
 def _read_subnet(subnet: Statement, found: Found) -> None:
@@ -108,6 +126,10 @@ def read_dnsmasq(text: str, name: str, found: Found, _: Choices) -> None:
             found.attempt(place, _read_dhcp_range, place, fields, found)
         elif key in ("dhcp-hostsfile", "dhcp-hostsdir", "conf-file", "conf-dir"):
             found.problem(place, INCLUDED.format(fields[0]))
+        elif key in ("addn-hosts", "hostsdir", "read-ethers"):
+            found.note(place, INCLUDED.format(fields[0] or "/etc/ethers"))
+        elif key in ("host-record", "address"):
+            found.note(place, f"{key} reserves no address, and is not taken over")
 
 
 def _read_dhcp_range(place: str, fields: list[str], found: Found) -> None:
@@ -126,6 +148,8 @@ def _read_dhcp_host(place: str, fields: list[str], comment: str, found: Found) -
         elif re.fullmatch(r"[0-9]+\.[0-9.]+|\[.*\]", one):
             texts.append(one.strip("[]"))
         elif not (LEASE_TIME.fullmatch(one) or one.startswith(("id:", "set:", "tag:", "net:"))):
+            if MISTYPED.search(one):
+                raise RequestError(f"neither an address, a MAC address nor a name: {one[:80]!r}")
             names.append(one)
     if not texts or "ignore" in names:
         found.note(place, "the entry has no fixed address")

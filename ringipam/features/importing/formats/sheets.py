@@ -10,7 +10,7 @@ import zipfile
 from collections import Counter
 from collections.abc import Iterable, Iterator
 from datetime import datetime
-from itertools import islice
+from itertools import islice, pairwise
 from typing import Any, NamedTuple
 
 from tqdm import tqdm
@@ -87,9 +87,17 @@ def _has_rows(cell: str, separator: str, width: int) -> bool:
 
 
 def _aligned(text: str) -> Iterator[Row]:
-    gap = r"\s{2,}|\t" if re.search(r"\S  +\S", text[:100_000]) else r"\s+"
+    """An empty cell shows only by the position of the next one, so short lines are compared with a full one."""
+    cell = re.compile(r"\S+(?: \S+)*" if re.search(r"\S  +\S", text[:100_000]) else r"\S+")
+    head = (line for line in islice(io.StringIO(text), SAMPLED) if not line.startswith("#"))
+    full = max(([one.start() for one in cell.finditer(line.expandtabs())] for line in head), key=len, default=[])
     for number, line in enumerate(io.StringIO(text), 1):
-        yield number, [cell.strip('"') for cell in re.split(gap, line.strip())]
+        cells, wide = cell.findall(line), line.expandtabs().rstrip()
+        if 1 < len(cells) < len(full) and {one.start() for one in cell.finditer(wide)} <= set(full):
+            cuts = [0, *(at for at in full[1:] if at < len(wide)), len(wide)]
+            if all(wide[at - 1] == " " for at in cuts[1:-1]):
+                cells = [wide[start:end].strip() for start, end in pairwise(cuts)]
+        yield number, [one.strip('"') for one in cells]
 
 
 def _kept(rows: Iterable[Row], name: str) -> list[Row]:

@@ -7,14 +7,16 @@ single cell is a heading; if it names a subnet, that counts.
 from __future__ import annotations
 
 import re
+import shlex
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
+from itertools import pairwise
 
 from msgspec import DecodeError, json
 
 from ringipam.errors import RequestError
 from ringipam.features.importing.formats.columns import Columns, is_network, key_of, recognise, role_of
-from ringipam.features.importing.formats.sheets import Row, Sheet
+from ringipam.features.importing.formats.sheets import COLUMNS_MAX, Row, Sheet
 from ringipam.features.importing.found import Choices, Entry, Found, Subnet, parse_host, parse_mask
 from ringipam.model.address import Cidr, address_text, enclosing, parse_address, parse_interface
 from ringipam.model.lease import (
@@ -31,8 +33,14 @@ from ringipam.model.lease import (
 )
 from ringipam.terminal.output import unquoted_cell
 
-ADDRESS = re.compile(r"[0-9]+\.[0-9]+\.[0-9]+|[0-9a-fA-F]*:[0-9a-fA-F]*:[0-9a-fA-F:]*[0-9a-fA-F]{3}|::")
+ADDRESS = re.compile(
+    r"[0-9]+\.[0-9]+\.[0-9]+|[0-9a-fA-F]*:[0-9a-fA-F]*:[0-9a-fA-F:]*[0-9a-fA-F]{3}|::|([0-9a-fA-F]{1,4}:){7}"
+)
 """Finds what may be meant as an address."""
+SPOILT = re.compile(r"[0-9][0-9.,/:E+ -]{5,}|#[A-Z/0]+[!?]|#N/A|[0-9]{1,2}[-. ]+[A-Za-z]{3}")
+"""What a spreadsheet makes of an address: a number, a date or an error."""
+UNSPLIT = re.compile(r"[0-9]+\.[0-9]+\.[0-9]+\.[1-9][0-9]*(/[0-9]+)?[\s,;|]+[^\W\d]")
+"""The beginning of a row that has another separator than the others."""
 CIDR = re.compile(r"[0-9a-fA-F.:]{3,45}/[0-9]{1,3}")
 FREE = ("free", "available", "unused", "unassigned", "frei")
 EXPORTED = ("id", "address", "prefixlen", "class", "host", "labels")
@@ -43,15 +51,17 @@ def read(sheets: Iterable[Sheet], found: Found, choices: Choices) -> None:
     understood = set()
     for sheet in sheets:
         before = len(found.entries), len(found.subnets), len(found.problems)
-        for titles, rows in _sections(sheet.rows):
+        for (line, titles), rows in (table for section in _sections(sheet.rows) for table in _side_by_side(*section)):
             keys = list(map(key_of, titles))
-            if set(EXPORTED) <= set(keys):
+            if {"id", "address", "prefixlen"} <= set(keys) and {"class", "host", "labels"} & set(keys):
+                if missing := [key for key in EXPORTED if key not in keys]:
+                    raise RequestError(f"{sheet.place}{line}: a list of leases needs its column {missing[0]}")
                 found.format = "a list of leases"
                 for number, row in rows:
                     cells = dict.fromkeys(keys, "") | dict(zip(keys, map(unquoted_cell, row), strict=False))
                     found.attempt(f"{sheet.place}{number}", _read_lease, f"{sheet.place}{number}", cells, found)
             elif rows:
-                columns = _Section(sheet.place, titles, rows, found, choices).read()
+                columns = _Section(sheet.place, (line, titles), rows, found, choices).read()
                 if columns and columns not in understood:
                     understood.add(columns)
                     found.note(f"{sheet.place}{rows[0][0]}", f"the columns are {columns}")
@@ -59,20 +69,39 @@ def read(sheets: Iterable[Sheet], found: Found, choices: Choices) -> None:
             found.note(sheet.place.rstrip(":"), "there is no address in it")
 
 
-def _sections(rows: Sequence[Row]) -> Iterator[tuple[list[str], list[Row]]]:
-    titles: list[str] = []
+def _sections(rows: Sequence[Row]) -> Iterator[tuple[Row, list[Row]]]:
+    titles: Row = (0, [])
     body: list[Row] = []
     has_data = False
-    for row in rows:
+    for at, row in enumerate(rows):
         cells = row[1]
         if any(map(ADDRESS.search, cells)):
-            has_data |= len(cells) - cells.count("") > 1
-        elif _are_titles(cells, is_first=not (has_data or titles)):
+            has_data |= _is_wide(row)
+        elif _are_titles(cells, is_first=not (has_data or titles[1])) and (
+            _is_wide(row) or not any(map(_is_wide, rows[at + 1 : at + 4]))  # "IP addresses" can be a heading
+        ):
             yield titles, body
-            titles, body = cells, []
+            titles, body = row, []
             continue
         body.append(row)
     yield titles, body
+
+
+def _is_wide(row: Row) -> bool:
+    return len(row[1]) - row[1].count("") > 1
+
+
+def _side_by_side(titles: Row, rows: list[Row]) -> Iterator[tuple[Row, list[Row]]]:
+    """Yield a section as it is, or as several if its titles repeat. Columns keep their letters."""
+    keys = list(map(key_of, titles[1]))
+    first = next(filter(None, keys), None)
+    spans = list(pairwise([*(at for at, key in enumerate(keys) if key == first), COLUMNS_MAX]))
+    if len(spans) < 2 or len({tuple(filter(None, keys[start:end])) for start, end in spans}) > 1:
+        yield titles, rows
+        return
+    for start, end in spans:
+        own = [(number, [""] * start + row[start:end]) for number, row in (titles, *rows) if any(row[start:end])]
+        yield own[0], own[1:]
 
 
 def _are_titles(cells: list[str], *, is_first: bool) -> bool:
@@ -83,9 +112,9 @@ def _are_titles(cells: list[str], *, is_first: bool) -> bool:
 
 
 class _Section:
-    def __init__(self, sheet: str, titles: list[str], rows: list[Row], found: Found, choices: Choices) -> None:
+    def __init__(self, sheet: str, titles: Row, rows: list[Row], found: Found, choices: Choices) -> None:
         self._sheet, self._rows, self._found, self._choices = sheet, rows, found, choices
-        self._columns = Columns(titles)
+        self._top, self._columns = f"{sheet}{titles[0] or rows[0][0]}", Columns(titles[1])
         self._has_names = False
 
     def read(self) -> str:
@@ -95,6 +124,7 @@ class _Section:
         if data:
             self._columns = recognise(titles, data, f"{self._sheet}{self._rows[0][0]}", self._choices)
             self._has_names = any(self._columns.cells(role, row) for row in data for role in ("name", "mac", "note"))
+            self._check_titles()
         for number, row in self._rows:
             place = f"{self._sheet}{number}"
             found.attempt(place, self._read_heading if _is_heading(row) else self._read_row, place, row)
@@ -102,6 +132,15 @@ class _Section:
                 self._ask_about(place, row)
         is_of_addresses = self._columns.roles.get("address") or self._columns.roles.get("prefix")
         return str(self._columns) if is_of_addresses else ""
+
+    def _check_titles(self) -> None:
+        columns = self._columns
+        for title in filter(SPOILT.fullmatch, columns.cells("address", columns.titles)):
+            self._found.problem(self._top, f"neither an IP address nor the title of a column: {title[:80]!r}")
+        for title in map(columns.title, columns.further):
+            advice = f"import the file again with --column address={shlex.quote(title)}"
+            advice += " --column mac=none" if columns.roles.get("mac") else ""
+            self._found.note(self._top, f"the addresses in the column {title} are not taken over: {advice}")
 
     def _ask_about(self, place: str, row: list[str]) -> None:
         """Asked outside of `attempt`, as a missing answer ends the import."""
@@ -117,6 +156,10 @@ class _Section:
                     rest = (text[: match.start()] + text[match.end() :]).strip(" -:–")
                     self._add_subnet(Subnet(place, enclosing(*named), rest))
                     return
+        if SPOILT.fullmatch(text) and self._columns.cells("address", row):
+            raise RequestError(f"not an IP address: {text[:80]!r}")
+        if UNSPLIT.match(text) and self._columns.roles.get("address"):
+            raise RequestError(f"{text[:80]!r} is a single cell: separate it like the other rows")
         if ADDRESS.search(text):
             self._found.note(place, f"taken for a heading or a comment: {text[:80]!r}")
 
@@ -134,6 +177,8 @@ class _Section:
         if not texts:
             self._read_without_address(place, row, Subnet(place, subnet, note or name, gateway) if subnet else None)
             return
+        if self._columns.titles and len(row) > len(self._columns.titles):
+            self._note_untitled(place, row)
         mac = next(map(check_mac, cells("mac", row)), "")
         is_free = any(one.casefold() in FREE for one in status) or (not mac and (name or note).casefold() in FREE)
         for address, own_len in list(map(parse_host, texts)):
@@ -148,6 +193,12 @@ class _Section:
                     self._add_subnet(Subnet(place, enclosing(address, length), "", gateway))
                 found.wants_pools = True
                 found.add(Entry(place, address, length, name, mac, note))
+
+    def _note_untitled(self, place: str, row: list[str]) -> None:
+        used = {*self._columns.further, *(at for found in self._columns.roles.values() for at in found)}
+        if rest := " ".join(row[at] for at in range(len(self._columns.titles), len(row)) if row[at] and at not in used):
+            advice = "if a cell contains the separator, put it in quotes"
+            self._found.note(place, f"{rest[:80]!r} is left out, as its column has no title; {advice}")
 
     def _is_used(self) -> bool:
         self._choices.unnamed = self._choices.unnamed or "?"
@@ -208,7 +259,7 @@ def _length(address: int, own: int | None, of_row: int | None, subnet: Cidr | No
         return own
     if subnet is not None and address not in subnet.range:
         raise RequestError(f"{address_text(address)} does not lie inside {subnet}")
-    if own not in (None, of_row) or (is_ipv4 and of_row > 32):
+    if own not in (None, of_row) or (is_ipv4 and of_row > 32) or (of_row == 0 and own is None):
         raise RequestError(f"the prefix length {of_row} does not fit {address_text(address)}{f'/{own}' if own else ''}")
     return of_row
 
@@ -227,7 +278,7 @@ def _read_lease(place: str, cells: dict[str, str], found: Found) -> None:
     if TICKET in labels:
         raise RequestError(f"{cells['address']} is unique by routes: only its container can ask for it")
     address = parse_address(cells["address"])
-    prefix_len = _length(address, None, parse_mask(cells["prefixlen"]), None, is_alone=True)
+    _, prefix_len = parse_interface(f"{address_text(address)}/{parse_mask(cells['prefixlen'])}")
     mac = check_mac(labels[MAC_LABEL]) if machine_of(holder) and labels.get(MAC_LABEL) else ""
     host = cells["host"] if class_ in (BLOCK, "container") or VIA in labels else ""
     class_ = STATIC if class_ in LASTING else class_  # the id tells that
