@@ -7,6 +7,7 @@ import json
 import sys
 from argparse import Namespace
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from io import TextIOWrapper
 
 from ringipam.errors import RequestError
 
@@ -44,6 +45,8 @@ def print_csv(rows: Sequence[Mapping[str, object]]) -> None:
 
     What a spreadsheet would take for a formula gets an apostrophe in front.
     """
+    if isinstance(sys.stdout, TextIOWrapper):
+        sys.stdout.reconfigure(encoding="utf-8")  # whatever the locale is, as an escaped id would be another id
     writer = csv.writer(sys.stdout, lineterminator="\n")
     for row in _cells(rows):
         writer.writerow(f"'{cell}" if isinstance(cell, str) and _is_formula(cell) else cell for cell in row)

@@ -184,5 +184,5 @@ def _hand_back(options: Namespace) -> None:
     from ringipam.features.importing.formats.hostlocal import write
 
     _check_local(options)
-    written = write(options.directory, client(options).leases())
+    written = write(options.directory, client(options).leases(), warn)
     print_answer(options, {"written": list(map(str, written))}, *(f"wrote {path}" for path in written))

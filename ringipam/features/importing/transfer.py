@@ -2,12 +2,16 @@
 
 The order is pools, machines, addresses, groups. A claim makes a device only if its pool exists, and a group comes up at
 once, so it is made when nothing else can fail. Every step can be repeated, so a command that was killed is completed
-by running it again.
+by running it again. A signal ends the import between two batches, as the daemon would go on with one that it has got
+while the command undoes the others.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+import signal
+import threading
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager, suppress
 from typing import TYPE_CHECKING, TypeVar
 
 from msgspec import json
@@ -31,6 +35,7 @@ BATCH = 500
 """Few enough for one request even if the network is searched for each address."""
 BATCH_SIZE_MAX = 400_000
 """In bytes. The daemon takes bodies of 512 KB."""
+SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 REMAINS = "a part of the import may remain: repeat the command to complete it, or with --dry-run to see what is missing"
 
 
@@ -67,7 +72,47 @@ def check_plan(daemon: Client, cluster: Cluster, changes: Changes) -> str:
 def carry_out(daemon: Client, cluster: Cluster, changes: Changes, timeout: float) -> None:
     """Make all changes. Raises RingIpamError, which says whether anything remains."""
     try:
-        _make(daemon, cluster, changes, timeout)
+        with _signals_deferred() as check:
+            _make_or_undo(daemon, cluster, changes, timeout, check)
+    except _InterruptedError as error:
+        warn(error.message)
+        raise KeyboardInterrupt from None
+
+
+class _InterruptedError(RequestError):
+    """A signal has asked to stop."""
+
+
+@contextmanager
+def _signals_deferred() -> Iterator[Callable[[], None]]:
+    """Yield a function that raises after a signal. The second Ctrl-C or SIGTERM interrupts at once."""
+    caught: list[int] = []
+
+    def on_signal(number: int, _: object) -> None:
+        if caught and number != signal.SIGHUP:  # a terminal that closes can send that twice
+            raise KeyboardInterrupt
+        caught.append(number)
+        with suppress(OSError, RuntimeError):  # the terminal is gone, or is being written to
+            warn("stopping, and undoing the import. Interrupt again to leave it as it is")
+
+    def check() -> None:
+        if caught:
+            raise _InterruptedError("interrupted")
+
+    numbers = SIGNALS if threading.current_thread() is threading.main_thread() else ()
+    before = {one: signal.signal(one, on_signal) for one in numbers if signal.getsignal(one) != signal.SIG_IGN}
+    try:
+        yield check
+    finally:
+        for number, handler in before.items():
+            signal.signal(number, handler)
+
+
+def _make_or_undo(
+    daemon: Client, cluster: Cluster, changes: Changes, timeout: float, check: Callable[[], None]
+) -> None:
+    try:
+        _make(daemon, cluster, changes, timeout, check)
     except KeyboardInterrupt:
         warn(REMAINS)
         raise
@@ -82,23 +127,27 @@ def carry_out(daemon: Client, cluster: Cluster, changes: Changes, timeout: float
         raise type(error)(f"{error.message}. Nothing was imported") from None
 
 
-def _make(daemon: Client, cluster: Cluster, changes: Changes, timeout: float) -> None:
+def _make(daemon: Client, cluster: Cluster, changes: Changes, timeout: float, check: Callable[[], None]) -> None:
     version = cluster.version
     if changes.pools:
         version = daemon.apply(with_entries(cluster.plan, changes.pools, {}), based_on=version)["version"]
     for _, machines in _batches(changes.machines, "machines"):
+        check()
         daemon.import_batch(machines=machines, timeout=timeout)
     blocks = sum(step.kind == BLOCK for step in changes.steps)
     for steps in (changes.steps[:blocks], changes.steps[blocks:]):
         for start, claims in _batches([step.claim for step in steps], "addresses"):
+            check()
             try:
                 daemon.import_batch(claims=claims, timeout=timeout)
             except RingIpamError as error:
                 if isinstance(index := error.details.get("index"), int):
                     raise type(error)(f"{steps[start + index].place}: {error.message}") from None
                 raise
+    check()
     if changes.groups:
         daemon.apply(with_entries(cluster.plan, changes.pools, changes.groups), based_on=version)
+        check()
 
 
 def _undo(daemon: Client, cluster: Cluster, changes: Changes) -> None:

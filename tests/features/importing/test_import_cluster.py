@@ -5,6 +5,7 @@ from __future__ import annotations
 import csv
 import io
 import json
+import signal
 import socket
 import time
 from collections.abc import Callable
@@ -146,6 +147,57 @@ def test_a_step_that_fails_undoes_all_others_and_a_repetition_completes(
     first.claim("device", "10.34.0.5/24")
     assert json.loads(run("import", tmp_path / "file", "--yes", "--json").out)["unchanged"] == 1
     assert {one[0] for one in held(first)} == {"stays", "device", "machine:fine", "machine:unserved"}
+
+
+@pytest.mark.parametrize("signals", [[signal.SIGINT], [signal.SIGHUP] * 2, [signal.SIGTERM, signal.SIGINT]])
+def test_a_signal_undoes_the_import_and_a_second_one_leaves_it(
+    launch: Launch, run: Run, monkeypatch: pytest.MonkeyPatch, signals: list[signal.Signals]
+) -> None:
+    _, client = launch()
+    real = Client.import_batch
+
+    def interrupted(self: Client, **arguments: Any) -> None:
+        real(self, **arguments)
+        for number in signals if "claims" in arguments else ():
+            signal.raise_signal(number)
+
+    monkeypatch.setattr(Client, "import_batch", interrupted)
+    before = {number: signal.signal(number, signal.default_int_handler) for number in set(signals)}  # as without nohup
+    try:
+        done = run("import", SAMPLES / "office.csv", "--yes")
+    finally:
+        for number, handler in before.items():
+            signal.signal(number, handler)
+
+    assert done.status == 130
+    if signal.SIGTERM in signals:
+        assert "repeat the command to complete it" in done.err
+    else:
+        assert done.err.endswith("Nothing was imported\n")
+        assert (client.leases(), client.plan()["plan"], client.machines()["machines"]) == ([], {}, [])
+
+
+def test_addresses_are_handed_back_only_where_host_local_looks(launch: Launch, run: Run, tmp_path: Path) -> None:
+    launch()
+    (network := tmp_path / "networks" / "web").mkdir(parents=True)
+    assert "nothing to hand back" in run("hand-back", network.parent).err
+    (network / "lock").touch()
+    (network / "10.44.0.2").write_bytes(b"ours\r\neth0")
+    assert run("import", network, "--yes", "--prefix-len", "24").status == 0
+
+    for wrong in (network, tmp_path, tmp_path / "moved" / "web"):
+        assert run("hand-back", wrong).status == 1
+        assert not (wrong / "web").exists()
+    (network / "10.44.0.2").write_bytes(b"other\r\neth0")
+    assert "named the container 'other'" in run("hand-back", network.parent).err
+    assert (network / "10.44.0.2").read_bytes() == b"ours\r\neth0"
+
+
+def test_a_list_is_utf_8_under_any_locale(launch: Launch, run: Run, monkeypatch: pytest.MonkeyPatch) -> None:
+    launch()[1].allocate("Köln")
+    monkeypatch.setattr("sys.stdout", io.TextIOWrapper(written := io.BytesIO(), "ascii"))
+    assert run("list", "--csv").status == 0
+    assert "Köln" in written.getvalue().decode()
 
 
 def test_if_the_daemon_dies_the_command_says_what_remains(launch: Launch, run: Run, tmp_path: Path) -> None:

@@ -9,7 +9,7 @@ from __future__ import annotations
 import fcntl
 import re
 import time
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 
@@ -31,7 +31,7 @@ def read(directory: Path, found: Found) -> None:
     """Read the directory of one network, or that of all. Raises RequestError."""
     try:
         candidates = (directory.resolve(), *sorted(one for one in directory.iterdir() if one.is_dir()))
-        networks = [one for one in candidates if (one / LOCK).exists() or any(one.glob(f"{LAST}*"))]
+        networks = list(filter(_is_network, candidates))
         if not networks:
             raise RequestError(f"{directory} is not host-local's directory, which usually is /var/lib/cni/networks")
         running = Running()
@@ -73,23 +73,40 @@ def _read_address(path: Path, sets: dict[int, int], running: Running, found: Fou
     found.add(Entry(str(path), address, length, id=container, class_="container", labels=labels, is_local=True))
 
 
-def write(directory: Path, leases: Iterable[Lease]) -> list[Path]:
+def write(directory: Path, leases: Iterable[Lease], warn: Callable[[str], None]) -> list[Path]:
     """Give each lease of a CNI container its file. Returns those that were missing or named another container."""
+    ours = [one for one in leases if one.via == "cni" and NETWORK_NAME.fullmatch(one.labels.get(NETWORK, ""))]
     written = []
     try:
-        for lease in sorted(leases, key=lambda lease: lease.at):
-            network = lease.labels.get(NETWORK, "")
-            if lease.via == "cni" and NETWORK_NAME.fullmatch(network):
-                path = directory / network / str(lease.address)
-                content = f"{lease.id}\r\n{lease.labels.get(INTERFACE, '')}".encode()
-                path.parent.mkdir(parents=True, exist_ok=True)
-                with _locked(path.parent, "a"):
-                    if not path.exists() or path.read_bytes() != content:
-                        path.write_bytes(content)
-                        written.append(path)
+        _check_directory(directory.resolve(), {lease.labels[NETWORK] for lease in ours})
+        if not ours:
+            warn("no CNI container of this host has a lease, so there is nothing to hand back")
+        for lease in sorted(ours, key=lambda lease: lease.at):
+            path = directory / lease.labels[NETWORK] / str(lease.address)
+            content = f"{lease.id}\r\n{lease.labels.get(INTERFACE, '')}".encode()
+            path.parent.mkdir(parents=True, exist_ok=True)
+            with _locked(path.parent, "a"):
+                before = path.read_bytes() if path.exists() else b""
+                if before != content:
+                    path.write_bytes(content)
+                    written.append(path)
+            if (other := "".join(before.decode(errors="replace").split()[:1])) not in ("", lease.id):
+                warn(f"{path} named the container {other!r}. If that runs, it has the same address: restart it")
     except OSError as error:
         raise RequestError(f"cannot write {error.filename or directory}: {error.strerror}") from None
     return written
+
+
+def _check_directory(directory: Path, networks: set[str]) -> None:
+    """One level too deep or too high, host-local would not find the files, and issue the addresses again."""
+    if _is_network(directory) or directory.name in networks - {"networks"}:
+        raise RequestError(f"{directory} is the directory of one network: name that of all, {directory.parent}")
+    if "networks" not in networks and (directory / "networks").is_dir():
+        raise RequestError(f"host-local would not look in {directory}: name {directory / 'networks'}")
+
+
+def _is_network(directory: Path) -> bool:
+    return (directory / LOCK).exists() or any(directory.glob(f"{LAST}*"))
 
 
 @contextmanager
