@@ -39,7 +39,7 @@ MUTANTS = (
         "A DEL of a container's former life frees what it has got since.",
         RULE,
         (Edit(Plugin._delete, "if not self._is_of_a_later_add(lease, call)", ""),),
-        Shown(0),
+        Shown(22),
     ),
     Mutant(
         "add-before-tombstones",
@@ -47,7 +47,7 @@ MUTANTS = (
         "An ADD does not wait until the releases that were left as files are carried out.",
         RULE,
         (Edit(Plugin._add, "if not self.tombstones.empty:", "if False:"),),
-        Shown(166),
+        Shown(190),
     ),
     Mutant(
         "add-of-a-running-container",
@@ -63,7 +63,7 @@ MUTANTS = (
         "A namespace that is not at its path counts as gone, whoever is in it.",
         RULE,
         (Edit(Attachments._without_container, "if namespace not in in_use - {own}", ""),),
-        Shown(0),
+        Shown(7),
     ),
     Mutant(
         "restart-taken-for-a-reboot",
@@ -125,7 +125,7 @@ MUTANTS = (
         "A container that ran again unnoticed is taken for one that was stopped all the time.",
         RULE,
         (Edit(_Watch._end_grace, "time.time() - state.ended_s < GRACE_S - CLOCKS_DIFFER_S", "False"),),
-        Shown(70),
+        Shown(76),
     ),
     Mutant(
         "reconcile-frees-the-young",

@@ -41,7 +41,7 @@ class Cluster(NamedTuple):
 
     host: str
     ranges: Sequence[Cidr]
-    default_subnet: Cidr
+    default_subnets: tuple[Cidr, ...]
     plan: dict[str, Any]
     version: str
     leases: Sequence[Lease]
@@ -213,7 +213,7 @@ class _Decision:
             return "it does not lie inside a range of the cluster"
         if cidr.size < 4:
             return "it is too small"
-        if cidr.range.covers(self._cluster.default_subnet.range) or cidr in used:
+        if cidr in used or any(cidr.range.covers(one.range) for one in self._cluster.default_subnets):
             return "containers get addresses from it"
         if len(self._pools) >= POOLS_MAX:
             return f"the plan can have only {POOLS_MAX} pools"

@@ -48,7 +48,7 @@ def look_at(daemon: Client, notes: list[Remark]) -> Cluster:
     return Cluster(
         status["peer"]["name"],
         [parse_cidr(one["range"]) for one in status["ranges"]],
-        parse_cidr(status["subnet"]),
+        tuple(map(parse_cidr, status["subnet"].split())),
         plan["plan"],
         plan["version"],
         listed.leases,

@@ -236,3 +236,14 @@ def test_two_hosts_with_one_subnet_of_host_local_collide(launch: Launch, run: Ru
     assert "restart the listed containers" in done.out
     assert run("import", tmp_path / "networks-h1", *options, "--partial").status == 0
     assert [lease.id for lease in first.leases()] == ["h1-c4"]
+
+
+def test_a_cluster_with_two_ranges_of_one_family_takes_an_import(launch: Launch, run: Run, tmp_path: Path) -> None:
+    _, client = launch()
+    client.add_range("172.20.0.0/16")
+    (tmp_path / "plan.csv").write_text("address,name\n172.20.4.7/24,printer\n")
+
+    done = run("import", tmp_path / "plan.csv", "--yes")
+
+    assert done.status == 0, done
+    assert [lease.interface for lease in client.leases(cluster=True)] == ["172.20.4.7/24"]
