@@ -62,6 +62,12 @@ MUTANTS = (
 
 TESTED = (
     caught_by_tests(
+        "S12",
+        "removed-host-is-confirmed",
+        "A removed host that is switched on is confirmed, and issues addresses until it hears of its removal.",
+        Edit(Links.recall, " or self.members.gone(peer)", ""),
+    ),
+    caught_by_tests(
         "S29",
         "takeover-ends-unknown-leases",
         "After a forced removal, the new owner takes a lease that it did not know for one that has ended.",

@@ -6,6 +6,7 @@ from collections.abc import Iterable
 from copy import deepcopy
 from dataclasses import replace
 
+import pytest
 from holders import allocate_all, answer
 from solo import granted, request
 from test_lost_memory import B, restarted_with_verify
@@ -16,6 +17,7 @@ from ringipam.api.leases import Allocate, Leased
 from ringipam.api.views import ShowStatus
 from ringipam.core.members.history import TRUST_MS
 from ringipam.core.wire.links import Recall
+from ringipam.errors import FencedError
 from sim.cluster import World
 
 
@@ -106,6 +108,18 @@ def test_after_a_power_cut_a_host_that_does_not_return_can_be_removed() -> None:
 
     assert isinstance(removed, dict), removed
     assert all(isinstance(answer(world, host, Allocate("new", None, 5_000)), Leased) for host in ("h1", "h2", "h3"))
+
+
+@pytest.mark.parametrize("verify", [False, True])
+def test_a_removed_host_that_is_switched_on_issues_nothing_before_it_hears_of_its_removal(verify: bool) -> None:
+    world = ring(2, verify=verify)
+    world.crash("h2")
+    world.run_for(12_000)
+    assert isinstance(answer(world, "h1", RemovePeers((world.hosts["h2"].settings.peer,), 20_000, off=True)), dict)
+    world.run_for(5_000)
+    world.restart("h2")
+
+    assert isinstance(answer(world, "h2", Allocate("new", None, 5_000)), FencedError)
 
 
 def test_without_verify_a_host_that_reaches_nobody_waits_for_two_seconds_at_most() -> None:

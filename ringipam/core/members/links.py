@@ -262,7 +262,9 @@ class Links(Part):
         """What this peer remembers of the history of `peer`."""
         hellos = [link.hello for link in self._links.values() if link.hello and link.peer == peer]
         processes = {(hello.boot, hello.nonce) for hello in hellos}
-        return Recall(self.history.positions.get(peer), len(processes) > 1 or self.owes_report(peer), len(self.members))
+        # A removed peer would issue what others own by now, until gossip tells it of its removal (safety.md S12).
+        contested = len(processes) > 1 or self.owes_report(peer) or self.members.gone(peer)
+        return Recall(self.history.positions.get(peer), contested, len(self.members))
 
     def _send(self, link: int, body: Body) -> None:
         """Send over a link that may not be usable."""

@@ -80,7 +80,8 @@ class Recall(Body):
 
     position: Position | None
     contested: Added[bool] = False
-    """This confirms nothing yet: the sender has links with two processes of the receiver, or leases to report."""
+    """This confirms nothing: the sender has links with two processes of the receiver, or leases to report, or knows
+    that the receiver was removed."""
     members: Added[Count] = 0
     """How many members the sender knows. A receiver that knows fewer has yet to learn whom else it must hear."""
 
