@@ -1,0 +1,44 @@
+"""A FastAPI service that gives each sandbox an address.
+
+$ uvicorn sandboxes:app
+$ curl -X PUT localhost:8000/sandboxes/a
+"""
+
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+
+from fastapi import FastAPI, Request
+from fastapi.responses import JSONResponse
+
+from ringipam import AsyncClient, RingIpamError
+
+STATUS = {"bad_request": 400, "not_found": 404, "no_space": 507}
+"""By the code of an error. The others are not the caller's fault."""
+
+
+@asynccontextmanager
+async def lifespan(app: FastAPI) -> AsyncIterator[dict[str, AsyncClient]]:
+    async with AsyncClient() as client:  # all requests share it
+        yield {"ipam": client}
+
+
+app = FastAPI(lifespan=lifespan)
+
+
+@app.put("/sandboxes/{name}")
+async def create(name: str, request: Request) -> dict[str, str]:
+    """Return the address of a sandbox. A repeated request gets the same one."""
+    # With the prefix, callers cannot name the leases of other programs.
+    lease = await request.state.ipam.allocate(f"sandbox-{name}")
+    return {"address": lease.interface, "lease": lease.lease}
+
+
+@app.delete("/sandboxes/{name}", status_code=204)
+async def delete(name: str, lease: str, request: Request) -> None:
+    """Release the address of a sandbox that has ended. With `?lease=`, a late request cannot free a newer lease."""
+    await request.state.ipam.release(f"sandbox-{name}", lease=lease)
+
+
+@app.exception_handler(RingIpamError)
+async def refused(request: Request, error: RingIpamError) -> JSONResponse:
+    return JSONResponse({"detail": error.message}, STATUS.get(error.code, 503))
