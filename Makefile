@@ -7,7 +7,7 @@ IPRANGE := 10.32.0.0/12
 FUZZ_SECONDS := 600
 
 .DEFAULT_GOAL := help
-.PHONY: help install env launch check test test-long lint coverage bench campaign mutants explore fuzz soak report clean
+.PHONY: help install env launch check test test-long lint docs coverage bench campaign mutants explore fuzz soak report clean
 
 help:            ## list the targets
 	@grep -E '^[a-z-]+: .*##' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | sort
@@ -53,6 +53,10 @@ lint: env        ## check style, types and layers
 	$(VENV)/bin/ruff format --check .
 	$(VENV)/bin/mypy
 	$(VENV)/bin/lint-imports
+
+docs: env        ## build the manual as a site: build/site/index.html
+	rm -rf build/site
+	$(PY) -m sphinx --quiet --fail-on-warning --fresh-env --conf-dir docs/tools --doctree-dir build/doctrees . build/site
 
 coverage: env    ## run the tests with branch coverage
 	$(VENV)/bin/coverage run -m pytest -q

@@ -1,6 +1,6 @@
 """Operators who know only what ringipam shows them, and which machines are switched off.
 
-They look at one host after the other, and follow docs/operations.md and the advice in the answers. They need a while,
+They look at one host after the other, and follow docs/operations/ and the advice in the answers. They need a while,
 and now and then begin on the wrong host.
 """
 

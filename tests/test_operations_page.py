@@ -1,4 +1,4 @@
-"""docs/operations.md has an entry for every warning that operators can see, and no outdated entries.
+"""docs/operations/warnings.md has an entry for every warning that operators can see, and no outdated entries.
 
 For a new warning, copy the lines that this test prints into the right group, and write what to do.
 """
@@ -11,14 +11,14 @@ from pathlib import Path
 import pytest
 from message_templates import Message, template, texts, warnings
 
-PAGE = Path(__file__).parent.parent / "docs/operations.md"
+PAGE = Path(__file__).parent.parent / "docs/operations/warnings.md"
 STUB = "WHAT TO DO."
 
 
 def entries(page: str) -> dict[str, str]:
     """The advice for each template. An entry is a list item: first lines of code, then the advice."""
     found: dict[str, str] = {}
-    for item in re.findall(r"^- `.*(?:\n  .*)*", page.partition("\n## Warnings\n")[2], re.MULTILINE):
+    for item in re.findall(r"^- `.*(?:\n  .*)*", page, re.MULTILINE):
         lines = [line[2:] for line in item.split("\n")]
         names = [_code(line) for line in lines]
         advice = " ".join(line for line, name in zip(lines, names, strict=True) if name is None)
@@ -56,25 +56,25 @@ def test_every_warning_has_an_entry() -> None:
     lacking = missing(PAGE.read_text(), warnings())
 
     if lacking:
-        pytest.fail(f"docs/operations.md lacks {len(lacking)}; add there:\n\n{to_paste(lacking)}", pytrace=False)
+        pytest.fail(f"{PAGE} lacks {len(lacking)}; add there:\n\n{to_paste(lacking)}", pytrace=False)
 
 
 @pytest.mark.feature("by_routes", "routes", "virtual", "spares", "machines")
 def test_no_entry_is_of_a_message_that_is_gone() -> None:
     gone = entries(PAGE.read_text()).keys() - texts()
 
-    assert not gone, "docs/operations.md has entries for messages that are not in the source:\n" + "\n".join(gone)
+    assert not gone, f"{PAGE} has entries for messages that are not in the source:\n" + "\n".join(gone)
 
 
 def test_every_entry_says_what_to_do() -> None:
     empty = [entry for entry, advice in entries(PAGE.read_text()).items() if len(advice.split()) < 3 or STUB in advice]
 
-    assert not empty, "docs/operations.md does not say what to do about:\n" + "\n".join(empty)
+    assert not empty, f"{PAGE} does not say what to do about:\n" + "\n".join(empty)
 
 
 def test_a_warning_without_an_entry_is_named_and_what_is_to_be_pasted_is_an_entry() -> None:
     new = Message("ringipam/x.py", 7, "no `peer` of {name!r} is {what}")
-    page = "\n## Warnings\n\n- `the disk is {what}`\n  Look at it.\n"
+    page = "# Warnings\n\n- `the disk is {what}`\n  Look at it.\n"
 
     pasted = to_paste(missing(page, [new, Message("ringipam/y.py", 1, "the disk is {self.state}")]))
 

@@ -10,7 +10,7 @@ from pathlib import Path
 
 from ringipam.api import legacy
 from ringipam.errors import RequestError
-from ringipam.model.config import Config, load_config
+from ringipam.model.config import SYSTEM_SOCKET, Config, load_config
 from ringipam.terminal.arguments import (
     Argument,
     Commands,
@@ -32,12 +32,12 @@ def add_commands(commands: Commands) -> None:
 def _arguments() -> Iterator[Argument]:
     yield argument("peers", "PEER", "another host, HOST or HOST:PORT", nargs="*")
     for name, metavar, text in (
-        ("--subnet", "CIDR", "the default subnet of addresses (the ranges); may be larger than a range"),
+        ("--subnet", "CIDR", "for requests that name none; may be larger than a range (the IPv4 ranges, else IPv6)"),
         ("--name", "NAME", "this host's name among the others (the host name)"),
-        ("--listen", "HOST:PORT", "for other hosts (port 6783 on all addresses; without credentials 127.0.0.1)"),
-        ("--advertise", "HOST:PORT", "where others reach this host, if not at the address that they see"),
-        ("--data-dir", "DIR", "what must survive a restart"),
-        ("--socket", "PATH", "the API's unix socket; also from RINGIPAM_SOCKET"),
+        ("--listen", "HOST:PORT", "for other hosts (port 6783 on all of IPv4 and IPv6; without credentials 127.0.0.1)"),
+        ("--advertise", "HOST:PORT", "where others reach this host (--listen, or for 0.0.0.0 the address they see)"),
+        ("--data-dir", "DIR", "what must survive a restart (/var/lib/ringipam for root, else in XDG_STATE_HOME)"),
+        ("--socket", "PATH", f"the API's unix socket (RINGIPAM_SOCKET, else {SYSTEM_SOCKET}, or in XDG_RUNTIME_DIR)"),
         ("--socket-mode", "MODE", "who may open it, in octal (0600, or 0660 with --socket-group)"),
         ("--socket-group", "GROUP", "the group that may open it"),
         ("--http", "HOST:PORT", "serve the API over TCP too; on loopback every user of this host may use it, unless:"),
@@ -52,9 +52,13 @@ def _arguments() -> Iterator[Argument]:
         ("--ca", "FILE", "certificate of your own authority, with --cert and --key"),
         ("--cert", "FILE", "this host's certificate"),
         ("--key", "FILE", "its private key"),
-        ("--routes", "MODE", "to containers on other hosts: direct, export for a routing daemon, or off (direct)"),
+        (
+            "--routes",
+            "MODE",
+            "to remote containers: direct, export for a routing daemon, or off (direct if allowed)",
+        ),
         ("--dhcp", "own|DIR", "run a DHCP server for machines, or use DIR, the dhcp-hostsdir of a dnsmasq (none)"),
-        ("--log-format", "FORMAT", "of the log on standard error: text, or json with one object per line"),
+        ("--log-format", "FORMAT", "of the log on standard error: text, or json with one object per line (text)"),
         ("--cni-dir", "DIR", "where the CNI program stores releases while the daemon is down (cni in --data-dir)"),
         ("--config", "FILE", "a TOML file with these options; the command line takes precedence"),
     ):
@@ -65,8 +69,10 @@ def _arguments() -> Iterator[Argument]:
         "addresses that all hosts share; can be repeated. A host that joins a ring needs none",
         action="append",
     )
-    yield argument("--exclude", "ADDRESS|CIDR", "never allocated, but can be claimed", nargs="+", action="extend")
-    yield argument("--tag", "TAG", "a tag of this host, as pools can be for certain tags", dest="tags", action="append")
+    never = "never allocated, but can be claimed; give it on every host"
+    yield argument("--exclude", "ADDRESS|CIDR", never, nargs="+", action="extend")
+    tag = "a tag of this host, as pools can be for certain tags; can be repeated"
+    yield argument("--tag", "TAG", tag, dest="tags", action="append")
     yield argument(
         "--watch",
         "PATH",
@@ -76,10 +82,12 @@ def _arguments() -> Iterator[Argument]:
     )
     yield argument(
         "--on-restart",
-        about="verify: issue nothing until another host confirms that the data here is current (trust)",
+        about="after a start, nothing is issued until every other host has confirmed the data here; trust waits at"
+        " most 2 s, verify as long as it takes (trust)",
         choices=("trust", "verify"),
     )
-    yield argument("--copies", "N", "other hosts that have a copy of the leases here (2)", type=int)
+    copies = "other hosts that have a copy of the leases here; with 0, users and machines get no addresses (2)"
+    yield argument("--copies", "N", copies, type=int)
     yield argument(
         "--reap-after",
         "S",

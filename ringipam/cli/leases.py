@@ -67,7 +67,8 @@ def add_commands(commands: Commands) -> None:
         argument("--machine", "NAME", "instead of ID: a machine, which keeps it likewise"),
         argument("--mac", "MAC", "with --machine: the interface with this MAC address"),
     )
-    label = argument("--label", "KEY=VALUE", "only leases with this label", action="append", default=[], type=_label)
+    only = "only leases with this label; can be repeated"
+    label = argument("--label", "KEY=VALUE", only, action="append", default=[], type=_label)
     notes = (
         argument("--description", "TEXT", "a note for people; repeat the command to change it", type=free_text),
         argument("--label", "KEY=VALUE", "a label of a new lease", action="append", default=[], type=_label),
@@ -99,7 +100,7 @@ def add_commands(commands: Commands) -> None:
     about = "claim exactly this address for ID"
     add_command(commands, "claim", about, _claim, *holder, interface, *notes, TIMEOUT, *DAEMON)
     add_command(commands, "lookup", "print the addresses that ID has", _lookup, *holder, *DAEMON)
-    address = argument("address", "ADDRESS", nargs="?")
+    address = argument("address", "ADDRESS", "only this one", nargs="?")
     add_command(commands, "release", "release the addresses of ID, or one of them", _release, *holder, address, *DAEMON)
     add_command(
         commands,
@@ -110,7 +111,8 @@ def add_commands(commands: Commands) -> None:
         argument(
             "--older-than",
             "S",
-            f"keep leases younger than this, whose containers may be newer than the list ({OLDER_THAN_S:.0f})",
+            "keep leases that were made or asked for again in the last S seconds, as their containers may be newer than"
+            f" the list ({OLDER_THAN_S:.0f})",
             type=age,
             default=OLDER_THAN_S,
         ),

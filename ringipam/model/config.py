@@ -62,7 +62,7 @@ PATHS = (
 
 
 class Mode(Enum):
-    """How a ring is formed (docs/cli.md, "How a ring forms")."""
+    """How a ring is formed (docs/operations/form-a-ring.md)."""
 
     LISTED = "listed"
     """By agreement of all PEERs that the host was launched with. The default if there are any."""

@@ -110,7 +110,7 @@ def test_only_containers_get_an_address_inside_a_block(holder: str) -> None:
 
 
 def test_a_block_that_a_host_has_forgotten_can_be_claimed_at_once() -> None:
-    """After a disk was rolled back, docs/operations.md says so. Its addresses still rest."""
+    """After a disk was rolled back, docs/operations/rolled-back.md says so. Its addresses still rest."""
     world = world_of(checked=False)
     block = block_of(world, "h2")
     assert not isinstance(answer(world, "h2", Release("network")), RingIpamError)

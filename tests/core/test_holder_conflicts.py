@@ -47,7 +47,7 @@ def cut_off(world: World, host: str) -> None:
 
 
 def test_an_address_in_conflict_is_not_issued_before_the_other_host_was_heard() -> None:
-    """Follows "Conflicts" in docs/operations.md: the container on h1 gets another address, the one on h2 keeps it."""
+    """Follows docs/operations/conflicts.md: the container on h1 gets another address, the one on h2 keeps it."""
     world, address = conflict()
     answer(world, "h1", Release("moves"))
     assert isinstance(answer(world, "h2", Resolve(address, address + 1, take=True)), dict)
@@ -116,7 +116,7 @@ def put_back_beside(users: str, again: Verb) -> World:
 
 
 def test_a_conflict_can_end_in_favour_of_the_container() -> None:
-    """As "Conflicts" in docs/operations.md says: release one of the two, then resolve it."""
+    """As docs/operations/conflicts.md says: release one of the two, then resolve it."""
     address = ip("10.0.0.70")
     world = put_back_beside("user:eve", ClaimAddress("c", address, 24, 5_000))
     world.run_for(40_000)

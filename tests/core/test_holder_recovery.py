@@ -217,7 +217,7 @@ def leases_at(world: World, host: str, address: int) -> list[Lease]:
 
 
 def test_after_a_lost_disk_and_a_reboot_addresses_can_be_claimed_again_once_the_old_peer_is_removed() -> None:
-    """Follows "A host's disk or data directory is lost" in docs/operations.md."""
+    """Follows docs/operations/lost-disk.md."""
     world = world_of(checked=False)
     host = world.hosts["h2"]
     [lease] = allocate(world, "h2", ["service"])

@@ -1,4 +1,4 @@
-"""Users and machines of a ring that is given up keep their addresses ("Two rings" in docs/operations.md)."""
+"""Users and machines of a ring that is given up keep their addresses (docs/operations/two-rings.md)."""
 
 from __future__ import annotations
 

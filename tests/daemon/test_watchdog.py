@@ -1,4 +1,4 @@
-"""The daemon notifies the watchdog only while its core answers (docs/operations.md, "As a service")."""
+"""The daemon notifies the watchdog only while its core answers (docs/operations/service.md)."""
 
 from __future__ import annotations
 

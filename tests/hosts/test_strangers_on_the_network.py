@@ -1,4 +1,4 @@
-"""On real networks, an address that another device uses gets no new holder (docs/operations.md, "Strangers")."""
+"""On real networks, an address that another device uses gets no new holder (docs/operations/other-devices.md)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The data of release 65d34e1 serves this version, and afterwards that release again (docs/operations.md)."""
+"""The data of release 65d34e1 serves this version, and afterwards that release again (docs/operations/upgrade.md)."""
 
 from __future__ import annotations
 

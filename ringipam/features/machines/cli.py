@@ -48,12 +48,12 @@ def add_commands(commands: Commands) -> None:
         _address,
         name,
         argument("--mac", about="another interface, real or virtual; it need not be known"),
-        argument("--pool", "POOL", required=True),
+        argument("--pool", "POOL", "the pool of the address", required=True),
         TIMEOUT,
         *DAEMON,
     )
     add_command(actions, "attach", "note that a machine uses the address of a user", _attach, name, address, *DAEMON)
-    add_command(actions, "detach", "end that", partial(_attach, on=False), name, address, *DAEMON)
+    add_command(actions, "detach", "undo attach", partial(_attach, on=False), name, address, *DAEMON)
     add_command(actions, "list", "list all machines with their addresses", view("machines", _list), *DAEMON)
     add_command(actions, "remove", "release the addresses of a machine, and forget it", _remove, name, *DAEMON)
 
