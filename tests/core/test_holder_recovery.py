@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from dataclasses import replace
 
 import pytest
@@ -11,6 +12,7 @@ from test_replicas import SOON_MS, allocate, copies_of, leases_on, world_of
 from ringipam.api.cluster import Connect, Rejoin, RemovePeers, Resolve
 from ringipam.api.leases import Allocate, AllocateBlock, ClaimAddress, Leased, LeaseList, Leases, Release
 from ringipam.api.views import ShowConflicts, ShowStatus
+from ringipam.core.durable import Stored
 from ringipam.model.address import parse_address, to_address
 from ringipam.model.config import parse_init
 from ringipam.model.lease import Lease
@@ -337,3 +339,95 @@ def test_a_host_with_an_old_disk_ends_no_lease_of_a_user_that_it_has_forgotten()
     world.run_for(20_000)
 
     assert "10.0.0.128" in str(answer(world, "h1", Leases("user:eve")))
+
+
+def small_world() -> tuple[World, Lease]:
+    """h2 has one container."""
+    world = world_of(address_range="10.0.0.0/27", checked=False)
+    [lease] = allocate(world, "h2", ["db"])
+    world.run_for(SOON_MS)
+    return world, lease
+
+
+def go_back(world: World, earlier: Stored, *, beside: Sequence[str] = (), clock_ms: int = 0) -> None:
+    """The disk of h2 is put back, and h2 reaches only the hosts `beside` it."""
+    host, side = world.hosts["h2"], ["h2", *beside]
+    world.run_for(SOON_MS)
+    world.crash("h2")
+    world.went_back(host, earlier, "its disk was put back")
+    world.network.cut_between(side, [name for name in world.hosts if name not in side])
+    host.clock.set(world.loop.now, step_ms=clock_ms)
+    for name in side:
+        world.restart(name)
+    world.run_for(3_000)
+
+
+def work(world: World) -> None:
+    """h2 makes more commits than it will after its disk was put back."""
+    for _ in range(25):
+        allocate(world, "h2", ["brief"])
+        answer(world, "h2", Release("brief"))
+    allocate(world, "h2", ["last"])
+
+
+def recovered(world: World) -> set[str]:
+    """The holders that h2 knows once all hosts have met. The removal of its former peer frees all other addresses."""
+    world.network.mend_all()
+    world.run_for(12_000)
+    assert world.hosts["h2"].disk.durable.meta["former"]
+    return leases_on(world, "h2")
+
+
+def restart(world: World, host: str) -> None:
+    world.crash(host)
+    world.restart(host)
+    world.run_for(3_000)
+
+
+def test_a_lease_of_an_old_disk_stays_if_its_holder_was_told_it_again() -> None:
+    """It had ended, but a container with its id has started since."""
+    world, lease = small_world()
+    earlier = world.hosts["h2"].disk.read()
+    answer(world, "h2", Release("db"))
+    work(world)
+    go_back(world, earlier)
+
+    assert allocate(world, "h2", ["db"]) == [lease]
+    restart(world, "h2")
+
+    assert "db" in recovered(world)
+
+
+def test_a_lease_stays_that_a_slow_clock_has_numbered_below_those_of_the_old_disk() -> None:
+    world, _ = small_world()
+    earlier = world.hosts["h2"].disk.read()
+    work(world)
+    go_back(world, earlier, clock_ms=-HOUR_MS)
+    answer(world, "h2", Release("db"))
+    restart(world, "h2")
+
+    allocate(world, "h2", ["new"])
+
+    assert "new" in recovered(world)
+
+
+@pytest.mark.parametrize("works", [False, True], ids=["its copy has more commits", "its copy has fewer"])
+def test_a_member_that_knows_only_the_old_disk_hides_no_lease(works: bool) -> None:
+    """h1 was off since before the disk was saved. It confirms the data, and gets a copy of what h2 has then."""
+    world, _ = small_world()
+    world.crash("h1")
+    world.run_for(12_000)
+    earlier = world.hosts["h2"].disk.read()
+    leased(answer(world, "h2", ClaimAddress("forgotten", parse_address("10.0.0.15"), 27, 5_000)))
+    if works:
+        work(world)
+    go_back(world, earlier, beside=["h1"], clock_ms=-HOUR_MS)
+    world.run_for(12_000)
+    world.crash("h1")  # h2 hears it again, and has found the others unreachable by then
+    world.restart("h1")
+    world.run_for(3_000)
+
+    allocate(world, "h2", ["new"])
+    world.run_for(SOON_MS)
+
+    assert {"db", "forgotten", "new"} <= recovered(world)

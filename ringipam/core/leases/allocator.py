@@ -148,7 +148,10 @@ class Allocator(Part):
         return self._finish(request, pending, self._store(*found[0]))
 
     def _store(self, verb: SingleRequest, found: Leased | Vacancy, *, alone: bool = True) -> Leased:
-        return self.save_labels(found) if isinstance(found, Leased) else self.issue(verb, found, alone=alone)
+        leased = self.save_labels(found) if isinstance(found, Leased) else self.issue(verb, found, alone=alone)
+        if leased.lease.lease <= self.history.issued_after and self.settings.copies:
+            self.history.note_answer(leased.lease)
+        return leased
 
     def _finish(self, request: int, pending: _Pending, answer: Leased | AllLeased | RingIpamError | None) -> bool:
         self.requests.cancel(request)

@@ -217,8 +217,14 @@ class Listings(Part):
     def _found(self, done: Callable[[Found], None], search: Exchange[ReplicasFound]) -> None:
         found = Found(search.silent)
         found.add(self.me, self._replicas.infos(), ())
+        # If this host's disk is old, the members that have confirmed it have only what it knows itself (S27).
+        holders = {
+            member for member, answer in search.answers.items() for one in answer.replicas if one.peer == self.me
+        }
+        known = self.history.heard if holders - self.history.heard else ()
         for member, answer in search.answers.items():
-            found.add(member, answer.replicas, answer.linked)
+            replicas = (one for one in answer.replicas if one.peer != self.me or member not in known)
+            found.add(member, replicas, answer.linked)
         done(found)
 
     def fetch(

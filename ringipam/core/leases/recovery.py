@@ -96,6 +96,8 @@ class Recovery(Part):
         running elsewhere, if that machine is only cut off.
         """
         self._searching = False
+        if self.history.fenced and found.waiting and self.effects.now < (self._hold_until_ms or 0):
+            return  # after a partition they return one by one, and the first may have an old replica
         usable: list[tuple[int, str, str]] = []
         # A host with an old disk may not know a later peer of its own yet.
         for peer in self._former_peers(dict.fromkeys([*self.members.others(), *found.replicas])):

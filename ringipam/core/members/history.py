@@ -17,7 +17,7 @@ from ringipam.core.effects import Effects
 from ringipam.core.members.commits import CommitHistory
 from ringipam.core.settings import name_of
 from ringipam.core.wire.links import Position
-from ringipam.model.lease import Lease
+from ringipam.model.lease import LASTING, Lease
 
 TRUST_MS = 2_000
 """How long a host waits for the others to confirm its data, without `--on-restart verify`."""
@@ -68,10 +68,10 @@ class History:
         self.trusts_from_ms: int | None = None
         """When this host begins to issue even if some members are silent; None with `--on-restart verify`."""
         self.heard: set[str] = set()
-        """The peers that have said since then what they remember of this host."""
+        """The peers that have said since then what they remember of this host, before anybody contradicted."""
         self.issued_after = stored.meta.get(ISSUED_AFTER, "")
         """The last lease from before the data became doubtful; "" once all members have confirmed it. If it is
-        old, this host has made the later leases without knowing that (core/leases/recovery.py)."""
+        old, this host has answered with later leases without knowing that (core/leases/recovery.py)."""
         self.last_lease: Callable[[], str] = str
         """Returns the number of the latest lease."""
         self.continue_apart: Callable[[], bool] = bool
@@ -129,10 +129,21 @@ class History:
             self.issued_after = self.last_lease()
             self._effects.change(PutMeta(ISSUED_AFTER, self.issued_after))
 
-    def hear(self, peer: str, reachable: Callable[[str], bool]) -> None:
+    def note_answer(self, lease: Lease) -> None:
+        """A holder is told a lease up to `issued_after`. So it uses the address, even if lost data has ended that."""
+        if lease.class_ not in LASTING:
+            self.issued_after = lease.lease[:-1]
+            self._effects.change(PutMeta(ISSUED_AFTER, self.issued_after))
+
+    def hear(self, peer: str) -> None:
         """A member has said what it remembers of this host."""
-        self.heard.add(peer)
-        if self.issued_after and not self.fenced and not self.unheard(reachable):
+        if not self.fenced:
+            self.heard.add(peer)
+            self.end_if_all_heard()
+
+    def end_if_all_heard(self) -> None:
+        """The data is current once every member has said so. One that cannot be reached may remember more."""
+        if self.issued_after and self.heard and not self.silent():
             self.issued_after = ""
             self._effects.change(PutMeta(ISSUED_AFTER, ""))
 

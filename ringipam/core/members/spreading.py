@@ -128,6 +128,7 @@ class Spreading(Part):
         if self.history.unconfirmed and not self.history.fenced:
             self._confirm()
         if not self.history.fenced:
+            self.history.end_if_all_heard()  # a silent member may have been removed
             self._ask_silent()
         self._warn_if_alone()
         self._forget_namesakes()
@@ -249,7 +250,7 @@ class Spreading(Part):
             return
         if self.history.unconfirmed and not self.history.heard:
             self._cycling.within()  # others can be reached now: ask them at once
-        self.history.hear(sender, self.members.reachable)
+        self.history.hear(sender)
         if self.history.unconfirmed:
             self._confirm()
 
