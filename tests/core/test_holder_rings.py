@@ -394,3 +394,20 @@ def test_a_brought_user_inside_a_restored_block_is_a_conflict() -> None:
 
     assert "10.0.0.10" in str(answer(world, "h2", Leases(ANN, cluster=True)))
     assert any(in_doubt(world, host) for host in world.hosts), "the block and ann both have 10.0.0.10"
+
+
+@pytest.mark.parametrize("mac", [MAC, OTHER], ids=["the same hardware", "other hardware"])
+def test_a_name_that_a_cut_off_host_gives_to_a_machine_takes_no_address_from_a_brought_one(mac: str) -> None:
+    world, _ = two_rings()
+    assert answer(world, "h4", PutMachine("m1", MAC)) is None
+    brought = leased(answer(world, "h4", ClaimAddress("machine:m1", ip("10.0.0.17"), 27, 8_000)))
+    world.network.cut_between(["h3"], ["h1", "h2", *GIVEN_UP])
+    give_up(world, ["h4"])
+
+    assert answer(world, "h3", PutMachine("m1", mac)) is None
+    world.network.mend_all()
+    world.run_for(25_000)
+    holder = world.hosts["h1"].disk.durable.register[brought.at].lease
+
+    expected = ("machine:m1", {"mac": MAC}) if mac == MAC else ("m1.02-00-5e-10-00-01", {})
+    assert (holder.id, holder.labels) == expected

@@ -32,6 +32,7 @@ from ringipam.model.lease import (
     ANONYMOUS,
     DEVICE,
     ENDING,
+    FIRST_MAC,
     FOREIGN,
     LAST_USE,
     LASTING,
@@ -48,7 +49,7 @@ from ringipam.model.lease import (
 
 RETRY_MS = 250
 """How often a request that waits for space is tried again, in case time alone has changed something."""
-OURS_ONLY = (MAC_LABEL, WITHHELD, LAST_USE, ENDING)
+OURS_ONLY = (MAC_LABEL, WITHHELD, FIRST_MAC, LAST_USE, ENDING)
 """Labels of lasting leases that users cannot set."""
 
 Request = Allocate | AllocateBlock | ClaimAddress | AllocateAll | Prime

@@ -26,7 +26,7 @@ from ringipam.core.space.search import Searches, Waiter
 from ringipam.core.state import State
 from ringipam.errors import RequestError
 from ringipam.model.address import Range
-from ringipam.model.lease import DEVICE, FIRST_MAC, Lease, is_device, machine_of
+from ringipam.model.lease import Lease, is_device
 
 CHECK_MS = 1_000
 CONFIRM_MS = 10_000
@@ -60,18 +60,9 @@ class Brought(Part):
             self._leases = left
             self.effects.change(brought(left))
 
-    def _as_here(self, lease: Lease) -> Lease:
-        """A machine whose name another one has in this ring becomes a device: it keeps the address, without DHCP."""
-        first, here = lease.first_mac, self.shared.mac_of(machine_of(lease.id) or lease.id)
-        if first and here and first != here:
-            return replace(
-                lease, id=f"{lease.id.partition(':')[2]}.{first.replace(':', '-')}", class_=DEVICE, labels={}
-            )
-        return lease.changed({FIRST_MAC: ""})
-
     def _is_settled(self, brought: Lease) -> bool:
         """Take the next step for a lease. Returns whether there is none left."""
-        lease = self._as_here(brought)
+        lease = self.shared.as_here(brought)
         known = self.register.changes.get(lease.at)
         is_lasting = known is not None and (
             known.lease.lease == lease.lease or (known.held and known.lease.id == lease.id)

@@ -112,7 +112,11 @@ class Lasting(Part):
     def of(self, holder: str) -> list[Lease]:
         """The lasting leases that a request for `holder` on this host means. Devices of two hosts can have one id."""
         leases = self.register.of(holder)
-        return leases and [one for one in leases if not is_device(one) or one.host == self.settings.name]
+        return leases and [
+            one
+            for one in leases
+            if (not is_device(one) or one.host == self.settings.name) and self.shared.as_here(one).id == holder
+        ]
 
     # ── release ──────────────────────────────────────────────────────────────────────────────────
 
@@ -215,7 +219,11 @@ class Lasting(Part):
             mac = self.shared.mac_for(lease)
             is_mine = self.possession.ring.at(lease.at).owner == self.me and lease.at not in busy
             is_possible = lease.mac_withheld == mac or not self._servers.unreached(lease)
-            if mac and lease.mac != mac and is_mine and is_possible:
+            if (here := self.shared.as_here(lease)) != lease:  # it is from another ring, and its name is known now
+                if is_mine and is_possible and self.possession.possesses(*lease.span):
+                    self.issue(here)
+                    self.confirm(here, self.effects.now + REPAIR_MS)
+            elif mac and lease.mac != mac and is_mine and is_possible:
                 number = odd[lease.at] = self.register.changes[lease.at].number
                 if self._odd.get(lease.at) == number:
                     self.confirm(lease, self.effects.now + REPAIR_MS)

@@ -21,7 +21,7 @@ from ringipam.core.wire.gossip import DocumentVersion, Rumour, Seen
 from ringipam.core.wire.limits import COUNTER_MAX, REPLACED_MAX
 from ringipam.errors import RequestError
 from ringipam.model.address import Cidr, Range, enclosing
-from ringipam.model.lease import MAC, Lease, machine_of
+from ringipam.model.lease import DEVICE, FIRST_MAC, MAC, Lease, machine_of
 from ringipam.model.machine import DHCP, MACHINE, Machine, read_machine, read_subnets
 from ringipam.model.plan import Plan, overlaps, read_documents, without_contested
 
@@ -205,9 +205,25 @@ class SharedDocuments:
     def mac_for(self, lease: Lease) -> str:
         """Like `mac_of`. If two operators gave one name to different hardware at once, each keeps its address."""
         mac = lease.mac or lease.mac_withheld
-        versions = self.documents.get(f"{MACHINE}{lease.id.removeprefix('machine:')}", ())
-        rivals = filter(None, (read_machine(version.content) for version in versions[1:]))
-        return mac if mac and any(one.mac == mac for one in rivals) else self.mac_of(lease.id)
+        keeps = mac in self.macs_of(lease.id.removeprefix("machine:")) or self.as_here(lease).id != lease.id
+        return mac if keeps else self.mac_of(lease.id)
+
+    def macs_of(self, name: str) -> set[str]:
+        """Return the MAC address of a machine, or several if they were given its name at the same time."""
+        found = (read_machine(version.content) for version in self.documents.get(f"{MACHINE}{name}", ()))
+        return {machine.mac for machine in found if machine is not None}
+
+    def as_here(self, lease: Lease) -> Lease:
+        """Return what the lease of a machine from another ring becomes, once a machine has its name in this ring.
+
+        If that is other hardware, the brought one becomes a device: it keeps the address, without DHCP (S36).
+        """
+        first = lease.first_mac
+        if not first or not (here := self.mac_of(machine_of(lease.id))):
+            return lease
+        if first == here:
+            return lease.changed({FIRST_MAC: ""})
+        return replace(lease, id=f"{lease.id.partition(':')[2]}.{first.replace(':', '-')}", class_=DEVICE, labels={})
 
     def machines_with(self, address: int) -> list[str]:
         """Return the machines that use an address of a user."""
