@@ -160,3 +160,22 @@ def test_a_repeated_release_of_a_container_does_not_end_a_device_of_a_host_that_
         answer(world, "h1", Release("db"))
 
     assert not isinstance(answer(world, "h1", ClaimAddress("other", address, 26, 5_000)), Leased)
+
+
+def test_attaching_an_address_does_not_decide_which_of_two_machines_has_their_name() -> None:
+    """Both sides of a partition gave the name to other hardware. The one that loses it would lose its address."""
+    world = world_of(checked=False)
+    floating = leased(answer(world, "h1", Allocate("user:ann", None, 5_000)))
+    world.network.cut_between(["h1", "h2"], ["h3", "h4"])
+    world.run_for(12_000)
+    macs = {}
+    for host, mac in (("h1", MAC), ("h3", "02:00:5e:10:00:02")):
+        assert answer(world, host, PutMachine("m1", mac)) is None
+        macs[leased(answer(world, host, Allocate("machine:m1", None, 8_000))).at] = mac
+    world.network.mend_all()
+    world.run_for(10_000)
+
+    answer(world, "h1", AssociateMachine("m1", floating.at))
+    world.run_for(25_000)
+
+    assert {at: world.hosts["h1"].disk.durable.register[at].lease.mac for at in macs} == macs
