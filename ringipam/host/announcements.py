@@ -127,6 +127,7 @@ class Announcements:
                 for address in addresses:
                     self._announcer.search(device, address)
                 await trio.sleep(SEARCH_S)
+                self._listener.catch_up()
             return {address: mac for (_, address), mac in sought.items() if mac}
         finally:
             self._searches = [other for other in self._searches if other is not sought]

@@ -40,6 +40,8 @@ SOLICITED_NODE = pack_address(parse_address("ff02::1:ff00:0"))[:13]
 ROUTER, OVERRIDE = 0x80, 0x20
 ADVERTISED_END = 20
 """The offset of the last 32 bits of the address in an advertisement."""
+QUEUED_MAX = 1_000
+"""More packets than a socket holds."""
 FILTERED_MAX = 200
 """The kernel limits the length of a filter. With more addresses, this process filters."""
 ICMP6_FILTER, SO_ATTACH_FILTER, SIOCGIFHWADDR = 1, 26, 0x8927
@@ -151,26 +153,35 @@ class Listener:
     async def run(self) -> None:
         """Report claims until cancelled."""
         async with trio.open_nursery() as nursery:
-            nursery.start_soon(self._hear_arp)
-            if self._icmp is not None:
-                nursery.start_soon(self._hear_advertisements, self._icmp)
+            for opened in filter(None, (self._arp, self._icmp)):
+                nursery.start_soon(self._listen, opened)
 
-    async def _hear_arp(self) -> None:
-        with trio.socket.from_stdlib_socket(self._arp) as arp:
+    async def _listen(self, opened: socket.socket) -> None:
+        with opened:
             while True:
-                packet, (name, *_) = await arp.recvfrom(ARP.size)
-                if len(packet) == ARP.size:
-                    _, _, _, _, _, mac, sender, _, _ = ARP.unpack(packet)
-                    with suppress(OSError):  # the device is gone
-                        self._hear(socket.if_nametoindex(name), sender, mac)
+                await trio.lowlevel.wait_readable(opened)
+                self.catch_up()
 
-    async def _hear_advertisements(self, opened: socket.socket) -> None:
-        with trio.socket.from_stdlib_socket(opened) as icmp:
-            while True:
-                packet, about, _, _ = await icmp.recvmsg(1500, socket.CMSG_SPACE(20))
-                if packet[24:26] == b"\x02\x01" and len(packet) >= 32:  # it contains the MAC address
-                    ((_, _, info),) = about
-                    self._hear(struct.unpack_from("=i", info, 16)[0], packet[8:24], packet[26:32])
+    def catch_up(self) -> None:
+        """Report the claims that have arrived. In a busy daemon, `run` can be behind."""
+        for opened, hear in (self._arp, self._hear_arp), (self._icmp, self._hear_advertisement):
+            with suppress(BlockingIOError):
+                for _ in range(QUEUED_MAX if opened is not None and opened.fileno() >= 0 else 0):
+                    hear()
+
+    def _hear_arp(self) -> None:
+        packet, (name, *_) = self._arp.recvfrom(ARP.size, socket.MSG_DONTWAIT)
+        if len(packet) == ARP.size:
+            _, _, _, _, _, mac, sender, _, _ = ARP.unpack(packet)
+            with suppress(OSError):  # the device is gone
+                self._hear(socket.if_nametoindex(name), sender, mac)
+
+    def _hear_advertisement(self) -> None:
+        assert self._icmp is not None
+        packet, about, _, _ = self._icmp.recvmsg(1500, socket.CMSG_SPACE(20), socket.MSG_DONTWAIT)
+        if packet[24:26] == b"\x02\x01" and len(packet) >= 32:  # it contains the MAC address
+            ((_, _, info),) = about
+            self._hear(struct.unpack_from("=i", info, 16)[0], packet[8:24], packet[26:32])
 
     def _hear(self, device: int, address: bytes, mac: bytes) -> None:
         claim = Claimed(device, read_address(address), mac)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import socket
+import time
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack
 from functools import partial
@@ -14,6 +15,7 @@ import pytest
 import trio
 from lab import Host, Lab, run, until
 
+from ringipam.host.announcements import Announcements
 from ringipam.kernel.addresses import add_address, addresses, delete_address, present_addresses, put_address
 from ringipam.kernel.announce import Announcer, Claimed, Listener
 from ringipam.kernel.links import index_of
@@ -212,3 +214,26 @@ def test_a_host_hears_who_else_claims_its_addresses_and_nothing_else(machines: l
         return claim
 
     assert host.call(partial(trio.run, hear)) == Claimed(host.device, address, other.mac)
+
+
+def test_a_busy_daemon_misses_no_answer_to_a_search(machines: list[Machine]) -> None:
+    host, other, _ = machines
+    used = [parse_address(f"192.168.77.{number}") for number in range(100, 130)]
+    for address in used:
+        put_address(other.netlink, other.device, address, 24, 60)
+
+    async def search() -> dict[int, str]:
+        announcements = Announcements(None)
+        async with trio.open_nursery() as nursery:
+            await nursery.start(announcements.run)
+            nursery.start_soon(be_busy)
+            found = await announcements.find_others(host.device, used)
+            nursery.cancel_scope.cancel()
+        return found
+
+    async def be_busy() -> None:
+        for _ in range(100):
+            time.sleep(0.1)
+            await trio.sleep(0)
+
+    assert sorted(host.call(partial(trio.run, search))) == used
