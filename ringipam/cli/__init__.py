@@ -6,12 +6,14 @@ import argparse
 import os
 import sys
 from collections.abc import Iterator, Sequence
+from contextlib import nullcontext
 from importlib import import_module
 from io import TextIOWrapper
 from typing import NoReturn
 
 from ringipam.errors import DaemonUnreachableError, RingIpamError
 from ringipam.features import FEATURES
+from ringipam.terminal import progress
 from ringipam.terminal.arguments import Parser
 from ringipam.terminal.output import shows_everything, warn
 
@@ -38,7 +40,9 @@ def main(argv: Sequence[str] | None = None) -> int:
     try:
         arguments = sys.argv[1:] if argv is None else list(argv)
         options = build_parser(arguments[:1]).parse_args(arguments)
-        status: int | None = options.run(options)
+        is_typed_in = "-" in arguments and sys.stdin is not None and sys.stdin.isatty()
+        with nullcontext() if is_typed_in else progress.shown(arguments[0]):
+            status: int | None = options.run(options)
         sys.stdout.flush()
         return status or OK
     except SystemExit as ended:  # argparse has printed its help or an error

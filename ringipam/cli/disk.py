@@ -9,6 +9,7 @@ from pathlib import Path
 
 from ringipam.model.address import parse_listed
 from ringipam.model.config import default_data_dir
+from ringipam.terminal import progress
 from ringipam.terminal.arguments import (
     DAEMON,
     JSON,
@@ -48,12 +49,14 @@ def add_commands(commands: Commands) -> None:
 def _backup(options: Namespace) -> None:
     from ringipam.node.store.backup import back_up
 
+    progress.waits_for(f"the database to be copied to {options.file}")
     back_up(options.data_dir, options.file)
 
 
 def _check(options: Namespace) -> int:
     from ringipam.node.store.inspection import inspect
 
+    progress.waits_for(f"the check of {options.data_dir}")
     found = inspect(options.data_dir)
     shown = {"sound": found.sound, "faults": found.faults, "notes": found.notes}
     print_answer(options, shown, *(found.faults or ["sound"]), *(f"note: {note}" for note in found.notes))
@@ -73,6 +76,7 @@ def _repair(options: Namespace) -> int:
             print()
         return answer.strip().lower() in ("y", "yes")
 
+    progress.waits_for(f"the check and repair of {options.data_dir}")
     return 0 if repair(options.data_dir, datetime.now(UTC), ask, print) else 1
 
 

@@ -11,6 +11,7 @@ from pathlib import Path
 from ringipam.api import legacy
 from ringipam.errors import RequestError
 from ringipam.model.config import SYSTEM_SOCKET, Config, load_config
+from ringipam.terminal import progress
 from ringipam.terminal.arguments import (
     Argument,
     Commands,
@@ -102,6 +103,7 @@ def _arguments() -> Iterator[Argument]:
 
 
 def _launch(options: Namespace) -> int:
+    progress.hide()
     settings = vars(options)
     del settings["run"], settings["wrong_usage"]
     path = settings.pop("config", None)

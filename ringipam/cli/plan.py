@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Any
 from ringipam.errors import RequestError
 from ringipam.model.address import Range, parse_cidr
 from ringipam.model.text import place_in_toml, read_argument
+from ringipam.terminal import progress
 from ringipam.terminal.arguments import (
     DAEMON,
     YES,
@@ -178,6 +179,7 @@ def _shown(value: object) -> str:
 def _export(found: dict[str, Any]) -> None:
     import tomli_w
 
+    progress.hide()  # it wraps the stream
     if isinstance(sys.stdout, TextIOWrapper):
         sys.stdout.reconfigure(encoding="utf-8")  # that is the encoding of TOML under any locale
     print(tomli_w.dumps(found["plan"]), end="")

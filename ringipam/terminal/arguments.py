@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any, NoReturn, TypeAlias
 from ringipam.errors import RequestError
 from ringipam.model.config import TIMEOUT_S, check_timeout
 from ringipam.terminal.output import print_json, warn
+from ringipam.terminal.progress import waits_for_daemon
 
 if TYPE_CHECKING:
     from ringipam import Client
@@ -132,4 +133,8 @@ def client(options: argparse.Namespace) -> Client:
     """Return a client of the daemon given by `--socket`."""
     from ringipam import Client
 
-    return Client(options.socket, token_file=options.token_file, ca=options.ca, cert=options.cert, key=options.key)
+    def connect() -> Client:
+        return Client(options.socket, token_file=options.token_file, ca=options.ca, cert=options.cert, key=options.key)
+
+    waits_for_daemon(connect, getattr(options, "id", None))
+    return connect()

@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from ringipam.errors import RequestError
+from ringipam.terminal import progress
 from ringipam.terminal.arguments import DAEMON, TIMEOUT, YES, Commands, add_command, argument, client, confirm, flag
 from ringipam.terminal.output import count_text, print_answer, print_json, warn
 
@@ -106,6 +107,7 @@ def _import(options: Namespace) -> int:
     from ringipam.features.importing.transfer import carry_out, check_plan, look_at
 
     choices = _choices(options)
+    progress.waits_for(f"{options.file} to be read")
     found, daemon = read(options.file, options.format, choices), client(options)
     if any(entry.is_local for entry in found.entries):
         _check_local(options)

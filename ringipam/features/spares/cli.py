@@ -6,6 +6,7 @@ from argparse import Namespace
 
 from ringipam.errors import RequestError
 from ringipam.features.spares.requests import ShowSpares
+from ringipam.terminal import progress
 from ringipam.terminal.arguments import (
     DAEMON,
     Commands,
@@ -60,6 +61,7 @@ def _responder(options: Namespace) -> None:
 
     from ringipam.kernel.echo import answer_requests
 
+    progress.hide()
     print(f"answering at {options.host} port {options.port}", flush=True)
     try:
         trio.run(answer_requests, options.host, options.port)

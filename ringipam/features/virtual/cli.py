@@ -7,6 +7,7 @@ from argparse import Namespace
 from typing import Any
 
 from ringipam.errors import RequestTimeoutError
+from ringipam.terminal import progress
 from ringipam.terminal.arguments import (
     DAEMON,
     Commands,
@@ -84,6 +85,7 @@ def _drain(options: Namespace) -> None:
     here = daemon.status()["peer"]["name"]
     mine = {group["group"] for group in daemon.groups()["groups"] if group["host"] == here}
     found = daemon.drain(not options.off)
+    progress.waits_for(f"other hosts to take over {', '.join(sorted(mine))}")
     for _ in range(0 if options.off else round(LEAVE_S / LOOK_S)):
         # If the daemon ends before another host has a group, the voters go on waiting for it.
         moving = (group for group in daemon.groups()["groups"] if group["group"] not in found["nowhere"])
