@@ -2,9 +2,6 @@
 
 from __future__ import annotations
 
-import shlex
-import shutil
-import sys
 from argparse import Namespace
 from pathlib import Path
 
@@ -23,14 +20,10 @@ from ringipam.terminal.output import (
     print_answer,
     warn,
 )
+from ringipam.terminal.unit import unit_problem, unit_text
 
 BIN_DIR, CONF_DIR = Path("/opt/cni/bin"), Path("/etc/cni/net.d")
 NAME = "ringipam"
-HIDDEN = "/root", "/home", "/run/user", "/tmp", "/var/tmp"
-"""The directories that the unit hides (ProtectHome, PrivateTmp)."""
-TEMPLATE = Path(__file__).parent.parent / "systemd/ringipam.service"
-PROGRAM = "/usr/bin/ringipam"
-"""The path of the program in the template."""
 
 
 def add_commands(commands: Commands) -> None:
@@ -100,17 +93,6 @@ def _install(options: Namespace) -> None:
 
 
 def _unit(options: Namespace) -> None:
-    print(TEMPLATE.read_text().replace(f"ExecStart={PROGRAM} ", f"ExecStart={_program()} "), end="")
-    for path in (sys.argv[0], sys.executable, Path(sys.executable).resolve()):
-        if hidden := next((one for one in HIDDEN if Path(path).absolute().is_relative_to(one)), ""):
-            warning = f"the unit cannot start {path}, as it hides {hidden} from the daemon"
-            warn(f"warning: {warning}: install ringipam elsewhere, such as in /opt")
-            return
-
-
-def _program() -> str:
-    """Return the command that starts this installation: its script, or `python -m ringipam` if there is none."""
-    script = Path(sys.argv[0])
-    if script.name == "ringipam" and (found := shutil.which(sys.argv[0])):
-        return shlex.quote(str(Path(found).absolute()))
-    return f"{shlex.quote(sys.executable)} -m ringipam"
+    print(unit_text(), end="")
+    if problem := unit_problem():
+        warn(f"warning: {problem}")

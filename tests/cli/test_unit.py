@@ -12,7 +12,7 @@ import pytest
 from running import Run
 
 from ringipam.cli import main
-from ringipam.cli.install import TEMPLATE
+from ringipam.terminal.unit import TEMPLATE
 
 
 class Unit(configparser.ConfigParser):

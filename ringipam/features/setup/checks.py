@@ -1,0 +1,116 @@
+"""Checks the way to another host (packet size and clock), and this host's own firewall. A finding is only a warning."""
+
+from __future__ import annotations
+
+import os
+import re
+import socket
+import struct
+import subprocess
+import time
+from collections.abc import Callable
+from contextlib import suppress
+from typing import NamedTuple
+
+from ringipam.errors import RequestError
+from ringipam.kernel.links import links
+from ringipam.kernel.netlink import Netlink
+from ringipam.kernel.pings import Outcome, Ping, icmp_packet, ping_all
+from ringipam.kernel.routes import way_to
+from ringipam.model.address import address_text, family_of, parse_address
+from ringipam.model.config import PORT_DEFAULT, parse_endpoint
+
+SIZES = (9_000, 1_500, 1_480, 1_450, 1_420, 1_400, 1_380, 1_340, 1_280, 576)
+"""Common limits of networks and tunnels."""
+PACKET_BYTES_MAX = 65_535
+TIMESTAMP, TIMESTAMP_REPLY = 13, 14
+TIMES = struct.Struct("!BxxxHxx4xI4x")
+"""Of a timestamp message (RFC 792): type, identifier, and when it was received, in ms since midnight UTC."""
+DAY_S = 86_400
+CLOCK_WAIT_S = 0.5
+CLOCK_OFF_S_MAX = 5.0
+FIREWALLS = {
+    ("nft", "--terse", "list", "ruleset"): r"hook input(?:(?!\n\t}).)*\b(drop|reject)\b",
+    ("iptables-legacy", "--list-rules"): r"-P INPUT DROP|-A INPUT[^\n]*-j (DROP|REJECT)",
+}
+"""The commands that list the rules, each with what shows that incoming packets are filtered."""
+OPENED = rf"dports? .*\b{PORT_DEFAULT}\b.*(?i:accept)"
+
+
+class Way(NamedTuple):
+    """None stands for what could not be measured, as the host does not answer ICMP."""
+
+    mtu: int | None = None
+    """Of this host's interface."""
+    packet_bytes: int | None = None
+    """The largest of the tried sizes that arrived."""
+    clock_ahead_s: float | None = None
+
+    def warnings(self, host: str) -> list[str]:
+        found = []
+        if self.mtu and self.packet_bytes and self.packet_bytes < self.mtu:
+            found.append(
+                f"packets of {self.mtu} bytes do not reach {host}, but those of {self.packet_bytes} do: lower the MTU"
+                " of this host's interface, or of the containers. The daemons are not affected"
+            )
+        if self.clock_ahead_s and abs(self.clock_ahead_s) > CLOCK_OFF_S_MAX:
+            off = f"{abs(self.clock_ahead_s):.0f} s {'ahead' if self.clock_ahead_s > 0 else 'behind'}"
+            found.append(f"the clock of {host} is {off}, so the times in logs and leases will not match: set up NTP")
+        return found
+
+
+def addresses_of(endpoint: str) -> list[int]:
+    with suppress(OSError, ValueError, RequestError):
+        found = socket.getaddrinfo(*parse_endpoint(endpoint), type=socket.SOCK_STREAM)
+        return [parse_address(str(one[4][0]).partition("%")[0]) for one in found]
+    return []
+
+
+def is_this_host(endpoint: str) -> bool:
+    with Netlink() as netlink:
+        ways = [way_to(netlink, address) for address in addresses_of(endpoint)]
+    return parse_endpoint(endpoint)[1] == PORT_DEFAULT and bool(ways) and all(way and way.is_local for way in ways)
+
+
+def measure(endpoint: str, wall_s: Callable[[], float] = time.time) -> Way:
+    """Measure the way to a host. It takes at most 2 s."""
+    with suppress(OSError), Netlink() as netlink:  # OSError: no right to open raw sockets
+        for address in sorted(addresses_of(endpoint), key=family_of):
+            if (way := way_to(netlink, address)) and way.source is not None:
+                mtu = min(PACKET_BYTES_MAX, *(link.mtu for link in links(netlink) if link.number == way.device))
+                replies = ping_all(way.source, [Ping(address, size) for size in {mtu, *SIZES} if size <= mtu])
+                arrived = [ping.size for ping, reply in replies.items() if reply.outcome is Outcome.ANSWERED]
+                return Way(mtu, max(arrived, default=None), _clock_ahead_s(address, wall_s))
+    return Way()
+
+
+def _clock_ahead_s(address: int, wall_s: Callable[[], float]) -> float | None:
+    """Ask the other host's kernel for its time of day. IPv6 has no such message."""
+    if family_of(address) != 4:
+        return None
+    identifier, end_s = int.from_bytes(os.urandom(2)), time.monotonic() + CLOCK_WAIT_S
+    with suppress(OSError), socket.socket(socket.AF_INET, socket.SOCK_RAW, socket.IPPROTO_ICMP) as opened:
+        opened.connect((address_text(address), 0))
+        opened.send(icmp_packet(TIMESTAMP, identifier, 1, bytes(12)))
+        while (left_s := end_s - time.monotonic()) > 0:
+            opened.settimeout(left_s)
+            packet = opened.recv(256)
+            with suppress(struct.error):
+                kind, its, time_ms = TIMES.unpack_from(packet, 4 * (packet[0] & 0xF))
+                if (kind, its) == (TIMESTAMP_REPLY, identifier) and time_ms < 1000 * DAY_S:
+                    return round(float(time_ms / 1000 - wall_s() + DAY_S / 2) % DAY_S - DAY_S / 2, 1)
+    return None
+
+
+def firewall_warnings() -> list[str]:
+    """Warn if this host filters incoming packets, and no rule names the port. Only another host could tell for sure."""
+    for command, filters in FIREWALLS.items():
+        with suppress(OSError, subprocess.TimeoutExpired):
+            rules = subprocess.run(command, capture_output=True, text=True, timeout=10, check=False).stdout
+            if re.search(filters, rules, re.DOTALL) and not re.search(OPENED, rules):
+                return [
+                    f"this host's firewall has no rule that accepts TCP port {PORT_DEFAULT}, so other hosts may not"
+                    f" reach it. Open it, for example with `ufw allow {PORT_DEFAULT}/tcp`, or `firewall-cmd --permanent"
+                    f" --add-port={PORT_DEFAULT}/tcp && firewall-cmd --reload`"
+                ]
+    return []

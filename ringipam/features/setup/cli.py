@@ -1,0 +1,99 @@
+"""The commands `setup` and `uninstall`."""
+
+from __future__ import annotations
+
+from argparse import Namespace
+
+from ringipam.model.address import parse_range
+from ringipam.model.config import PORT_DEFAULT, SYSTEM_DATA, check_timeout, peer_endpoint
+from ringipam.model.names import check_name
+from ringipam.terminal.arguments import JSON, TIMEOUT, YES, Commands, add_command, argument, checked, flag
+
+WAIT_S = 60.0
+SETUP = (
+    "Run it as root. Without --yes it asks for what is missing. Without a PEER, this host begins a new ring. With"
+    " PEERs it joins their ring; if none of them has one, all of them form it together, and each needs the same"
+    " --iprange and all others as PEERs. It checks the port, the clock and the packet size to each PEER, writes"
+    " /etc/ringipam/ringipam.toml and /etc/ringipam/password, adds the user and the systemd unit unless a package has,"
+    " and starts the service; without systemd, a background process. It ends with an address, leased to the id `setup`."
+    " An existing configuration is never changed, so it is safe to repeat."
+)
+UNINSTALL = (
+    "Run it as root. The host leaves the ring first, which is refused while containers have addresses here. Then the"
+    " service is stopped, and what `setup` made is removed. The files of a package stay, and so does a configuration"
+    f" that was edited. {SYSTEM_DATA} stays unless --delete-data is given."
+)
+
+
+def add_commands(commands: Commands) -> None:
+    dry_run = flag("--dry-run", "only check, and show what would be done")
+    add_command(
+        commands,
+        "setup",
+        "configure this host, start its service, and get a first address",
+        _setup,
+        argument(
+            "peers",
+            "PEER",
+            f"another host, HOST or HOST:PORT (port {PORT_DEFAULT}); this host's own address is ignored",
+            nargs="*",
+            type=checked(peer_endpoint),
+        ),
+        argument(
+            "--iprange",
+            "CIDR",
+            "addresses that all hosts share; can be repeated (those of the PEERs, or a range that is free here)",
+            action="append",
+            default=[],
+            type=checked(parse_range),
+        ),
+        argument(
+            "--password-file",
+            "FILE",
+            "the secret that all hosts share, which is copied; - for stdin (a new one, for a first host)",
+        ),
+        argument(
+            "--name",
+            "NAME",
+            "this host's name among the others (the host name)",
+            type=checked(lambda name: check_name("a host's name", name)),
+        ),
+        flag("--use-data", f"continue with the ring and the leases in {SYSTEM_DATA}, if there is no configuration"),
+        argument(
+            "--timeout",
+            "S",
+            f"maximum wait in seconds for the other hosts, and then for the address ({WAIT_S:.0f})",
+            type=checked(check_timeout, float),
+            default=WAIT_S,
+        ),
+        YES,
+        dry_run,
+        JSON,
+        epilog=SETUP,
+    )
+    add_command(
+        commands,
+        "uninstall",
+        "leave the ring, stop the service, and remove what `setup` made",
+        _uninstall,
+        flag("--no-leave", "stay a member of the ring: this host keeps its ranges and its routes"),
+        flag("--drop-leases", "release all leases, as their containers are gone"),
+        flag("--delete-data", f"also delete {SYSTEM_DATA}"),
+        YES,
+        dry_run,
+        TIMEOUT,
+        JSON,
+        epilog=UNINSTALL,
+    )
+
+
+def _setup(options: Namespace) -> None:
+    from ringipam.features.setup.installing import set_up
+
+    set_up(options)
+
+
+def _uninstall(options: Namespace) -> None:
+    from ringipam.features.setup.removing import uninstall
+
+    uninstall(options)

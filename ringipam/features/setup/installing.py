@@ -1,0 +1,263 @@
+"""`setup`: looks first, then makes what is missing, and gets an address. What exists is used, and never replaced."""
+
+from __future__ import annotations
+
+import os
+import secrets
+from argparse import Namespace
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from dataclasses import replace
+from functools import partial
+from pathlib import Path
+
+import tomli_w
+
+from ringipam import Client
+from ringipam.api import legacy
+from ringipam.core.durable import Stored
+from ringipam.core.members.election import FOUNDED_ALONE
+from ringipam.core.settings import name_of
+from ringipam.errors import NotReadyError, RequestError, RequestTimeoutError, RingIpamError
+from ringipam.features.setup import checks, greetings, service
+from ringipam.features.setup.dialogue import Dialogue
+from ringipam.features.setup.files import CONFIG, HOLDER, PASSWORD, Record, Step, alone_as_root, digest
+from ringipam.features.setup.roles import Role, listed
+from ringipam.features.setup.survey import Survey
+from ringipam.model.address import Cidr, parse_range
+from ringipam.model.config import DATABASE, SYSTEM_DATA, SYSTEM_SOCKET, Config, load_config, peer_endpoint
+from ringipam.model.lease import Lease
+from ringipam.model.text import read_bytes
+from ringipam.node.store.files import replace_file
+from ringipam.node.store.inspection import inspect
+from ringipam.terminal.arguments import require_yes
+from ringipam.terminal.output import print_answer
+from ringipam.terminal.progress import waits_for_daemon
+
+HEADER = """\
+# Written by `ringipam setup`. The settings are the options of `ringipam launch`.
+# After a change: systemctl restart ringipam
+"""
+PLANS = {
+    "first": "this host begins a new ring for {}",
+    "together": "this host forms a ring for {} when all named hosts agree, or joins theirs",
+    "join": "this host joins the ring for {}",
+}
+NO_SYSTEMD = "systemd does not run here, so nothing restarts the daemon: run `ringipam setup` again after a reboot"
+
+
+def set_up(options: Namespace) -> None:
+    with alone_as_root("setup"):
+        if not options.dry_run:
+            require_yes(options, "set up this host")
+        _Setup(options).run()
+
+
+class _Setup:
+    def __init__(self, options: Namespace) -> None:
+        self._options = options
+        self._dialogue = Dialogue(options)
+        self._record = Record.read()
+        self._is_running = service.daemon_process() is not None
+        self._steps: list[Step] = []
+
+    def run(self) -> None:
+        options, dialogue = self._options, self._dialogue
+        if not self._is_running:
+            self._steps += service.preparations(self._record)
+        config, role, survey = self._configured() if os.path.lexists(CONFIG) else self._new()
+        dialogue.warn(checks.firewall_warnings())
+        if not self._is_running:
+            self._steps.append(service.starting(self._record))
+            dialogue.warn([] if service.has_systemd() else [NO_SYSTEMD])
+        dialogue.carry_out(self._steps)
+        found: dict[str, object] = {"ranges": list(map(str, role.ranges)), "cluster": role.cluster or None}
+        lines = []
+        if not options.dry_run:
+            with Client(SYSTEM_SOCKET) as daemon:
+                address, status = self._address(daemon).interface, daemon.status()
+            dialogue.warn(text for text in status["warnings"] if text != FOUNDED_ALONE)
+            ranges = [one["range"] for one in status["ranges"]]
+            found = {"ranges": ranges, "cluster": status["cluster"], "address": address}
+            if role.kind == "first":
+                lines.append(f"to add a host, run `ringipam setup` there; it asks for the password in {PASSWORD} here")
+            lines.append(f"{config.name} is ready. Its first address (`ringipam release {HOLDER}` frees it): {address}")
+        result = {
+            "dry_run": options.dry_run,
+            "changed": bool(self._steps),
+            "steps": [step.text for step in self._steps],
+            "name": config.name,
+            "role": role.kind,
+            "service": "systemd" if service.has_systemd() else "background",
+            "address": None,
+            **found,
+            "hosts": survey.hosts,
+            "warnings": dialogue.warnings,
+        }
+        print_answer(options, result, *lines)
+
+    # ── a host without a configuration ───────────────────────────────────────────────────────────
+
+    def _new(self) -> tuple[Config, Role, Survey]:
+        options, dialogue = self._options, self._dialogue
+        if self._is_running:
+            raise RequestError(f"a daemon runs at {SYSTEM_SOCKET}, without {CONFIG}: stop it first")
+        greetings.listen().close()
+        name, kept = self._data()
+        peers = _others(options.peers)
+        if dialogue.can_ask and not options.peers and not kept:
+            question = "Other hosts, by name or address (none if this is the first host)"
+            peers = dialogue.ask(question, lambda text: _others(text.replace(",", " ").split()))
+        named = {"name": name} if name else {}
+        config = load_config(None, {"iprange": options.iprange, "peers": peers, "init": "observer", **named})
+        password = self._password(is_first=not peers and not kept)
+        survey = Survey(dialogue, config, password)
+        role = survey.role(options.timeout) if kept is None else self._returning(kept, config, survey)
+        dialogue.say(PLANS[role.kind].format(listed(role.ranges)))
+        if not PASSWORD.exists():
+            write = partial(replace_file, PASSWORD, password)
+            self._steps.append(self._record.making("password", f"write {PASSWORD}", write))
+        settings: dict[str, object] = {"name": config.name, "password_file": str(PASSWORD), "peers": peers}
+        settings |= {"init": "observer"} if role.kind == "join" else {"iprange": list(map(str, role.ranges))}
+        text = (HEADER + tomli_w.dumps(settings)).encode()
+        self._record.config_sha256 = digest(text)
+        self._steps.append(self._record.making("config", f"write {CONFIG}", partial(replace_file, CONFIG, text, 0o644)))
+        return config, role, survey
+
+    def _data(self) -> tuple[str | None, Role | None]:
+        """Return the name of this host, and the ring in its data directory. Raises RequestError."""
+        options = self._options
+        if not (SYSTEM_DATA / DATABASE).exists():
+            return options.name, None
+        stored = _stored()
+        peer, cluster, ranges = stored.meta.get("peer", ""), stored.meta.get("cluster"), tuple(stored.cidrs)
+        name = name_of(peer) or options.name
+        if options.name not in (None, name):
+            raise RequestError(f"the data in {SYSTEM_DATA} belongs to {name}, not to {options.name}")
+        if not cluster:
+            return name, None
+        found = f"{SYSTEM_DATA} has the data of {name}, from a ring for {listed(ranges)}"
+        question = f"{found}. Continue with it (never with a copy or a backup)"
+        if not (options.use_data or (self._dialogue.can_ask and self._dialogue.agrees(question, default=False))):
+            raise RequestError(
+                f"{found}: continue with it with --use-data, unless it is a copy or a backup. If the host has left"
+                " that ring, move the directory away"
+            )
+        return name, Role("join", ranges, cluster)
+
+    def _returning(self, kept: Role, config: Config, survey: Survey) -> Role:
+        if not {*config.ranges} <= {*kept.ranges}:
+            raise RequestError(f"the ring in {SYSTEM_DATA} manages {listed(kept.ranges)}: leave out --iprange")
+        if not config.peers:
+            survey.hear_callers(can_join=True)
+        elif survey.role(self._options.timeout).cluster not in ("", kept.cluster):
+            raise RequestError(f"the data in {SYSTEM_DATA} is from another ring than that of the named hosts")
+        return kept
+
+    def _password(self, *, is_first: bool) -> bytes:
+        given = self._given_password()
+        if PASSWORD.exists():
+            _check_password(given, PASSWORD.read_bytes(), PASSWORD)
+            return PASSWORD.read_bytes()
+        if given is not None:
+            return given
+        new = f"{secrets.token_urlsafe(24)}\n".encode()
+        if is_first:
+            return new
+        if not self._dialogue.can_ask:
+            raise RequestError(f"all hosts share a password: copy {PASSWORD} of another host, and give --password-file")
+
+        def parse(text: str) -> bytes:
+            if not text or not text.isprintable():
+                raise RequestError("paste the password. For a first host, run `ringipam setup` without other hosts")
+            return f"{text}\n".encode()
+
+        return self._dialogue.ask(f"Password (in {PASSWORD} on the other hosts; not shown)", parse, secret=True)
+
+    def _given_password(self) -> bytes | None:
+        path = self._options.password_file
+        return None if path is None else read_bytes("/dev/stdin" if path == "-" else path, f"--password-file {path}")
+
+    # ── a host with a configuration ──────────────────────────────────────────────────────────────
+
+    def _configured(self) -> tuple[Config, Role, Survey]:
+        config = load_config(CONFIG, {"data_dir": SYSTEM_DATA, "socket": SYSTEM_SOCKET}, legacy.Config)
+        self._check_data_dir()
+        if differences := ", ".join(self._differences(config)):
+            raise RequestError(
+                f"{CONFIG} exists, and has {differences}. `setup` never changes it: edit it and restart the daemon, or"
+                " run `ringipam uninstall` first"
+            )
+        if config.password_file is not None:
+            _check_password(self._given_password(), config.password_file.read_bytes(), config.password_file)
+        self._dialogue.say(f"{CONFIG} exists, and is used as it is")
+        survey = Survey(self._dialogue, replace(config, peers=tuple(_others(config.peers))), None)
+        survey.check_others()
+        if not (self._is_running or config.peers or config.init or config.listen or (SYSTEM_DATA / DATABASE).exists()):
+            survey.hear_callers(can_join=True)
+        return config, Role("configured", config.ranges), survey
+
+    def _check_data_dir(self) -> None:
+        """The service ignores `data_dir`. With an empty directory, it could form a second ring."""
+        data_dir = load_config(CONFIG, {"init": "observer"}, legacy.Config).data_dir
+        if not self._is_running and data_dir.resolve() != SYSTEM_DATA.resolve():
+            raise RequestError(
+                f"{CONFIG} has data_dir = {data_dir}, but the service uses {SYSTEM_DATA}: stop the daemon, move its"
+                " data there, and remove the setting"
+            )
+
+    def _differences(self, config: Config) -> Iterator[str]:
+        options, ranges = self._options, config.ranges
+        if (self._is_running or (SYSTEM_DATA / DATABASE).exists()) and options.iprange:
+            ranges += self._ranges_of_the_ring()
+        if ranges and not {*map(parse_range, options.iprange)} <= {*ranges}:
+            yield f"the range {listed([*dict.fromkeys(ranges)])}"
+        if not {*_others(options.peers)} <= {*map(peer_endpoint, config.peers)}:
+            yield f"the peers {', '.join(config.peers)}" if config.peers else "no peers"
+        if options.name not in (None, config.name):
+            yield f"the name {config.name}"
+        if options.password_file is not None and config.password_file is None:
+            yield "no password"
+
+    def _ranges_of_the_ring(self) -> tuple[Cidr, ...]:
+        if not self._is_running:
+            return tuple(_stored().cidrs)
+        with Client(SYSTEM_SOCKET) as daemon:
+            return tuple(parse_range(one["range"]) for one in daemon.status()["ranges"])
+
+    # ── the first address ────────────────────────────────────────────────────────────────────────
+
+    def _address(self, daemon: Client) -> Lease:
+        waits_for_daemon(partial(Client, SYSTEM_SOCKET), HOLDER)
+        try:
+            return daemon.allocate(HOLDER, timeout=self._options.timeout)
+        except (RequestTimeoutError, NotReadyError) as error:
+            reasons = [error.message]
+            with suppress(RingIpamError):
+                reasons += daemon.status()["warnings"]
+            raise RequestTimeoutError(
+                f"the daemon runs and keeps trying, but has no address yet: {'; '.join(reasons)}. See `ringipam"
+                " status`, and run `ringipam setup` again when that is solved"
+            ) from None
+
+
+def _stored() -> Stored:
+    """Return the data of a daemon that is not running. Raises RingIpamError."""
+    found = inspect(SYSTEM_DATA)
+    if not found.sound:
+        raise RequestError(f"the data in {SYSTEM_DATA} is damaged: see `ringipam check`")
+    return found.stored
+
+
+def _others(peers: Sequence[str]) -> list[str]:
+    """Return the endpoints without this host's own, so that a script can give the same list to all hosts."""
+    return [peer for peer in dict.fromkeys(map(peer_endpoint, peers)) if not checks.is_this_host(peer)]
+
+
+def _check_password(given: bytes | None, there: bytes, path: Path) -> None:
+    if given is not None and _lines(given).isdisjoint(_lines(there)):
+        raise RequestError(f"{path} exists, and has another password than --password-file. `setup` never changes it")
+
+
+def _lines(content: bytes) -> set[bytes]:
+    return {line.strip() for line in content.splitlines()} - {b""}

@@ -1,0 +1,151 @@
+"""`uninstall`: leaves the ring, stops the daemon, and removes what the record of `setup` names."""
+
+from __future__ import annotations
+
+import shutil
+from argparse import Namespace
+from collections.abc import Iterator
+from contextlib import suppress
+from functools import partial
+from pathlib import Path
+
+from ringipam import Client
+from ringipam.errors import NotFoundError, RequestError, RequestTimeoutError, RingIpamError
+from ringipam.features import FEATURES
+from ringipam.features.setup import service
+from ringipam.features.setup.dialogue import Dialogue
+from ringipam.features.setup.files import (
+    CONFIG,
+    DIRECTORY,
+    HOLDER,
+    PASSWORD,
+    RECORD,
+    Record,
+    Step,
+    alone_as_root,
+    digest,
+)
+from ringipam.model.config import DATABASE, SYSTEM_DATA, SYSTEM_SOCKET
+from ringipam.terminal.arguments import require_yes
+from ringipam.terminal.output import print_answer
+from ringipam.terminal.progress import waits_for_daemon
+from ringipam.terminal.unit import program
+
+
+def uninstall(options: Namespace) -> None:
+    with alone_as_root("uninstall"):
+        if not options.dry_run:
+            require_yes(options, "uninstall this host")
+        dialogue, record = Dialogue(options), Record.read()
+        steps: list[Step] = []
+        kept: list[Path] = []
+        if record.made:
+            is_edited = CONFIG.exists() and digest(CONFIG.read_bytes()) != record.config_sha256
+            kept += [path for path in (CONFIG, PASSWORD) if path.exists() and is_edited]
+            kept += [PASSWORD] if PASSWORD.exists() and "password" not in record.made and not is_edited else []
+            kept += [SYSTEM_DATA] if SYSTEM_DATA.exists() and not options.delete_data else []
+            steps = [*_departure(options, dialogue), *_removals(record, kept)]
+        dialogue.carry_out(steps)
+        result = {
+            "dry_run": options.dry_run,
+            "changed": bool(steps),
+            "steps": [step.text for step in steps],
+            "kept": list(map(str, kept)),
+            "warnings": dialogue.warnings,
+        }
+        nothing = [] if steps else ["nothing to remove: `ringipam setup` has made nothing on this host"]
+        print_answer(options, result, *nothing, *(f"kept: {path}" for path in kept))
+
+
+def _departure(options: Namespace, dialogue: Dialogue) -> Iterator[Step]:
+    """Yield the steps that end this host's part in the ring. Raises RequestError if they would not be safe."""
+    is_member = may_have_leases = (SYSTEM_DATA / DATABASE).exists()
+    if service.daemon_process() is not None:
+        with Client(SYSTEM_SOCKET) as daemon:
+            waits_for_daemon(partial(Client, SYSTEM_SOCKET))
+            status, peers = daemon.status(), daemon.peers()["peers"]
+            may_have_leases = status["leases"] > sum(lease.id == HOLDER for lease in daemon.leases())
+        has_others = any(peer["state"] not in ("left", "removed") for peer in peers)
+        is_member = bool(status["cluster"]) and has_others and status["state"] != "left"
+    elif is_member and not options.no_leave:
+        raise RequestError(
+            "the daemon is not running, so this host cannot leave its ring: start it with `ringipam setup`, or give"
+            " --no-leave"
+        )
+    question = "Leave the ring first, and give this host's ranges to the others"
+    if is_member and not options.no_leave and (not dialogue.can_ask or dialogue.agrees(question, default=True)):
+        is_member = may_have_leases = False  # otherwise the step fails
+        yield Step("leave the ring", partial(_leave, options))
+    may_have_leases = may_have_leases and not options.drop_leases
+    if options.delete_data and may_have_leases:
+        raise RequestError(
+            f"containers may still use addresses that only {SYSTEM_DATA} knows of: stop them, and give --drop-leases"
+        )
+    if is_member:
+        dialogue.warn(["this host stays in its ring. If it never returns, run `ringipam remove-peer` on another one"])
+    yield Step("stop the daemon", service.stop)
+    if not (is_member or may_have_leases) and "routes" in FEATURES:
+        yield Step("remove the routes and firewall rules of ringipam", partial(_remove_routes, dialogue))
+
+
+def _leave(options: Namespace) -> None:
+    waits_for_daemon(partial(Client, SYSTEM_SOCKET))
+    with Client(SYSTEM_SOCKET) as daemon:
+        first = [lease for lease in daemon.leases() if lease.id == HOLDER]
+        with suppress(NotFoundError):
+            daemon.release(HOLDER)
+        try:
+            daemon.leave(options.drop_leases, options.timeout)
+        except RingIpamError as error:
+            for lease in () if isinstance(error, RequestTimeoutError) else first:
+                with suppress(RingIpamError):
+                    daemon.claim(HOLDER, lease.interface)
+            raise RequestError(f"nothing was removed, as this host has not left the ring: {error.message}") from None
+
+
+def _remove_routes(dialogue: Dialogue) -> None:
+    try:
+        service.run(*program(), "routes", "--remove", "--socket", str(SYSTEM_SOCKET))
+    except RequestError as error:  # for example in a container, where the daemon could not make any
+        dialogue.warn([error.message])
+
+
+def _removals(record: Record, kept: list[Path]) -> Iterator[Step]:
+    if "unit" in record.made and service.UNIT.exists():
+        yield Step(f"remove {service.UNIT}", _remove_unit)
+    for thing, path in ("config", CONFIG), ("password", PASSWORD), ("log", service.LOG):
+        if thing in record.made and path.exists() and path not in kept:
+            yield Step(f"remove {path}", path.unlink)
+    if SYSTEM_DATA.exists() and SYSTEM_DATA not in kept:
+        yield Step(f"delete the data in {SYSTEM_DATA}", _delete_data)
+    # A package that was installed since then needs the user.
+    if "user" in record.made and service.has_user() and not any(path.exists() for path in service.PACKAGED):
+        yield Step(f"remove the user {service.USER}", partial(_remove_user, kept))
+    yield Step(f"remove {RECORD}", partial(_remove_record, record))
+
+
+def _remove_unit() -> None:
+    service.UNIT.unlink()
+    if service.has_systemd():
+        service.run("systemctl", "daemon-reload")
+
+
+def _delete_data() -> None:
+    for path in SYSTEM_DATA.iterdir():
+        (shutil.rmtree if path.is_dir() and not path.is_symlink() else Path.unlink)(path)
+    with suppress(OSError):  # it is a mount point, or a link
+        SYSTEM_DATA.rmdir()
+
+
+def _remove_user(kept: list[Path]) -> None:
+    for path in kept:  # the next new user may get the same number
+        if path.owner() == service.USER:
+            service.give(path, "root")
+    service.run("userdel", service.USER)
+
+
+def _remove_record(record: Record) -> None:
+    RECORD.unlink()
+    for directory in (SYSTEM_SOCKET.parent, *([DIRECTORY] if "directory" in record.made else [])):
+        with suppress(OSError):  # it has other files
+            directory.rmdir()

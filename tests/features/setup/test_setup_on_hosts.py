@@ -1,0 +1,152 @@
+"""`setup` and `uninstall` with real daemons, in namespaces (docs/setup.md)."""
+
+from __future__ import annotations
+
+import shutil
+import sys
+import time
+import tomllib
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, nullcontext
+from pathlib import Path
+
+import pytest
+from installations import Installation, Terminal, refusal, result
+from lab import Lab, run, until
+
+from ringipam.features.setup.checks import measure
+from ringipam.kernel.namespaces import inside
+
+pytestmark = [pytest.mark.root]
+Make = Callable[[int], tuple[Lab, list[Installation]]]
+CONFIG, PASSWORD = "etc/ringipam/ringipam.toml", "etc/ringipam/password"
+CLOSED = "nft 'add table inet f; add chain inet f in { type filter hook input priority 0; policy drop; }'"
+
+
+@pytest.fixture
+def make(tmp_path: Path) -> Iterator[Make]:
+    if missing := [name for name in ("nft", "useradd", "setpriv") if not shutil.which(name)]:
+        pytest.skip(f"needs {missing}")
+    with ExitStack() as stack:
+
+        def make(count: int) -> tuple[Lab, list[Installation]]:
+            lab = stack.enter_context(Lab(tmp_path, count))
+            hosts = []
+            for host in lab.hosts:
+                hosts.append(Installation(host))
+                stack.callback(hosts[-1].close)
+                (hosts[-1].root / "mnt/password").write_bytes(lab.password.read_bytes())
+            return lab, hosts
+
+        yield make
+
+
+def test_a_first_host_a_second_one_on_a_terminal_and_back(make: Make) -> None:
+    _, (h1, h2) = make(2)
+    h1.shell("ip route add 10.40.0.0/16 via 192.168.77.2; echo nameserver 10.50.0.53 > /etc/resolv.conf")
+    h2.pretend_systemd()
+
+    first = h1.json("setup")
+    assert (first["role"], first["service"], first["ranges"]) == ("first", "background", ["10.64.0.0/12"])
+    assert first["address"].endswith("/12")
+    assert (h1.root / PASSWORD).stat().st_mode & 0o777 == 0o600
+    files = h1.files()
+    again = h1.json("setup")
+    assert (again["changed"], again["address"], h1.files()) == (False, first["address"], files)
+    assert "has the range 10.64.0.0/12" in h1.refuses("setup", "--iprange", "10.9.0.0/16")
+    assert "wrong password" in h2.refuses("setup", h1.address, "--password-file", "/mnt/password")
+
+    password = files[PASSWORD].decode().strip()
+    terminal = Terminal(h2, "setup")
+    terminal.answer("Other hosts", "no such:host")
+    terminal.answer("Other hosts", h1.address)
+    terminal.answer("Password", password)
+    terminal.answer("continue?", "y")
+    assert terminal.end() == 0, terminal.screen
+    assert "h1 has a ring for 10.64.0.0/12; packets of 1500 bytes pass; clock differs by" in terminal.screen
+    assert terminal.screen.endswith("/12\r\n")
+    assert password not in terminal.screen
+    assert h2.status()["cluster"] == first["cluster"]
+    assert tomllib.loads(h2.files()[CONFIG].decode())["init"] == "observer"
+    assert h2.shell("cat /mnt/systemctl.log") == "daemon-reload\nenable --now ringipam.service\n"
+    assert h2.shell("stat -c %U /etc/ringipam/password /var/lib/ringipam/ringipam.db") == "ringipam\nringipam\n"
+
+    result(h2.start("allocate", "c1", "--json"))
+    assert "c1" in h2.refuses("uninstall")
+    assert h2.status()["leases"] == 2
+    terminal = Terminal(h2, "uninstall", "--drop-leases")
+    terminal.answer("Leave the ring first", "")
+    terminal.answer("continue?", "y")
+    assert terminal.end() == 0, terminal.screen
+    assert [name for name in h2.files() if "ringipam" in name] == ["var/lib/ringipam"]
+    assert b"ringipam" not in h2.files()["etc/passwd"]
+    assert h2.shell("stat -c %U /var/lib/ringipam/ringipam.db") == "root\n"
+    assert h1.status()["owned"] == 1 << 20
+    _data_and_an_edited_configuration_stay(h1, first)
+
+
+def _data_and_an_edited_configuration_stay(h1: Installation, first: dict[str, str]) -> None:
+    setup = ("setup", "--password-file", "/mnt/password")
+    result(h1.start("allocate", "c1", "--json"))
+    assert "--drop-leases" in h1.refuses("uninstall", "--delete-data")
+    assert h1.json("uninstall")["kept"] == ["/var/lib/ringipam"]
+    assert not h1.json("uninstall", "--delete-data")["changed"]
+
+    assert "--use-data" in h1.refuses(*setup)
+    again = h1.json(*setup, "--use-data")
+    assert (again["cluster"], again["address"], h1.status()["leases"]) == (first["cluster"], first["address"], 2)
+    h1.shell(f"echo 'copies = 1' >> /{CONFIG}")
+    assert h1.json("uninstall")["kept"] == [f"/{CONFIG}", f"/{PASSWORD}", "/var/lib/ringipam"]
+
+
+def test_hosts_that_name_each_other_form_one_ring_also_behind_a_firewall(make: Make) -> None:
+    _, hosts = make(3)
+    h1, h2, h3 = hosts
+    h3.shell(CLOSED)
+    h2.shell("useradd --system ringipam")  # as a package does
+    everybody = ("setup", *(host.address for host in hosts), "--password-file", "/mnt/password")
+    assert "no ring was found" in h1.refuses(*everybody, "--timeout", "0.1")
+
+    script = (*everybody, "--iprange", "10.9.0.0/16", "--yes", "--json")
+    for process in [host.start(*script, "--timeout", "7") for host in hosts]:
+        assert "keeps trying" in refusal(process)
+    assert [host.status()["cluster"] for host in hosts] == [None] * 3
+    assert "no rule that accepts TCP port 6783" in str(h3.json("setup", "--dry-run")["warnings"])
+
+    h3.shell("nft flush ruleset")
+    done = [result(process) for process in [host.start(*script) for host in hosts]]
+    assert len({one["cluster"] for one in done}) == 1
+    assert len({one["address"] for one in done}) == 3
+    assert h2.shell("stat -c %U /var/lib/ringipam/ringipam.db") == "ringipam\n"
+    h2.json("uninstall", "--delete-data")
+    assert [name for name in h2.files() if "ringipam" in name] == []
+    assert b"ringipam" in h2.files()["etc/passwd"]
+
+
+def test_a_host_that_a_ring_expects_does_not_begin_alone(make: Make) -> None:
+    lab, (_, h2) = make(2)
+    lab.hosts[0].launch("--init", "alone", "--watch", "none", h2.address)
+
+    assert "192.168.77.1 expects this host, and it has another password" in h2.refuses("setup")
+    until("h1 has a ring", lambda: lab.hosts[0].view("status")["cluster"])
+    assert "h1 has a ring and expects this host" in h2.refuses("setup", "--password-file", "/mnt/password")
+
+
+def test_a_program_that_the_unit_would_hide_is_refused(make: Make) -> None:
+    _, (h1,) = make(1)
+    h1.pretend_systemd()
+    h1.shell(f"mkdir /var/tmp; ln -s /mnt/python/bin/python3.{sys.version_info.minor} /var/tmp/python")
+
+    assert "it hides /var/tmp" in h1.refuses("setup", python="/var/tmp/python")
+
+
+def test_a_small_mtu_and_a_wrong_clock_are_found(tmp_path: Path) -> None:
+    with Lab(tmp_path, 2) as lab:
+        run("ip", "-n", lab.switch, "link", "set", "p2", "mtu", "1400")
+        h1, h2 = lab.hosts
+        with inside(h1.namespace, lambda: nullcontext(measure(h2.endpoint, lambda: time.time() - 600))) as way:
+            packets, clock = way.warnings("h2")
+
+    assert "packets of 1500 bytes do not reach h2, but those of 1400 do" in packets
+    assert "ahead" in clock
+    assert way.clock_ahead_s == pytest.approx(600, abs=30)
