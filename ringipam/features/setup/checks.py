@@ -98,7 +98,7 @@ def _clock_ahead_s(address: int, wall_s: Callable[[], float]) -> float | None:
             with suppress(struct.error):
                 kind, its, time_ms = TIMES.unpack_from(packet, 4 * (packet[0] & 0xF))
                 if (kind, its) == (TIMESTAMP_REPLY, identifier) and time_ms < 1000 * DAY_S:
-                    return round(float(time_ms / 1000 - wall_s() + DAY_S / 2) % DAY_S - DAY_S / 2, 1)
+                    return round(float(time_ms / 1000 - wall_s() + DAY_S / 2) % DAY_S - DAY_S / 2, 1) or 0.0
     return None
 
 

@@ -136,13 +136,12 @@ class _Setup:
             raise RequestError(f"the data in {SYSTEM_DATA} belongs to {name}, not to {options.name}")
         if not cluster:
             return name, None
+        if peer in stored.members and stored.members[peer].standing.gone:
+            raise RequestError(f"the data in {SYSTEM_DATA} is from a ring that this host has left: move it away first")
         found = f"{SYSTEM_DATA} has the data of {name}, from a ring for {listed(ranges)}"
         question = f"{found}. Continue with it (never with a copy or a backup)"
         if not (options.use_data or (self._dialogue.can_ask and self._dialogue.agrees(question, default=False))):
-            raise RequestError(
-                f"{found}: continue with it with --use-data, unless it is a copy or a backup. If the host has left"
-                " that ring, move the directory away"
-            )
+            raise RequestError(f"{found}: give --use-data to continue with it, unless it is a copy or a backup")
         return name, Role("join", ranges, cluster)
 
     def _returning(self, kept: Role, config: Config, survey: Survey) -> Role:

@@ -58,7 +58,8 @@ def overlaps(ranges: Iterable[Cidr], used: Mapping[Cidr, str]) -> Iterator[str]:
     """Yield a warning for each range that overlaps something."""
     for one in ranges:
         if found := [f"{other} ({who})" for other, who in used.items() if one.range.intersect(other.range)]:
-            yield f"{one} overlaps {', '.join(found[:3])}: see `exclude` in docs/cli.md, or choose another range"
+            others = ", ".join(found[:3])
+            yield f"{one} overlaps {others}: choose another range, or set `exclude` in the configuration"
 
 
 def _single(address: int) -> Cidr:
