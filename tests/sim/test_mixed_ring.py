@@ -134,8 +134,8 @@ class NewerPool(Pool, frozen=True, forbid_unknown_fields=True, omit_defaults=Tru
 
 
 class NewerPlan(Plan, frozen=True, forbid_unknown_fields=True, omit_defaults=True):
-    def documents(self) -> dict[str, str]:
-        return {**super().documents(), "shelf/pods": '{"shelf":3}'}
+    def descriptions(self) -> dict[str, str]:
+        return {**super().descriptions(), "shelf/pods": '{"shelf":3}'}
 
 
 def fields(kind: type) -> object:
