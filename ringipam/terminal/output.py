@@ -86,7 +86,7 @@ def _cells(rows: Sequence[Mapping[str, object]]) -> Iterator[list[object]]:
     if rows:
         yield list(rows[0])
     for row in rows:
-        yield [json.dumps(value) if isinstance(value, dict | list) else value for value in row.values()]
+        yield [json.dumps(one, ensure_ascii=False) if isinstance(one, dict | list) else one for one in row.values()]
 
 
 def print_table(titles: Sequence[str], rows: Iterable[Sequence[object]], optional: int = 0) -> None:
