@@ -96,7 +96,7 @@ class Peer:
         demand = Demand(state, searches, obstacles)
         self.allocator = allocator = Allocator(state, election, searches, demand, obstacles, lasting)
         self.releases = Releases(state, allocator, demand, lasting)
-        listings = Listings(state)
+        self.listings = listings = Listings(state)
         pledges = Pledges(state, links)
         outcomes = Outcomes(state, pledges, stored)
         self._rounds = Rounds(state, links, pledges, RemovalPlans(state, pledges, listings), outcomes)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from collections import Counter
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence, Set
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
@@ -29,6 +29,7 @@ from ringipam.model.lease import (
 )
 from ringipam.model.plan import POOLS_MAX, Pool, read_plan
 
+ISSUED = ("container", BLOCK)
 COLLISION = (
     "another host has containers at the same addresses, as both have used this subnet. Import the rest with --partial,"
     " switch the network to ringipam, and restart the listed containers of this host: they get new addresses. Until"
@@ -48,6 +49,10 @@ class Cluster(NamedTuple):
     machines: Mapping[str, str]
     """Name → MAC address."""
     obstacles: Mapping[str, Any]
+    is_whole: bool
+    """Whether all hosts have answered."""
+    copied: Set[str]
+    """The numbers of the leases that are known only from a copy. They end when their host is removed."""
 
 
 class Step(NamedTuple):
@@ -99,7 +104,7 @@ class _Decision:
     def __init__(self, found: Found, cluster: Cluster, choices: Choices) -> None:
         self._found, self._cluster, self._choices = found, cluster, choices
         self._changes = Changes(problems=list(found.problems), notes=list(found.notes))
-        plan = _pools_of(cluster.plan)
+        plan = pools_of(cluster.plan)
         self._pools = {pool.subnet: (name, pool) for name, pool in plan.items()}
         self._in_pools = Subnets(self._pools)
         self._in_ranges = Subnets(cluster.ranges)
@@ -108,7 +113,7 @@ class _Decision:
         self._in_blocks = Subnets(self._blocks)
         self._own = {parse_address(text): user for text, user in cluster.obstacles["own"].items()}
         self._virtual = {
-            at: name for name, group in cluster.plan.get("group", {}).items() for at in _addresses_of(group)
+            at: name for name, group in cluster.plan.get("group", {}).items() for at in addresses_of(group)
         }
         self._macs = dict(cluster.machines)
         self._names = {name.lower(): name for name in cluster.machines}
@@ -131,6 +136,7 @@ class _Decision:
         self._complete(inside)
         if self._found.wants_pools and self._choices.pools:
             self._add_pools(inside)
+        inside += self._gateways(inside)
         # A block is leased before the addresses in it. In the order of addresses, a batch has few owners.
         for entry in sorted(inside, key=lambda entry: (entry.class_ != BLOCK, entry.address)):
             try:
@@ -176,10 +182,11 @@ class _Decision:
         subnets = self._declared()
         for entry in entries:
             cidr = enclosing(entry.address, entry.prefix_len or 0)
-            if cidr not in subnets and cidr.size >= 4 and entry.address not in self._leases:
+            lease = self._leases.get(entry.address)
+            if cidr not in subnets and cidr.size >= 4 and (lease is None or lease.class_ not in ISSUED):
                 subnets[cidr] = Subnet(entry.place, cidr)
         listed, candidates = {entry.address for entry in entries}, Subnets(subnets)
-        issued = (one for one in self._cluster.leases if one.at not in listed and one.class_ in ("container", BLOCK))
+        issued = (one for one in self._cluster.leases if one.at not in listed and one.class_ in ISSUED)
         used = {cidr for lease in issued for cidr in candidates.of(lease.at)}
         for cidr, subnet in sorted(subnets.items(), key=lambda item: (item[0].size, item[0].start)):
             if any(pool.range.covers(cidr.range) for pool in self._in_pools.of(cidr.start)):
@@ -231,7 +238,26 @@ class _Decision:
         if subnet.description:
             settings[DESCRIPTION] = self._description(subnet.place, subnet.description)
         self._changes.pools[name] = settings
-        self._pools[cidr] = name, Pool(str(cidr), managed=False)
+        self._pools[cidr] = name, Pool(str(cidr), gateway=subnet.gateway, managed=False)
+
+    def _gateways(self, entries: Sequence[Entry]) -> list[Entry]:
+        """Return a claim for each gateway that neither the plan nor the file keeps from being issued."""
+        found, claims = self._found, []
+        kept = {parse_address(pool.gateway) for _, pool in self._pools.values() if pool.gateway}
+        kept |= {entry.address for entry in entries} | self._virtual.keys()
+        named = [*((one.place, parse_address(one.gateway)) for one in found.subnets if one.gateway), *found.routers]
+        told = (enclosing(one.address, one.prefix_len) for one in entries if one.prefix_len and named)
+        subnets = Subnets([*(one.cidr for one in found.subnets), *told, *self._pools])
+        for place, at in named:
+            if at in kept or not self._in_ranges.of(at):
+                continue
+            kept.add(at)
+            if (lease := self._leases.get(at)) is not None and lease.class_ == STATIC:  # claimed under any name
+                claims.append(Entry(place, at, lease.prefix_len, id=lease.id))
+            else:
+                length = next((one.prefix_len for one in subnets.of(at)), 32 if family_of(at) == 4 else 128)
+                claims.append(Entry(place, at, length, f"gateway-{address_text(at)}"))
+        return claims
 
     # ── addresses ────────────────────────────────────────────────────────────────────────────────
 
@@ -321,6 +347,11 @@ class _Decision:
         if lease.id != holder or is_elsewhere:
             self._collides |= is_elsewhere and lease.class_ == "container"
             raise RequestError(f"{lease.address} of {holder} is in use by {lease.id} on {lease.host}")
+        if lease.lease in self._cluster.copied:
+            raise RequestError(
+                f"{lease.address} of {holder} is known only from a copy, and ends when {lease.host} is removed:"
+                f" import the file again when {lease.host} is back, or at once after its removal"
+            )
         if entry.prefix_len != lease.prefix_len:
             self._changes.notes.append(Remark(entry.place, f"the lease stays {lease.interface}"))
         self._changes.unchanged += 1
@@ -358,7 +389,7 @@ class _Decision:
 
     def _add_group(self, group: FoundGroup) -> None:
         read_plan({"group": {group.name: group.settings}})
-        addresses = _addresses_of(group.settings)
+        addresses = addresses_of(group.settings)
         groups = {self._virtual.get(at) for at in addresses}
         if len(groups) == 1 and None not in groups and groups.isdisjoint(self._changes.groups):
             self._changes.unchanged += len(addresses)
@@ -384,15 +415,22 @@ class _Decision:
             notes.append(Remark("", 'new pools serve no DHCP. For that, make them managed, with announce = ["dhcp"]'))
 
 
-def _pools_of(plan: Mapping[str, Any]) -> dict[str, Pool]:
+def pools_of(plan: Mapping[str, Any]) -> dict[str, Pool]:
     """Return the pools with the settings that matter here. A newer daemon may know more of them."""
     return {
-        name: Pool(pool["cidr"], managed=pool.get("managed", True), unique_by=pool.get("unique_by", "ring"))
+        name: Pool(
+            pool["cidr"],
+            exclude=tuple(pool.get("exclude", ())),
+            gateway=pool.get("gateway", ""),
+            managed=pool.get("managed", True),
+            unique_by=pool.get("unique_by", "ring"),
+            exclude_ends=pool.get("exclude_ends", 0),
+        )
         for name, pool in plan.get("pool", {}).items()
     }
 
 
-def _addresses_of(group: Mapping[str, Any]) -> list[int]:
+def addresses_of(group: Mapping[str, Any]) -> list[int]:
     return [parse_interface(text.partition("@")[0])[0] for text in group["addresses"]]
 
 

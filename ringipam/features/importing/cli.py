@@ -17,6 +17,7 @@ from ringipam.terminal.output import count_text, print_answer, print_json, warn
 if TYPE_CHECKING:
     from ringipam.features.importing.changes import Changes
     from ringipam.features.importing.found import Choices, Found
+    from ringipam.model.address import Cidr
 
 FORMATS = ("table", "hosts", "dhcpd", "dnsmasq", "keepalived", "vippy", "weave", "docker")
 ROLES = ("address", "prefix", "name", "mac", "note")
@@ -63,9 +64,17 @@ def add_commands(commands: Commands) -> None:
     add_command(
         commands,
         "hand-back",
-        "write the addresses of this host's CNI containers into host-local's directory",
+        "write the addresses that are in use in this host's CNI networks for host-local",
         _hand_back,
         argument("directory", "DIR", "usually /var/lib/cni/networks", type=Path),
+        argument(
+            "--network",
+            "NAME=CIDR",
+            "where host-local will issue addresses of this network (the subnets of its containers)",
+            action="append",
+            default=[],
+            type=_network,
+        ),
         *DAEMON,
     )
 
@@ -75,6 +84,19 @@ def _column(text: str) -> tuple[str, str]:
     if role not in ROLES or not column:
         raise ArgumentTypeError(f"write ROLE=COLUMN with one of the roles {', '.join(ROLES)}, not {text!r}")
     return role, column
+
+
+def _network(text: str) -> tuple[str, Cidr]:
+    from ringipam.features.importing.formats.hostlocal import NETWORK_NAME
+    from ringipam.model.address import parse_cidr
+
+    name, _, cidr = text.partition("=")
+    if not NETWORK_NAME.fullmatch(name) or not cidr:
+        raise ArgumentTypeError(f"write NAME=CIDR with the name of a CNI network, not {text!r}")
+    try:
+        return name, parse_cidr(cidr)
+    except RequestError as error:
+        raise ArgumentTypeError(error.message) from None
 
 
 def _prefix_len(text: str) -> int:
@@ -184,7 +206,8 @@ def _as_json(found: Found, changes: Changes) -> dict[str, object]:
 
 def _hand_back(options: Namespace) -> None:
     from ringipam.features.importing.formats.hostlocal import write
+    from ringipam.features.importing.handback import addresses
 
     _check_local(options)
-    written = write(options.directory, client(options).leases(), warn)
+    written = write(options.directory, addresses(client(options), options.network, warn), warn)
     print_answer(options, {"written": list(map(str, written))}, *(f"wrote {path}" for path in written))

@@ -68,6 +68,8 @@ class Found:
     format: str = ""
     entries: list[Entry] = field(default_factory=list)
     subnets: list[Subnet] = field(default_factory=list)
+    routers: list[tuple[str, int]] = field(default_factory=list)
+    """Gateways with their places, wherever the file names them."""
     groups: list[FoundGroup] = field(default_factory=list)
     problems: list[Remark] = field(default_factory=list)
     """What cannot be taken over. The operator has to agree that it is left out."""

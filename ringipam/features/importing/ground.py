@@ -2,7 +2,7 @@
 
 from typing import Annotated
 
-from ringipam.api.request import Report, Request, about, served
+from ringipam.api.request import Outer, Report, Request, about, served
 from ringipam.model.address import Range
 
 
@@ -12,11 +12,15 @@ class ObstaclesReport(Report):
     lasting: Annotated[str, about("Why no machine or user can get an address now. Empty if they can.")]
     keeps_copies: Annotated[bool, about("Whether the address of a device can outlive this host.")]
     has_others: Annotated[bool, about("Whether the cluster has other hosts, which confirm such leases.")]
+    recovering: Annotated[bool, about("Whether this host may have had leases that it does not know now.")]
+    devices: Annotated[list[str], about("The addresses of the devices that the host `devices_of` has claimed.")]
 
 
 @served("GET /v1/import/obstacles", "import_obstacles", "read")
 class ShowObstacles(Request[ObstaclesReport], frozen=True):
     """Return why this host would refuse claims of addresses that have no lease."""
+
+    devices_of: Annotated[str, Outer("Also list the claims of this host that outlive it.")] = ""
 
 
 class Gather(Request[None], frozen=True):

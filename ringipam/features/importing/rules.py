@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from ringipam.core.durable import Stored
 from ringipam.core.leases.lasting import Lasting
+from ringipam.core.leases.listing import Listings
 from ringipam.core.part import Part, Verbs
 from ringipam.core.peer import Peer
 from ringipam.core.space.search import Searches, Waiter
@@ -16,32 +17,39 @@ from ringipam.core.state import State
 from ringipam.core.waiting import Waiting
 from ringipam.features.importing.ground import Gather, ObstaclesReport, ShowObstacles
 from ringipam.model.address import Range, address_text
+from ringipam.model.lease import is_device
 
 GATHER_MS = 2_000
 CHECK_MS = 5
 
 
 def parts(peer: Peer, stored: Stored) -> list[Part]:
-    return [Ground(peer.state, peer.searches, peer.lasting)]
+    return [Ground(peer.state, peer.searches, peer.lasting, peer.listings)]
 
 
 class Ground(Part):
-    def __init__(self, state: State, searches: Searches, lasting: Lasting) -> None:
+    def __init__(self, state: State, searches: Searches, lasting: Lasting, listings: Listings) -> None:
         super().__init__(state)
         self._searches = searches
         self._lasting = lasting
+        self._listings = listings
         self._gathering: Waiting[list[Waiter]] = Waiting(state, lambda _: None, self._stop)
         self._timer = self.timers.new(self._check)
 
     def verbs(self) -> Verbs:
         return {ShowObstacles: self._show, Gather: self._gather}
 
-    def _show(self, request: int, _: ShowObstacles) -> None:
+    def _show(self, request: int, verb: ShowObstacles) -> None:
         own = {address_text(at): user for at in self.strangers.needed if (user := self.use.own_of_another(at))}
         refusals = {name: self.pools.refusal_of_host(pool.subnet.start) for name, pool in self.pools.all.items()}
         pools = {name: refusal for name, refusal in refusals.items() if refusal}
         copies, others = self.settings.copies > 0, bool(self.members.others())
-        self.effects.reply(request, ObstaclesReport(own, pools, self._lasting.obstacle(), copies, others))
+        # A host that has met nobody, although others own addresses, cannot tell whether it had leases before.
+        recovering = self._listings.is_recovering() or not (others or self.possession.complete())
+        held = self.register.held_within() if verb.devices_of else ()
+        devices = [str(one.address) for one in held if is_device(one) and one.host == verb.devices_of]
+        report = ObstaclesReport(own, pools, self._lasting.obstacle(), copies, others, recovering, devices)
+        self.effects.reply(request, report)
 
     def _gather(self, request: int, verb: Gather) -> None:
         is_able = self.possession.complete() and not self.history.on_hold

@@ -4,6 +4,9 @@ The order is pools, machines, addresses, groups. A claim makes a device only if 
 once, so it is made when nothing else can fail. Every step can be repeated, so a command that was killed is completed
 by running it again. A signal ends the import between two batches, as the daemon would go on with one that it has got
 while the command undoes the others.
+
+Pools, groups and machines are shared by name, so deleting one also deletes what another host has made under that name.
+They are undone only if all hosts answer, and a pool only if nobody else has begun to use it.
 """
 
 from __future__ import annotations
@@ -17,13 +20,13 @@ from typing import TYPE_CHECKING, TypeVar
 from msgspec import json
 from tqdm import tqdm
 
-from ringipam.api.leases import Leases
+from ringipam.api.leases import LeaseList, Leases
 from ringipam.errors import RequestError, RingIpamError
-from ringipam.features.importing.changes import Changes, Cluster, with_entries
+from ringipam.features.importing.changes import Changes, Cluster, Subnets, with_entries
 from ringipam.features.importing.found import Remark
 from ringipam.features.importing.requests import MadeLease
 from ringipam.model.address import parse_cidr
-from ringipam.model.lease import ANONYMOUS, BLOCK, Lease
+from ringipam.model.lease import ANONYMOUS, BLOCK, LASTING, Lease
 from ringipam.terminal.output import warn
 
 if TYPE_CHECKING:
@@ -36,6 +39,7 @@ BATCH = 500
 BATCH_SIZE_MAX = 400_000
 """In bytes. The daemon takes bodies of 512 KB."""
 SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
+NOTHING = "Nothing was imported"
 REMAINS = "a part of the import may remain: repeat the command to complete it, or with --dry-run to see what is missing"
 
 
@@ -54,7 +58,19 @@ def look_at(daemon: Client, notes: list[Remark]) -> Cluster:
         listed.leases,
         {one["machine"]: one["mac"] for one in machines},
         daemon.import_obstacles(),
+        not (listed.unreachable or listed.copied),
+        _only_copied(daemon, listed),
     )
+
+
+def _only_copied(daemon: Client, listed: LeaseList) -> set[str]:
+    """Return the numbers of the leases that would end with a host that cannot be reached."""
+    if not (hosts := {one.host for one in listed.copied}):
+        return set()
+    devices = {text for host in hosts for text in daemon.import_obstacles(devices_of=host)["devices"]}
+    theirs = (one for one in listed.leases if one.host in hosts and one.class_ not in LASTING)
+    restored = {one.lease for one in daemon.leases()}  # of a former peer of this host
+    return {one.lease for one in theirs if str(one.address) not in devices} - restored
 
 
 def check_plan(daemon: Client, cluster: Cluster, changes: Changes) -> str:
@@ -118,13 +134,13 @@ def _make_or_undo(
         raise
     except RingIpamError as error:
         try:
-            _undo(daemon, cluster, changes)
+            outcome = _undo(daemon, cluster, changes)
         except RingIpamError as failed:
             raise type(failed)(f"{error.message}. Undoing failed too ({failed.message}), so {REMAINS}") from None
         except KeyboardInterrupt:
             warn(f"{error.message}; {REMAINS}")
             raise
-        raise type(error)(f"{error.message}. Nothing was imported") from None
+        raise type(error)(f"{error.message}. {outcome}") from None
 
 
 def _make(daemon: Client, cluster: Cluster, changes: Changes, timeout: float, check: Callable[[], None]) -> None:
@@ -150,8 +166,11 @@ def _make(daemon: Client, cluster: Cluster, changes: Changes, timeout: float, ch
         check()
 
 
-def _undo(daemon: Client, cluster: Cluster, changes: Changes) -> None:
-    """Remove what the import was to make, and what exists now. Its answers do not tell that: one may be lost."""
+def _undo(daemon: Client, cluster: Cluster, changes: Changes) -> str:
+    """Remove what the import was to make, and what exists now. Its answers do not tell that: one may be lost.
+
+    Returns a sentence that says what remains.
+    """
     wanted = {(step.claim.id, step.claim.address) for step in changes.steps}
 
     def is_made(lease: Lease) -> bool:
@@ -161,6 +180,18 @@ def _undo(daemon: Client, cluster: Cluster, changes: Changes) -> None:
     made = [MadeLease(lease.id, lease.lease) for lease in daemon.leases() if is_made(lease)]
     for _, leases in _batches(made, "undoing addresses"):
         daemon.undo_batch(leases=leases)
+    if not (changes.pools or changes.machines or changes.groups):
+        return NOTHING
+    listed = daemon.perform(Leases, cluster=True)
+    if not cluster.is_whole or listed.unreachable or listed.copied:
+        return (
+            "No address was imported. New pools, machines and groups stay, as a host that could not be reached may"
+            " have imported them too: repeat the command when all hosts are back"
+        )
+    subnets = {name: parse_cidr(pool["cidr"]) for name, pool in changes.pools.items()}
+    pools, known = Subnets(subnets.values()), {one.lease for one in cluster.leases} | {one.lease for one in made}
+    used = {cidr for one in listed.leases if one.lease not in known for cidr in pools.of(one.at)}
+    unused_pools = {name: pool for name, pool in changes.pools.items() if subnets[name] not in used}
     if changes.machines:
         unused = {(one["machine"], one["mac"]) for one in daemon.machines()["machines"] if not one["addresses"]}
         names = [one.machine for one in changes.machines if (one.machine, one.mac) in unused]
@@ -168,11 +199,12 @@ def _undo(daemon: Client, cluster: Cluster, changes: Changes) -> None:
             daemon.undo_batch(machines=machines)
     now = daemon.plan()
     plan = dict(now["plan"])
-    for kind, new in (("pool", changes.pools), ("group", changes.groups)):
+    for kind, new in (("pool", unused_pools), ("group", changes.groups)):
         if kind in plan:
             plan[kind] = {name: one for name, one in plan[kind].items() if not _is_as_made(one, new.get(name))}
     if plan != now["plan"]:
         daemon.apply(plan, based_on=now["version"])
+    return "No address was imported. New pools in which others have got addresses stay" if used else NOTHING
 
 
 def _is_as_made(settings: dict[str, object], made: dict[str, object] | None) -> bool:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import csv
 import io
 import json
+import shutil
 import signal
 import socket
 import time
@@ -97,6 +98,7 @@ def test_a_list_is_read_again_and_has_no_formula(launch: Launch, run: Run, tmp_p
         cells: list[Any] = [cell for row in openpyxl.load_workbook(path).active for cell in row]
         assert {cell.data_type for cell in cells} == {"s", "n"}
         assert {cell.value for cell in cells} >= {"=1+1", "+1", "-1", "@A1"}
+    assert "Köln" in (text if kind == "csv" else "".join(str(cell.value) for cell in cells))
     assert run("import", path).out.splitlines()[-1] == "no changes"
 
     _, second = launch(directory="anew")
@@ -178,7 +180,7 @@ def test_a_signal_undoes_the_import_and_a_second_one_leaves_it(
 
 
 def test_addresses_are_handed_back_only_where_host_local_looks(launch: Launch, run: Run, tmp_path: Path) -> None:
-    launch()
+    launch()[1].prime()
     (network := tmp_path / "networks" / "web").mkdir(parents=True)
     assert "nothing to hand back" in run("hand-back", network.parent).err
     (network / "lock").touch()
@@ -247,3 +249,93 @@ def test_a_cluster_with_two_ranges_of_one_family_takes_an_import(launch: Launch,
 
     assert done.status == 0, done
     assert [lease.interface for lease in client.leases(cluster=True)] == ["172.20.4.7/24"]
+
+
+def test_a_gateway_that_no_pool_names_is_claimed(launch: Launch, run: Run, tmp_path: Path) -> None:
+    _, client = launch()
+    client.allocate("container", "10.41.0.0/24")
+    client.apply({"pool": {"ours": {"cidr": "10.42.0.0/24"}}})
+    (path := tmp_path / "dhcpd.conf").write_text(
+        "option routers 10.43.0.9;\n"
+        "subnet 10.41.0.0 netmask 255.255.255.0 { option routers 10.41.0.5, 10.41.0.6; }\n"
+        "subnet 10.42.0.0 netmask 255.255.255.0 { option routers 10.42.0.5; }\n"
+        "subnet 10.44.0.0 netmask 255.255.255.0 { option routers 10.44.0.5; }\n"
+    )
+    (other := tmp_path / "dnsmasq.conf").write_text("dhcp-range=10.45.0.9,static\ndhcp-option=tag:a,3,10.45.0.5\n")
+
+    for file in (path, other):
+        assert (done := run("import", file, "--yes")).status == 0, done
+        assert run("import", file).out.endswith("no changes\n")
+
+    claimed = {one.interface for one in client.leases() if one.id == f"gateway-{one.address}"}
+    assert claimed == {"10.41.0.5/24", "10.41.0.6/24", "10.42.0.5/24", "10.43.0.9/32", "10.45.0.5/32"}
+    taken = client.lookup("container")[0].address
+    path.write_text(f"subnet 10.41.0.0 netmask 255.255.255.0 {{ option routers {taken}; }}")
+    assert "is in use by container" in run("import", path, "--yes").out
+
+
+def test_a_repeated_import_restores_its_pools(launch: Launch, run: Run) -> None:
+    _, client = launch()
+    assert run("import", SAMPLES / "office.csv", "--yes").status == 0
+    plan = client.plan()["plan"]
+    client.apply({})
+
+    assert run("import", SAMPLES / "office.csv", "--yes").status == 0
+    assert client.plan()["plan"] == plan
+
+
+def test_while_a_host_is_away_its_claims_are_listed_and_no_pool_is_deleted(
+    launch: Launch, run: Run, tmp_path: Path
+) -> None:
+    (_, first), (daemon, second) = two_hosts(launch)
+    (static := tmp_path / "static").write_text("ip,name\n10.41.0.5/24,static\n")
+    (device := tmp_path / "device").write_text("ip,name\n10.42.0.5/24,device\n")
+    assert run("import", static, "--yes", "--no-pools", "--socket", daemon.socket).status == 0
+    assert run("import", device, "--yes", "--socket", daemon.socket).status == 0
+    second.claim("last", "10.41.0.6/24")
+    daemon.stop()
+
+    done = run("import", static, "--yes", "--no-pools")
+    assert done.status == 1
+    assert "10.41.0.5 of static is known only from a copy" in done.out
+    assert run("import", device, "--yes").out.endswith("no changes\n")
+
+    # h2 may be running behind a partition, and have imported the same file.
+    (tmp_path / "file").write_text("ip,name\n10.43.0.5/24,nas\n")
+    done = run("import", tmp_path / "file", "--yes", "--timeout", "0.2")
+    assert done.status == 1
+    assert "New pools, machines and groups stay" in done.err
+    assert "net-10.43.0.0-24" in first.plan()["plan"]["pool"]
+
+
+def test_all_that_is_taken_is_handed_back_or_nothing(launch: Launch, run: Run, tmp_path: Path) -> None:
+    (daemon, first), (other, second) = two_hosts(launch)
+    (old := tmp_path / "old" / "web").mkdir(parents=True)
+    (old / "lock").touch()
+    (old / "10.44.0.1").write_bytes(b"ours\r\neth0")
+    assert run("import", old, "--yes", "--prefix-len", "24").status == 0
+    first.claim("claimed", "10.44.0.2/24")
+    first.claim("user:ann", "10.44.0.3/24")
+    second.claim("elsewhere", "10.44.0.4/24")
+    second.claim("outside", "10.44.1.4/24")
+    second.allocate("block", "10.44.0.16/30", block=30)
+    first.apply({"pool": {"web": {"cidr": "10.44.0.0/24", "exclude": ["10.44.0.9"]}}})
+
+    done = run("hand-back", state := tmp_path / "networks")
+
+    files = {path.name: path.read_text() for path in (state / "web").glob("10.*")}
+    reserved = {f"10.44.0.{last}": "ringipam:reserved" for last in (2, 3, 4, 9, 16, 17, 18, 19)}
+    assert files == {"10.44.0.1": "ours\neth0", **reserved}
+    assert "host-local takes 10.44.0.1, which is in use" in done.err
+    assert run("import", state).out.endswith("there already: 1; left out: 0\nno changes\n")
+
+    second.allocate("large", "10.46.0.0/15", block=15)
+    assert "more than 65,536 addresses" in run("hand-back", tmp_path / "none", "--network", "db=10.46.0.0/15").err
+
+    other.kill()
+    daemon.kill()
+    shutil.rmtree(daemon.data)
+    daemon.start().close()
+    done = run("hand-back", tmp_path / "none")
+    assert (done.status, "nothing was written" in done.err) == (1, True)
+    assert not (tmp_path / "none").exists()

@@ -146,12 +146,15 @@ def test_fifty_containers_move_to_ringipam_and_back_without_a_restart(
     assert collected.returncode == 0, collected
     assert leased() == runtime.running
 
+    freed = runtime.running["old3"]
+    runtime.stop("old3")
+    client.claim("printer", f"{freed}/26")
     assert len(run("hand-back", state).out.splitlines()) == 59
     assert run("hand-back", state).out == ""
     runtime.ipam["type"] = "host-local"
     daemon.stop()
 
-    assert runtime.fill("back") == 2
+    assert runtime.fill("back") == 2, "not the printer's address"
     runtime.stop("old2")
     runtime.stop("new0")
     assert runtime.fill("again") == 2, "host-local has released what it was handed"

@@ -55,7 +55,7 @@ def read(path: str, format_: str | None, choices: Choices) -> Found:
         else:
             READERS[found.format](text, name, found, choices)
     is_understood = found.problems or (found.notes and found.format != "table")  # any text is a table
-    if not (found.entries or found.subnets or found.groups or is_understood):
+    if not (found.entries or found.subnets or found.routers or found.groups or is_understood):
         raise RequestError(f"found no address in {name}, read as {found.format}: --format says what else it is")
     return found
 

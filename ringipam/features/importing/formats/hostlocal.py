@@ -9,7 +9,7 @@ from __future__ import annotations
 import fcntl
 import re
 import time
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 
@@ -17,7 +17,7 @@ from ringipam.errors import RequestError
 from ringipam.features.importing.formats.running import Running
 from ringipam.features.importing.found import Entry, Found
 from ringipam.model.address import address_text, enclosing, family_of, parse_address
-from ringipam.model.attachment import INTERFACE, NETWORK
+from ringipam.model.attachment import INTERFACE
 from ringipam.model.lease import Lease
 from ringipam.model.text import read_text
 
@@ -25,6 +25,8 @@ LOCK, LAST = "lock", "last_reserved_ip"
 LOCK_TRIES, LOCK_PAUSE_S = 200, 0.05
 NETWORK_NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.-]*")
 """As the CNI specification has it."""
+RESERVED = "ringipam:reserved"
+"""In the file of an address that somebody else has. No container can have this id, so no DEL removes the file."""
 
 
 def read(directory: Path, found: Found) -> None:
@@ -60,6 +62,8 @@ def _read_network(network: Path, running: Running, found: Found) -> None:
 def _read_address(path: Path, sets: dict[int, int], running: Running, found: Found) -> None:
     address = parse_address(path.name)
     container, _, interface = read_text(path).strip().partition("\n")
+    if container == RESERVED:
+        return
     if not container:
         found.note(str(path), "the file names no container, as host-local was interrupted")
         return
@@ -73,25 +77,28 @@ def _read_address(path: Path, sets: dict[int, int], running: Running, found: Fou
     found.add(Entry(str(path), address, length, id=container, class_="container", labels=labels, is_local=True))
 
 
-def write(directory: Path, leases: Iterable[Lease], warn: Callable[[str], None]) -> list[Path]:
-    """Give each lease of a CNI container its file. Returns those that were missing or named another container."""
-    ours = [one for one in leases if one.via == "cni" and NETWORK_NAME.fullmatch(one.labels.get(NETWORK, ""))]
+def write(
+    directory: Path, networks: Mapping[str, Mapping[int, Lease | None]], warn: Callable[[str], None]
+) -> list[Path]:
+    """Give each address of these networks its file: that of a container's lease, or one that only reserves it.
+
+    Returns the files that were missing or had another content.
+    """
     written = []
     try:
-        _check_directory(directory.resolve(), {lease.labels[NETWORK] for lease in ours})
-        if not ours:
-            warn("no CNI container of this host has a lease, so there is nothing to hand back")
-        for lease in sorted(ours, key=lambda lease: lease.at):
-            path = directory / lease.labels[NETWORK] / str(lease.address)
-            content = f"{lease.id}\r\n{lease.labels.get(INTERFACE, '')}".encode()
-            path.parent.mkdir(parents=True, exist_ok=True)
-            with _locked(path.parent, "a"):
-                before = path.read_bytes() if path.exists() else b""
-                if before != content:
-                    path.write_bytes(content)
-                    written.append(path)
-            if (other := "".join(before.decode(errors="replace").split()[:1])) not in ("", lease.id):
-                warn(f"{path} named the container {other!r}. If that runs, it has the same address: restart it")
+        _check_directory(directory.resolve(), set(networks))
+        for name, addresses in networks.items():
+            (directory / name).mkdir(parents=True, exist_ok=True)
+            with _locked(directory / name, "a"):
+                for at, lease in sorted(addresses.items()):
+                    path, holder = directory / name / address_text(at), lease.id if lease else RESERVED
+                    content = (f"{holder}\r\n{lease.labels.get(INTERFACE, '')}" if lease else holder).encode()
+                    before = path.read_bytes() if path.exists() else b""
+                    if before != content:
+                        path.write_bytes(content)
+                        written.append(path)
+                    if (other := "".join(before.decode(errors="replace").split()[:1])) not in ("", holder, RESERVED):
+                        warn(f"{path} named the container {other!r}. If that runs, it has the same address: restart it")
     except OSError as error:
         raise RequestError(f"cannot write {error.filename or directory}: {error.strerror}") from None
     return written

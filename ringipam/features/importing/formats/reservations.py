@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import io
 import re
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from itertools import islice, pairwise
 
 from ringipam.errors import RequestError
@@ -74,6 +74,8 @@ def _read_block(outer: Statement, found: Found) -> None:
                 found.attempt(one.place, _read_reservation, one, found)
             case "subnet" | "subnet6":
                 found.attempt(one.place, _read_subnet, one, found)
+            case "option" if one.word(1) == "routers":
+                found.attempt(one.place, _read_routers, one.place, one.words, found)
             case "range" | "range6":
                 found.note(one.place, DYNAMIC)
             case "include":
@@ -100,6 +102,10 @@ def _read_subnet(subnet: Statement, found: Found) -> None:
     found.subnets.append(Subnet(subnet.place, enclosing(*parse_interface(text)), "", gateway))
 
 
+def _read_routers(place: str, words: Iterable[str], found: Found) -> None:
+    found.routers += [(place, parse_address(word)) for word in words if IPV4.fullmatch(word)]
+
+
 def _read_reservation(host: Statement, found: Found) -> None:
     texts = [word for key in ("fixed-address", "fixed-address6") for one in host.all(key) for word in one.words[1:]]
     if not texts:
@@ -122,6 +128,8 @@ def read_dnsmasq(text: str, name: str, found: Found, _: Choices) -> None:
         fields = [one.strip().strip('"') for one in value.split(",")]
         if key == "dhcp-host":
             found.attempt(place, _read_dhcp_host, place, fields, comment, found)
+        elif key in ("dhcp-option", "dhcp-option-force"):
+            found.attempt(place, _read_dhcp_option, place, fields, found)
         elif key == "dhcp-range":
             found.attempt(place, _read_dhcp_range, place, fields, found)
         elif key in ("dhcp-hostsfile", "dhcp-hostsdir", "conf-file", "conf-dir"):
@@ -130,6 +138,12 @@ def read_dnsmasq(text: str, name: str, found: Found, _: Choices) -> None:
             found.note(place, INCLUDED.format(fields[0] or "/etc/ethers"))
         elif key in ("host-record", "address"):
             found.note(place, f"{key} reserves no address, and is not taken over")
+
+
+def _read_dhcp_option(place: str, fields: list[str], found: Found) -> None:
+    option = next((one for one in fields if one.isdecimal() or one.startswith(("option", "vendor:", "encap:"))), "")
+    if option in ("3", "option:router"):
+        _read_routers(place, fields, found)
 
 
 def _read_dhcp_range(place: str, fields: list[str], found: Found) -> None:

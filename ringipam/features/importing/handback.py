@@ -1,0 +1,103 @@
+"""Decides which addresses host-local must not issue when it takes over the networks of this host."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from typing import TYPE_CHECKING
+
+from ringipam.api.leases import LeaseList, Leases
+from ringipam.errors import NotReadyError, RequestError
+from ringipam.features.importing.changes import addresses_of, pools_of
+from ringipam.features.importing.formats.hostlocal import NETWORK_NAME
+from ringipam.model.address import Cidr, Range, address_text, parse_address
+from ringipam.model.attachment import NETWORK
+from ringipam.model.lease import BLOCK, Lease, gateway_id
+from ringipam.model.plan import Pool
+
+if TYPE_CHECKING:
+    from ringipam import Client
+
+RESERVED_MAX = 65_536
+"""In one subnet. Each is a file, and host-local reads all of them for each container."""
+
+
+def addresses(
+    daemon: Client, named: Sequence[tuple[str, Cidr]], warn: Callable[[str], None]
+) -> dict[str, dict[int, Lease | None]]:
+    """Return network → address → the lease of its container on this host, or None if somebody else has it.
+
+    `named` replaces the subnets that the leases of a network tell. Raises RingIpamError if leases may be missing.
+    """
+    obstacles = daemon.import_obstacles()
+    if obstacles["recovering"]:
+        raise NotReadyError(
+            "nothing was written: this host may have had leases that it does not know now."
+            " Try again when it has heard from the other hosts; see `ringipam status`"
+        )
+    host, plan = daemon.status()["peer"]["name"], daemon.plan()["plan"]
+    own, leases = daemon.leases(), _of_cluster(daemon, warn)
+    subnets: dict[str, set[Cidr]] = {}
+    for lease in _of_containers([*own, *(one for one in leases if one.host == host)]):  # also those of a former peer
+        subnets.setdefault(lease.labels[NETWORK], set()).add(lease.block)
+    pools = list(pools_of(plan).values())
+    unleased = [*map(parse_address, obstacles["own"])]
+    unleased += [at for group in plan.get("group", {}).values() for at in addresses_of(group)]
+    spans = subnets | {name: {cidr for other, cidr in named if other == name} for name, _ in named}
+    if not spans:
+        warn("no CNI container of this host has a lease, so there is nothing to hand back without --network NAME=CIDR")
+    networks: dict[str, dict[int, Lease | None]] = {name: {} for name in spans}
+    for name, cidrs in spans.items():
+        for cidr in cidrs:
+            taken = [*_taken(cidr, leases, pools, host), *(Range(at, at + 1) for at in unleased)]
+            networks[name] |= dict.fromkeys(_each(name, cidr, taken))
+    for lease in _of_containers(own):
+        networks[lease.labels[NETWORK]][lease.at] = lease
+    for name, cidrs in (spans | subnets).items():
+        for cidr in cidrs:
+            gateways = [str(one.address) for one in own if one.id == gateway_id(cidr) and one.via == "cni"]
+            gateways += [pool.gateway for pool in pools if pool.gateway and pool.subnet == cidr]
+            first = address_text(cidr.start + 1)
+            default = f"unless the configuration of {name} names a gateway, host-local takes {first}"
+            if gateways and gateways[0] != first:
+                warn(f'{default}. The containers have another one: add "gateway": "{gateways[0]}"')
+            elif not gateways and cidr.start + 1 in networks[name]:
+                warn(f"{default}, which is in use. Name the gateway that the containers have")
+    return networks
+
+
+def _of_cluster(daemon: Client, warn: Callable[[str], None]) -> Sequence[Lease]:
+    listed: LeaseList = daemon.perform(Leases, cluster=True)
+    if listed.unreachable:
+        raise NotReadyError(
+            f"nothing was written: the leases of {', '.join(listed.unreachable)} are missing."
+            " Try again when all hosts can be reached, or remove those that are off for good"
+        )
+    for host, age_s in listed.copied:
+        warn(f"{host} cannot be reached: addresses that it has issued in the last {age_s} s may not be reserved")
+    return listed.leases
+
+
+def _of_containers(leases: Iterable[Lease]) -> Iterator[Lease]:
+    return (one for one in leases if one.via == "cni" and NETWORK_NAME.fullmatch(one.labels.get(NETWORK, "")))
+
+
+def _taken(subnet: Cidr, leases: Iterable[Lease], pools: Iterable[Pool], host: str) -> Iterator[Range]:
+    """Yield what is leased or kept free. A pool around the subnet, or such a block of this host, is the network's."""
+    for lease in leases:
+        if not (lease.class_ == BLOCK and lease.host == host and lease.span.covers(subnet.range)):
+            yield lease.span
+    for pool in pools:
+        yield from pool.excluded if pool.subnet.range.covers(subnet.range) else [pool.subnet.range]
+
+
+def _each(name: str, subnet: Cidr, spans: Iterable[Range]) -> set[int]:
+    found: set[int] = set()
+    for span in spans:
+        if inside := span.intersect(subnet.range):
+            found.update(range(inside.start, min(inside.end, inside.start + RESERVED_MAX + 1)))
+        if len(found) > RESERVED_MAX:
+            raise RequestError(
+                f"nothing was written: more than {RESERVED_MAX:,} addresses of {subnet} are taken. Limit host-local"
+                f" to a part of it with rangeStart and rangeEnd, and name that part with --network {name}=CIDR"
+            )
+    return found
