@@ -95,7 +95,7 @@ async def _serve(config: Config, reload: Callable[[], Config], journal: Journal)
     with trio.open_signal_receiver(signal.SIGTERM, signal.SIGINT, signal.SIGHUP) as signals:
         async with (
             open_node(config, ENVIRONMENT) as node,
-            open_network(node) as host,
+            open_network(node, journal.recent) as host,
             _open_features(host),
             open_watcher(host.asker, config.watched, config.data_dir) as watcher,
             _open_api(config, host, watcher),
@@ -162,7 +162,7 @@ async def _open_api(config: Config, host: Host, asker: Asker) -> AsyncIterator[N
             release(),
             permissions=config.socket_permissions,
             access=lambda: rotated.current,
-            more=(*cni, *starmap(daemon_view, host.views.items())),
+            more=(*cni, *starmap(daemon_view, host.views.items()), *host.routes),
         ),
         running() as nursery,
     ):

@@ -93,7 +93,7 @@ from ringipam.core.wire.rounds import (
 from ringipam.core.wire.space import Denial, Denied, Dispute, Disputed, Grant, Rest, SpaceRequest
 from ringipam.errors import PeerError
 from ringipam.features import FEATURES
-from ringipam.model.address import IPV4, IPV4_END, Cidr, Range, enclosing, parse_address
+from ringipam.model.address import IPV4, IPV4_END, Cidr, Range, enclosing, parse_address, parse_cidr
 from ringipam.model.lease import Lease
 
 # ── messages of correct peers ─────────────────────────────────────────────────────────────────────
@@ -324,6 +324,22 @@ if "virtual" in FEATURES:
         HandOver: st.builds(HandOver, some(words)),
         AskVote: st.builds(AskVote, ballots, counts, some(peer_ids)),
         Vote: st.builds(Vote, ballots, counts, ballots, ballots, some(peer_ids)),
+    }
+
+if "page" in FEATURES:
+    from ringipam.features.page import messages as page
+
+    blocks = st.sampled_from([parse_cidr(text) for text in ("10.0.0.0/8", "10.1.2.3/32", "::/0", "fd00::/64")])
+    sources = st.builds(page.Source, peer_ids, counts, counts)
+    cells = st.builds(page.Cell, st.integers(0, 1023), *[widths] * 5)
+    shares = some(st.builds(page.Share, blocks, *[widths] * 4))
+    BODIES |= {
+        **{kind: st.builds(kind, counts) for kind in (page.GlanceQuery, page.Knock, page.Knocked)},
+        page.Glance: st.builds(page.Glance, counts, words, counts, shares, counts, counts, counts, some(peer_ids)),
+        page.TallyQuery: st.builds(page.TallyQuery, counts, some(peer_ids), blocks),
+        page.Tallies: st.builds(page.Tallies, counts, some(st.builds(page.Tally, sources, some(cells)))),
+        page.HitsQuery: st.builds(page.HitsQuery, counts, some(peer_ids), words),
+        page.AllHits: st.builds(page.AllHits, counts, some(st.builds(page.Hits, sources, counts, some(leases())))),
     }
 
 

@@ -33,7 +33,7 @@ A = TypeVar("A")
 K = TypeVar("K", bound="type[Verb]")
 
 Json = dict[str, Any]
-Permission = Literal["read", "allocate", "admin"]
+Permission = Literal["public", "read", "allocate", "admin"]
 """Who may send a request. Each includes those before it."""
 Answer = Struct | dict[str, object] | RingIpamError | None
 """A dictionary is a report to which the fields of earlier releases were added (ringipam.api.legacy)."""

@@ -43,6 +43,7 @@ def _arguments() -> Iterator[Argument]:
         ("--socket-group", "GROUP", "the group that may open it"),
         ("--http", "HOST:PORT", "serve the API over TCP too; on loopback every user of this host may use it, unless:"),
         ("--http-token-file", "FILE", "clients over TCP must send a token from this file; mode 0600"),
+        ("--http-read-token-file", "FILE", "or a token from this file, which can only read: for the page and metrics"),
         ("--http-cert", "FILE", "certificate of the API over TCP, which then speaks TLS"),
         ("--http-key", "FILE", "its private key"),
         ("--http-ca", "FILE", "clients over TCP must have a certificate of this authority"),

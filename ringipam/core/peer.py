@@ -83,10 +83,10 @@ class Peer:
         """Features, checkers and tests may use the attributes without an underscore."""
         self.state = state = State(settings, stored, rng, now)
         self.space, self.register, self.shared = state.use.space, state.register, state.shared
-        self._links = links = Links(state, stored)
+        self.links = links = Links(state, stored)
         self._router = Router(state, links)
         self.election = election = Election(state, links, stored)
-        usage = Usage(state)
+        self.usage = usage = Usage(state)
         self._spreading = Spreading(state, links, usage)
         self.searches = searches = Searches(state, self._router)
         obstacles = Obstacles(state, election, searches)
@@ -104,7 +104,7 @@ class Peer:
         rejoins = Rejoins(state, links, election)
         self.disputes = disputes = Disputes(state, links, searches)
         resolutions = Resolutions(state, links, disputes)
-        self._replication = replication = Replication(state, links, stored)
+        self.replication = replication = Replication(state, links, stored)
         self._recovery = Recovery(state, links, listings, rejoins)
         self._explaining = Explaining(state)
         self.planner = Planner(state, self._explaining)
@@ -154,22 +154,22 @@ class Peer:
             case Received(link, message):
                 self._receive(link, message)
             case NotUnderstood(link, kind):
-                self._links.not_understood(link, kind)
+                self.links.not_understood(link, kind)
             case DeadlinePassed():
                 self.state.timers.run()
             case Cancelled(request):
                 for cancel in self.state.cancellers:
                     cancel(request)
             case LinkUp():
-                self._links.up(event)
+                self.links.up(event)
             case LinkDown(link, reason):
-                peer = self._links.down(link, reason)
+                peer = self.links.down(link, reason)
                 self._router.lost(peer)
                 self._spreading.lost(peer)
             case PastLeasesFound(number, past):
                 self._explaining.past_read(number, past)
             case DialFailed(address, reason):
-                self._links.dialler.dial_failed(address, reason)
+                self.links.dialler.dial_failed(address, reason)
             case _:
                 assert_never(event)
         return self._finish_step()
@@ -214,7 +214,7 @@ class Peer:
 
     def linked(self, peer: str) -> bool:
         """Whether there is a usable link to `peer`."""
-        return self._links.link_to(peer) is not None
+        return self.links.link_to(peer) is not None
 
     def queues(self) -> dict[str, int]:
         """The lengths of all queues and caches that could grow without bound."""
@@ -222,7 +222,7 @@ class Peer:
             "waiting requests": len(self.allocator.requests.open),
             "searches": self.searches.under_way,
             "requests held for a witness": self._donor.held,
-            **self._links.counts(),
+            **self.links.counts(),
             **self._router.counts(),
             **self.state.members.rumours.counts(),
         }
@@ -250,7 +250,7 @@ class Peer:
         if state.strangers.wanted:
             self._lookout.answer()
         if state.leases.changed:
-            self._replication.note_changes()
+            self.replication.note_changes()
         if self.searches.under_way:
             self.searches.advance()
         if self._has_entered and state.members.rumours.hot:
@@ -267,24 +267,24 @@ class Peer:
         match message:
             case Envelope():
                 self._came_by = link
-                neighbour = self._links.peer_of(link)
+                neighbour = self.links.peer_of(link)
                 if neighbour is not None and self._router.received(neighbour, message):
                     origin = message.origin or neighbour
                     if origin == neighbour:
-                        self._links.note_ring(neighbour)
-                        if self._links.reveals_duplicate(link, message.body):
+                        self.links.note_ring(neighbour)
+                        if self.links.reveals_duplicate(link, message.body):
                             return
                     self._deliver(origin, message.body)
             case Hello():
                 self._greeted(link, message)
             case Refused(reason):
-                self._links.refused(link, reason)
+                self.links.refused(link, reason)
             case _:
                 assert_never(message)
 
     def _greeted(self, link: int, hello: Hello) -> None:
         state = self.state
-        if not self._links.greeted(link, hello):
+        if not self.links.greeted(link, hello):
             return
         if hello.cluster and not state.possession.cluster:
             self.election.adopt(hello.cluster, hello.ranges, hello.peer)
@@ -292,10 +292,10 @@ class Peer:
             self.election.met(hello.peer)
         if hello.cluster and hello.cluster == state.possession.cluster:
             if state.ranges.learn(hello.ranges):
-                self._links.greet_all()
+                self.links.greet_all()
             elif len(state.ranges.all) > len(hello.ranges):
-                self._links.greet(hello.peer)
-            state.members.meet(hello.peer, self._links.address_at(link, hello))
+                self.links.greet(hello.peer)
+            state.members.meet(hello.peer, self.links.address_at(link, hello))
             if state.me < hello.peer:  # one exchange is enough for both
                 self._spreading.reconcile(hello.peer)
 

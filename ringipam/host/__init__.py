@@ -7,11 +7,13 @@ API, and leaves them in the reverse order. A feature runs its tasks with `upkeep
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import asynccontextmanager
+from typing import Any
 
 from ringipam.api.request import Report, Verb
 from ringipam.host.announcements import Announcements
+from ringipam.host.journal import Line
 from ringipam.host.strangers import Surroundings
 from ringipam.host.upkeep import PlanReader, logger, running
 from ringipam.kernel.addresses import AddressTable
@@ -20,13 +22,13 @@ from ringipam.kernel.routes import may_change_routes
 from ringipam.model.address import Cidr
 from ringipam.model.config import Config
 from ringipam.node.node import Node
-from ringipam.server.routes import Asker
+from ringipam.server.routes import Asker, Route
 
 
 class Host:
     """A running node and the network of its host. Features meet here, as they do not import each other."""
 
-    def __init__(self, node: Node, table: AddressTable) -> None:
+    def __init__(self, node: Node, table: AddressTable, log: Sequence[Line] = ()) -> None:
         self.node = node
         self.config = node.config
         """As it was at the start."""
@@ -39,8 +41,12 @@ class Host:
         """Answers the API and the runtimes. A feature that answers requests in front of the node wraps it."""
         self.warn_by = node.warning_sources.append
         """Adds a function that returns warnings for `status`."""
-        self.views: dict[type[Verb], Callable[[], Awaitable[Report]]] = {}
-        """The requests of the API that only a daemon answers."""
+        self.views: dict[type[Verb], Callable[[Any], Awaitable[Report]]] = {}
+        """The requests of the API that only a daemon answers, with their handlers."""
+        self.routes: list[Route] = []
+        """Further routes of the API, whose answers are not JSON."""
+        self.log = log
+        """The latest lines of the daemon's log."""
         self.published_routes: list[Callable[[], list[tuple[Cidr, str]]]] = []
         """Functions that return further prefixes, each with its host, for `ringipam routes`."""
         self.on_reload: list[Callable[[Config], None]] = []
@@ -50,10 +56,10 @@ class Host:
 
 
 @asynccontextmanager
-async def open_network(node: Node) -> AsyncIterator[Host]:
+async def open_network(node: Node, log: Sequence[Line]) -> AsyncIterator[Host]:
     """Look for strangers, and announce the addresses of features, during the block."""
     with Netlink() as netlink, Changes(INTERFACES) as changes:
-        host = Host(node, AddressTable(netlink, changes))
+        host = Host(node, AddressTable(netlink, changes), log)
         async with running() as nursery:
             if host.announcements.is_able:
                 await nursery.start(host.announcements.run)

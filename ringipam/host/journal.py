@@ -6,20 +6,31 @@ import json
 import logging
 import os
 import sys
+from collections import deque
 from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from time import monotonic
-from typing import TextIO
+from typing import NamedTuple, TextIO
 
 WINDOW_S = 10.0
 LINES_MAX = 20
 """The maximum number of lines of one kind in a window."""
 KINDS_MAX = 256
+RECENT_MAX = 500
+RECENT_LENGTH_MAX = 1_000
 
 PRIORITIES = {logging.CRITICAL: 2, logging.ERROR: 3, logging.WARNING: 4, logging.INFO: 6, logging.DEBUG: 7}
 """The priorities of syslog(3), which systemd's journal reads at the start of a line (sd-daemon(3))."""
+
+
+class Line(NamedTuple):
+    number: int
+    at_s: float
+    level: int
+    kind: str
+    text: str
 
 
 @dataclass(slots=True)
@@ -80,10 +91,13 @@ class Journal(logging.Handler):
         self._prefixed = prefixed
         self.for_machines = prefixed or self._is_json
         """Whether the reader is a program that expects only log lines."""
+        self.recent: deque[Line] = deque(maxlen=RECENT_MAX)
         self._limit = Limit()
         self.addFilter(self._limit)
 
     def emit(self, record: logging.LogRecord) -> None:
+        number, text = self.recent[-1].number + 1 if self.recent else 1, record.getMessage()[:RECENT_LENGTH_MAX]
+        self.recent.append(Line(number, record.created, record.levelno, getattr(record, "kind", ""), _printable(text)))
         with suppress(OSError, ValueError):  # nobody reads the log any more, and the daemon must continue
             prefix = f"<{PRIORITIES.get(record.levelno, 6)}>" if self._prefixed else ""
             self._stream.write("".join(f"{prefix}{line}\n" for line in self._lines(record)))

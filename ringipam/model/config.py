@@ -55,7 +55,7 @@ WATCHED = ("/var/run/docker.sock", "/run/podman/podman.sock")
 GROUP_NUMBER_MAX = (1 << 32) - 2
 PATHS = (
     *("data_dir", "socket", "password_file", "ca", "cert", "key", "cni_dir"),
-    *("http_token_file", "http_cert", "http_key", "http_ca"),
+    *("http_token_file", "http_read_token_file", "http_cert", "http_key", "http_ca"),
     *("docker_plugin", "docker_api"),
 )
 """The settings that are paths."""
@@ -184,6 +184,8 @@ class Config:
     http: str | None = None
     """HOST:PORT to serve the API over TCP too. Other addresses than loopback need credentials."""
     http_token_file: Path | None = None
+    http_read_token_file: Path | None = None
+    """Tokens that can only read."""
     http_cert: Path | None = None
     http_key: Path | None = None
     http_ca: Path | None = None
@@ -292,13 +294,16 @@ class Config:
             raise RequestError("--http-cert and --http-key go together")
         if self.http_ca and not self.http_cert:
             raise RequestError("--http-ca needs --http-cert and --http-key")
+        has_tokens = self.http_token_file or self.http_read_token_file
         if self.http is None:
-            if self.http_token_file or self.http_cert:
+            if self.http_read_token_file:
+                raise RequestError("--http-read-token-file needs --http")
+            if has_tokens or self.http_cert:
                 raise RequestError("--http-token-file, --http-cert, --http-key and --http-ca need --http")
-        elif not is_loopback(parse_endpoint(self.http, None)[0]) and not (self.http_token_file or self.http_ca):
+        elif not is_loopback(parse_endpoint(self.http, None)[0]) and not (has_tokens or self.http_ca):
             raise RequestError(
                 f"--http {self.http} is open to the network: give --http-token-file, or --http-ca with --http-cert"
-                " and --http-key"
+                " and --http-key; for the page and metrics, --http-read-token-file is enough"
             )
         if self.advertise is not None and not parse_endpoint(self.advertise)[0]:
             raise RequestError(f"--advertise needs a host: {self.advertise!r}")

@@ -12,11 +12,11 @@ import trio
 from msgspec.structs import replace
 
 from ringipam.api.cluster import Prime
-from ringipam.api.request import Report, as_json
+from ringipam.api.request import Answer, Permission, Report, Verb, as_json
 from ringipam.api.views import ShowUsage
 from ringipam.errors import RequestError, RingIpamError
 from ringipam.server import openapi, v1, weave
-from ringipam.server.http import Request, Response
+from ringipam.server.http import TEXT, Request, Response
 from ringipam.server.metrics import CONTENT_TYPE, Metrics
 from ringipam.server.questions import status_of
 from ringipam.server.routes import Arguments, Asker, NoRouteError, Respond, Route, Router
@@ -26,12 +26,27 @@ READY_S = 2.0
 PRIME_MS = 500
 """How long /readyz waits for a ring."""
 
+UNAUTHORIZED = Response(HTTPStatus.UNAUTHORIZED, b"this daemon requires a token: Authorization: Bearer TOKEN\n", TEXT)
+ONLY_READS = "this token or session can only read: use a token of --http-token-file, or the daemon's unix socket"
+
 _log = logging.getLogger(__name__)
 
 
 class ReadyReport(Report):
     state: str
     reason: str | None
+
+
+class _Reader:
+    """Passes on only what reads, as some routes do more on the way: /readyz would form a ring."""
+
+    def __init__(self, asker: Asker) -> None:
+        self._asker = asker
+
+    async def ask(self, verb: Verb) -> Answer:
+        if hasattr(verb, "operation") and verb.operation.permission != "read":
+            raise RequestError(ONLY_READS)
+        return await self._asker.ask(verb)
 
 
 class Api:
@@ -44,27 +59,29 @@ class Api:
         self._router = Router(self.routes)
         self._document = v1.json_response(HTTPStatus.OK, openapi.document(self.routes, version))
 
-    async def handle(self, request: Request) -> Response:
+    async def handle(self, request: Request, permission: Permission = "admin") -> Response:
         arrived = perf_counter()
         try:
             route, path = self._router.find(request.method, request.path)
-        except NoRouteError as error:
-            if not error.allow:
-                text = f"there is no {request.path[:80]}"
-                return _refuse_path(request.path, HTTPStatus.NOT_FOUND, "not_found", text)
-            text = f"{request.method} is not allowed here, only {error.allow}"
-            refused = _refuse_path(request.path, HTTPStatus.METHOD_NOT_ALLOWED, "bad_request", text)
-            return replace(refused, allow=error.allow)
-        except RequestError as error:
-            return _refuse_path(request.path, HTTPStatus.BAD_REQUEST, error.code, error.message)
-        response, code = await self._respond(route, path, request)
+        except (NoRouteError, RequestError) as error:
+            return UNAUTHORIZED if permission == "public" else _no_route(request, error)
+        asker = self._asker
+        if permission != "admin" and route.permission != "public":
+            if permission == "public":
+                return UNAUTHORIZED
+            if route.permission != "read":
+                return _refuse_path(request.path, HTTPStatus.FORBIDDEN, "forbidden", ONLY_READS)
+            asker = _Reader(asker)
+        response, code = await self._respond(asker, route, path, request)
         self._metrics.count(route.verb, code, perf_counter() - arrived)
         return response
 
-    async def _respond(self, route: Route, path: dict[str, str], request: Request) -> tuple[Response, str]:
+    async def _respond(
+        self, asker: Asker, route: Route, path: dict[str, str], request: Request
+    ) -> tuple[Response, str]:
         """Return the response, and `ok` or the error code."""
         try:
-            return await route.respond(self._asker, Arguments(path, request.query, request.body)), "ok"
+            return await route.respond(asker, Arguments(path, request.query, request.body)), "ok"
         except RingIpamError as error:
             return route.refuse(error), error.code
         except Exception:
@@ -112,6 +129,15 @@ async def _ready(asker: Asker, arguments: Arguments) -> Response:
         status = {"serving": False, "state": error.code, "reason": error.message}
     code = HTTPStatus.OK if status["serving"] else HTTPStatus.SERVICE_UNAVAILABLE
     return v1.json_response(code, ReadyReport(status["state"], status["reason"]))
+
+
+def _no_route(request: Request, error: NoRouteError | RequestError) -> Response:
+    if isinstance(error, RequestError):
+        return _refuse_path(request.path, HTTPStatus.BAD_REQUEST, error.code, error.message)
+    if not error.allow:
+        return _refuse_path(request.path, HTTPStatus.NOT_FOUND, "not_found", f"there is no {request.path[:80]}")
+    text = f"{request.method} is not allowed here, only {error.allow}"
+    return replace(_refuse_path(request.path, HTTPStatus.METHOD_NOT_ALLOWED, "bad_request", text), allow=error.allow)
 
 
 def _refuse_path(path: str, status: int, code: str, message: str) -> Response:

@@ -40,6 +40,8 @@ class Response(Struct, frozen=True):
     content_type: str = JSON
     allow: str = ""
     """For 405: the methods of the path."""
+    headers: tuple[str, ...] = ()
+    """Further lines, such as `Cache-Control: no-store`."""
 
 
 class MalformedError(Exception):
@@ -157,6 +159,8 @@ def _date(second: int) -> str:
 def render(response: Response, now: float, *, keep_alive: bool, with_body: bool = True) -> bytes:
     """Return the bytes of a response at this time, in seconds since 1970. Answers to HEAD have no body."""
     head = _head(response.status, response.content_type, response.allow, keep_alive, _date(int(now)))
+    if response.headers:
+        head = head.replace(b"\r\n", "\r\n".join(("", *response.headers, "")).encode("ascii"), 1)
     if response.status == NO_CONTENT:
         return head + b"\r\n\r\n"
     return b"%b%d\r\n\r\n%b" % (head, len(response.body), response.body if with_body else b"")

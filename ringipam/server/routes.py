@@ -51,7 +51,7 @@ class Route:
     answers: Mapping[int, type | str]
     """The status codes of success, each with the type of its answer or a media type."""
     permission: Permission = "admin"
-    """Who may send it. Nothing enforces that yet."""
+    """Who may send it. No token has the permission `allocate` alone."""
     form: type[Struct] | None = None
     """Declares the fields of the request. If it is None, there are only those in the path."""
     raw: bool = False
@@ -66,7 +66,7 @@ class NoRouteError(Exception):
         self.allow = allow
 
 
-READS = "/healthz", "/readyz", "/metrics", "/v1/"
+READS = "/healthz", "/readyz", "/metrics", "/v1/", "/page/"
 """Paths whose GET changes nothing. A GET of Weave's API can form a ring."""
 
 
@@ -85,7 +85,7 @@ class Router:
 
         Raises NoRouteError, or RequestError if a parameter is not UTF-8.
         """
-        if method == "HEAD" and path.startswith(READS):
+        if method == "HEAD" and (path.startswith(READS) or path == "/"):
             method = "GET"  # the answer has no body (RFC 9110, 9.3.2)
         if (route := self._literal.get((method, path))) is not None:
             return route, {}

@@ -21,6 +21,7 @@ from ringipam.server.routes import Arguments, Asker, Route
 
 STATUS_OF_ERROR = {
     "bad_request": HTTPStatus.BAD_REQUEST,
+    "forbidden": HTTPStatus.FORBIDDEN,
     "not_found": HTTPStatus.NOT_FOUND,
     "in_use": HTTPStatus.CONFLICT,
     "out_of_range": HTTPStatus.UNPROCESSABLE_ENTITY,
@@ -107,12 +108,12 @@ def _response(request: Verb, answer: object) -> Response:
     return json_response(OK, shown)
 
 
-def _route(operation: Operation, path: str, show: Callable[[], Awaitable[object]] | None = None) -> Route:
+def _route(operation: Operation, path: str, show: Callable[[Any], Awaitable[object]] | None = None) -> Route:
     form, name = operation.form(path), operation.name
 
     async def respond(asker: Asker, arguments: Arguments) -> Response:
         request = operation.parse(asdict(_read(form, arguments)))
-        return _response(request, await (show() if show else request.send(asker.ask)))
+        return _response(request, await (show(request) if show else request.send(asker.ask)))
 
     codes = (OK, CREATED) if name in ("allocate", "claim") else (OK,)
     answers = dict.fromkeys(map(int, codes), operation.answer)
@@ -120,7 +121,7 @@ def _route(operation: Operation, path: str, show: Callable[[], Awaitable[object]
     return Route(operation.method, path, name, about, respond, refusal, answers, operation.permission, form)
 
 
-def daemon_view(kind: type[Verb], show: Callable[[], Awaitable[object]]) -> Route:
+def daemon_view(kind: type[Verb], show: Callable[[Any], Awaitable[object]]) -> Route:
     """Return the route that shows what only a daemon knows, not a node."""
     return _route(kind.operation, kind.operation.paths[0], show)
 

@@ -43,7 +43,7 @@ class FencedIssuesNothing(Checker):
         peer, heard = host.peer, self._heard[host.name]
         match event:
             case Received(link, Envelope(body=Recall()) as envelope) if isinstance(peer, Peer):
-                heard.add(envelope.origin or peer._links.peer_of(link) or "")
+                heard.add(envelope.origin or peer.links.peer_of(link) or "")
             case Received(_, Envelope(body=Recall())):
                 self._held[host.name] = ""  # one word is enough for release 65d34e1
             case _:

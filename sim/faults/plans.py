@@ -95,7 +95,7 @@ def changes(rng: Rng, hosts: Sequence[str], quiet_ms: int, faulty_ms: int) -> li
     found += [_drawn(rng, "block", hosts, BEGIN_MS + 2_000, since_ms) for _ in range(rng.below(4))]
     for one in mixed():
         found += [_drawn(rng, one.fault, hosts, since_ms + 1_000, since_ms + 7_000) for _ in range(one.early_faults)]
-    for kind, most in [("plan", 4), *((one.fault, one.faults_max) for one in mixed()), ("printer", 2)]:
+    for kind, most in [("plan", 4), *((one.fault, one.faults_max) for one in mixed() if one.fault), ("printer", 2)]:
         found += [_drawn(rng, kind, hosts, since_ms, until_ms) for _ in range(rng.below(most + 1))]
     return found
 
@@ -125,7 +125,7 @@ KINDS: dict[str, Kind] = {
     name: Kind(_change(carry_out), f"with `--features`: {does}", apart=True, mixed=True)
     for name, carry_out, does in [
         ("plan", _plan, "an operator applies another address plan, or two do so at once"),
-        *((one.fault, _of_feature(one), one.does) for one in mixed()),
+        *((one.fault, _of_feature(one), one.does) for one in mixed() if one.fault),
         ("block", _block, "a network of containers gets a block, and keeps it for long"),
         ("printer", _printer, "a device gets an address by hand"),
     ]

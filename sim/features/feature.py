@@ -26,14 +26,14 @@ LEASE_MS = 2_000
 class Feature:
     daemons: Callable[[World, EachAddressHasOneUser], object]
     """Gives all hosts what the core lacks: kernels, services or servers."""
-    fault: str
-    """The kind of fault by which operators change something."""
-    does: str
-    strike: Callable[[World, Fault, Any], None]
+    fault: str = ""
+    """The kind of fault by which operators change something, if they can."""
+    does: str = ""
+    strike: Callable[[World, Fault, Any], None] = lambda *_: None
     """Carries out that fault. It gets what `daemons` has returned."""
-    faults_max: int
+    faults_max: int = 0
     """How many of these faults a run has at any time."""
-    situations: tuple[str, ...]
+    situations: tuple[str, ...] = ()
     """The marks that a campaign should reach."""
     early_faults: int = 0
     """How many more it has in the first seconds of the faults."""

@@ -16,9 +16,11 @@ from process import Daemon
 
 import ringipam
 from ringipam import Client, Lease
+from ringipam.core.wire.limits import PROTOCOL_MAX
 from ringipam.node.store.schema import VERSION
 
 NEWER = (sys.executable, str(Path(__file__).parent / "newer_release.py"))
+NEXT, TOO_NEW = f"{PROTOCOL_MAX} {PROTOCOL_MAX + 1}", f"{PROTOCOL_MAX + 1} {PROTOCOL_MAX + 2}"
 SUBNET = "10.32.0.0/26"
 HOSTS = 3
 
@@ -101,14 +103,14 @@ def test_a_ring_serves_while_it_is_upgraded_host_by_host_and_put_back(cluster: C
         for name, client in cluster.clients.items():
             assert client.status()["state"] == "ready", stage
             for peer, shown in cluster.links(name).items():
-                assert shown["protocol"] == (3 if {name, peer} <= newer else 2), stage
+                assert shown["protocol"] == PROTOCOL_MAX + ({name, peer} <= newer), stage
         assert len({lease.address for lease in held}) == len(held)
 
     for name in cluster.daemons:
         cluster.start(name)
     serves("before")
     for name in cluster.daemons:
-        cluster.restart(name, "2 3")
+        cluster.restart(name, NEXT)
         newer.add(name)
         serves(f"{name}-upgraded")
     for name in cluster.daemons:
@@ -123,7 +125,7 @@ def test_a_ring_serves_while_it_is_upgraded_host_by_host_and_put_back(cluster: C
 
 def test_what_only_the_newer_host_knows_is_counted_and_named_once(cluster: Cluster) -> None:
     cluster.start("h1")
-    cluster.start("h2", "2 3")
+    cluster.start("h2", NEXT)
     cluster.start("h3")
     cluster.clients["h1"].prime()
     until("all are linked", cluster.meshed)
@@ -140,7 +142,7 @@ def test_hosts_without_a_common_protocol_refuse_each_other_and_both_say_what_to_
         return str(cluster.clients[name].status()["reason"])
 
     cluster.start("h1")
-    cluster.start("h2", "3 4")
+    cluster.start("h2", TOO_NEW)
 
     todo = "upgrade ringipam on h1, or put back on h2 the release that it ran before"
     until("h1 says what to do", lambda: todo in reason("h1"))

@@ -267,7 +267,7 @@ def test_certificates_that_do_not_fit_are_named(tmp_path: Path, pki: Path) -> No
 # ── slow clients ──────────────────────────────────────────────────────────────────────────────────
 
 
-async def answer(request: Request) -> Response:
+async def answer(request: Request, permission: str = "admin") -> Response:
     return Response(200)
 
 

@@ -167,6 +167,10 @@ class LeaseBook:
         """All leased addresses, unordered."""
         return self._by_address
 
+    def by_address(self) -> Iterable[tuple[int, Lease]]:
+        """All leases with their addresses, unordered."""
+        return self._by_address.items()
+
     def at(self, address: int) -> Lease | None:
         return self._by_address.get(address)
 

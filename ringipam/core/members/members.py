@@ -67,6 +67,14 @@ class Members(Membership):
                 health = Health.DEAD if standing.gone else Health.ALIVE
                 self.merge(Member(peer, address, 0, health, (), standing), effects.now)
 
+    def _store(self, member: Member, now: int) -> None:
+        known = self.get(member.peer)
+        super()._store(member, now)
+        is_dead = member.health is Health.DEAD
+        if known is not None and not member.standing.gone and is_dead is not (known.health is Health.DEAD):
+            text, kind = ("cannot be reached", "unreachable") if is_dead else ("can be reached again", "reachable")
+            self._effects.log("info", f"{name_of(member.peer)} {text}", member.peer, kind)
+
     def title(self, peer: str) -> str:
         """The name of a host, or the whole id of a former peer of one that came back without its data."""
         if self.reachable(peer) or peer == self.me.peer:

@@ -56,6 +56,8 @@ class Usage(Part):
         self._watching = self.timers.new(self._watch, INTERVAL_MS)
         self._samples: deque[dict[Cidr, int]] = deque(maxlen=SAMPLES)
         """The leased addresses of each area on all hosts, minute by minute."""
+        self._own_samples: deque[int] = deque(maxlen=SAMPLES)
+        """The same for this host, in all areas."""
         self._almost_full_ms: dict[Cidr, int] = {}
         """Range or pool → when to warn that it is almost full."""
 
@@ -137,10 +139,15 @@ class Usage(Part):
 
     def _rate(self, area: Area) -> float | None:
         """How many more addresses were leased in an hour, judging by the last one; None if that is not known yet."""
-        samples = [sample[area.cidr] for sample in self._samples if area.cidr in sample]
-        if len(samples) < SAMPLES_MIN:
-            return None
-        return (samples[-1] - samples[0]) * 3_600_000 / ((len(samples) - 1) * SAMPLE_MS)
+        return _per_hour([sample[area.cidr] for sample in self._samples if area.cidr in sample])
+
+    def own_share_lasts_h(self) -> float | None:
+        """When this host will have issued all that it owns, judging by the last hour. IPv4 runs out first."""
+        return _full_in_h(_per_hour(list(self._own_samples)), sum(one.free for one in self._scarce()))
+
+    def _scarce(self) -> list[AreaUsage]:
+        own = self.of_this_host()
+        return [one for one in own if one.cidr.family == 4] or list(own)
 
     # ── time ─────────────────────────────────────────────────────────────────────────────────────
 
@@ -151,6 +158,7 @@ class Usage(Part):
     def _sample(self) -> None:
         by_area = self._by_area()
         self._samples.append({cidr: sum(one.leased for one in hosts.values()) for cidr, hosts in by_area.items()})
+        self._own_samples.append(sum(one.leased for one in self._scarce()))
 
     def _watch(self) -> None:
         by_area = {}
@@ -195,6 +203,12 @@ class Usage(Part):
 def _warning(area: Area) -> str:
     """The key of the warning about an area."""
     return f"space {area.cidr} {area.pool}"
+
+
+def _per_hour(samples: list[int]) -> float | None:
+    if len(samples) < SAMPLES_MIN:
+        return None
+    return (samples[-1] - samples[0]) * 3_600_000 / ((len(samples) - 1) * SAMPLE_MS)
 
 
 def _full_in_h(rate: float | None, free: int) -> float | None:

@@ -46,7 +46,7 @@ async def open_host(host: Host) -> AsyncIterator[None]:
     """Keep routes during the block. Then they stay, as containers go on while the daemon is down."""
     keeper = RouteKeeper(host)
     host.warn_by(keeper.warnings)
-    host.views[ShowRoutes] = keeper.show
+    host.views[ShowRoutes] = lambda _: keeper.show()
     # All but the first can take long: name servers that do not answer, and the lock of iptables.
     tasks = keeper.keep_routes, keeper.keep_names, keeper.firewalls.keep_iptables, keeper.firewalls.keep_nftables
     async with running(*tasks if keeper.mode != "off" else ()):

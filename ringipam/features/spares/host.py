@@ -58,7 +58,7 @@ async def open_host(host: Host) -> AsyncIterator[None]:
     async with running() as nursery:
         keeper = SpareKeeper(host, nursery)
         host.warn_by(keeper.warnings)
-        host.views[ShowSpares] = keeper.show
+        host.views[ShowSpares] = lambda _: keeper.show()
         if host.takes_addresses and keeps_tags():
             nursery.start_soon(keeper.run)
         yield

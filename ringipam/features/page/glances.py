@@ -1,0 +1,199 @@
+"""Asks all hosts how they are and whom they hear, while a page is open.
+
+A dead link stays open until TCP gives up, and probes (SWIM) find their way around it. So a host that is asked knocks at
+some of its neighbours, and answers again if one of them stays silent. All open pages share one round of questions.
+Nothing that is learned here is used for anything but the page.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+
+from msgspec.structs import replace
+
+from ringipam.core.exchange import Exchange, Exchanges
+from ringipam.core.part import Messages, Part, Verbs
+from ringipam.core.peer import Peer
+from ringipam.core.waiting import Waiting
+from ringipam.core.wire.limits import COUNT_MAX
+from ringipam.core.wire.members import AreaUsage, Health, Member, Standing
+from ringipam.features.page.messages import Glance, GlanceQuery, Knock, Knocked, Share
+from ringipam.features.page.requests import HostReport, HostShareReport, HostsReport, HostState, NameRelease, ShowHosts
+from ringipam.features.page.survey import understands
+from ringipam.model.address import Cidr
+from ringipam.model.lease import SPARE
+
+REFRESH_MS = 1_000
+REFRESH_PER_HOST_MS = 100
+"""The interval grows with the cluster, so that a page causes at most ten questions a second."""
+KNOCK_MS = 500
+ANSWER_MS = 700
+"""Longer than `KNOCK_MS`, so that second answers arrive in time."""
+KNOCKS_MAX = 8
+FRAGMENTS_MAX = 1_000
+"""With more free ranges than this, counting them for every answer would take too long."""
+SPARES_MS = 10_000
+
+
+class Glances(Part):
+    def __init__(self, peer: Peer) -> None:
+        super().__init__(peer.state)
+        self._peer = peer
+        self._version = ""
+        self._waiting: Waiting[None] = Waiting(peer.state)
+        self._rounds: Exchanges[Glance] = Exchanges(peer.state, repeats=False)
+        self._round_ms = 0
+        """When the next round may begin."""
+        self._is_asking = False
+        self._known: dict[str, tuple[Glance, int]] = {}
+        """Member → its last answer, and when that came."""
+        self._knocks: Exchanges[Knocked] = Exchanges(peer.state, repeats=False)
+        self._knock_ms = 0
+        self._turn = 0
+        self._askers: dict[str, int] = {}
+        """Those who have asked since the last knocks ended, with the numbers of their questions."""
+        self._silent: set[str] = set()
+        """The members that did not answer this host's last question or knock."""
+        self._spare: Counter[Cidr | None] = Counter()
+        self._spare_ms = 0
+
+    def messages(self) -> Messages:
+        return {GlanceQuery: self._asked, Glance: self._told, Knock: self._knocked_at, Knocked: self._knocks.answered}
+
+    def verbs(self) -> Verbs:
+        return {ShowHosts: self._show, NameRelease: self._name}
+
+    def _name(self, request: int, verb: NameRelease) -> None:
+        self._version = verb.version
+        self.effects.reply(request, None)
+
+    # ── a host that is asked ─────────────────────────────────────────────────────────────────────
+
+    def _asked(self, sender: str, query: GlanceQuery) -> None:
+        self._silent.discard(sender)
+        self.effects.send(sender, self._glance(query.number))
+        self._askers[sender] = query.number
+        if self.effects.now >= self._knock_ms:
+            self._knock_ms = self.effects.now + ANSWER_MS
+            linked = [one for one in self._peer.links.neighbours() if one != sender and understands(self._peer, one)]
+            self._turn = (self._turn + KNOCKS_MAX) % max(1, len(linked))
+            in_turn = (linked[self._turn :] + linked[: self._turn])[:KNOCKS_MAX]
+            self._knocks.ask(sorted({*in_turn, *self._silent.intersection(linked)}), Knock, KNOCK_MS, self._knocked)
+
+    def _knocked_at(self, sender: str, knock: Knock) -> None:
+        self.effects.send(sender, Knocked(knock.number))
+
+    def _knocked(self, knocks: Exchange[Knocked]) -> None:
+        before, self._silent = self._silent, self._silent.difference(knocks.answers).union(knocks.silent)
+        for asker, number in self._askers.items() if self._silent != before else ():
+            self.effects.send(asker, self._glance(number))
+        self._askers.clear()
+
+    def _glance(self, number: int) -> Glance:
+        usage = self._peer.usage
+        shares = self._shares(usage.of_this_host(latest=len(self.use.space.free) <= FRAGMENTS_MAX), self._spares())
+        hours = usage.own_share_lasts_h()
+        linked = self._peer.links.neighbours()
+        return Glance(
+            number,
+            self._version,
+            self.history.commits.number,
+            shares,
+            0 if hours is None else min(COUNT_MAX, max(1, round(hours * 60))),
+            len(self._peer.replication.holders),
+            min(self.settings.copies, len(self.members.others())),
+            tuple(peer for peer in linked if peer not in self._silent and self.members.reachable(peer)),
+        )
+
+    def _spares(self) -> Counter[Cidr | None]:
+        """The spare addresses of each range. Counted rarely, as that looks at every lease."""
+        if self.effects.now >= self._spare_ms:
+            self._spare_ms, self._spare = self.effects.now + SPARES_MS, Counter()
+            for at, lease in self.leases.by_address() if any(one.standby for one in self.pools.all.values()) else ():
+                if lease.id.startswith(SPARE):
+                    self._spare[self.ranges.of(at)] += lease.span.size
+        return self._spare
+
+    def _shares(self, usage: tuple[AreaUsage, ...], spares: Counter[Cidr | None]) -> tuple[Share, ...]:
+        shares = []
+        for one in self.ranges.all:
+            areas = [area for area in usage if area.cidr.start in one.range]
+            leased, resting = sum(area.leased for area in areas), sum(area.resting for area in areas)
+            spare, free = min(leased, spares[one]), sum(area.free for area in areas)
+            shares.append(Share(one, leased - spare, resting, spare, free))
+        return tuple(shares)
+
+    # ── the host with the page ───────────────────────────────────────────────────────────────────
+
+    @property
+    def _refresh_ms(self) -> int:
+        return max(REFRESH_MS, REFRESH_PER_HOST_MS * (len(self.members.others()) + 1))
+
+    def _show(self, request: int, verb: ShowHosts) -> None:
+        self._waiting.add(request, None)
+        if self._is_asking:
+            return
+        if self.effects.now < self._round_ms:
+            self._waiting.answer_all(self._report())
+            return
+        self._is_asking, self._round_ms = True, self.effects.now + self._refresh_ms * 4 // 5
+        asked = [peer for peer in self.members.others() if understands(self._peer, peer)]
+        self._rounds.ask(asked, GlanceQuery, ANSWER_MS, self._round_ended)
+
+    def _told(self, sender: str, glance: Glance) -> None:
+        if glance.number == self._rounds.last and sender in self.members:
+            self._known[sender] = glance, self.effects.now
+            self._silent.discard(sender)
+            self._rounds.answered(sender, glance)
+
+    def _round_ended(self, questions: Exchange[Glance]) -> None:
+        self._is_asking = False
+        self._silent = set(questions.silent)
+        self._known = {peer: known for peer, known in self._known.items() if not self.members.gone(peer)}
+        self._waiting.answer_all(self._report())
+
+    def _report(self) -> HostsReport:
+        self._known[self.me] = self._glance(self._rounds.last), self.effects.now
+        members = sorted(member for member in self.members.all() if not member.standing.gone or member.peer == self.me)
+        index = {member.peer: at for at, member in enumerate(members)}
+        current = {peer: glance for peer, (glance, _) in self._known.items() if glance.number == self._rounds.last}
+        heard = {*current, *(peer for glance in current.values() for peer in glance.hears)}
+        ring = self.possession.ring
+        owners = {one: ring.owners(*one.range) if self.possession.cluster else {} for one in self.ranges.all}
+        hosts = []
+        for member in members:
+            shares = current[member.peer].shares if member.peer in current else self._shares(member.usage, Counter())
+            ranges = [
+                HostShareReport(str(one.range), owners[one.range].get(member.peer, 0), *one[1:])
+                for one in shares
+                if one.range in owners
+            ]
+            hosts.append(self._host(member, self._state(member, member.peer in heard), ranges, index))
+        changes = self.possession.ring_changes + sum(glance.commit for glance, _ in self._known.values())
+        return HostsReport(self.settings.name, hosts, changes, self._refresh_ms / 1000)
+
+    def _state(self, member: Member, is_heard: bool) -> HostState:
+        if member.health is Health.DEAD:
+            return "down"
+        if not is_heard and member.peer in self._silent:
+            return "silent"
+        return "up" if member.standing is Standing.MEMBER else "leaving"
+
+    def _host(
+        self, member: Member, state: HostState, ranges: list[HostShareReport], index: dict[str, int]
+    ) -> HostReport:
+        peer, now = member.peer, self.effects.now
+        down_s = self.members.unreachable_s(peer, now) if state == "down" else None
+        host = HostReport(self.members.title(peer), peer, state, down_s, ranges, None, None, None, "", None, None)
+        if peer not in self._known:
+            return host
+        glance, at_ms = self._known[peer]
+        return replace(
+            host,
+            full_in_hours=round(glance.full_in_minutes / 60, 2) if glance.full_in_minutes else None,
+            copies=glance.copies,
+            copies_wanted=glance.copies_wanted,
+            version=glance.version,
+            hears=sorted(index[other] for other in glance.hears if other in index),
+            age_s=(now - at_ms) // 1000,
+        )

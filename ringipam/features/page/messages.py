@@ -1,0 +1,109 @@
+"""The questions that a host with an open page asks the others. They are new in protocol 3; older hosts ignore them."""
+
+from typing import Annotated, NamedTuple
+
+from ringipam.core.wire import limits
+from ringipam.core.wire.fields import Block, Body, Check, Count, PeerId, PeerIds, Wide, Word, message
+from ringipam.core.wire.leases import PossibleLease
+from ringipam.features.page.requests import CELLS_MAX, HITS_MAX
+from ringipam.model.lease import ID_LENGTH_MAX
+
+PROTOCOL = 3
+BOOKS_MAX = 9
+"""A host answers for its own leases, and for this many replicas less one."""
+
+
+class Share(NamedTuple):
+    range: Block
+    leased: Wide
+    resting: Wide
+    spare: Wide
+    free: Wide
+
+
+@message(62)
+class GlanceQuery(Body):
+    number: Count
+
+
+@message(63)
+class Glance(Body):
+    """How the sender is. It is sent again, with the same number, if the sender then finds that a link is dead."""
+
+    number: Count
+    version: Word
+    commit: Count
+    shares: Annotated[tuple[Share, ...], limits.RANGES_MAX]
+    full_in_minutes: Count
+    """0 if its leases do not become more."""
+    copies: Count
+    copies_wanted: Count
+    hears: PeerIds
+
+
+@message(64)
+class Knock(Body):
+    """Tests a link."""
+
+    number: Count
+
+
+@message(65)
+class Knocked(Body):
+    number: Count
+
+
+class Source(NamedTuple):
+    """Whose leases a part of an answer is about: the sender's own, or those of a replica."""
+
+    peer: PeerId
+    commit: Count
+    age_ms: Count
+
+
+class Cell(NamedTuple):
+    at: Annotated[int, CELLS_MAX - 1]
+    leased: Wide
+    spare: Wide
+    resting: Wide
+    doubt: Wide
+    strangers: Wide
+
+
+class Tally(NamedTuple):
+    source: Source
+    cells: Annotated[tuple[Cell, ...], CELLS_MAX]
+    """Without the empty ones."""
+
+
+@message(66)
+class TallyQuery(Body):
+    number: Count
+    absent: PeerIds
+    """The members whose replicas are wanted, too."""
+    view: Annotated[Block, Check("a block", lambda cidr: cidr.prefix_len <= cidr.bits and not cidr.start % cidr.size)]
+
+
+@message(67)
+class Tallies(Body):
+    number: Count
+    found: Annotated[tuple[Tally, ...], BOOKS_MAX]
+
+
+class Hits(NamedTuple):
+    source: Source
+    matches: Count
+    leases: Annotated[tuple[PossibleLease, ...], HITS_MAX]
+
+
+@message(68)
+class HitsQuery(Body):
+    number: Count
+    absent: PeerIds
+    text: Annotated[str, ID_LENGTH_MAX]
+
+
+@message(69)
+class AllHits(Body):
+    number: Count
+    found: Annotated[tuple[Hits, ...], BOOKS_MAX]

@@ -1,0 +1,146 @@
+"""The requests of the page, and their answers."""
+
+from typing import Annotated, Literal
+
+from ringipam.api.fields import Time
+from ringipam.api.leases import CopyReport, LeaseReport
+from ringipam.api.request import Outer, Report, Request, about, served
+from ringipam.errors import RequestError
+from ringipam.model.address import Cidr, parse_cidr
+from ringipam.model.lease import ID_LENGTH_MAX
+from ringipam.model.text import typed
+
+CELL_BITS = 10
+CELLS_MAX = 1 << CELL_BITS
+HITS_MAX = 20
+
+HostState = Literal["up", "leaving", "silent", "down"]
+Missing = Annotated[list[str], about("Hosts whose leases are missing, as neither they nor a copy could be asked.")]
+
+
+class HostShareReport(Report):
+    """What a host has of a range."""
+
+    range: str
+    owned: int
+    leased: int
+    resting: int
+    spare: int
+    free: int
+
+
+class HostReport(Report):
+    host: str
+    peer: str
+    state: Annotated[HostState, about("`silent`: it has just stopped to answer. `down`: it counts as dead.")]
+    down_s: Annotated[int | None, about("For how long this host has not reached it.")]
+    ranges: list[HostShareReport]
+    full_in_hours: Annotated[float | None, about("When it must ask others for addresses, at the last hour's rate.")]
+    copies: int | None
+    copies_wanted: int | None
+    version: Annotated[str, about("Empty if it has never answered, as hosts of earlier releases do not.")]
+    hears: Annotated[list[int] | None, about("The hosts, by index, with which it has a link that works.")]
+    age_s: Annotated[int | None, about("Of its last answer, from which `hears`, `copies` and `version` are.")]
+
+
+class HostsReport(Report):
+    host: Annotated[str, about("The host that answers.")]
+    hosts: list[HostReport]
+    changes: Annotated[int, about("Differs from the last answer if leases or owners have changed.")]
+    refresh_s: Annotated[float, about("The other hosts are asked this often at most.")]
+
+
+@served("GET /v1/hosts", "hosts", "read")
+class ShowHosts(Request[HostsReport], frozen=True):
+    """Ask all hosts how full they are, and whom they hear."""
+
+
+class CellReport(Report, omit_defaults=True):
+    """Equally many addresses of a map. Counts of zero are left out."""
+
+    owner: Annotated[int, about("The index of the host that owns most of it; -1 if nobody owns any.")]
+    leased: int = 0
+    resting: int = 0
+    spare: int = 0
+    doubt: int = 0
+    strangers: int = 0
+
+
+class MapOwnerReport(Report):
+    host: str
+    peer: str
+    owned: int
+
+
+class MapReport(Report):
+    cidr: str
+    cell_prefix_len: int
+    owners: list[MapOwnerReport]
+    cells: Annotated[list[CellReport], about("At most 1,024, in the order of their addresses.")]
+    copied: list[CopyReport]
+    missing: Missing
+
+
+@served("GET /v1/map", "address_map", "read")
+class ShowMap(Request[MapReport], frozen=True):
+    """Return who owns the addresses of a block, and how many are in use on all hosts."""
+
+    cidr: Annotated[Cidr, Outer("The block.", parse_cidr, str)]
+
+
+def _sought(text: str) -> str:
+    found = typed(text)
+    if not found or len(found) > ID_LENGTH_MAX or not found.isprintable():
+        raise RequestError(f"search for 1 to {ID_LENGTH_MAX} printable characters, not {text[:80]!r}")
+    return found
+
+
+class HitsReport(Report):
+    leases: Annotated[list[LeaseReport], about("At most 20; first those whose id is the text.")]
+    matches: Annotated[int, about("How many there are in all.")]
+    copied: list[CopyReport]
+    missing: Missing
+
+
+@served("GET /v1/find", "find", "read")
+class Find(Request[HitsReport], frozen=True):
+    """Find the leases of all hosts whose id, note, label or MAC address contains a text, in any letter case."""
+
+    text: Annotated[str, Outer("What to look for.", _sought)]
+
+
+class EventReport(Report):
+    number: int
+    at: Time
+    level: Literal["info", "warning", "error"]
+    kind: Annotated[str, about("The same word for events of one kind, such as `unreachable`; often empty.")]
+    text: str
+
+
+class EventsReport(Report):
+    events: Annotated[list[EventReport], about("Oldest first.")]
+    started: Annotated[Time, about("When the daemon started. Numbers begin anew then.")]
+
+
+@served("GET /v1/events", "events", "read", daemon=True)
+class ShowEvents(Request[EventsReport], frozen=True):
+    """Show the latest lines of the daemon's log."""
+
+    after: Annotated[int, Outer("Only those with a greater number.")] = 0
+
+
+class PageReport(Report):
+    url: Annotated[str | None, about("null if the daemon runs without --http.")]
+    is_local: Annotated[bool, about("Whether only browsers on its own host can open it.")]
+    token_file: Annotated[str | None, about("The file with a token for signing in, if one is needed.")]
+
+
+@served("GET /v1/page", "page", "read", daemon=True)
+class ShowPage(Request[PageReport], frozen=True):
+    """Show where this daemon serves its page."""
+
+
+class NameRelease(Request[None], frozen=True):
+    """Tell the version of the program, which the core cannot read."""
+
+    version: str

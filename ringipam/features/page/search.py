@@ -1,0 +1,74 @@
+"""Finds the leases of all hosts by a part of their id, note, label or MAC address."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import suppress
+from functools import partial
+from heapq import nsmallest
+from itertools import chain
+
+from ringipam.api.leases import LeaseReport
+from ringipam.core.part import Messages, Verbs
+from ringipam.errors import RequestError
+from ringipam.features.page.messages import AllHits, Hits, HitsQuery
+from ringipam.features.page.requests import HITS_MAX, Find, HitsReport
+from ringipam.features.page.survey import Origins, Survey
+from ringipam.model.lease import Lease, as_claimed, check_mac, machine_of
+
+
+def _matching(text: str, leases: Iterable[Lease]) -> list[Lease]:
+    sought = mac = text.casefold()
+    with suppress(RequestError):
+        mac = check_mac(text)
+    found = []
+    for lease in leases:
+        known = ("\n".join((lease.id, *lease.labels.values())) if lease.labels else lease.id).casefold()
+        if sought in known or mac in known:
+            found.append(lease)
+    return found
+
+
+def _best(text: str, leases: Iterable[Lease]) -> list[Lease]:
+    sought = text.casefold()
+    return nsmallest(HITS_MAX, leases, lambda lease: (lease.id.casefold() != sought, len(lease.id), lease.id))
+
+
+class Search(Survey[Hits]):
+    def messages(self) -> Messages:
+        return {HitsQuery: self._asked, AllHits: self.exchanges.answered}
+
+    def verbs(self) -> Verbs:
+        return {Find: self._find}
+
+    def _asked(self, sender: str, query: HitsQuery) -> None:
+        self.effects.send(sender, AllHits(query.number, tuple(self._hits(query.text, query.absent))))
+
+    def _find(self, request: int, verb: Find) -> None:
+        question = partial(HitsQuery, text=verb.text)
+        self.survey(request, question, partial(self._hits, verb.text), partial(self._report, verb.text))
+
+    def _hits(self, text: str, absent: Sequence[str]) -> Iterator[Hits]:
+        for source, book in self.books(absent):
+            found = _matching(text, (lease for _, lease in book))
+            yield Hits(source, len(found), tuple(_best(text, found)))
+
+    def _report(self, text: str, hits: list[Hits], origins: Origins) -> HitsReport:
+        lasting = self._lasting(text)
+        best = _best(text, chain(lasting, *(one.leases for one in hits)))
+        matches = len(lasting) + sum(one.matches for one in hits)
+        return HitsReport([LeaseReport.of(as_claimed(lease)) for lease in best], matches, *origins)
+
+    def _lasting(self, text: str) -> list[Lease]:
+        """The matches among the leases that every host knows. A machine's own note and MAC address count, too."""
+        leases, sought = self.register.held_within(), text.casefold()
+        mac = sought
+        with suppress(RequestError):
+            mac = check_mac(text)
+        machines = {
+            f"machine:{name}"
+            for name, one in self.shared.machines.items()
+            if sought in one.description.casefold() or mac in one.mac
+        }
+        of_machines = (lease for lease in leases if machine_of(lease.id) in machines) if machines else ()
+        return list({lease.lease: lease for lease in chain(_matching(text, leases), of_machines)}.values())
