@@ -31,7 +31,7 @@ CORE = ("loop", "network", "host", "disk", "cluster", "trace", "marks", "workloa
 SIMULATOR = (*CORE, "features/world", "strangers", "unlucky")
 """Classes of these modules are subclassed only within them, as mypyc demands."""
 OF_FEATURES = ("sim/features/*/daemon.py", "sim/features/*/mixed.py")
-DERIVED = re.compile(r"^class \w+\((Part|Users|GroupPlans)\)", re.MULTILINE)
+DERIVED = re.compile(r"^class \w+\((Part|Users|GroupPlans|Survey)\b", re.MULTILINE)
 """Finds the rules of features. They must be compiled too, as they derive from compiled classes of the core."""
 
 
