@@ -24,7 +24,7 @@ def _open(options: Namespace) -> None:
         page |= {"url": f"{given.rstrip('/')}/", "is_local": False}
     if page["url"] is None:
         raise RequestError(
-            "this daemon serves no page: restart it with --http 127.0.0.1:6784 and --http-read-token-file FILE"
+            "this daemon serves no page: restart it with --http 127.0.0.1:6785 and --http-read-token-file FILE"
             " (docs/page.md)"
         )
     lines = [page["url"]]
