@@ -185,12 +185,13 @@ class Node(DualStack):
 
     async def close(self) -> None:
         """Refuse new requests, and wait until all decisions are durable and every caller has an answer."""
-        self._closing = True
+        again, self._closing = self._closing, True
         self._replaced.set()
         if isinstance(self._backend, Driver):
-            with suppress(RingIpamError), _shortly():
-                await trio.sleep(0)  # callers that share a commit begin it first
-                await self._backend.ask(Farewell())
+            if not again:  # a driver that has finished would not answer
+                with suppress(RingIpamError), _shortly():
+                    await trio.sleep(0)  # callers that share a commit begin it first
+                    await self._backend.ask(Farewell())
             await self._backend.finish()
             with _shortly():
                 await self._transport.flush("this host is stopping")

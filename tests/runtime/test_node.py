@@ -53,6 +53,19 @@ async def test_an_address_is_allocated_found_and_released(tmp_path: Path) -> Non
         assert await node.lookup("c1") == []
 
 
+async def test_a_closed_node_does_not_wait_for_a_second_farewell(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The daemon closes its node before the block ends, and every restart would take that much longer."""
+    monkeypatch.setattr(node_module, "FAREWELL_S", 30.0)
+    async with open_node(alone(tmp_path)) as node:
+        await node.close()
+
+        with trio.fail_after(20):
+            await node.close()
+            await trio.lowlevel.checkpoint()
+
+
 async def test_arguments_may_be_text_or_objects(tmp_path: Path) -> None:
     async with open_node(alone(tmp_path)) as node:
         first = await node.claim("c1", "10.32.0.9/12")
