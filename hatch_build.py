@@ -1,13 +1,14 @@
 """Compiles the CNI program into the wheel, or beside its source for an editable installation.
 
 `CC`, `CFLAGS` and `LDFLAGS` count as they do for make. Without a compiler the package is built without the program, and
-`ringipam cni install` says so.
+`ringipam cni install` says so. The wheel's platform tag is read from the program, as `CC` can be a cross compiler.
 """
 
 from __future__ import annotations
 
 import os
 import shlex
+import struct
 import subprocess
 import sysconfig
 import tempfile
@@ -21,6 +22,9 @@ PROGRAM = "ringipam/runtimes/cni/program/ringipam"
 COMPILE_S_MAX = 120
 COMPILERS = ("musl-gcc -static", "cc -static", "cc")
 """The first that works is used. Linked with musl, the program starts in less than half the time that glibc takes."""
+MACHINES = {62: "x86_64", 183: "aarch64"}
+"""By `e_machine` of a 64-bit ELF file in little-endian order."""
+PT_INTERP = 3
 
 
 class CustomBuildHook(BuildHookInterface[Any]):
@@ -34,7 +38,7 @@ class CustomBuildHook(BuildHookInterface[Any]):
         elif not editable:
             build_data["force_include"][str(program)] = PROGRAM
             build_data["pure_python"] = False
-            build_data["tag"] = f"py3-none-{_platform()}"
+            build_data["tag"] = f"py3-none-{platform_tag(program.read_bytes())}"
 
     def finalize(self, version: str, build_data: dict[str, Any], artifact_path: str) -> None:
         if self._directory is not None:
@@ -59,5 +63,11 @@ def compile_program(source: Path, program: Path) -> str:
     return problem
 
 
-def _platform() -> str:
-    return sysconfig.get_platform().replace("-", "_").replace(".", "_")
+def platform_tag(program: bytes) -> str:
+    """Return where an ELF program runs. A static one needs no C library, so it runs with glibc and with musl."""
+    number, table, entry_size, entries = struct.unpack_from("<18xH12xQ14xHH", program)
+    if not program.startswith(b"\x7fELF\x02\x01") or number not in MACHINES:
+        return sysconfig.get_platform().replace("-", "_").replace(".", "_")
+    machine = MACHINES[number]
+    segments = {struct.unpack_from("<I", program, table + index * entry_size)[0] for index in range(entries)}
+    return f"linux_{machine}" if PT_INTERP in segments else f"manylinux_2_17_{machine}.musllinux_1_1_{machine}"

@@ -45,13 +45,20 @@ def package(source: Path, target: str, **env: str) -> Path:
 def test_a_wheel_has_the_program_for_machines_like_this_one(source: Path) -> None:
     wheel = package(source, "wheel:standard")
 
-    assert "-py3-none-linux_" in wheel.name
+    assert "-py3-none-manylinux_2_17_" in wheel.name
     with zipfile.ZipFile(wheel) as content:
         assert {f"{PLACE}/ringipam", f"{PLACE}/ringipam.c"} < set(content.namelist())
         assert content.read(f"{PLACE}/ringipam").startswith(b"\x7fELF")
         metadata = next(content.read(name) for name in content.namelist() if name.endswith("/WHEEL"))
     assert b"Root-Is-Purelib: false" in metadata
     assert not (source / PLACE / "ringipam").exists(), "nothing is left in the source"
+
+
+@pytest.mark.usefixtures("compiled")
+def test_a_program_that_needs_this_c_library_is_not_for_every_linux(build: ModuleType, tmp_path: Path) -> None:
+    subprocess.run(["cc", "-o", tmp_path / "dynamic", ROOT / build.SOURCE], check=True)
+
+    assert build.platform_tag((tmp_path / "dynamic").read_bytes()) == f"linux_{os.uname().machine}"
 
 
 @pytest.mark.parametrize("compiler", ["false", "no-such-compiler -x"])
