@@ -1,13 +1,16 @@
 # `make launch` runs a node; `make test` runs the checks and tests. `make` alone lists the targets.
+PYTHON := python3
 VENV := .venv
 PY := $(VENV)/bin/python
 PIP := $(PY) -m pip install --quiet --disable-pip-version-check
 STATE := $(CURDIR)/.state
 IPRANGE := 10.32.0.0/12
 FUZZ_SECONDS := 600
+ARCH :=
 
 .DEFAULT_GOAL := help
 .PHONY: help install env launch check test test-long lint docs coverage bench campaign mutants explore fuzz soak report clean
+.PHONY: wheels deb image
 
 help:            ## list the targets
 	@grep -E '^[a-z-]+: .*##' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | sort
@@ -15,7 +18,7 @@ help:            ## list the targets
 # What a node needs. The install is editable, but it also compiles the CNI program, hence the C files.
 $(VENV)/.installed: pyproject.toml hatch_build.py $(wildcard ringipam/runtimes/cni/program/*.c)
 	@echo "creating a virtual environment in $(VENV)"
-	@python3 -m venv $(VENV)
+	@$(PYTHON) -m venv $(VENV)
 	@echo "installing ringipam and its dependencies (once, less than a minute)"
 	@$(PIP) --editable .
 	@touch $@
@@ -23,6 +26,11 @@ $(VENV)/.installed: pyproject.toml hatch_build.py $(wildcard ringipam/runtimes/c
 $(VENV)/.installed-dev: $(VENV)/.installed
 	@echo "installing what the tests and checks need (once, a few minutes)"
 	@$(PIP) --editable '.[dev]'
+	@touch $@
+
+$(VENV)/.installed-packages: $(VENV)/.installed
+	@echo "installing what builds packages (once)"
+	@$(PIP) --editable '.[packages]'
 	@touch $@
 
 install: $(VENV)/.installed   ## install ringipam into .venv/
@@ -33,6 +41,15 @@ launch: install  ## run a node; its state is in .state/
 	@mkdir -p $(STATE)
 	@echo "in another shell:  export RINGIPAM_SOCKET=$(STATE)/ringipam.sock  &&  $(VENV)/bin/ringipam allocate c1"
 	@$(VENV)/bin/ringipam launch --iprange $(IPRANGE) --data-dir $(STATE)/data --socket $(STATE)/ringipam.sock
+
+wheels: $(VENV)/.installed-packages  ## build the wheels for x86-64 and arm64 into dist/
+	@$(PY) -m packages wheels
+
+deb: $(VENV)/.installed-packages     ## build the Debian package into dist/; ARCH=arm64 for another architecture
+	@$(PY) -m packages deb $(ARCH:%=--arch %)
+
+image: $(VENV)/.installed-packages   ## build the container image into dist/; needs root, but no container engine
+	@$(PY) -m packages image
 
 # Three workers a core, as many tests mostly wait.
 PYTEST := $(PY) -m pytest --numprocesses $$(($$(nproc) * 3)) --dist loadfile --no-loadscope-reorder --durations=20

@@ -1,0 +1,1 @@
+"""Builds what users install: wheels, a Debian package and a container image (docs/install.md)."""

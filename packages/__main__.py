@@ -1,0 +1,45 @@
+"""Builds wheels, the Debian package or the container image, and prints the paths of the files."""
+
+from __future__ import annotations
+
+import argparse
+import os
+import sys
+from pathlib import Path
+
+from packages import deb, image, system, wheels
+from packages.tools import MACHINES, ROOT, BuildError, this_architecture
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser(prog="python -m packages", description=__doc__)
+    parser.add_argument("kind", choices=("wheels", "deb", "image"))
+    parser.add_argument("--arch", choices=MACHINES, help="the architecture (wheels: all; otherwise this machine's)")
+    parser.add_argument("--out", type=Path, default=ROOT / "dist", metavar="DIR", help="where the files go (dist)")
+    parser.add_argument("--base", type=Path, metavar="DIR", help="image: a root file system to copy (a new one)")
+    options = parser.parse_args()
+    os.umask(0o022)
+    try:
+        built = _build(options.kind, options.arch, options.out.absolute(), options.base and options.base.absolute())
+    except (BuildError, OSError) as error:
+        print(f"packages: {error}", file=sys.stderr)
+        return 1
+    print(*built, sep="\n")
+    return 0
+
+
+def _build(kind: str, architecture: str | None, out: Path, base: Path | None) -> list[Path]:
+    if kind == "image":
+        system.require_root()
+        if architecture not in (None, this_architecture()):
+            raise BuildError(f"an image for {architecture} is built on a machine of that kind")
+    out.mkdir(parents=True, exist_ok=True)
+    if kind == "wheels":
+        return [wheels.build(one, out) for one in ([architecture] if architecture else MACHINES)]
+    architecture = architecture or this_architecture()
+    package = deb.build(wheels.build(architecture, out), architecture, out)
+    return [package if kind == "deb" else image.build(package, out, base)]
+
+
+if __name__ == "__main__":
+    sys.exit(main())

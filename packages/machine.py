@@ -1,0 +1,138 @@
+"""Boots a root file system with its own systemd, to try packages in tests and benchmarks.
+
+The machine has no way out of its own network. Its changes go to a directory on top of the root file system, so many
+machines can start from one.
+"""
+
+from __future__ import annotations
+
+import os
+import shutil
+import signal
+import subprocess
+import time
+import uuid
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager, suppress
+from dataclasses import dataclass
+from pathlib import Path
+
+from packages.image import PATH
+from packages.tools import VERSION, BuildError, require, run
+
+ADDRESS = "192.168.77.1/24"
+WAIT_S = 120
+CLEAN = ("env", "-i", f"PATH={PATH}", "HOME=/root", "DEBIAN_FRONTEND=noninteractive")
+CGROUPS = tuple(Path("/sys/fs/cgroup", name) for name in ("", "unified", "systemd"))
+"""Where systemd keeps track of processes: the first with cgroup v2, the others with v1."""
+
+# Without a systemd outside, systemd-nspawn creates its groups below the one that it is started in.
+BOOT = """
+set -e
+directory=$1 base=$2; shift 2
+for group; do echo $$ >"$group/cgroup.procs"; done
+mount -t tmpfs tmpfs /run
+mount -t overlay overlay -o "lowerdir=$base,upperdir=$directory/disk,workdir=$directory/work" "$directory/root"
+exec systemd-nspawn --quiet --boot --directory "$directory/root" --private-network --register no \
+    --keep-unit --link-journal no --resolv-conf off --timezone off --console passive
+"""
+
+
+@dataclass(frozen=True)
+class Machine:
+    first_pid: int
+
+    def path(self, inside: str) -> Path:
+        """Return a path of the machine as seen from outside."""
+        return Path(f"/proc/{self.first_pid}/root{inside}")
+
+    def command(self, script: str) -> list[str]:
+        enter = ["nsenter", "--target", str(self.first_pid), "--mount", "--uts", "--ipc", "--net", "--pid", "--"]
+        return [*enter, *CLEAN, "bash", "-ec", script]
+
+    def run(self, script: str) -> str:
+        """Run shell commands as root, and return their output. Raises BuildError."""
+        return run(*self.command(script)).strip()
+
+    def receive(self, file: Path) -> str:
+        """Copy a file into the machine, and return its path there."""
+        shutil.copy(file, self.path("/srv"))
+        return f"/srv/{file.name}"
+
+
+def add_packages(root: Path, *packages: str) -> None:
+    """Install packages of Debian before the boot, while the archives can be reached."""
+    apt = ("apt-get", "install", "-y", "--no-install-recommends", "-o", "Dpkg::Use-Pty=0")
+    quick = ("-o", "Dpkg::Options::=--force-unsafe-io")
+    run("chroot", root, *CLEAN, *apt, *quick, *packages)
+
+
+def next_release(package: Path, directory: Path) -> Path:
+    """Return the package with a higher version, which `ringipam --version` shows too."""
+    tree, version = directory / "next", f"{VERSION}.1"
+    run("dpkg-deb", "--raw-extract", package, tree)
+    for path in (tree / "DEBIAN/control", *tree.glob("usr/lib/ringipam/unpacked/ringipam-*.dist-info/METADATA")):
+        path.write_text(path.read_text().replace(f"\nVersion: {VERSION}\n", f"\nVersion: {version}\n"))
+    run("dpkg-deb", "--build", "-Znone", tree, directory / "next.deb")
+    shutil.rmtree(tree)
+    return directory / "next.deb"
+
+
+@contextmanager
+def booted(base: Path, directory: Path) -> Iterator[Machine]:
+    """Boot `base`, which must have systemd. Its changes are in `directory` until the end."""
+    require("systemd-nspawn", "systemd-container")
+    name = f"ringipam-{uuid.uuid4().hex[:8]}"
+    groups = [top / name for top in CGROUPS if (top / "cgroup.procs").exists()]
+    with ExitStack() as stack:
+        for part in ("disk", "work", "root"):
+            (directory / part).mkdir(mode=0o755)
+            stack.callback(shutil.rmtree, directory / part)
+        for group in groups:
+            group.mkdir()
+            stack.callback(_remove_group, group)
+        log = stack.enter_context((directory / "boot.log").open("w"))
+        command = ["setpriv", "--pdeathsig", "TERM", "unshare", "--mount", "sh", "-c", BOOT, "boot"]
+        command += map(str, (directory, base, *groups))
+        power = stack.enter_context(subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log))
+        stack.callback(_power_off, power)
+        machine = _wait_for_systemd(power, directory / "boot.log")
+        for words in "link add eth0 type veth", "link set veth0 up", "link set eth0 up", f"addr add {ADDRESS} dev eth0":
+            run("nsenter", "--target", str(machine.first_pid), "--net", "ip", *words.split())
+        yield machine
+
+
+def _wait_for_systemd(power: subprocess.Popen[bytes], log: Path) -> Machine:
+    end = time.monotonic() + WAIT_S
+    while power.poll() is None and time.monotonic() < end:
+        for machine in map(Machine, _children(power)):
+            with suppress(OSError):
+                if Path(f"/proc/{machine.first_pid}/comm").read_text() == "systemd\n" and (
+                    machine.path("/run/systemd/private").exists()
+                ):
+                    machine.run("systemctl start multi-user.target")  # waits until it is reached
+                    return machine
+        time.sleep(0.1)
+    raise BuildError(f"systemd did not boot: {log.read_text()}")
+
+
+def _children(power: subprocess.Popen[bytes]) -> list[int]:
+    if power.poll() is not None:
+        return []
+    return [int(pid) for pid in Path(f"/proc/{power.pid}/task/{power.pid}/children").read_text().split()]
+
+
+def _power_off(power: subprocess.Popen[bytes]) -> None:
+    """Kill the machine's first process, which ends all others."""
+    for pid in _children(power):
+        with suppress(ProcessLookupError):
+            os.kill(pid, signal.SIGKILL)
+    try:
+        power.wait(WAIT_S)
+    finally:
+        power.kill()
+
+
+def _remove_group(group: Path) -> None:
+    for directory, _, _ in os.walk(group, topdown=False):
+        os.rmdir(directory)

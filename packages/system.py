@@ -1,0 +1,43 @@
+"""Makes a minimal Debian root file system with Python, from the archives that this machine's apt uses."""
+
+from __future__ import annotations
+
+import os
+import re
+from pathlib import Path
+
+from packages.tools import BuildError, progress, require, run
+
+PACKAGES = ("python3", "passwd", "iptables", "nftables")
+"""The daemon needs the last two to exempt traffic between containers from masquerading."""
+OF_THIS_MACHINE = ("etc/apt/apt.conf.d/99mmdebstrap", "etc/apt/sources.list", "etc/resolv.conf", "etc/hostname")
+"""The files with this machine's settings. They can contain the password of a proxy or mirror."""
+
+
+def bootstrap(root: Path) -> None:
+    require_root()
+    require("mmdebstrap", "mmdebstrap")
+    sources = _sources()
+    suite = min((source.split()[2] for source in sources), key=len)  # the others are SUITE-updates and so on
+    settings = re.findall(r'(?im)^Acquire::(?:\w+::Proxy\S*|Check-[\w-]+) ".+";$', run("apt-config", "dump"))
+    progress(f"installing Debian {suite} into {root} (about a minute)")
+    # In a mount namespace, a build that is interrupted leaves no mounts.
+    run(
+        *("unshare", "--mount", "mmdebstrap", "--mode=root", "--variant=apt", f"--include={','.join(PACKAGES)}"),
+        "--skip=cleanup/apt/lists",
+        *(f"--aptopt={setting}" for setting in ('Acquire::Languages "none";', *settings)),
+        *(suite, str(root), *sources),
+    )
+
+
+def require_root() -> None:
+    if os.geteuid() != 0:
+        raise BuildError("only root can make a root file system: run this with sudo")
+
+
+def _sources() -> list[str]:
+    line = "deb $(REPO_URI) $(RELEASE) main"
+    found = run("apt-get", "indextargets", "--format", line, "Origin: Debian", "Component: main").splitlines()
+    if not found:
+        raise BuildError("apt knows no archive of Debian: build this on Debian, after apt-get update")
+    return sorted(set(found))

@@ -1,0 +1,220 @@
+"""The wheels, the Debian package and the image are built, and installed in a clean Debian that runs its own systemd.
+
+All tests are in one file, so that one worker builds everything once. They need apt's archives and Python's index.
+"""
+
+from __future__ import annotations
+
+import gzip
+import json
+import shutil
+import subprocess
+import sys
+import zipfile
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+from lab import until
+
+from benchmarks.upgrade import upgrade
+from packages import deb, image, system
+from packages.machine import Machine, add_packages, booted, next_release
+from packages.tools import MACHINES, ROOT, VERSION, run, this_architecture
+
+sys.path.insert(0, str(Path(__file__).parent.parent / "runtimes"))
+
+from engines import Podman
+from machine import missing, powered
+
+CROSS = [name for machine in MACHINES.values() for name in (f"{machine}-linux-gnu-gcc", f"qemu-{machine}")]
+LACKING = missing("mmdebstrap", "systemd-nspawn", "podman", "musl-gcc", *CROSS)
+pytestmark = [pytest.mark.root, pytest.mark.slow, pytest.mark.skipif(bool(LACKING), reason=f"needs {LACKING}")]
+
+SETUP = "ringipam setup --yes --iprange 10.32.0.0/12"
+NETWORK = json.dumps({"cniVersion": "1.0.0", "name": "web", "type": "macvlan", "ipam": {"type": "ringipam"}})
+
+
+def build(*arguments: str | Path) -> list[Path]:
+    return [Path(line) for line in run(sys.executable, "-m", "packages", *arguments).splitlines()]
+
+
+@pytest.fixture(scope="module")
+def directory(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
+    directory = tmp_path_factory.mktemp("packages")
+    yield directory
+    shutil.rmtree(directory)  # nearly a gigabyte
+
+
+@pytest.fixture(scope="module")
+def wheels(directory: Path) -> dict[str, Path]:
+    return dict(zip(MACHINES, build("wheels", "--out", directory), strict=True))
+
+
+@pytest.fixture(scope="module")
+def archive(directory: Path) -> Path:
+    """The image. Its build leaves the Debian package beside it."""
+    system.bootstrap(directory / "base")
+    return build("image", "--base", directory / "base", "--out", directory)[0]
+
+
+@pytest.fixture(scope="module")
+def package(archive: Path) -> Path:
+    return archive.with_name(f"ringipam_{VERSION}_{this_architecture()}.deb")
+
+
+@pytest.fixture(scope="module")
+def debian(archive: Path) -> Path:
+    """The root file system from which the image was made, now with what a host has. It has no compiler."""
+    add_packages(archive.with_name("base"), "systemd", "python3-venv", "git")
+    return archive.with_name("base")
+
+
+@pytest.fixture(scope="module")
+def index(debian: Path, wheels: dict[str, Path]) -> str:
+    """Options for a pip without a network. It finds the dependencies, but not ringipam."""
+    version = run("chroot", debian, "/usr/bin/python3", "--version").split()[1]
+    pip = (sys.executable, "-m", "pip", "download", "--only-binary=:all:", f"--python-version={version}")
+    wheel = wheels[this_architecture()]
+    run(*pip, "--dest", debian / "srv/index", wheel, "hatchling")
+    (debian / "srv/index" / wheel.name).unlink()
+    return "--no-index --find-links /srv/index"
+
+
+@pytest.fixture
+def host(debian: Path, tmp_path: Path) -> Iterator[Machine]:
+    with booted(debian, tmp_path) as machine:
+        yield machine
+
+
+@pytest.fixture
+def host_with_pip(index: str, debian: Path, tmp_path: Path) -> Iterator[Machine]:
+    with booted(debian, tmp_path) as machine:
+        machine.run("python3 -m venv /opt/ringipam; ln -s /opt/ringipam/bin/ringipam /usr/local/bin/")
+        yield machine
+
+
+def service(host: Machine, *properties: str) -> list[str]:
+    return [host.run(f"systemctl show --value --property {name} ringipam") for name in properties]
+
+
+def address_by_cni(host: Machine, container: str) -> str:
+    variables = f"CNI_COMMAND=ADD CNI_CONTAINERID={container} CNI_IFNAME=eth0 CNI_NETNS=/proc/1/ns/net CNI_PATH=/"
+    result = host.run(f"ringipam cni install >&2; echo '{NETWORK}' | {variables} /opt/cni/bin/ringipam")
+    address: str = json.loads(result)["ips"][0]["address"]
+    return address
+
+
+def is_in_range(address: str) -> bool:
+    return address.startswith("10.") and address.endswith("/12")
+
+
+@pytest.mark.parametrize("architecture", MACHINES)
+def test_a_wheel_has_a_program_for_the_machines_that_it_names(
+    wheels: dict[str, Path], architecture: str, tmp_path: Path
+) -> None:
+    machine = MACHINES[architecture]
+    assert wheels[architecture].name.endswith(f"-py3-none-manylinux_2_17_{machine}.musllinux_1_1_{machine}.whl")
+    with zipfile.ZipFile(wheels[architecture]) as content:
+        program = Path(content.extract("ringipam/runtimes/cni/program/ringipam", tmp_path))
+    program.chmod(0o755)
+    emulator = [] if architecture == this_architecture() else [str(shutil.which(f"qemu-{machine}"))]
+
+    env = {"CNI_COMMAND": "VERSION", "RINGIPAM_SOCKET": str(tmp_path / "s")}
+    done = subprocess.run([*emulator, program], env=env, input=b"{}", capture_output=True, check=True)
+
+    assert "1.1.0" in json.loads(done.stdout)["supportedVersions"]
+
+
+def test_the_package_has_each_compiled_module_for_every_python(package: Path) -> None:
+    names = [line.split()[-1] for line in run("dpkg-deb", "--contents", package).splitlines()]
+    modules = [{name.split(".cpython-")[0] for name in names if f".cpython-3{minor}-" in name} for minor in deb.PYTHONS]
+
+    assert any("msgspec" in name for name in modules[0])
+    assert all(one == modules[0] for one in modules)
+
+
+@pytest.mark.feature("setup")
+def test_the_package_from_its_installation_to_its_purge(host: Machine, package: Path, tmp_path: Path) -> None:
+    older, newer = host.receive(package), host.receive(next_release(package, tmp_path))
+
+    # It is installed, and nothing runs yet.
+    assert "ringipam setup" in host.run(f"apt-get install -y {older}")
+    assert service(host, "ActiveState", "UnitFileState") == ["inactive", "disabled"]
+    assert host.run("stat -c '%U:%G %a' /etc/ringipam /var/lib/ringipam") == "root:ringipam 750\nringipam:ringipam 700"
+    for page in "ringipam", "ringipam-launch":
+        assert rb"\-\-iprange" in gzip.decompress(host.path(f"/usr/share/man/man1/{page}.1.gz").read_bytes())
+    complete = "set +e; . /usr/share/bash-completion/completions/ringipam; COMP_WORDS=(ringipam launch --data)"
+    assert host.run(f"{complete}; COMP_CWORD=2; _shtab_ringipam; echo $COMPREPLY") == "--data-dir"
+
+    host.run(SETUP)
+    assert service(host, "ActiveState", "UnitFileState", "User") == ["active", "enabled", "ringipam"]
+    assert not host.path("/etc/systemd/system/ringipam.service").exists(), "it would hide the units of later packages"
+    address = host.run("ringipam allocate c1")
+    assert is_in_range(address)
+    assert is_in_range(address_by_cni(host, "c2"))
+    leases = host.run("ringipam list")
+
+    # While dpkg replaces its files, the daemon runs on, and all that Python reads is of the older release.
+    [daemon] = service(host, "MainPID")
+    host.run(f"dpkg --unpack {newer}")
+    assert service(host, "MainPID") == [daemon]
+    assert host.run("ringipam --version") == f"ringipam {VERSION}"
+    assert "(deleted)" not in host.run(f"grep /usr/lib/ringipam /proc/{daemon}/maps | grep -F .so")
+
+    upgrade(host, newer)
+    assert service(host, "MainPID") != [daemon]
+    assert host.run("ringipam --version") == f"ringipam {VERSION}.1"
+    assert host.run("ringipam list") == leases
+    assert host.run('ls "$(cat /usr/lib/ringipam/current.pth)"/ringipam/__pycache__/daemon.*.pyc')
+
+    host.run("apt-get remove -y ringipam")
+    assert service(host, "ActiveState") == ["inactive"]
+    assert not host.path("/usr/lib/ringipam").exists()
+    host.run(f"apt-get install -y {older}")
+    assert host.run("ringipam list") == leases
+
+    host.run("apt-get purge -y ringipam")
+    assert service(host, "ActiveState") == ["inactive"]
+    assert host.run("find /etc /usr /var/lib -name '*ringipam*'") == ""
+
+
+@pytest.mark.feature("setup")
+def test_the_wheel_leads_to_an_address(host_with_pip: Machine, index: str, wheels: dict[str, Path]) -> None:
+    host = host_with_pip
+
+    host.run(f"/opt/ringipam/bin/pip install {index} {host.receive(wheels[this_architecture()])}; {SETUP}")
+
+    assert service(host, "ActiveState", "UnitFileState", "User") == ["active", "enabled", "ringipam"]
+    assert is_in_range(address_by_cni(host, "c1"))
+
+
+@pytest.mark.feature("setup")
+def test_a_git_url_leads_to_an_address_without_a_compiler(host_with_pip: Machine, index: str) -> None:
+    host = host_with_pip
+    source = host.path("/srv/source")
+    shutil.copytree(ROOT / "ringipam", source / "ringipam", ignore=shutil.ignore_patterns("__pycache__"))
+    for name in (".gitignore", "pyproject.toml", "hatch_build.py", "README.md", "LICENSE"):
+        shutil.copy(ROOT / name, source)
+    host.run("cd /srv/source; git init; git add .; git -c user.name=test -c user.email=test@localhost commit -m all")
+
+    host.run(f"/opt/ringipam/bin/pip install {index} git+file:///srv/source; rm -r /srv/source; {SETUP}")
+
+    assert is_in_range(host.run("ringipam allocate c1"))
+
+
+def test_the_image_runs_the_daemon_with_the_rights_of_the_daemonset(archive: Path, tmp_path: Path) -> None:
+    assert f"image: {image.NAME}\n" in (ROOT / "docs/examples/ringipam-daemonset.yaml").read_text()
+    with powered(tmp_path, 1, "10.32.0.0/12") as site:
+        podman = Podman(site.machines[0])
+        podman.prepare()
+        podman("load", "--input", str(archive))
+        rights = ("--read-only", "--cap-drop=ALL", "--cap-add=NET_ADMIN,NET_RAW", "--volume=data:/var/lib/ringipam")
+        launch = ("launch", "--iprange", "10.32.0.0/12", "--routes", "direct")
+        podman("run", "--detach", *podman.options("daemon", "host"), *rights, image.NAME, *launch)
+
+        address = until("an address", lambda: podman("exec", "daemon", "ringipam", "allocate", "c1", check=False), 60)
+
+        assert is_in_range(address)
+        assert podman("exec", "daemon", "find", "/etc/apt", "-name", "sources.list", "-o", "-name", "*mmdebstrap") == ""
+    shutil.rmtree(site.machines[0].disk)
