@@ -63,8 +63,8 @@ class Machine:
 def add_packages(root: Path, *packages: str) -> None:
     """Install packages of Debian before the boot, while the archives can be reached."""
     apt = ("apt-get", "install", "-y", "--no-install-recommends", "-o", "Dpkg::Use-Pty=0")
-    quick = ("-o", "Dpkg::Options::=--force-unsafe-io")
-    run("chroot", root, *CLEAN, *apt, *quick, *packages)
+    (root / "etc/dpkg/dpkg.cfg.d/unsafe-io").write_text("force-unsafe-io\n")  # nothing here must survive a power cut
+    run("chroot", root, *CLEAN, *apt, *packages)
 
 
 def next_release(package: Path, directory: Path) -> Path:

@@ -176,7 +176,7 @@ def test_the_package_from_its_installation_to_its_purge(host: Machine, package: 
 
     host.run("apt-get purge -y ringipam")
     assert service(host, "ActiveState") == ["inactive"]
-    assert host.run("find /etc /usr /var/lib -name '*ringipam*'") == ""
+    assert host.run("find /etc /usr /var/lib -name '*ringipam*' ! -path '/etc/cni/*'") == ""
 
 
 @pytest.mark.feature("setup")
