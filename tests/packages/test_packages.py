@@ -168,6 +168,13 @@ def test_the_package_from_its_installation_to_its_purge(host: Machine, package: 
     assert host.run("ringipam list") == leases
     assert host.run('ls "$(cat /usr/lib/ringipam/current.pth)"/ringipam/__pycache__/daemon.*.pyc')
 
+    # Where the administrator forbids restarts, the package says that one is due, and keeps the daemon's files.
+    [daemon] = service(host, "MainPID")
+    host.run(r"printf '#!/bin/sh\nexit 101\n' | install /dev/stdin /usr/sbin/policy-rc.d")
+    assert "still runs an earlier version" in host.run(f"dpkg --install {newer} 2>&1; rm /usr/sbin/policy-rc.d")
+    assert service(host, "MainPID") == [daemon]
+    assert host.run("ls /usr/lib/ringipam/copies | wc -l") == "2", "the oldest is deleted"
+
     host.run("apt-get remove -y ringipam")
     assert service(host, "ActiveState") == ["inactive"]
     assert not host.path("/usr/lib/ringipam").exists()
