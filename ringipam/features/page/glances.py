@@ -23,7 +23,7 @@ from ringipam.features.page.survey import understands
 from ringipam.model.address import Cidr
 from ringipam.model.lease import SPARE
 
-REFRESH_MS = 1_000
+REFRESH_MS = 1_500
 REFRESH_PER_HOST_MS = 100
 """The interval grows with the cluster, so that a page causes at most ten questions a second."""
 KNOCK_MS = 500

@@ -8,6 +8,7 @@ from test_replicas import allocate, world_of
 
 from ringipam.api.leases import Allocate, AllocateBlock, Release
 from ringipam.errors import RequestError
+from ringipam.features.page.glances import REFRESH_MS
 from ringipam.features.page.requests import Find, ShowHosts, ShowMap
 from ringipam.model.address import parse_cidr
 
@@ -38,7 +39,7 @@ def watch(world, ms):
     """Ask as an open page does, and return the last answer."""
     end = world.loop.now + ms
     while True:
-        next_ms, found = world.loop.now + 1_000, hosts(world)
+        next_ms, found = world.loop.now + REFRESH_MS, hosts(world)
         if next_ms + 700 > end:
             return found
         world.run_for(max(1, next_ms - world.loop.now))
@@ -133,10 +134,10 @@ def test_every_host_says_what_it_has_and_hears():
 
 def test_a_dead_link_between_two_other_hosts_is_seen_within_three_seconds_and_so_is_its_return():
     world = busy()
-    watch(world, 2_000)
+    watch(world, 2_500)
     world.cut("h2", "h3")
 
-    cut = watch(world, 2_000)
+    cut = watch(world, 2_500)
     world.network.mend_all()
     mended = watch(world, 6_000)
 
@@ -146,11 +147,11 @@ def test_a_dead_link_between_two_other_hosts_is_seen_within_three_seconds_and_so
 
 def test_a_host_that_is_cut_off_is_seen_within_three_seconds():
     world = busy()
-    watch(world, 2_000)
+    watch(world, 2_500)
     world.cut("h1", "h3")
     world.cut("h2", "h3")
 
-    found = watch(world, 2_000)
+    found = watch(world, 2_500)
 
     assert [host["state"] for host in found.values()] == ["up", "up", "silent"]
     assert [found[name]["hears"] for name in ("h1", "h2")] == [[1], [0]]
