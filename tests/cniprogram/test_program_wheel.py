@@ -24,7 +24,7 @@ def source(tmp_path: Path) -> Path:
     for name in ("pyproject.toml", "hatch_build.py", "README.md", "LICENSE"):
         (directory / name).write_bytes((ROOT / name).read_bytes())
     for path in (ROOT / "ringipam").rglob("*"):
-        if path.suffix in (".py", ".c", ".typed", ".service"):
+        if path.suffix in (".py", ".c", ".typed", ".service") or path.parent.name == "static":
             copy = directory / path.relative_to(ROOT)
             copy.parent.mkdir(parents=True, exist_ok=True)
             copy.write_bytes(path.read_bytes())
@@ -48,6 +48,7 @@ def test_a_wheel_has_the_program_for_machines_like_this_one(source: Path) -> Non
     assert "-py3-none-manylinux_2_17_" in wheel.name
     with zipfile.ZipFile(wheel) as content:
         assert {f"{PLACE}/ringipam", f"{PLACE}/ringipam.c"} < set(content.namelist())
+        assert {str(path.relative_to(ROOT)) for path in ROOT.glob("ringipam/**/static/*")} < set(content.namelist())
         assert content.read(f"{PLACE}/ringipam").startswith(b"\x7fELF")
         metadata = next(content.read(name) for name in content.namelist() if name.endswith("/WHEEL"))
     assert b"Root-Is-Purelib: false" in metadata

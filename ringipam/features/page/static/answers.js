@@ -1,0 +1,223 @@
+// The three questions at the top, and what to do about trouble. The page itself proposes only commands that change nothing.
+
+import { command, h, head, joined, jump, quoted, sentence, sign, soft } from "./dom.js";
+import { isAway, namesOf } from "./hosts.js";
+import { byUrgency, hasForecast, isFull, shareOf } from "./plan.js";
+import { linkTo } from "./view.js";
+import { count, duration, listed, number, percent } from "./words.js";
+
+const CONFLICTS_MAX = 4;
+const WARNINGS_MAX = 6;
+const NAMES_MAX = 8;
+/** As in the daemon's warnings. */
+const SOON_H = 24;
+const ALMOST_FULL = 7 / 8;
+/** Warnings that a host which is cut off causes. They are listed with it, so that one fault counts once. */
+const OF_A_CUT = /^(cannot reach |the leases of this host are copied to |no routes lead to )/;
+const OF_CONFLICTS = /^\d+ ranges are in doubt/;
+const STATES = {
+  fenced: "is fenced off",
+  refusing: "refuses other hosts",
+  left: "has left the ring",
+  no_space: "has no free address",
+};
+
+const paragraph = (...children) => h("p", null, children);
+const capital = (text) => text[0].toUpperCase() + text.slice(1);
+
+/** Who is cut off. If this host hears none of several others, it is itself. */
+function cutOf({ host: me, hosts }) {
+  const away = hosts.filter(isAway);
+  const down = away.filter((host) => host.state === "down");
+  const seconds = Math.min(...down.map((host) => host.down_s ?? 0));
+  const since = down.length ? `for ${duration(seconds)}` : "for a few seconds";
+  const isAlone = away.length > 1 && away.length === hosts.length - 1;
+  return { me, away, down, since, isAlone, names: namesOf(away), isSmaller: 2 * away.length > hosts.length };
+}
+
+function cutTask({ me, down, since, isAlone, names, isSmaller }, warnings) {
+  const [are, their] = names.length === 1 ? ["is", "Its"] : ["are", "Their"];
+  const body = [];
+  if (isSmaller) {
+    body.push(
+      paragraph(
+        `${me} cannot reach most hosts. Check its network, and open this page on another host. Meanwhile each side issues addresses from what it owns.`,
+      ),
+    );
+  } else {
+    body.push(paragraph(`It is fine to wait. ${their} containers keep their addresses, and nobody else gets them.`));
+  }
+  if (isSmaller || down.length > NAMES_MAX) body.push(command("ringipam peers"));
+  else if (down.length) {
+    body.push(paragraph("If a machine is off for good, see what its removal would free:"));
+    body.push(command(`ringipam remove-peer ${namesOf(down).join(" ")} --dry-run`));
+  }
+  if (warnings.length) {
+    const items = warnings.map((text) => h("li", null, sentence(text)));
+    body.push(
+      h("details", null, h("summary", null, `${count(warnings.length, "related warning")}`), h("ul", null, items)),
+    );
+  }
+  const short = isAlone ? `${me} hears no other host` : `${listed(names)} ${are} cut off`;
+  return { key: "cut", level: "bad", short, title: `${short}, ${since}`, body };
+}
+
+const spanOf = ({ first, last }) => (first === last ? first : `${first} to ${last}`);
+
+function conflictLine(conflict) {
+  const { first, peers, leases, used_by: user } = conflict;
+  const holders = leases.slice(0, 2).map((lease) => [h("b", null, quoted(lease.id)), ` on ${lease.host}`]);
+  const facts = [
+    leases.length > 0 && ["leased to ", joined(holders), leases.length > 2 && " and others"],
+    user && ["also used: ", quoted(user)],
+    peers.length > 0 && `claimed by ${listed(peers.map((peer) => peer.replace(/\.[^.]*$/, "")))}`,
+  ];
+  return h("li", null, linkTo(first, spanOf(conflict)), " ", soft(joined(facts.filter(Boolean), "; ")));
+}
+
+/** One mistake can cause a thousand conflicts. They have the same advice. */
+function conflictTask([advice, conflicts]) {
+  const [one] = conflicts;
+  const isSingle = conflicts.length === 1;
+  const more =
+    conflicts.length > CONFLICTS_MAX &&
+    h("li", null, `${number(conflicts.length - CONFLICTS_MAX)} more: `, command("ringipam conflicts"));
+  const filled = isSingle && one.first === one.last ? advice.replace(" ADDRESS", ` ${one.first}`) : advice;
+  const body = [paragraph(sentence(filled)), h("ul", null, conflicts.slice(0, CONFLICTS_MAX).map(conflictLine), more)];
+  const short = isSingle ? `${spanOf(one)} is in doubt` : `${number(conflicts.length)} ranges are in doubt`;
+  return { key: `conflict ${advice}`, level: "bad", short, body };
+}
+
+/** Most warnings begin with what is wrong, which makes a title. */
+function warningTask(text, me) {
+  const [, short, rest] = /^([^`]{1,100}?)[:.] (.+)/.exec(text) ?? [null, `${me} has a warning`, text];
+  return { key: text, level: "bad", short, body: paragraph(sentence(rest)) };
+}
+
+function strangersTask(strangers) {
+  const items = strangers.slice(0, NAMES_MAX).map((one) => h("li", null, linkTo(one.first), ": ", quoted(one.used_by)));
+  const body = [h("ul", null, items), paragraph(sentence(capital(strangers[0].advice)))];
+  return {
+    key: "strangers",
+    level: "note",
+    short: `${count(strangers.length, "address is", "addresses are")} used without a lease`,
+    body,
+  };
+}
+
+/** Everything that needs the operator ("bad") or is worth knowing ("note"). */
+export function tasksOf({ hosts, status, conflicts, groups }) {
+  const cut = cutOf(hosts);
+  const isStranger = (one) => one.used_by && !one.leases.length;
+  const [strangers, doubts] = [conflicts.filter(isStranger), conflicts.filter((one) => !isStranger(one))];
+  const warnings = [...new Set(status?.warnings)].filter((text) => !(doubts.length && OF_CONFLICTS.test(text)));
+  const ofCut = warnings.filter((text) => cut.away.length && OF_A_CUT.test(text));
+  const others = warnings.filter((text) => !ofCut.includes(text));
+  const causes = [...Map.groupBy(doubts, (conflict) => conflict.advice)];
+  const nowhere = groups.filter((group) => !group.host);
+  return [
+    status?.reason && {
+      key: "state",
+      level: status.state in STATES ? "bad" : "note",
+      short: `${cut.me} ${STATES[status.state] ?? "issues no addresses now"}`,
+      body: paragraph(sentence(status.reason)),
+    },
+    cut.away.length > 0 && cutTask(cut, ofCut),
+    ...causes.slice(0, CONFLICTS_MAX).map(conflictTask),
+    causes.length > CONFLICTS_MAX && {
+      key: "conflicts",
+      level: "bad",
+      short: "Further addresses are in doubt",
+      body: command("ringipam conflicts"),
+    },
+    nowhere.length > 0 && {
+      key: "groups",
+      level: "bad",
+      short: `No host has the ${nowhere.length > 1 ? "groups" : "group"} ${listed(nowhere.map((group) => group.group))}`,
+      body: [paragraph(sentence(nowhere[0].why)), command("ringipam groups")],
+    },
+    ...others.slice(0, WARNINGS_MAX).map((text) => warningTask(text, cut.me)),
+    others.length > WARNINGS_MAX && {
+      key: "warnings",
+      level: "bad",
+      short: count(others.length - WARNINGS_MAX, "more warning"),
+      body: command("ringipam status"),
+    },
+    strangers.length > 0 && strangersTask(strangers),
+  ].filter(Boolean);
+}
+
+export function taskList(tasks) {
+  const item = ({ key, level, short, title, body }) =>
+    h("li", { "data-key": key }, sign(level), h("div", null, h("h3", null, quoted(title ?? short)), body));
+  return (
+    tasks.length > 0 && [head("What to do", "this page changes nothing"), h("ul", { class: "tasks" }, tasks.map(item))]
+  );
+}
+
+function wellAnswer(tasks, { hosts, status, isGone }) {
+  const urgent = tasks.filter((task) => task.level === "bad");
+  const links = (some) =>
+    joined(
+      some.slice(0, 2).map((task) => jump("tasks", quoted(task.short))),
+      "; ",
+    );
+  if (isGone) return ["bad", "Not known", `The daemon on ${hosts.host} does not answer.`];
+  if (urgent.length) return ["bad", `No, ${count(urgent.length, "thing needs", "things need")} a look`, links(urgent)];
+  if (!status) return ["note", "…", ""];
+  if (tasks[0]?.key === "state") return ["note", "Not ready yet", links(tasks)];
+  return ["good", "Yes", tasks.length ? links(tasks) : `No warning on ${hosts.host}, and no conflict.`];
+}
+
+function poolAnswer(areas) {
+  if (!areas) return ["note", "…", ""];
+  const [area] = byUrgency(areas);
+  if (!area?.managed || !(area.leased || hasForecast(area))) return ["good", "None", "No address was issued yet."];
+  const name = area.pool || area.cidr;
+  const rest = [`${number(area.free)} free. `, linkTo(area.cidr, "Show on the map")];
+  if (isFull(area)) return ["bad", `${name} is full`, rest];
+  const isTight =
+    shareOf(area) >= ALMOST_FULL || (hasForecast(area) && area.full_in_hours <= SOON_H && shareOf(area) > 0.5);
+  const level = isTight ? "bad" : "good";
+  if (hasForecast(area))
+    return [level, `${name}, in ${duration(3600 * area.full_in_hours)}`, [`${percent(shareOf(area))} in use, `, rest]];
+  return [
+    level,
+    `${name}, ${percent(shareOf(area))} in use`,
+    [areas.length > 1 ? "The fullest; no forecast. " : "No forecast. ", rest],
+  ];
+}
+
+function cutAnswer(hosts) {
+  const { me, names, since, isAlone } = cutOf(hosts);
+  const total = hosts.hosts.length;
+  const links = jump("links", "Who hears whom");
+  if (!names.length)
+    return [
+      "good",
+      "None",
+      total > 1 ? `${total > 2 ? `All ${total}` : "Both"} hosts can be reached.` : `${me} is the only host.`,
+    ];
+  if (isAlone) return ["bad", `${me}, this one`, [`It has heard no other host ${since}. `, links]];
+  if (names.length <= 2) return ["bad", listed(names), [`Not heard ${since}. `, links]];
+  return ["bad", `${names.length} of ${total} hosts`, [`Not heard ${since}. `, links]];
+}
+
+/** Returns the elements, and the first answer as `verdict`. */
+export function answersOf(tasks, known) {
+  const all = [
+    ["well", "Is all well?", ...wellAnswer(tasks, known)],
+    ["full", "Which pool is full first?", ...poolAnswer(known.areas)],
+    ["cut", "Which host is cut off?", ...cutAnswer(known.hosts)],
+  ];
+  const card = ([id, question, level, answer, more]) =>
+    h(
+      "div",
+      { id: `answer-${id}`, class: `panel answer is-${level}` },
+      sign(level),
+      h("h2", null, question),
+      h("p", { class: "big" }, answer),
+      paragraph(more),
+    );
+  return { cards: all.map(card), level: all[0][2], verdict: all[0][3] };
+}

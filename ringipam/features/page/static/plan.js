@@ -1,0 +1,141 @@
+// The tables of what addresses are for: pools, groups and machines.
+
+import { Block } from "./address.js";
+import { bad, bar, h, head, joined, quoted, sentence, soft, table } from "./dom.js";
+import { linkTo } from "./view.js";
+import { age, count, duration, listed, naturally, number, percent, sum } from "./words.js";
+
+const ROWS_MAX = 100;
+/** A forecast beyond a year says less than the share that is in use. */
+const FORECAST_H_MAX = 365 * 24;
+
+const sizeOf = (area) => (area.managed ? area.leased + area.resting + area.free : Block.parse(area.cidr).size);
+export const shareOf = (area) => area.leased / (sizeOf(area) || 1);
+export const isFull = (area) => area.managed && area.leased > 0 && area.free + area.resting === 0;
+export const hasForecast = (area) => area.full_in_hours !== null && area.full_in_hours <= FORECAST_H_MAX;
+
+/** /v1/usage comes from gossip, which takes a while. For a range without pools, /v1/hosts has the latest counts. */
+export function areasOf(usage, hosts) {
+  const pools = usage.filter((area) => area.pool).map((area) => Block.parse(area.cidr));
+  return usage.map((area) => {
+    const block = Block.parse(area.cidr);
+    if (pools.some((pool) => block.contains(pool))) return area;
+    const shares = hosts.flatMap((host) => host.ranges.filter((share) => share.range === area.cidr));
+    const [leased, spare, resting, free] = ["leased", "spare", "resting", "free"].map((kind) =>
+      sum(shares, (one) => one[kind]),
+    );
+    return { ...area, leased: leased + spare, resting, free };
+  });
+}
+
+/** Those that will be full first come first, and last those from which nothing is issued. */
+export function byUrgency(areas) {
+  const hours = (area) => (isFull(area) ? -1 : hasForecast(area) ? area.full_in_hours : FORECAST_H_MAX + 1);
+  return areas.toSorted(
+    (one, other) => other.managed - one.managed || hours(one) - hours(other) || shareOf(other) - shareOf(one),
+  );
+}
+
+const note = (text) => text && h("div", { class: "soft note" }, quoted(text));
+const addressLinks = (addresses) => joined(addresses.map((one) => linkTo(one.split(/[/@]/)[0])));
+const leftOut = (rows, advice) =>
+  rows.length > ROWS_MAX && h("p", { class: "soft" }, `${ROWS_MAX} of ${number(rows.length)} are shown. ${advice}`);
+
+export function poolTable(areas, plan) {
+  const hasPools = areas.some((area) => area.pool);
+  const row = (area) => {
+    const pool = plan.pool?.[area.pool];
+    const forecast = area.full_in_hours === null ? soft("–") : duration(3600 * area.full_in_hours);
+    return [
+      `${area.pool} ${area.cidr}`,
+      [area.pool ? linkTo(area.cidr, area.pool) : soft(linkTo(area.cidr)), note(pool?.description)],
+      [
+        area.pool ? area.cidr : soft(hasPools ? "in no pool" : "the whole range"),
+        pool?.hosts?.length > 0 && note(`only on ${listed(pool.hosts)}`),
+      ],
+      bar([
+        ["leased", area.leased],
+        ["resting", area.resting],
+        ["unheard", sizeOf(area) - area.leased - area.resting],
+      ]),
+      percent(shareOf(area)),
+      area.managed ? number(area.free) : soft("by hand"),
+      isFull(area) ? bad("full") : forecast,
+    ];
+  };
+  const columns = [
+    ["Pool", "name"],
+    ["Addresses", "tight extra"],
+    ["In use", "wide"],
+    ["Share", "number"],
+    ["Free", "number"],
+    ["Full in", "number extra"],
+  ];
+  return [
+    head("Pools", "in the order in which they will be full"),
+    table("Table of pools", columns, byUrgency(areas).slice(0, ROWS_MAX).map(row)),
+    leftOut(areas, "The search finds the others."),
+  ];
+}
+
+export function groupTable({ groups, voters, drained }) {
+  const problem = ([host, why]) => h("div", { class: "soft note" }, `not on ${host}: `, sentence(why));
+  const row = (group) => [
+    group.group,
+    [group.group, note(group.description)],
+    addressLinks(group.addresses),
+    group.host ? [h("b", null, group.host), group.since && soft(` for ${age(group.since)}`)] : bad("nowhere"),
+    [sentence(group.why), Object.entries(group.problems).slice(0, 3).map(problem)],
+    listed(group.others) || soft("nobody"),
+  ];
+  const columns = [["Group", "name"], ["Addresses"], ["Up on"], ["Why", "extra"], ["Could take over", "extra"]];
+  const voter = ({ host, reachable }) => (reachable ? host : bad(`${host} (cut off)`));
+  const sorted = groups.toSorted((one, other) => Boolean(one.host) - Boolean(other.host));
+  return [
+    head("Groups", "virtual addresses, which move when their host fails"),
+    table("Table of groups", columns, sorted.slice(0, ROWS_MAX).map(row)),
+    leftOut(groups, "The command ringipam groups lists all."),
+    h(
+      "p",
+      { class: "soft" },
+      voters.length > 0 && ["Voters: ", joined(voters.map(voter)), ". "],
+      drained.length > 0 && `Drained: ${listed(drained, 8)}.`,
+    ),
+  ];
+}
+
+export function machineTable({ answer, failure }, filter) {
+  if (failure?.status === 404) return h("p", { class: "soft" }, "This daemon was built without machines.");
+  if (!answer) return h("p", { class: "soft" }, failure ? `Not known: ${failure.message}.` : "Loading …");
+  if (!answer.machines.length)
+    return h("p", { class: "soft" }, "There are none. ", h("code", null, "ringipam machine add"), " adds one.");
+  const macsOf = (machine) => [...new Set([machine.mac, ...machine.interfaces.map((one) => one.mac)])];
+  const addressesOf = (machine) => [...machine.addresses, ...machine.floating];
+  const textOf = (machine) =>
+    [machine.machine, machine.description, ...macsOf(machine), ...addressesOf(machine)].join("\n");
+  const found = answer.machines.filter((machine) =>
+    textOf(machine).toLowerCase().includes(filter.trim().toLowerCase()),
+  );
+  found.sort((one, other) => naturally(one.machine, other.machine));
+  const row = (machine) => [
+    machine.machine,
+    [quoted(machine.machine), note(machine.description)],
+    macsOf(machine).map((mac) => h("div", null, mac)),
+    addressLinks(addressesOf(machine)),
+  ];
+  const servers = listed(Object.keys(answer.servers), 8);
+  return [
+    table(
+      "Table of machines",
+      [["Machine", "name"], ["MAC", "tight"], ["Addresses"]],
+      found.slice(0, ROWS_MAX).map(row),
+    ),
+    leftOut(found, "The filter finds the others."),
+    h(
+      "p",
+      { class: "soft" },
+      `${count(answer.machines.length, "machine")}. `,
+      servers ? `DHCP servers: ${servers}.` : "No host serves DHCP.",
+    ),
+  ];
+}

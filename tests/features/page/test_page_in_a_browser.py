@@ -1,0 +1,317 @@
+"""A real browser shows the page of three real daemons. The last test leaves the cluster in conflict.
+
+RINGIPAM_SCREENSHOTS=docs/img also writes the pictures of docs/page.md.
+"""
+
+from __future__ import annotations
+
+import json
+import re
+import shlex
+
+import pytest
+from axe_playwright_python.sync_playwright import Axe
+from browsing import (
+    CHROMIUM,
+    DESKTOP,
+    KNOWN,
+    PHONE,
+    PLAN,
+    TOKEN,
+    URL,
+    open_browser,
+    open_site,
+    photograph,
+    send,
+    set_theme,
+    sign_in,
+)
+from lab import until
+from playwright.sync_api import expect
+
+pytestmark = [
+    pytest.mark.root,
+    pytest.mark.feature("importing"),
+    pytest.mark.skipif(not CHROMIUM, reason="needs chromium"),
+]
+
+PATIENCE_MS = 40_000
+"""More than the page's longest pause, which it makes on a busy machine."""
+MARKUP = "<img/src=x/onerror=alert(1)>\"'`&amp;</bdi><script>alert(2)</script>"
+HOSTILE_ID = f"{MARKUP}שלום".ljust(256, "W")
+HOSTILE_NOTE = f"مرحبا {MARKUP} `ringipam leave` ".ljust(245, "W")
+
+expect.set_options(timeout=PATIENCE_MS)
+
+
+@pytest.fixture(scope="module")
+def site(tmp_path_factory):
+    with open_site(tmp_path_factory.mktemp("page")) as site:
+        yield site
+
+
+@pytest.fixture(scope="module")
+def filled(site):
+    site.fill()
+    return site
+
+
+@pytest.fixture(scope="module")
+def tab(site):
+    with open_browser(site.hosts[0]) as browser:
+        page = browser.new_page(viewport=DESKTOP)
+        page.set_default_timeout(PATIENCE_MS)
+        page.errors, page.urls = [], []
+        page.on("console", lambda message: message.type in ("error", "warning") and page.errors.append(message.text))
+        page.on("pageerror", lambda error: page.errors.append(error.stack))
+        page.on("dialog", lambda dialog: page.errors.append(dialog.message) or dialog.dismiss())
+        page.on("request", lambda request: page.urls.append(request.url))
+        page.goto(URL)
+        sign_in(page)
+        page.locator("#cluster").wait_for()
+        yield page
+
+
+@pytest.fixture
+def page(site, tab):
+    """A page that was just loaded. It must log no error, ask nobody else, and show the token nowhere."""
+    tab.goto("about:blank")
+    tab.set_viewport_size(DESKTOP)
+    tab.errors.clear()
+    tab.urls.clear()
+    tab.goto(URL)
+    yield tab
+    assert tab.errors == []
+    assert all(url.startswith(URL) for url in tab.urls)
+    kept = tab.evaluate("JSON.stringify([localStorage, sessionStorage, document.getElementById('token').value])")
+    for text in tab.content(), tab.url, kept, str(tab.context.cookies()), *tab.urls, site.hosts[0].log:
+        assert TOKEN not in text
+
+
+def assert_accessible(page, themes=("dark", "light")):
+    for theme in themes:
+        set_theme(page, theme)
+        found = Axe().run(page).response["violations"]
+        assert [(theme, one["id"], [node["html"] for node in one["nodes"]][:3]) for one in found] == []
+
+
+def assert_fits(page):
+    assert page.evaluate("document.documentElement.scrollWidth <= document.documentElement.clientWidth")
+
+
+def square(page, block):
+    return page.locator(f'#squares button[aria-label^="{block} "]')
+
+
+def search(page, text):
+    page.locator("#sought").fill(text)
+    return page.locator("#hits a")
+
+
+def set_hidden(page, hidden):
+    """A browser without a screen has no hidden tabs."""
+    page.evaluate("(value) => Object.defineProperty(document, 'hidden', { value, configurable: true })", hidden)
+    page.evaluate("document.dispatchEvent(new Event('visibilitychange'))")
+
+
+def allocate(host, holder, **more):
+    status, text = host.http("POST", "/v1/leases", json.dumps({"id": holder, **more}))
+    assert status == 201, text
+    return json.loads(text)["address"]
+
+
+def test_the_page_shows_the_cluster(page):
+    expect(page.locator("#answer-cut")).to_contain_text("All 3 hosts can be reached")
+    expect(page.locator("#hosts tbody th")).to_have_text(["h1", "h2", "h3"])
+    expect(page.locator("#squares button")).to_have_count(16)
+    expect(page.locator("#pools")).to_contain_text("Shop and API")
+    expect(page.locator("#answer-well .big")).to_have_text("Yes")
+
+
+def test_zooming_leads_from_10_000_leases_to_one(filled, page):
+    details = page.locator("#details")
+    expect(details).to_contain_text("10,000 of 65,536 addresses are leased")
+
+    for block in "10.32.0.0/20", "10.32.4.0/24", KNOWN:
+        square(page, block).click()
+
+    expect(details).to_contain_text(re.compile(r"billing-db.*On hosth1.*Since.*\d+\s(s|min).*Invoices.*Ownerh1"))
+    assert page.url == f"{URL}#at={KNOWN}"
+    photograph(page, "address")
+    page.go_back()
+    expect(details.locator("h3")).to_have_text("10.32.4.0/24")
+
+
+def test_the_keyboard_reaches_an_address_and_returns(filled, page):
+    square(page, "10.32.0.0/20").focus()
+    for keys, block in (
+        (["Enter"], "10.32.0.0/24"),
+        (["ArrowRight", "ArrowRight"], "10.32.4.0/24"),
+        (["Enter"], "10.32.4.0"),
+        (["ArrowDown", "ArrowRight", "Enter"], "10.32.4.17"),
+        (["Backspace"], "10.32.4.0/24"),
+    ):
+        for key in keys:
+            page.keyboard.press(key)
+        expect(square(page, block)).to_be_focused()
+
+    page.keyboard.press("/")
+    page.keyboard.type(f"{KNOWN}\n")
+    expect(page.locator("#details .holder b")).to_have_text("billing-db")
+
+
+def test_the_search_finds_addresses_ids_notes_and_macs(filled, page):
+    for text, found in (
+        (KNOWN, "billing-db on h1"),
+        ("WORKER-2199", "worker-2199 on h3"),
+        ("ask finance", "billing-db"),
+        ("10.32.130.1", "no lease is known"),
+        ("0242.0a20.0407", "billing-db"),
+        ("10.32.4", "10.32.4.0/24"),
+        ("printers", "10.32.240.0/24"),
+    ):
+        expect(search(page, text)).to_have_text([re.compile(found)])
+
+    expect(search(page, "api-")).to_have_count(20)
+    expect(page.locator("#hits-note")).to_contain_text("20 of 2,600 leases")
+
+
+def test_every_size_of_range_leads_to_its_addresses(site, page):
+    address = allocate(site.hosts[1], "six", subnet="fd00:32::/64")
+    ranges = page.get_by_role("navigation", name="Ranges")
+
+    ranges.get_by_text("10.50.0.0/21").click()
+    square(page, "10.50.7.0/24").click()
+    expect(square(page, "10.50.7.255")).to_be_visible()
+    page.goto(f"{URL}#at=10.50.2.0/23")
+    expect(page.locator("#squares button")).to_have_count(2)
+    ranges.get_by_text("10.60.0.0/30").click()
+    expect(page.locator("#squares button")).to_have_count(4)
+    ranges.get_by_text("fd00:32::/64").click()
+    expect(square(page, "fd00:32:0:0:f000::/68")).to_be_visible()
+    page.get_by_text("Zoom to what is in use").click()
+    square(page, address).click()
+
+    expect(page.locator("#details .holder b")).to_have_text("six")
+
+
+def test_the_fullest_pool_is_named_also_on_a_phone(filled, page):
+    def leased():
+        return sum(area["leased"] for area in filled.hosts[0].view("usage")["usage"] if area["pool"])
+
+    until("the hosts have told each other how full they are", lambda: leased() >= 10_000, 40)
+    page.reload()
+
+    expect(page.locator("#answer-full .big")).to_have_text("web, 78 % in use")
+    expect(page.locator("#pools tbody th a")).to_contain_text(["web", "pods", "batch", "printers"])
+    assert_accessible(page)
+    photograph(page, "overview")
+    page.set_viewport_size(PHONE)
+    assert_fits(page)
+    photograph(page, "phone", whole=True)
+
+
+@pytest.mark.feature("machines", "virtual")
+def test_text_of_users_stays_text_also_on_a_phone(filled, page):
+    host, note = filled.hosts[0], {"description": HOSTILE_NOTE}
+    page.set_viewport_size(PHONE)
+    address = allocate(host, HOSTILE_ID, pool="batch", labels={MARKUP: MARKUP, **note})
+    send(host, "PUT", "/v1/machines/m1", mac="02:00:5e:10:00:01", **note)
+    pools = {**PLAN["pool"], "batch": PLAN["pool"]["batch"] | note}
+    send(host, "PUT", "/v1/plan", plan={"pool": pools, "group": {"vip": {"addresses": ["192.168.77.100/24"], **note}}})
+    for mark in "\u200f", "\u202e":  # these never get as far as the page
+        for body in {"id": f"a{mark}b"}, {"id": "a", "labels": {"key": f"a{mark}b"}}:
+            assert host.http("POST", "/v1/leases", json.dumps(body))[0] == 400
+    page.reload()
+
+    search(page, "onerror").filter(has_text=HOSTILE_ID).filter(has_text=HOSTILE_NOTE).click()
+    page.locator("#machines summary").click()
+
+    expect(page.locator("#details h3")).to_have_text(address)
+    expect(page.locator("#details .holder b")).to_have_text(HOSTILE_ID)
+    expect(page.locator("#details dt", has_text=MARKUP)).to_have_count(1)
+    for place in "#details", "#pools", "#groups", "#machines":
+        expect(page.locator(place)).to_contain_text(HOSTILE_NOTE)
+    expect(page.locator("main img, main script, [data-copy][aria-label*=leave]")).to_have_count(0)
+    assert_fits(page)
+    assert_accessible(page, ["light"])
+    page.set_viewport_size(DESKTOP)
+    assert_fits(page)
+    send(host, "PUT", "/v1/plan", plan=PLAN)
+
+
+def test_changes_appear_and_leave_focus_selection_and_scrolling_alone(site, page):
+    page.goto(f"{URL}#at=10.50.0.0/21")
+    expect(page.locator("#details")).to_contain_text("0 of 2,048")
+    square(page, "10.50.3.0/24").focus()
+    page.evaluate("getSelection().selectAllChildren(document.querySelector('#details h3')), scrollTo(0, 120)")
+
+    set_hidden(page, True)
+    page.evaluate("new Promise((done) => setTimeout(done, 200))")  # earlier requests are reported meanwhile
+    asked = len(page.urls)
+    for number in range(14):
+        allocate(site.hosts[1], f"new-{number}", subnet="10.50.0.0/21")
+    page.wait_for_timeout(1_600)
+    assert page.urls[asked:] == []
+    set_hidden(page, False)
+
+    expect(page.locator("#events")).to_contain_text("h2: 14 more leases")
+    expect(page.locator("#details")).to_contain_text("14 of 2,048")
+    expect(square(page, "10.50.3.0/24")).to_be_focused()
+    assert page.evaluate("[getSelection().toString(), scrollY]") == ["10.50.0.0/21", 120]
+
+
+def test_a_session_ends_with_the_daemon_and_the_page_recovers(site, page):
+    host = site.hosts[0]
+    expect(page.locator("#cluster")).to_be_visible()
+
+    host.stop()
+    expect(page.locator("#outage")).to_contain_text("The daemon does not answer")
+    expect(page.locator("#answer-well .big")).to_have_text("Not known")
+    host.launch(*site.options, *host.lab.peers_of(host))
+
+    expect(page.locator("#sign-in")).to_contain_text("The session has ended")
+    expect(page.locator("#cluster")).to_be_hidden()
+    assert_accessible(page)
+    sign_in(page, "not-the-token-ü")
+    expect(page.locator("#sign-in")).to_contain_text("does not know this token")
+    sign_in(page)
+    expect(page.locator("#answer-cut .big")).to_have_text("None")
+    expect(page.locator("#outage")).to_be_hidden()
+
+    page.get_by_text("Sign out").click()
+    expect(page.locator("#sign-in")).to_be_visible()
+    sign_in(page)
+    expect(page.locator("#cluster")).to_be_visible()
+    page.errors[:] = [text for text in page.errors if not re.search("net::ERR_|status of (401|503)", text)]
+
+
+def test_a_cut_link_shows_and_so_does_the_conflict_after_a_wrong_removal(filled, page):
+    first, _, third = filled.hosts
+    expect(page.locator("#links")).to_contain_text("Every host hears all others")
+
+    third.part()
+
+    expect(page.locator("#answer-cut .big")).to_have_text("h3")
+    expect(page.locator("#links")).to_contain_text("Nobody here hears h3")
+    proposed = page.locator("#tasks code", has_text="remove-peer")
+    expect(proposed).to_have_text("ringipam remove-peer h3 --dry-run")
+    expect(page.locator("#details")).to_contain_text("The leases of h3 are from a copy")
+    expect(page.locator("#answer-well .big")).to_have_text("No, 1 thing needs a look")
+    assert_accessible(page)
+    photograph(page, "cut")
+    page.context.grant_permissions(["clipboard-read", "clipboard-write"])
+    page.get_by_label("Copy ringipam remove-peer").click()
+    expect(page.locator("#spoken")).to_contain_text("Copied")
+    assert "h3" in first.cli(*shlex.split(page.evaluate("navigator.clipboard.readText()"))[1:])
+    expect(search(page, "worker-2199")).to_contain_text("on h3")
+
+    assert first.http("DELETE", "/v1/peers/h3?off=true")[0] == 200
+    third.mend()
+    conflict = until("there is a conflict", lambda: first.view("conflicts")["conflicts"], 40)[0]
+    page.goto(f"{URL}#at={conflict['first']}")
+    page.reload()
+
+    expect(page.locator("#details")).to_contain_text("In doubt")
+    expect(page.locator("#tasks code", has_text="ringipam rejoin").first).to_be_visible()
+    expect(square(page, conflict["first"])).to_have_attribute("aria-label", re.compile("in doubt"))
