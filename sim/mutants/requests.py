@@ -120,7 +120,7 @@ MUTANTS = (
         "A copy of a request that was denied is granted, though nobody waits for it any more.",
         ("SpaceIsGrantedOnce",),
         (Edit(Donor._deny, "self._answered[asker] = request.number", "pass"),),
-        shown=Shown(5, seconds=20, faults=_COPIES),
+        shown=Shown(19, seconds=20, faults=_COPIES),
         standard=False,
     ),
     Mutant(
@@ -192,7 +192,7 @@ MUTANTS = (
             Edit(Searches._ask, "request, timeout_ms, partial", "request, 10**9, partial"),
             Edit(Exchanges._go_on, "if not missing or", "if (not missing and self._repeats) or"),
         ),
-        shown=Shown(67, seconds=60, faults="loss,lose-grants,lose-denials,gone-for-good,crash"),
+        shown=Shown(61, seconds=60, faults="loss,lose-grants,lose-denials,gone-for-good,crash"),
         standard=False,
     ),
     Mutant(

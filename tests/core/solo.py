@@ -67,6 +67,7 @@ class Solo:
         )
         self.stored = Stored()
         self.answers: dict[int, Answer] = {}
+        self.structs: dict[int, Answer] = {}
         self.sent: list[tuple[str, Body]] = []
         self.effects: list[Effect] = []
         self.dialled: list[str] = []
@@ -110,6 +111,7 @@ class Solo:
                     sent.append((target or self._greeted[link], body))
                 case Reply(request, answer):
                     self.answers[request] = as_json(answer)  # as a client sees it
+                    self.structs[request] = answer
                 case Dial(address):
                     self.dialled.append(address)
                 case _:

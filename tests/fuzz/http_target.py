@@ -57,7 +57,7 @@ class Served:
         if number not in solo.answers:
             solo.step(Cancelled(number))
             raise RequestTimeoutError("not in time")
-        answer = solo.answers[number]
+        answer = solo.structs[number]
         if isinstance(answer, RingIpamError):
             raise answer
         return answer
