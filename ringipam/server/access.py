@@ -79,7 +79,9 @@ def guarded(
             return _session(request, sessions, current, token) if is_own else OTHER_PAGE
         if not tokens or token in current.tokens:
             # Beyond loopback, a browser with a certificate gets here. No page may change anything with it.
-            return await handler(request, "admin" if on_loopback or b"origin" not in request.headers else "read")
+            # An image or a link of another page sends no Origin, and some GETs form a ring.
+            may_change = on_loopback if b"origin" in request.headers else is_own
+            return await handler(request, "admin" if may_change else "read")
         return await handler(request, "read" if token or (is_own and sessions.has(request)) else "public")
 
     return respond

@@ -174,6 +174,17 @@ async def test_beyond_loopback_no_web_page_comes_in() -> None:
     assert (await handler(Request("GET", "/", "", {}, b"", True))).status == 200
 
 
+@pytest.mark.parametrize("on_loopback", [True, False])
+async def test_an_image_of_another_page_can_only_read(on_loopback: bool) -> None:
+    async def tell(request: Request, permission: str) -> Response:
+        return Response(200, permission.encode())
+
+    handler = guarded(tell, lambda: OPEN, on_loopback=on_loopback)
+
+    assert (await handler(Request("GET", "/readyz", "", {b"sec-fetch-site": b"cross-site"}, b"", True))).body == b"read"
+    assert (await handler(Request("GET", "/readyz", "", {}, b"", True))).body == b"admin"
+
+
 # ── certificates ──────────────────────────────────────────────────────────────────────────────────
 
 
