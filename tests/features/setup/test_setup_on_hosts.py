@@ -128,6 +128,7 @@ def test_a_host_that_a_ring_expects_does_not_begin_alone(make: Make) -> None:
     lab, (_, h2) = make(2)
     lab.hosts[0].launch("--init", "alone", "--watch", "none", h2.address)
 
+    assert "is this host" in h2.refuses("setup", h2.address)
     assert "192.168.77.1 expects this host, and it has another password" in h2.refuses("setup")
     until("h1 has a ring", lambda: lab.hosts[0].view("status")["cluster"])
     assert "h1 has a ring and expects this host" in h2.refuses("setup", "--password-file", "/mnt/password")
