@@ -188,7 +188,8 @@ function poolAnswer(areas) {
   ];
 }
 
-function cutAnswer(hosts) {
+function cutAnswer({ hosts, isGone }) {
+  if (isGone) return ["note", "Not known", "Open this page on another host."];
   const { me, names, since, isAlone } = cutOf(hosts);
   const total = hosts.hosts.length;
   const links = jump("links", "Who hears whom");
@@ -208,7 +209,7 @@ export function answersOf(tasks, known) {
   const all = [
     ["well", "Is all well?", ...wellAnswer(tasks, known)],
     ["full", "Which pool is full first?", ...poolAnswer(known.areas)],
-    ["cut", "Which host is cut off?", ...cutAnswer(known.hosts)],
+    ["cut", "Which host is cut off?", ...cutAnswer(known)],
   ];
   const card = ([id, question, level, answer, more]) =>
     h(

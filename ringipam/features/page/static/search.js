@@ -42,7 +42,10 @@ function leaseHit(lease, text, at = lease.address) {
 /** Also the beginning of an IPv4 address, such as "10.32.4". */
 function blockIn(text) {
   const bytes = /^\d+(\.\d+){1,2}\.?$/.test(text) && text.split(".").filter(Boolean);
-  return Block.parse(bytes ? `${[...bytes, 0, 0].slice(0, 4).join(".")}/${8 * bytes.length}` : text);
+  if (bytes) return Block.parse(`${[...bytes, 0, 0].slice(0, 4).join(".")}/${8 * bytes.length}`);
+  // Commands print an address as 10.32.4.7/16. Only the first address of a block stands for the block.
+  const [block, address] = [Block.parse(text), Block.parse(text.split("/")[0])];
+  return block && block.start !== address.start ? address : block;
 }
 
 async function findAddress(address) {
