@@ -184,7 +184,7 @@ class Config:
     http: str | None = None
     """HOST:PORT to serve the API over TCP too. Other addresses than loopback need credentials."""
     http_token_file: Path | None = None
-    http_read_token_file: Path | None = None
+    http_read_token_file: Path | None = field(default=None, kw_only=True)
     """Tokens that can only read."""
     http_cert: Path | None = None
     http_key: Path | None = None

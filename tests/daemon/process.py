@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import signal
-import socket
 import subprocess
 import sys
 import time
@@ -15,11 +14,6 @@ from ringipam import Client, DaemonUnreachableError
 PROGRAM = (sys.executable, "-m", "ringipam")
 ALONE = ("--listen", "127.0.0.1:0", "--watch", "none", "--docker-plugin", "none", "--docker-api", "none")
 """The options of a daemon that talks to no other host and no container engine."""
-
-
-def free_port() -> int:
-    with socket.create_server(("127.0.0.1", 0)) as listener:
-        return int(listener.getsockname()[1])
 
 
 @dataclass

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import json
 import os
-import socket
 import time
 from collections.abc import Callable
 from http.client import HTTPConnection
 from pathlib import Path
 
+from ports import free_port
 from process import Daemon
 
 from ringipam import Client
@@ -33,12 +33,6 @@ def write(path: Path, *lines: str) -> Path:
     fresh.write_text("\n".join(lines))
     os.replace(fresh, path)
     return path
-
-
-def free_port() -> int:
-    with socket.create_server(("127.0.0.1", 0)) as taken:
-        port: int = taken.getsockname()[1]
-        return port
 
 
 def linked(daemon: Daemon) -> bool:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import http.client
 import json
+import re
 import socket
 import subprocess
 import sys
@@ -15,7 +16,8 @@ from typing import Any
 
 import http_page
 import pytest
-from process import ALONE, Daemon, free_port
+from ports import free_port
+from process import ALONE, Daemon
 
 from ringipam import Client
 
@@ -105,6 +107,7 @@ def test_the_web_service_allocates_releases_and_passes_on_refusals(client: Clien
 def test_the_http_reference_is_made_from_the_document_that_the_daemon_serves(client: Client, api_port: int) -> None:
     served = ask(api_port, "GET", "/v1/openapi.json")[1]
 
+    served["paths"] = {path: one for path, one in served["paths"].items() if not re.match("/$|/page/", path)}  # files
     assert http_page.document() == served
     page = http_page.render(served)
     assert page.count("Permission: ") == sum(map(len, served["paths"].values()))

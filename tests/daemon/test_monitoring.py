@@ -23,7 +23,8 @@ import yaml
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
-from process import ALONE, Daemon, free_port
+from ports import free_port
+from process import ALONE, Daemon
 
 from ringipam import NoSpaceError
 

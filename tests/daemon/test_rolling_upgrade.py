@@ -2,16 +2,16 @@
 
 from __future__ import annotations
 
-import socket
 import sqlite3
 import sys
 import time
 from collections.abc import Callable, Iterator
-from contextlib import ExitStack, closing
+from contextlib import closing
 from pathlib import Path
 from typing import Any
 
 import pytest
+from ports import free_port
 from process import Daemon
 
 import ringipam
@@ -34,12 +34,6 @@ def until(what: str, condition: Callable[[], Any]) -> Any:
     raise AssertionError(f"not within 30 s: {what}")
 
 
-def free_ports(count: int) -> list[int]:
-    with ExitStack() as stack:
-        taken = [stack.enter_context(socket.create_server(("127.0.0.1", 0))) for _ in range(count)]
-        return [listener.getsockname()[1] for listener in taken]
-
-
 class Cluster:
     """Hosts h1, h2, … on loopback. Each can be restarted as another release."""
 
@@ -47,7 +41,7 @@ class Cluster:
         self._environment = environment
         # Without it, the script newer_release.py would not find the package.
         environment.setenv("PYTHONPATH", str(Path(ringipam.__file__).parents[1]))
-        self._endpoints = [f"127.0.0.1:{port}" for port in free_ports(HOSTS)]
+        self._endpoints = [f"127.0.0.1:{free_port()}" for _ in range(HOSTS)]
         self.daemons = {f"h{number + 1}": self._daemon(directory, number) for number in range(HOSTS)}
         self.clients: dict[str, Client] = {}
 

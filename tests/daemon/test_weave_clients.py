@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-import socket
 from collections.abc import Callable
 from http.client import HTTPConnection
 
 import pytest
+from ports import free_port
 from process import Daemon
 from test_two_ranges import cli
 
@@ -18,8 +18,7 @@ Weave = Callable[[str, str], tuple[int, str]]
 @pytest.fixture
 def weave(daemon: Daemon) -> Weave:
     """Send a request as Weave's clients do: over TCP, answered in plain text."""
-    with socket.create_server(("127.0.0.1", 0)) as free:
-        port = free.getsockname()[1]
+    port = free_port()
     daemon.options += ("--http", f"127.0.0.1:{port}")
 
     def ask(method: str, path: str) -> tuple[int, str]:

@@ -11,6 +11,7 @@ import anyio
 import pytest
 import trio
 from asking import FakeNode
+from ports import free_port
 
 from ringipam import AsyncClient, Client, Config, DaemonUnreachableError, RequestError, RingIpamError
 from ringipam.client.answers import AnswerParser
@@ -54,12 +55,6 @@ def token_file(tmp_path: Path) -> Path:
     path.touch(0o600)
     path.write_text(TOKEN + "\n")
     return path
-
-
-def free_port() -> int:
-    with tcp_listener("127.0.0.1:0") as listener:
-        port: int = listener.getsockname()[1]
-        return port
 
 
 @asynccontextmanager

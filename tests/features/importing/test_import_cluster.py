@@ -7,7 +7,6 @@ import io
 import json
 import shutil
 import signal
-import socket
 import time
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
@@ -16,6 +15,7 @@ from typing import Any
 
 import openpyxl
 import pytest
+from ports import free_port
 from process import Daemon
 from running import Run
 
@@ -28,12 +28,6 @@ Launch = Callable[..., tuple[Daemon, Client]]
 def held(client: Client) -> set[tuple[object, ...]]:
     leases = client.leases(cluster=True)
     return {(one.id, one.interface, one.class_, *sorted(one.labels.items())) for one in leases}
-
-
-def free_port() -> int:
-    with socket.socket() as probe:
-        probe.bind(("127.0.0.1", 0))
-        return int(probe.getsockname()[1])
 
 
 def two_hosts(launch: Launch) -> tuple[tuple[Daemon, Client], tuple[Daemon, Client]]:
@@ -293,6 +287,9 @@ def test_while_a_host_is_away_its_claims_are_listed_and_no_pool_is_deleted(
     assert run("import", static, "--yes", "--no-pools", "--socket", daemon.socket).status == 0
     assert run("import", device, "--yes", "--socket", daemon.socket).status == 0
     second.claim("last", "10.41.0.6/24")
+    end = time.monotonic() + 20
+    while not first.plan()["plan"] and time.monotonic() < end:  # gossip brings the pool
+        time.sleep(0.05)
     daemon.stop()
 
     done = run("import", static, "--yes", "--no-pools")

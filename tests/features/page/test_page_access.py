@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import json
 import re
-import socket
 import sys
 import time
 from http.client import HTTPConnection
 from pathlib import Path
 
 import pytest
+from ports import free_port
 
 sys.path.insert(0, str(Path(__file__).parents[2] / "daemon"))
 
@@ -32,8 +32,7 @@ def token_file(path, *tokens):
 
 class Served:
     def __init__(self, directory):
-        with socket.create_server(("127.0.0.1", 0)) as free:
-            self.port = free.getsockname()[1]
+        self.port = free_port()
         self.read_file = token_file(directory / "read", READ, OTHER)
         tokens = "--http-read-token-file", self.read_file, "--http-token-file", token_file(directory / "all", ADMIN)
         http = "--http", f"127.0.0.1:{self.port}", "--init", "consensus=1"
