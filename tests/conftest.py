@@ -10,7 +10,6 @@ from collections.abc import Generator
 from pathlib import Path
 
 import pytest
-from effort import times
 from hypothesis import HealthCheck, settings
 
 from ringipam.features import FEATURES
@@ -38,8 +37,6 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
             (*LONG.get(item.nodeid.partition("::")[0][len("tests/") :], ()),)
         ):
             item.add_marker("long")
-        if getattr(getattr(item, "module", None), "times", None) is times:
-            item.add_marker("effort")
     slow = {item.path for item in items if item.get_closest_marker("slow")}
     items.sort(key=lambda item: item.path not in slow)
     missing = _missing()

@@ -26,6 +26,7 @@ MARKS = (
 
 
 @pytest.mark.parametrize("first", range(0, SEEDS, SEEDS_A_TEST))
+@pytest.mark.effort
 def test_no_running_container_loses_its_address(first: int) -> None:
     marks: Counter[str] = Counter()
     for seed in range(first, first + SEEDS_A_TEST):

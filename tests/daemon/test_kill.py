@@ -43,6 +43,7 @@ class Load:
 
 
 @pytest.mark.slow
+@pytest.mark.effort
 def test_no_acknowledged_lease_is_lost_or_issued_twice_however_often_the_daemon_is_killed(daemon: Daemon) -> None:
     rng = random.Random(2026)
     held: dict[str, Lease] = {}

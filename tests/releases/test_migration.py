@@ -109,6 +109,7 @@ def traced(directory: Path, *options: str) -> int:
 
 
 @pytest.mark.skipif(shutil.which("strace") is None, reason="needs strace")
+@pytest.mark.effort
 def test_a_kill_at_any_moment_of_the_migration_loses_nothing(data: Path, tmp_path: Path) -> None:
     undisturbed = shutil.copytree(data / "h1", tmp_path / "undisturbed")
     assert traced(undisturbed, "-e", f"trace={FILE_CALLS}") == 0

@@ -33,6 +33,8 @@ from sim.mutants import MUTANTS, Mutant
 from sim.mutants.command import explored
 from sim.mutants.mutant import Edit, edited
 
+pytestmark = pytest.mark.slow
+
 SLACK = 3
 """Allows for changes of the protocol that need a message or two more. Much longer paths are not the shortest."""
 

@@ -17,6 +17,7 @@ SEEDS = times(8, 15)
 
 
 @pytest.mark.slow
+@pytest.mark.effort
 def test_a_slice_of_the_standard_campaign_finds_nothing(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     """`make campaign` runs many more seeds. The message names the files of failing runs."""
     status = main(["campaign", "--seeds", f"0..{SEEDS - 1}", "--failures", str(tmp_path), "--json"])

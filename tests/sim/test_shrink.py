@@ -61,6 +61,7 @@ def fail_if(monkeypatch: pytest.MonkeyPatch, wrong: Callable[[Run], bool]) -> No
         ("one-acceptance-is-enough", 15),
     ],
 )
+@pytest.mark.slow
 def test_a_planted_bug_comes_down_to_three_hosts_and_five_faults(plant: Planting, mutant: str, seed: int) -> None:
     outcome = shrunk_bug(mutant, seed)
 
