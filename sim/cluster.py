@@ -222,6 +222,7 @@ class World:
         host.stranger = True
         self._open[name] = {}
         self.doubts.copies.update({original.name: name, name: original.name})
+        self.doubts.copied_ms = self.loop.now
         self.doubts.forgetful.add(original.settings.peer)
         for owned in owned_by(original.disk.durable, original):
             self.doubts.over(*owned)

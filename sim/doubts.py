@@ -53,6 +53,8 @@ class Doubts:
     """Peers that were removed while they were alive."""
     copies: dict[str, str] = field(default_factory=dict)
     """Pairs of hosts that run from copies of one disk, in both directions."""
+    copied_ms: int = 0
+    """When that copy was made."""
 
     def over(self, start: int, end: int) -> None:
         """Put `[start, end)` in doubt."""

@@ -54,7 +54,7 @@ from ringipam.model.lease import BLOCK
 from sim.checkers.base import Checker, frees
 from sim.checkers.idempotence import NETWORK
 from sim.checkers.offered import sources
-from sim.faults import KINDS, plans
+from sim.faults import KINDS, plans, snapshots
 from sim.features import mixed
 from sim.words import name_of
 
@@ -220,7 +220,7 @@ def expected(faults: str, *, features: bool = False) -> list[str]:
     """Every mark that a campaign with these faults should reach."""
     if features:
         own = [mark for feature in mixed() for mark in feature.situations]
-        return [*own, *FEATURES, *(f"fault {name}" for name in plans.KINDS)]
+        return [*own, *FEATURES, *(f"fault {name}" for name in (*plans.KINDS, *snapshots.KINDS))]
     if faults in ("swarm", "all"):
         return [*SITUATIONS, *(f"fault {name}" for name, kind in KINDS.items() if not kind.mixed)]
     return [f"fault {kind}" for kind in KINDS if kind in faults.split(",")]

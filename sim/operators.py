@@ -124,7 +124,7 @@ class Operators(Orders):
             since = self._fenced_since.setdefault(host.settings.peer, self.world.loop.now)
             if self.world.loop.now - since >= DECIDED_MS and self._is_due(f"rejoin {name}"):
                 self._run(name, Rejoin())
-        elif name in self._given_up[:1] and self.world.elapsed_ms > 2 * DECIDED_MS:
+        elif self._is_next_to_change(name):
             self._join_first_ring(name, status)
         else:
             if name in self._given_up:  # with an empty disk, it can have joined the first ring by itself
@@ -146,6 +146,10 @@ class Operators(Orders):
 
     # ── two rings ────────────────────────────────────────────────────────────────────────────────
 
+    def _is_next_to_change(self, name: str) -> bool:
+        """Operators notice a second ring only when both have been in use for a while."""
+        return name in self._given_up[:1] and self.world.elapsed_ms > 2 * DECIDED_MS
+
     def _join_first_ring(self, name: str, status: dict[str, Any]) -> None:
         """Follow "Two rings" on one host of the second ring: connect, rejoin, compare its containers, and go on."""
         stay = [other for other in self.world.members() if other.name not in self._given_up and other.up]
@@ -159,7 +163,7 @@ class Operators(Orders):
                 return
             if status["cluster"] == other["cluster"]:
                 self._stop_unlisted([name], partial(self._has_changed, name))
-            elif name == self._given_up[0] and self._is_due(f"connect {name}"):
+            elif self._is_next_to_change(name) and self._is_due(f"connect {name}"):
                 self._run(name, Connect(stay[0].settings.address))
                 self.world.loop.after(3_000, self._run, name, Rejoin())
 

@@ -42,11 +42,14 @@ class UnluckyUser:
         for host in self._world.hosts.values():
             if host.up and (peer := host.peer) is not None:
                 free = [*peer.space.free.within(*whole), *(rest[:2] for rest in peer.space.resting(*whole))]
-                for address in (at for start, end in free for at in range(start, end) if at in used):
-                    use = used[address]
-                    is_own_block = use.host == host.name and use.span.size > 1
-                    if not is_own_block and self._uses.ring_of(use) == peer.cluster:
+                promised = self._uses.promised(host)
+                for address in (at for start, end in free for at in range(start, end)):
+                    if address in promised:
                         found.append((host.name, address))
+                    elif (use := used.get(address)) is not None:
+                        is_own_block = use.host == host.name and use.span.size > 1
+                        if not is_own_block and self._uses.ring_of(use) == peer.cluster:
+                            found.append((host.name, address))
         return found
 
     def _answered(self, request: Request) -> None:

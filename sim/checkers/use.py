@@ -10,8 +10,8 @@ This is judged by what happens outside of the core. Somebody uses an address
 * as a machine that gets it by DHCP: while a server offers it.
 
 Only what docs/safety.md names under "What cannot be prevented" is excused (`Lapse`), and only until the host in
-question has noticed and could be heard for a while. Two promises hold even then: addresses that were taken over rest,
-and an owner that was told of a lease does not issue its addresses.
+question has noticed and could be heard for a while. Some promises hold even then: addresses that were taken over rest,
+an owner that was told of a lease does not issue its addresses, and those in `promises`.
 """
 
 from __future__ import annotations
@@ -96,6 +96,8 @@ class EachAddressHasOneUser(Checker):
         """Each stops what it runs on a host, except for these holders and addresses."""
         self.shares: dict[str, Callable[[Use, Use], bool]] = {}
         """Kind of use → whether its holder may have an address on two hosts now."""
+        self.promises: list[Callable[[Host], dict[int, str]]] = []
+        """Each returns the addresses that a host gives to nothing new, whatever is excused, and who uses them."""
         self.lapses: list[Lapse] = []
         self._told: dict[str, Use] = {}
         """Number of the lease → its use."""
@@ -219,8 +221,15 @@ class EachAddressHasOneUser(Checker):
                 self.fail(f"{address_text(shared.start)} is used by the {new}, and by the {old}")
             self._excused.add(pair)
 
+    def promised(self, host: Host) -> dict[int, str]:
+        """The addresses of all `promises` of a host."""
+        return {address: user for promise in self.promises for address, user in promise(host).items()}
+
     def _check_promises(self, new: Use) -> None:
         """A new container or block has the address of another one. Fail if its host had reason to wait."""
+        for address, user in self.promised(self.world.hosts[new.host]).items():
+            if address in new.span and address not in self._taken:
+                self.fail(f"{address_text(address)} is used by the {new}, and by the {user}")
         for old in self.users(new.span):
             if old.lease is None or old.host in ("", new.host):
                 continue
@@ -322,6 +331,10 @@ class EachAddressHasOneUser(Checker):
             any((end_ms or now) >= max(start_ms, since_ms) + HEARD_MS for start_ms, end_ms in self._lives.get(name, ()))
             for name in hosts
         )
+
+    def has_joined(self, host: str, other: str) -> bool:
+        """Whether a host has changed to the ring of another one, and could be heard there."""
+        return self._ring(host) == self._ring(other) and self._heard(self._rings.since_ms.get(host), host)
 
     def restarted(self, host: Host) -> None:
         self._lives.setdefault(host.name, []).append((self.world.loop.now, 0))

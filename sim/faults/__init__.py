@@ -7,7 +7,7 @@ from dataclasses import replace
 
 from ringipam.core.rng import Rng
 from sim.cluster import World
-from sim.faults import clocks, departures, disks, mistakes, moments, network, operators, plans, processes
+from sim.faults import clocks, departures, disks, mistakes, moments, network, operators, plans, processes, snapshots
 from sim.faults.fault import Fault, Kind
 
 __all__ = ["KINDS", "Fault", "besides", "draw", "schedule", "upgrades"]
@@ -25,6 +25,7 @@ KINDS: dict[str, Kind] = {
     **departures.KINDS,
     **mistakes.KINDS,
     **plans.KINDS,
+    **snapshots.KINDS,
 }
 
 

@@ -9,7 +9,9 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from ringipam.api.leases import Allocate
 from ringipam.core.rng import Rng
+from sim.checkers.promises import FormerUsersStay, OldDataIsVerified, RecoverySparesTheLiving
 from sim.checkers.use import EachAddressHasOneUser
 from sim.features import mixed
 from sim.operators import Operators
@@ -24,6 +26,8 @@ RANGES = ("10.0.0.0/27", "10.0.0.0/26", "10.0.0.0/26")
 SECOND_RING = 300
 """The share of seeds, in per mille, in which the last two hosts have formed a ring of their own."""
 SECOND_RING_STREAM = 8_723
+SETTLED_MS = 9_000
+"""Then a user of the second ring asks for an address, and keeps it. Other users release theirs soon."""
 
 
 class Features:
@@ -31,10 +35,15 @@ class Features:
         world.orders = Operators(world, second_ring)
         self.uses = EachAddressHasOneUser(world)
         world.watch(self.uses)
+        world.watch(OldDataIsVerified(world, self.uses))
+        world.watch(FormerUsersStay(world, self.uses, second_ring))
+        world.watch(RecoverySparesTheLiving(world))
         self.daemons = {feature.fault: feature.daemons(world, self.uses) for feature in mixed()}
         """The daemons of each feature, by the kind of fault that concerns them."""
         self.devices = NobodyGetsTheAddressOfADevice(world, self.uses)
         UnluckyUser(world, self.uses)
+        for name in second_ring:
+            world.loop.after(SETTLED_MS, world.ask, name, Allocate(f"user:of-{name}", None, SETTLED_MS))
         world.features = self
 
 

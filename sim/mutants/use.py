@@ -8,13 +8,14 @@ from ringipam.core.leases.recovery import Recovery
 from ringipam.core.members.leaving import Leaving
 from ringipam.core.members.links import Links
 from ringipam.core.members.members import Members
+from ringipam.core.members.rejoin import Rejoins
 from ringipam.core.members.spreading import Spreading
 from ringipam.core.space.holders import Holders
 from ringipam.core.space.possession import Possession
 from ringipam.core.space.resolutions import Resolutions
 from ringipam.core.space.strangers import Strangers
 from ringipam.core.space.use import Use
-from sim.mutants.mutant import Edit, Mutant, caught_by_tests, one_user
+from sim.mutants.mutant import Edit, Mutant, Shown, caught_by_tests, one_user
 
 MUTANTS = (
     one_user(
@@ -46,6 +47,33 @@ MUTANTS = (
         Edit(
             Confirmations._collect, "if is_stored and not unready:", "if task.release or (is_stored and not unready):"
         ),
+    ),
+    one_user(
+        "first-answer-confirms",
+        19,
+        "The first member that remembers a host confirms its data, although it may be as old itself.",
+        Edit(Spreading._confirm, "not self.history.silent() and ", ""),
+    ),
+    one_user(
+        "users-stay-behind",
+        11,
+        "A host that changes to another ring brings no leases of users, machines and devices.",
+        Edit(Rejoins._finish_rejoin, "if not same_ring and not verb.drop_leases:", "if False:"),
+    ),
+    one_user(
+        "removed-machines-are-off",
+        13,
+        "The address of a removed machine rests no longer than others, although its DHCP client goes on.",
+        Edit(Use._note_offer, 'if ended.lease.class_ == "machine" and', "if False and"),
+    ),
+    Mutant(
+        "twin-taken-for-a-former-self",
+        "S35",
+        "A host that has lost data takes over the leases of its twin, which is running.",
+        ("RecoverySparesTheLiving",),
+        (Edit(Recovery._found, " or self._may_run_elsewhere(found)", ""),),
+        shown=Shown(58, seconds=80),
+        features=True,
     ),
     Mutant(
         "answers-of-devices-ignored",

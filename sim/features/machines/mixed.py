@@ -5,16 +5,18 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
+from ringipam.api.cluster import Apply
 from ringipam.api.leases import Leased
 from ringipam.features.machines.requests import AddressMachine, AssociateMachine, PutMachine, RemoveMachine
 from ringipam.model.address import Range
 from sim.checkers.use import OFFER, EachAddressHasOneUser, Use
 from sim.features.feature import TIMEOUT_MS, Feature, in_turn
-from sim.features.machines.daemon import Servers
+from sim.features.machines.daemon import POOL, Servers
 
 if TYPE_CHECKING:
-    from sim.cluster import World
+    from sim.cluster import Request, World
     from sim.faults.fault import Fault
+    from sim.host import Host
 
 MACHINES = 4
 
@@ -25,7 +27,28 @@ class DhcpServers(Servers):
         super().__init__(world, world.stream("DHCP"), *names)
         self.networks = dict.fromkeys(names, (world.address_range,))
         self.uses = uses
+        self._clients: dict[int, Use] = {}
+        """Address → its last offer. A run is shorter than the time for which a machine keeps what it was offered."""
+        self._pool: Range | None = world.address_range.range
+        """The addresses that all plans have served by DHCP."""
         uses.sources.append(self.users)
+        uses.promises.append(self._promised)
+
+    def asked(self, request: Request) -> None:
+        if isinstance(request.verb, Apply) and self._pool is not None:
+            pool = request.verb.plan.pool.get(POOL)
+            self._pool = self._pool.intersect(pool.subnet.range) if pool is not None else None
+
+    def _promised(self, host: Host) -> dict[int, str]:
+        """A machine that was removed goes on to use its address (S38)."""
+        world, ring = self.world, host.disk.durable.meta.get("cluster")
+        if self._pool is None or self.uses.lapses or world.doubts.copies or world.clocks_stepped:
+            return {}
+        return {
+            address: f"DHCP client {use.holder}"
+            for address, use in self._clients.items()
+            if address in self._pool and self.uses.ring_of(use) == ring
+        }
 
     def told(self, answer: Leased) -> None:
         """While plans change, a server can have stopped to serve the pool."""
@@ -33,7 +56,8 @@ class DhcpServers(Servers):
     def offered(self, name: str, new: dict[int, str]) -> None:
         for address, mac in new.items():
             self.world.mark("a DHCP server offers an address")
-            self.uses.begins(self._use(name, address, mac))
+            self._clients[address] = self._use(name, address, mac)
+            self.uses.begins(self._clients[address])
 
     def _use(self, name: str, address: int, mac: str) -> Use:
         return Use(OFFER, f"machine:m{int(mac[-2:])}@{mac}", name, Range(address, address + 1))

@@ -1,0 +1,106 @@
+"""What holds even where two holders of an address are excused (use.py): after old disks, clones and a second ring."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from ringipam.core.durable import BeginAnew, Change
+from ringipam.core.events import Effect, Event
+from sim.checkers.base import Checker, restores
+
+if TYPE_CHECKING:
+    from sim.checkers.use import EachAddressHasOneUser
+    from sim.cluster import World
+    from sim.host import Host
+
+
+class OldDataIsVerified(Checker):
+    """With `--on-restart verify`, an old disk is no excuse while any member remembers more of its host (S12)."""
+
+    def __init__(self, world: World, uses: EachAddressHasOneUser) -> None:
+        super().__init__(world)
+        self._uses = uses
+        self._knowing: dict[str, set[str]] = {}
+        """Peer whose disk was put back → the peers whose disks show that."""
+        uses.promises.append(self._promised)
+
+    def wiped(self, host: Host) -> None:
+        peer, lapses = host.settings.peer, self.world.doubts.lapses
+        for knowing in self._knowing.values():
+            knowing.discard(peer)
+        self._knowing.pop(peer, None)
+        if host.settings.verify and lapses and lapses[-1].peer == peer and host.name not in self.world.doubts.copies:
+            positions = {one.settings.peer: one.disk.durable.positions.get(peer) for one in self.world.members()}
+            self._knowing[peer] = {
+                other
+                for other, position in positions.items()
+                if position is not None and position.number > lapses[-1].known and other in host.disk.durable.members
+            }
+
+    def _promised(self, host: Host) -> dict[int, str]:
+        if not (knowing := self._knowing.get(host.settings.peer)):
+            return {}
+        members = host.disk.durable.members
+        sound = (one.settings.peer for one in self.world.members() if one.name not in self.world.doubts.copies)
+        if not any(peer in knowing and not members[peer].standing.gone for peer in sound):
+            return {}
+        uses = self._uses.users(self.world.address_range.range)
+        return {at: f"{use}, as no member had confirmed the old data" for use in uses for at in range(*use.span)}
+
+
+class FormerUsersStay(Checker):
+    """Once a host of a second ring has joined and was heard, nobody gets the addresses of that ring's users (S36)."""
+
+    def __init__(self, world: World, uses: EachAddressHasOneUser, hosts: tuple[str, ...]) -> None:
+        super().__init__(world)
+        self._uses = uses
+        self._hosts = [world.hosts[name] for name in hosts]
+        self._known: dict[str, tuple[str, set[str]]] = {}
+        """Host → the peer that it became in the other ring, and the numbers of the lasting leases that it knew."""
+        self._has_lost_data = False
+        uses.promises.append(self._promised)
+
+    def changed(self, host: Host, event: Event | None, effects: list[Effect], changes: tuple[Change, ...]) -> None:
+        for change in changes:
+            if isinstance(change, BeginAnew) and host in self._hosts and not host.fenced:
+                held = {one.lease.lease for one in host.disk.durable.register.values() if one.held}
+                self._known[host.name] = change.peer, held
+
+    def wiped(self, host: Host) -> None:
+        self._has_lost_data = True
+
+    def _promised(self, host: Host) -> dict[int, str]:
+        if not self._known or self._has_lost_data or self._uses.lapses or self.world.doubts.copies:
+            return {}
+        members = self.world.members()
+        if any(one not in members for one in self._hosts):
+            return {}
+        numbers = {
+            number
+            for name, (peer, held) in self._known.items()
+            if self.world.hosts[name].settings.peer == peer and self._uses.has_joined(name, host.name)
+            for number in held
+        }
+        uses = self._uses.users(self.world.address_range.range) if numbers else ()
+        brought = (use for use in uses if not use.host and use.lease is not None and use.lease.lease in numbers)
+        return {use.span.start: f"{use} of the former ring" for use in brought}
+
+
+class RecoverySparesTheLiving(Checker):
+    """A host takes no leases from a replica while the members hear its twin, whose leases they are (S35).
+
+    It would go on as a sound peer, and nothing would show that the containers of one machine run twice.
+    """
+
+    def changed(self, host: Host, event: Event | None, effects: list[Effect], changes: tuple[Change, ...]) -> None:
+        world = self.world
+        twin = world.hosts.get(world.doubts.copies.get(host.name, ""))
+        if twin is None or not twin.up or twin.settings.peer != host.settings.peer or not restores(changes):
+            return
+        if world.calm_since > world.doubts.copied_ms or not host.fenced:
+            return  # it may not have been able to hear of its twin
+        sound = [one for one in world.members() if one.up and one not in (host, twin)]
+        near = [one for one in sound if world.network.linked(host.name, one.name)]
+        far = [one for one in sound if world.network.linked(twin.name, one.name)]
+        if any(world.network.linked(one.name, other.name) for one in near for other in far if other not in near):
+            self.fail(f"{host.name} takes over the leases of {host.settings.peer}, which is running on {twin.name}")
