@@ -13,10 +13,13 @@ from ringipam.model.lease import VIA
 from sim.workload import UNLUCKY
 
 if TYPE_CHECKING:
+    from ringipam.model.address import Range
     from sim.checkers.use import EachAddressHasOneUser
     from sim.cluster import Request, World
 
 PAUSE_MS, TIMEOUT_MS = 500, 1_000
+SIZE_MAX = 64
+"""Larger ranges take too long to look through."""
 
 
 class UnluckyUser:
@@ -30,13 +33,13 @@ class UnluckyUser:
     def _ask(self) -> None:
         world = self._world
         world.loop.after(PAUSE_MS, self._ask)
-        if found := self._used_and_free():
+        small = (one.issuable for one in world.ranges if one.size <= SIZE_MAX)
+        if found := [pair for whole in small for pair in self._used_and_free(whole)]:
             name, address = self._rng.pick(found)
-            holder, length = f"{UNLUCKY}-{world.elapsed_ms}", world.address_range.prefix_len
+            holder, length = f"{UNLUCKY}-{world.elapsed_ms}", world.range_of(address).prefix_len
             world.ask(name, ClaimAddress(holder, address, length, TIMEOUT_MS, labels={VIA: "cni"}, is_new=True))
 
-    def _used_and_free(self) -> list[tuple[str, int]]:
-        whole = self._world.address_range.issuable
+    def _used_and_free(self, whole: Range) -> list[tuple[str, int]]:
         used = {at: use for use in self._uses.users(whole) for at in range(*use.span)}
         found = []
         for host in self._world.hosts.values():

@@ -291,10 +291,10 @@ class EachAddressHasOneUser(Checker):
         """Why nobody could know that the address has a holder, or ""."""
         hosts = {self._known_by(new), self._known_by(old)}
         offering = {use.host for use in (new, old) if use.kind == OFFER}
-        serving = {use.host for use in (new, old) if use.kind == "group"}
+        serving = {use.host for use in (new, old) if use.kind == "group" or (use.lease and use.lease.ticket)}
         for lapse in self.lapses:
             # The DHCP server of a host that was removed by mistake goes on with all that it has offered.
-            # So do its groups, which the others end without asking it.
+            # So do its groups and its addresses by routes: the others end groups and add ranges without asking it.
             goes_on = offering | serving if lapse.why == WRONG_OFF else offering
             concerned = address in lapse.addresses or goes_on & lapse.hosts
             if concerned and hosts & lapse.hosts and not self._heard(lapse.noticed_ms, *lapse.hosts):

@@ -30,7 +30,7 @@ MUTANTS = (
     ),
     one_user(
         "conflict-ends-unheard",
-        8_200_006,
+        0,
         "A conflict ends although the host that reported it was not heard since.",
         Edit(Resolutions._check, "if all(self._agrees", "if True or all(self._agrees"),
     ),

@@ -1,10 +1,19 @@
-"""Mutants of the rule for addresses that are unique by routes. A property catches them (`sim mutants --check`)."""
+"""Mutants of the rules for addresses that are unique by routes."""
 
 from __future__ import annotations
 
+from ringipam.core.members.pledges import Pledges
 from ringipam.features.by_routes.tickets import may_keep
-from sim.mutants.mutant import Edit, caught_by_tests
+from sim.mutants.mutant import Edit, caught_by_tests, one_user
 
+MUTANTS = (
+    one_user(
+        "new-range-takes-routed-addresses",
+        20,
+        "A member agrees to a new range without naming the addresses that its containers have there.",
+        Edit(Pledges._view, "chain.from_iterable(self.use.leased_not_owned().values())", "()"),
+    ),
+)
 TESTED = (
     caught_by_tests(
         "R5",

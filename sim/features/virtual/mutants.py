@@ -161,7 +161,7 @@ MUTANTS = (
     ),
     one_user(
         "group-without-a-lease",
-        1,
+        2,
         "A group uses an address that is not leased to it.",
         Edit(
             VirtualAddresses._may_use,
@@ -177,7 +177,7 @@ MUTANTS = (
     ),
     one_user(
         "containers-get-virtual-addresses",
-        16,
+        0,
         "Addresses of groups are issued like all others.",
         Edit(Pools.set, "list(to_ranges(sorted(virtual)))", "[]"),
         Edit(Holders._held_at, ", *self._register.held_within(start, end)", ""),
