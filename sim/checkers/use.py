@@ -11,16 +11,18 @@ This is judged by what happens outside of the core. Somebody uses an address
 
 Only what docs/safety.md names under "What cannot be prevented" is excused (`Lapse`), and only until the host in
 question has noticed and could be heard for a while. Some promises hold even then: addresses that were taken over rest,
-an owner that was told of a lease does not issue its addresses, and those in `promises`.
+an owner that was told of a lease does not issue its addresses, and those in `promises`. And what was excused
+must be shown as a conflict, so that operators can end it.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
+from itertools import combinations
 from typing import TYPE_CHECKING, NamedTuple
 
-from ringipam.api.cluster import RemovePeers, Resolve
+from ringipam.api.cluster import RemovePeers, Resolve, ResolvedReport
 from ringipam.api.leases import ClaimAddress, Release
 from ringipam.core.durable import BeginAnew, Change, Conflict, PutConflict, PutMeta, PutRound
 from ringipam.core.events import Asked, Effect, Event, Received, Reply
@@ -162,9 +164,8 @@ class EachAddressHasOneUser(Checker):
         """Note a `--take` that was carried out while another host uses the address."""
         if not (isinstance(event, Asked) and isinstance(event.verb, Resolve) and event.verb.take):
             return
-        if any(
-            isinstance(one, Reply) and one.request == event.request and isinstance(one.answer, dict) for one in effects
-        ):
+        replies = (one for one in effects if isinstance(one, Reply) and one.request == event.request)
+        if any(isinstance(one.answer, ResolvedReport) for one in replies):
             span = Range(event.verb.start, event.verb.end)
             self._taken.add(*span)
             for use in self.users(span):
@@ -284,6 +285,16 @@ class EachAddressHasOneUser(Checker):
             assert inside.lease is not None
             return block.span.covers(inside.lease.block.range)
         return False
+
+    def settled(self) -> None:
+        """No host shows a conflict any more. So two users of an address would stay, and nobody would know."""
+        unnoticed = [lapse.addresses for lapse in self.lapses if lapse.noticed_ms is None]
+        for one, other in combinations(self.users(self.world.address_range.range), 2):
+            shared = one.span.intersect(other.span)
+            if shared is None or self._agree(one, other) or self.ring_of(one) != self.ring_of(other):
+                continue
+            if not any(shared.start in addresses for addresses in (self._taken, *unnoticed)):
+                self.fail(f"{address_text(shared.start)} is used by the {one}, and by the {other}: no host shows that")
 
     # ── what cannot be prevented ─────────────────────────────────────────────────────────────────
 

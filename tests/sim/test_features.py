@@ -27,10 +27,10 @@ def test_every_feature_has_addresses_in_these_runs() -> None:
     assert not missing
 
 
-@pytest.mark.feature("virtual", "spares", "machines")
-@pytest.mark.parametrize("name", ["group-without-a-lease", "no-time-to-object", "conflict-ends-unheard"])
+@pytest.mark.feature("virtual", "spares", "machines", "by_routes")
+@pytest.mark.parametrize("name", [mutant.name for mutant in MUTANTS.values() if mutant.features])
 def test_a_broken_rule_is_noticed(name: str) -> None:
     """With fewer features, other seeds than the known ones catch these mutants."""
     found = hunt(MUTANTS[name], [shown(MUTANTS[name]), *(plan_of(MUTANTS[name], seed) for seed in range(40))])
 
-    assert found.caught_by == "EachAddressHasOneUser"
+    assert found.caught_by in MUTANTS[name].caught_by
