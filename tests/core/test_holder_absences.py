@@ -2,14 +2,17 @@
 
 from __future__ import annotations
 
+from itertools import product
+
 import pytest
-from holders import answer
+from holders import allocate_all, answer
+from solo import ip
 from test_holder_meetings import leased
 from test_holder_rings import give_up, two_rings
 from test_replicas import SOON_MS
 
-from ringipam.api.cluster import AddRange, Apply, RemovePeers
-from ringipam.api.leases import Allocate, Release
+from ringipam.api.cluster import AddRange, Apply, Connect, Rejoin, RemovePeers
+from ringipam.api.leases import Allocate, ClaimAddress, Release
 from ringipam.features.machines.requests import AddressMachine, PutMachine
 from ringipam.model.address import parse_cidr
 from ringipam.model.config import parse_init
@@ -81,3 +84,28 @@ def test_a_range_that_is_added_for_a_user_of_another_ring_gives_nobody_else_the_
     assert leased(world, "h1", Allocate("c1", OTHER_RANGE, 9_000)).at != user.at
     world.run_for(20_000)
     assert leased(world, "h2", Allocate(user.id, OTHER_RANGE, 9_000)).at == user.at
+
+
+def test_a_removal_leaves_a_host_a_leased_address_whose_grant_arrives_late() -> None:
+    """h1 grants h5 the address of its container, and dies. h5 learns of that only during the removal of h1."""
+    world, _ = two_rings()
+    lease = leased(world, "h5", ClaimAddress("c1", ip("10.0.0.5"), 27, 9_000))
+    answer(world, "h5", Connect("h1:6783"))
+    world.run_for(3_000)
+    answer(world, "h5", Rejoin())
+    assert world.run_until(lambda: world.owner_of("10.0.0.5") == "h5", 20_000)
+    for one, other in product(("h1", "h2"), ("h3", "h5")):
+        world.cut(one, other)
+    world.run_for(2_000)
+    world.crash("h1")
+    world.run_for(15_000)
+    removal = world.ask("h3", RemovePeers((world.hosts["h1"].settings.peer,), 60_000, off=True))
+    world.run_for(6_500)
+    world.network.mend_all()
+    assert world.run_until(lambda: not removal.open, 30_000)
+    assert isinstance(removal.answer, dict)
+
+    cut_off(world, "h5")
+    world.run_for(35_000)
+
+    assert str(lease.address) not in allocate_all(world, "h3")

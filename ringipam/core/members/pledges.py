@@ -156,7 +156,9 @@ class Pledges(Part):
                 del changes[fitting:]
         ranges = tuple(Range(start, min(end, until)) for start, end in wanted if start < until)
         same = self.electorate_hash(ask.targets) == ask.electorate
-        leased = Intervals(chain.from_iterable(self.use.leased_not_owned().values()))
+        # A takeover includes suspended addresses, so it has to know the leases there too.
+        suspended = (self.use.leased(*piece) for piece in self.possession.suspended)
+        leased = Intervals(chain(*self.use.leased_not_owned().values(), *suspended))
         return PromiseRemoval(
             ask.epoch,
             until,

@@ -20,7 +20,7 @@ class MemberView:
     """The ranges that it has answered for."""
     possessed: Intervals = field(default_factory=Intervals)
     leased: tuple[Range, ...] = ()
-    """Addresses that it leases and does not own."""
+    """Addresses that it leases and does not own, or that are suspended there."""
 
 
 @dataclass(slots=True)

@@ -45,7 +45,7 @@ class PromiseRemoval(Body):
     members: PeerIds
     """All members that this one knows, as they must be asked too. Empty if the coordinator knows the same."""
     leased: Spans
-    """Addresses that the member leases and does not own. They must not be issued after a takeover."""
+    """Addresses that the member leases, and does not own or has suspended. A takeover must not issue them."""
     asked_ms: Count
     """Copied from the question."""
     lasting: Registrations = ()
