@@ -3,16 +3,17 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from dataclasses import replace
 
 import pytest
-from holders import answer, in_doubt
+from holders import allocate_all, answer, in_doubt, leased
 from test_replicas import SOON_MS, allocate, filled, leases_on, world_of
 
-from ringipam.api.cluster import Rejoin, RemovePeers
+from ringipam.api.cluster import AddRange, Rejoin, RemovePeers
 from ringipam.api.leases import Allocate, AllocateBlock, ClaimAddress, Leased, Release
 from ringipam.api.request import Answer
 from ringipam.errors import InUseError, RingIpamError
-from ringipam.model.address import Cidr, Range, parse_address
+from ringipam.model.address import Cidr, Range, parse_address, parse_cidr
 from ringipam.model.config import parse_init
 from ringipam.model.lease import Lease
 from sim.cluster import World
@@ -149,3 +150,36 @@ def test_a_block_and_an_address_in_it_that_were_both_issued_are_a_conflict(first
     world.run_for(20_000)
 
     assert in_doubt(world, "h2")
+
+
+def with_default_subnet(subnet: Cidr) -> World:
+    """A host that was launched with `--subnet`."""
+    world = World(hosts=1, copies=2, init="consensus=1", checked=False, start=False)
+    host = world.hosts["h1"]
+    host.settings = replace(host.settings, subnet=subnet)
+    host.start()
+    return world
+
+
+def test_a_block_that_is_chosen_does_not_cover_the_default_subnet() -> None:
+    world = with_default_subnet(parse_cidr("10.0.0.0/28"))
+    block = block_of(world, "h1")
+
+    assert leased(answer(world, "h1", Allocate("c1", None, 5_000))).at not in Range(*block.span)
+
+
+def test_a_user_gets_no_address_of_a_block_that_is_the_default_subnet() -> None:
+    world = with_default_subnet(subnet := parse_cidr("10.0.0.16/28"))
+    leased(answer(world, "h1", AllocateBlock("network", 28, subnet, 5_000)))
+
+    assert isinstance(answer(world, "h1", Allocate("user:ann", None, 5_000)), RingIpamError)
+
+
+def test_a_block_that_is_a_whole_range_is_not_used_when_the_other_range_is_full() -> None:
+    world, added = world_of(1, address_range="10.0.0.0/29", checked=False), parse_cidr("10.1.0.0/28")
+    answer(world, "h1", AddRange(added, 9_000))
+    leased(answer(world, "h1", AllocateBlock("network", 28, added, 5_000)))
+
+    allocate_all(world, "h1")
+
+    assert issued_inside(world, added.range) == []

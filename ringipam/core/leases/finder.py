@@ -273,7 +273,7 @@ class Finder(Part):
             item.blocks = []
             for source in item.sources:
                 size = 1 << (source.subnet.bits - verb.prefix_len)
-                for piece in self.pools.available(source.subnet.range):
+                for piece in difference(self.pools.available(source.subnet.range), self._spared(source.subnet, size)):
                     item.blocks = [*self._searches.blocks_elsewhere(piece, size), *item.blocks]
         while item.blocks:
             block = item.blocks[-1]
@@ -295,10 +295,15 @@ class Finder(Part):
             within = source.subnet
             size = 1 << (within.bits - verb.prefix_len)
             taken = [*self.leases.in_blocks(*within.range), *self.pools.unavailable(within.range)]
-            start = self.use.choose_block(within.range, size, taken)
+            start = self.use.choose_block(within.range, size, [*taken, *self._spared(within, size)])
             if start is not None:
                 return Vacancy(start, Cidr(start, verb.prefix_len))
         return None
+
+    def _spared(self, within: Cidr, size: int) -> list[Range]:
+        """This host's `--subnet`, if a block that is chosen would cover it: its containers would get that block."""
+        subnet = self.settings.subnet
+        return [subnet.range] if subnet is not None and subnet.size <= size < within.size else []
 
     def _find_claimed(self, item: Item, verb: ClaimAddress) -> Leased | Vacancy | None:
         subnet, class_ = enclosing(verb.address, verb.prefix_len), self.class_of(verb)

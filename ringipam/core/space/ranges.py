@@ -89,7 +89,7 @@ class Ranges:
         self._extents.clear()
         family = min((one.family for one in self.all), default=4)
         self.default = (
-            tuple(Source(one) for one in self.all if one.family == family)
+            tuple(Source(one, pooled=True) for one in self.all if one.family == family)
             if self._subnet is None
             else self._parts(Source(self._subnet))
         )
@@ -139,11 +139,14 @@ class Ranges:
 
     def sources(self, verb: Allocate) -> tuple[Source, ...]:
         """The sources of a request, in order of preference; () if its subnet lies in no range."""
+        is_lasting = bool(lasting_class(verb.id))
         if verb.subnet is None:
-            if verb.span is None and not verb.avoid:
+            if verb.span is None and not verb.avoid and not is_lasting:
                 return self.default
-            return tuple(source._replace(span=verb.span or source.span, avoid=verb.avoid) for source in self.default)
-        first = Source(verb.subnet, verb.span, verb.avoid, pooled=bool(verb.pool or lasting_class(verb.id)))
+            return tuple(
+                Source(one.subnet, verb.span or one.span, verb.avoid, one.pooled or is_lasting) for one in self.default
+            )
+        first = Source(verb.subnet, verb.span, verb.avoid, pooled=bool(verb.pool) or is_lasting)
         return tuple(part for source in (first, *verb.instead) for part in self._parts(source))
 
     def _parts(self, source: Source) -> tuple[Source, ...]:
