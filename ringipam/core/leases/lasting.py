@@ -94,7 +94,12 @@ class Lasting(Part):
         def settle(error: RingIpamError | None) -> None:
             changed = self.register.at(lease.at)
             if error is None and changed is not None and users.labels(changed):
-                self._confirmations.label(changed, users.labels(changed), due_ms, on_result)
+                # The plan or the lease may have changed meanwhile, so that another first step is needed.
+                first = users.first_labels(changed)
+                if first != users.labels(changed) and changed.changed(first).labels != changed.labels:
+                    self._confirmations.label(changed, first, due_ms, settle)
+                else:
+                    self._confirmations.label(changed, users.labels(changed), due_ms, on_result)
             else:
                 on_result(error)
 

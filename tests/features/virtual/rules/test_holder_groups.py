@@ -290,3 +290,24 @@ def test_a_group_that_changes_to_majority_brings_no_new_address_up_without_the_v
     for _ in range(200):
         world.run_for(50)
         assert daemons.up(ip("192.0.2.2")) == ["h1"]
+
+
+def test_a_change_to_majority_waits_for_all_although_the_one_to_available_was_not_confirmed_yet() -> None:
+    world, daemons = ring_with_daemons(address_range="10.0.0.0/26", copies=2)
+    daemons.shared.add(WEB)
+    h1, h3 = world.hosts["h1"], world.hosts["h3"]
+    majority = Group(("10.0.0.20/26",), prefer="h1", mode="majority")
+    apply(world, "h1", web=majority)
+    world.run_for(15_000)
+    apply(world, "h1", web=Group(majority.addresses, prefer="h1", mode="available"))
+    assert world.run_until(lambda: h3.disk.durable.register[WEB].lease.mode == "available", 9_000)
+    for other in ("h1", "h2"):
+        world.cut("h3", other)
+    assert world.run_until(lambda: h1.peer is not None and not h1.peer.state.members.reachable(h3.settings.peer), 9_000)
+    apply(world, "h1", web=majority)
+    world.run_for(5_000)
+
+    apply(world, "h1", db=majority)
+    world.run_for(20_000)
+
+    assert [daemons.group_of[host, WEB] for host in daemons.up(WEB)] == ["web"], "h3 still has the former group"
