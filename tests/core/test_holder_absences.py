@@ -13,6 +13,7 @@ from test_replicas import SOON_MS
 
 from ringipam.api.cluster import AddRange, Apply, Connect, Rejoin, RemovePeers
 from ringipam.api.leases import Allocate, ClaimAddress, Release
+from ringipam.api.views import ShowStatus
 from ringipam.features.machines.requests import AddressMachine, PutMachine
 from ringipam.model.address import parse_cidr
 from ringipam.model.config import parse_init
@@ -74,6 +75,13 @@ def user_outside_the_ranges() -> tuple[World, Lease]:
     lease = leased(world, "h4", Allocate("user:bob", OTHER_RANGE, 9_000))
     give_up(world)
     return world, lease
+
+
+def test_status_asks_for_the_range_of_a_user_only_for_the_time_after_the_last_host() -> None:
+    """The containers of the hosts that have not come yet are known to nobody in this ring."""
+    world, _ = user_outside_the_ranges()
+
+    assert "once all hosts of that ring have come, add a range" in str(answer(world, "h4", ShowStatus()))
 
 
 def test_a_range_that_is_added_for_a_user_of_another_ring_gives_nobody_else_the_address() -> None:

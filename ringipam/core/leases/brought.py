@@ -75,8 +75,8 @@ class Brought(Part):
         if self.ranges.of(lease.at) is None:
             self.effects.warn(
                 f"brought {lease.address}",
-                f"{lease.id} has {lease.address} from another ring, and this one does not manage that: add a range that"
-                " contains it (`ringipam range add`)",
+                f"{lease.id} has {lease.address} from another ring, and this one does not manage that: once all hosts"
+                " of that ring have come, add a range that contains it (`ringipam range add`)",
             )
             return False
         self.effects.warnings.pop(f"brought {lease.address}", None)
