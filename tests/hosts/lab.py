@@ -119,10 +119,12 @@ class Host:
         return entering(self.namespace)
 
     def command(self, *options: str) -> list[str]:
+        """The daemon watches no container engine of this machine, unless `options` name one."""
         return [
             *(*self.inside, *RINGIPAM, "launch", "--name", self.name),
             *(part for iprange in self.lab.ranges for part in ("--iprange", iprange)),
             *("--listen", self.endpoint),
+            *(() if "--watch" in options else ("--watch", "none")),
             *("--data-dir", str(self.data), "--socket", str(self.socket), *options),
         ]
 
