@@ -101,7 +101,7 @@ class Views(Part):
             owned=sum(one.owned for one in counted),
             free=sum(one.free for one in counted),
             range_free=sum(one.range_free for one in counted),
-            subnet=" ".join(dict.fromkeys(str(source.subnet) for source in self.ranges.default)),
+            subnet=" ".join(map(str, self._default_subnets())),
             cluster=self.possession.cluster or None,
             state=state,
             reason=reason,
@@ -225,6 +225,12 @@ class Views(Part):
     def _is_default(self, one: Cidr) -> bool:
         """Whether an address comes from this range if the caller names no subnet."""
         return any(one.range.intersect(source.subnet.range) for source in self.ranges.default)
+
+    def _default_subnets(self) -> list[Cidr]:
+        """Without the networks of devices, if others remain: some clients use only the first."""
+        subnets = list(dict.fromkeys(source.subnet for source in self.ranges.default))
+        unmanaged = {pool.subnet for pool in self.pools.all.values() if not pool.managed}
+        return [one for one in subnets if one not in unmanaged] or subnets
 
     def _health(self) -> HealthReport:
         states = [m.health for m in self.members.all() if m.peer != self.me and not m.standing.gone]

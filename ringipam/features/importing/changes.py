@@ -35,6 +35,11 @@ COLLISION = (
     " switch the network to ringipam, and restart the listed containers of this host: they get new addresses. Until"
     " then, do not connect the networks of the two hosts"
 )
+NEW_RANGE = (
+    "hosts issue addresses of a new range at once: let no container start between `range add` and the import"
+)
+STILL_ISSUING = {"docker": "Docker", "dhcpd": "the DHCP server", "dnsmasq": "the DHCP server"}
+"""By format: who goes on issuing addresses after the import."""
 
 
 class Cluster(NamedTuple):
@@ -133,6 +138,8 @@ class _Decision:
                 subnet = enclosing(entry.address, entry.prefix_len) if entry.prefix_len else "CIDR"
                 text = f"{address_text(entry.address)} lies outside the cluster's ranges"
                 changes.problems.append(Remark(entry.place, f"{text}: `ringipam range add {subnet}` adds one"))
+        if len(inside) < len(self._found.entries):
+            changes.notes.append(Remark("", NEW_RANGE))
         self._complete(inside)
         if self._found.wants_pools and self._choices.pools:
             self._add_pools(inside)
@@ -220,12 +227,17 @@ class _Decision:
             return "it does not lie inside a range of the cluster"
         if cidr.size < 4:
             return "it is too small"
-        if cidr in used or any(cidr.range.covers(one.range) for one in self._cluster.default_subnets):
+        # A range that was added for these addresses is a default subnet too. Containers can do without it.
+        defaults = [one for one in self._cluster.default_subnets if not self._is_unmanaged(one)]
+        if cidr in used or (defaults and all(cidr.range.covers(one.range) for one in defaults)):
             return "containers get addresses from it"
         if len(self._pools) >= POOLS_MAX:
             return f"the plan can have only {POOLS_MAX} pools"
         inner = (name for other, (name, _) in self._pools.items() if other.range.intersect(cidr.range))
         return next((f"it overlaps the pool {name}" for name in inner), "")
+
+    def _is_unmanaged(self, cidr: Cidr) -> bool:
+        return any(not pool.managed and other.range.covers(cidr.range) for other, (_, pool) in self._pools.items())
 
     def _add_pool(self, subnet: Subnet) -> None:
         name, cidr = as_name(f"net-{subnet.cidr}"), subnet.cidr
@@ -408,6 +420,13 @@ class _Decision:
         kinds, notes = Counter(step.kind for step in self._changes.steps), self._changes.notes
         if self._collides:
             notes.append(Remark("", COLLISION))
+        if other := STILL_ISSUING.get(self._found.format):
+            for cidr in dict.fromkeys(one.cidr for one in self._found.subnets):
+                if any(one.range.intersect(cidr.range) for one in self._cluster.ranges) and not self._is_unmanaged(
+                    cidr
+                ):
+                    text = f"ringipam issues addresses of {cidr}, and does not learn which ones {other} issues"
+                    notes.append(Remark("", f"{text}: stop that, or exclude its addresses in a pool"))
         if kinds[STATIC] and self._found.wants_pools:
             text = f"static addresses end when {self._cluster.host} is removed"
             notes.append(Remark("", f"{text}. In a pool with `managed = false` they outlive it"))

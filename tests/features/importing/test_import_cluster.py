@@ -245,6 +245,22 @@ def test_a_cluster_with_two_ranges_of_one_family_takes_an_import(launch: Launch,
     assert [lease.interface for lease in client.leases(cluster=True)] == ["172.20.4.7/24"]
 
 
+def test_a_range_that_was_added_for_an_import_is_not_issued(launch: Launch, run: Run, tmp_path: Path) -> None:
+    _, client = launch()
+    client.prime()
+    (path := tmp_path / "dhcpd.conf").write_text(
+        "subnet 10.20.0.0 netmask 255.255.255.0 { range 10.20.0.1 10.20.0.9; host a { fixed-address 10.20.0.20; } }"
+    )
+    assert "let no container start between `range add` and the import" in run("import", path, "--yes").out
+    client.add_range("10.20.0.0/24")
+    assert "does not learn which ones the DHCP server issues" in run("import", path, "--no-pools", "--dry-run").out
+
+    assert "does not learn" not in run("import", path, "--yes").out
+
+    assert client.allocate("container").interface == "10.32.0.1/12"
+    assert client.status()["subnet"] == "10.32.0.0/12"
+
+
 def test_a_gateway_that_no_pool_names_is_claimed(launch: Launch, run: Run, tmp_path: Path) -> None:
     _, client = launch()
     client.allocate("container", "10.41.0.0/24")
