@@ -127,6 +127,8 @@ def _signals_deferred() -> Iterator[Callable[[], None]]:
 def _make_or_undo(
     daemon: Client, cluster: Cluster, changes: Changes, timeout: float, check: Callable[[], None]
 ) -> None:
+    # Not the list of `cluster`: while the question was open, somebody may have claimed an address of the file.
+    earlier = {lease.lease for lease in daemon.leases()}
     try:
         _make(daemon, cluster, changes, timeout, check)
     except KeyboardInterrupt:
@@ -134,7 +136,7 @@ def _make_or_undo(
         raise
     except RingIpamError as error:
         try:
-            outcome = _undo(daemon, cluster, changes)
+            outcome = _undo(daemon, cluster, changes, earlier)
         except RingIpamError as failed:
             raise type(failed)(f"{error.message}. Undoing failed too ({failed.message}), so {REMAINS}") from None
         except KeyboardInterrupt:
@@ -166,16 +168,16 @@ def _make(daemon: Client, cluster: Cluster, changes: Changes, timeout: float, ch
         check()
 
 
-def _undo(daemon: Client, cluster: Cluster, changes: Changes) -> str:
+def _undo(daemon: Client, cluster: Cluster, changes: Changes, earlier: set[str]) -> str:
     """Remove what the import was to make, and what exists now. Its answers do not tell that: one may be lost.
 
-    Returns a sentence that says what remains.
+    Leases with the numbers in `earlier` stay. Returns a sentence that says what remains.
     """
     wanted = {(step.claim.id, step.claim.address) for step in changes.steps}
 
     def is_made(lease: Lease) -> bool:
         holder = ANONYMOUS if lease.id == str(lease.address) else lease.id
-        return lease.host == cluster.host and (holder, lease.interface) in wanted
+        return lease.lease not in earlier and lease.host == cluster.host and (holder, lease.interface) in wanted
 
     made = [MadeLease(lease.id, lease.lease) for lease in daemon.leases() if is_made(lease)]
     for _, leases in _batches(made, "undoing addresses"):

@@ -145,6 +145,22 @@ def test_a_step_that_fails_undoes_all_others_and_a_repetition_completes(
     assert {one[0] for one in held(first)} == {"stays", "device", "machine:fine", "machine:unserved"}
 
 
+def test_undoing_keeps_what_was_claimed_while_the_question_was_open(
+    launch: Launch, run: Run, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    _, client = launch()
+    (tmp_path / "file").write_text("ip,name\n10.34.0.5/24,printer\n10.34.0.6/24,camera\n10.34.0.7/24,nas\n")
+
+    def hesitate(*_: object) -> None:
+        client.claim("printer", "10.34.0.5/24")
+        client.claim("other", "10.34.0.7/24")
+
+    monkeypatch.setattr("ringipam.features.importing.cli.confirm", hesitate)
+
+    assert "is in use by other" in run("import", tmp_path / "file").err
+    assert {lease.id for lease in client.leases()} == {"printer", "other"}
+
+
 @pytest.mark.parametrize("signals", [[signal.SIGINT], [signal.SIGHUP] * 2, [signal.SIGTERM, signal.SIGINT]])
 def test_a_signal_undoes_the_import_and_a_second_one_leaves_it(
     launch: Launch, run: Run, monkeypatch: pytest.MonkeyPatch, signals: list[signal.Signals]
