@@ -12,6 +12,7 @@ from ringipam.errors import RequestError
 from ringipam.features.importing.found import Choices, Entry, Found, FoundGroup, Remark, Subnet, as_name
 from ringipam.features.importing.requests import Claim, NewMachine
 from ringipam.model.address import Cidr, address_text, enclosing, family_of, parse_address, parse_interface
+from ringipam.model.attachment import BOOT, NETNS_ID, NETWORK
 from ringipam.model.lease import (
     ANONYMOUS,
     BLOCK,
@@ -366,7 +367,11 @@ class _Decision:
             )
         if entry.prefix_len != lease.prefix_len:
             self._changes.notes.append(Remark(entry.place, f"the lease stays {lease.interface}"))
-        self._changes.unchanged += 1
+        if _was_restarted(entry, lease):
+            claim = Claim(holder, lease.interface, "container", dict(entry.labels))
+            self._changes.steps.append(Step(entry.place, "container", claim))
+        else:
+            self._changes.unchanged += 1
 
     def _check(self, entry: Entry, holder: str, shown: str) -> Pool | None:
         """Raise RequestError if this host must not or cannot claim an address without a lease. Returns its pool."""
@@ -432,6 +437,13 @@ class _Decision:
             notes.append(Remark("", f"{text}. In a pool with `managed = false` they outlive it"))
         if kinds["machine"] and self._changes.pools:
             notes.append(Remark("", 'new pools serve no DHCP. For that, make them managed, with announce = ["dhcp"]'))
+
+
+def _was_restarted(entry: Entry, lease: Lease) -> bool:
+    """Whether the lease of a CNI container names an earlier boot or namespace. The daemon would soon release it."""
+    now, then = entry.labels, lease.labels
+    is_cni = entry.is_local and NETWORK in now and NETWORK in then
+    return is_cni and any(key in now and key in then and now[key] != then[key] for key in (BOOT, NETNS_ID))
 
 
 def pools_of(plan: Mapping[str, Any]) -> dict[str, Pool]:

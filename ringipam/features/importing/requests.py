@@ -15,8 +15,8 @@ from ringipam.api.request import OPERATIONS, Answer, Outer, Request, Verb, serve
 from ringipam.errors import NotFoundError, RequestError, RingIpamError, error_from_code
 from ringipam.features.importing.ground import Gather, ObstaclesReport, ShowObstacles
 from ringipam.model.address import Range, enclosing, parse_interface
-from ringipam.model.attachment import NETNS, NETNS_ID, SEEN_FROM
-from ringipam.model.lease import BLOCK, GATEWAY, check_former_holder, check_id, check_new_holder
+from ringipam.model.attachment import NETNS, NETNS_ID, NETWORK, SEEN_FROM
+from ringipam.model.lease import BLOCK, GATEWAY, VIA, check_former_holder, check_id, check_new_holder
 
 Ask = Callable[[Verb], Awaitable[Answer]]
 
@@ -119,7 +119,8 @@ def _request_for(claim: Claim, timeout_ms: int) -> ClaimAddress | AllocateBlock:
         return AllocateBlock(holder, prefix_len, enclosing(address, prefix_len), timeout_ms, labels)
     if NETNS in labels and not _is_visible(labels[NETNS], labels.get(NETNS_ID, "")):
         labels.pop(SEEN_FROM, None)  # otherwise the daemon would take the container for gone
-    return ClaimAddress(holder, address, prefix_len, timeout_ms, labels=labels, class_=claim.class_)
+    same = (VIA,) if NETWORK in labels else ()  # as with a repeated ADD, an existing lease gets these labels
+    return ClaimAddress(holder, address, prefix_len, timeout_ms, labels=labels, class_=claim.class_, same=same)
 
 
 def _is_visible(path: str, namespace: str) -> bool:

@@ -20,6 +20,7 @@ from process import Daemon
 from running import Run
 
 from ringipam import Client
+from ringipam.node.boot_id import BOOT_ID, boot_id
 
 SAMPLES = Path(__file__).parent / "samples"
 Launch = Callable[..., tuple[Daemon, Client]]
@@ -203,6 +204,20 @@ def test_addresses_are_handed_back_only_where_host_local_looks(launch: Launch, r
     (network / "10.44.0.2").write_bytes(b"other\r\neth0")
     assert "named the container 'other'" in run("hand-back", network.parent).err
     assert (network / "10.44.0.2").read_bytes() == b"ours\r\neth0"
+
+
+def test_the_lease_of_a_container_that_was_restarted_is_renewed(launch: Launch, run: Run, tmp_path: Path) -> None:
+    _, client = launch()
+    labels = {"ringipam.via": "cni", "ringipam.network": "web", "ringipam.boot": "earlier"}
+    client.import_batch(claims=[{"id": "ours", "address": "10.44.0.2/24", "class": "container", "labels": labels}])
+    (network := tmp_path / "web").mkdir()
+    (network / "lock").touch()
+    (network / "10.44.0.2").write_bytes(b"ours\r\neth0")
+
+    assert run("import", network, "--yes").out.endswith("imported\n")
+
+    assert client.lookup("ours")[0].labels["ringipam.boot"] == boot_id(BOOT_ID), "or it is released as one of a reboot"
+    assert run("import", network).out.endswith("no changes\n")
 
 
 def test_a_list_is_utf_8_under_any_locale(launch: Launch, run: Run, monkeypatch: pytest.MonkeyPatch) -> None:
