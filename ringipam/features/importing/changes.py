@@ -59,6 +59,8 @@ class Cluster(NamedTuple):
     """Whether all hosts have answered."""
     copied: Set[str]
     """The numbers of the leases that are known only from a copy. They end when their host is removed."""
+    unconfirmed: Set[str]
+    """The numbers of the lasting leases that only this host may have stored, as no other one answers."""
 
 
 class Step(NamedTuple):
@@ -364,6 +366,11 @@ class _Decision:
             raise RequestError(
                 f"{lease.address} of {holder} is known only from a copy, and ends when {lease.host} is removed:"
                 f" import the file again when {lease.host} is back, or at once after its removal"
+            )
+        if lease.lease in self._cluster.unconfirmed:
+            raise RequestError(
+                f"{lease.address} of {holder} may be stored on no other host, and none can be reached:"
+                " import the file again when one is back"
             )
         if entry.prefix_len != lease.prefix_len:
             self._changes.notes.append(Remark(entry.place, f"the lease stays {lease.interface}"))

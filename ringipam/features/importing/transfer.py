@@ -49,6 +49,8 @@ def look_at(daemon: Client, notes: list[Remark]) -> Cluster:
     for host in (*listed.unreachable, *(copied.host for copied in listed.copied)):
         notes.append(Remark("", f"{host} cannot be reached: the import fails if it needs an address of that host"))
     machines = daemon.machines()["machines"] if hasattr(daemon, "machines") else []  # a feature adds that method
+    silent = len(listed.unreachable) + len(listed.copied)
+    is_cut_off = silent > 0 and silent >= sum(status["peers"].values())
     return Cluster(
         status["peer"]["name"],
         [parse_cidr(one["range"]) for one in status["ranges"]],
@@ -58,9 +60,17 @@ def look_at(daemon: Client, notes: list[Remark]) -> Cluster:
         listed.leases,
         {one["machine"]: one["mac"] for one in machines},
         daemon.import_obstacles(),
-        not (listed.unreachable or listed.copied),
+        not silent,
         _only_copied(daemon, listed),
+        _lasting_of(daemon, status["peer"]["name"], listed) if is_cut_off else set(),
     )
+
+
+def _lasting_of(daemon: Client, host: str, listed: LeaseList) -> set[str]:
+    """Return the numbers of the leases that a host has made for users, machines and devices."""
+    devices = set(daemon.import_obstacles(devices_of=host)["devices"])
+    its = (one for one in listed.leases if one.host == host)
+    return {one.lease for one in its if one.class_ in LASTING or str(one.address) in devices}
 
 
 def _only_copied(daemon: Client, listed: LeaseList) -> set[str]:

@@ -333,16 +333,19 @@ def test_while_a_host_is_away_its_claims_are_listed_and_no_pool_is_deleted(
     (device := tmp_path / "device").write_text("ip,name\n10.42.0.5/24,device\n")
     assert run("import", static, "--yes", "--no-pools", "--socket", daemon.socket).status == 0
     assert run("import", device, "--yes", "--socket", daemon.socket).status == 0
+    (own := tmp_path / "own").write_text("ip,name,mac\n10.34.0.5/24,camera,\n10.34.0.6/24,nas,02005e100001\n")
     second.claim("last", "10.41.0.6/24")
     end = time.monotonic() + 20
     while not first.plan()["plan"] and time.monotonic() < end:  # gossip brings the pool
         time.sleep(0.05)
+    assert run("import", own, "--yes").status == 0
     daemon.stop()
 
     done = run("import", static, "--yes", "--no-pools")
     assert done.status == 1
     assert "10.41.0.5 of static is known only from a copy" in done.out
     assert run("import", device, "--yes").out.endswith("no changes\n")
+    assert run("import", own, "--yes").out.count("may be stored on no other host") == 2, "as after a failed import"
 
     # h2 may be running behind a partition, and have imported the same file.
     (tmp_path / "file").write_text("ip,name\n10.43.0.5/24,nas\n")
