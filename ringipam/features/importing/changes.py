@@ -36,9 +36,7 @@ COLLISION = (
     " switch the network to ringipam, and restart the listed containers of this host: they get new addresses. Until"
     " then, do not connect the networks of the two hosts"
 )
-NEW_RANGE = (
-    "hosts issue addresses of a new range at once: let no container start between `range add` and the import"
-)
+NEW_RANGE = "hosts issue addresses of a new range at once: let no container start between `range add` and the import"
 STILL_ISSUING = {"docker": "Docker", "dhcpd": "the DHCP server", "dnsmasq": "the DHCP server"}
 """By format: who goes on issuing addresses after the import."""
 
@@ -434,9 +432,8 @@ class _Decision:
             notes.append(Remark("", COLLISION))
         if other := STILL_ISSUING.get(self._found.format):
             for cidr in dict.fromkeys(one.cidr for one in self._found.subnets):
-                if any(one.range.intersect(cidr.range) for one in self._cluster.ranges) and not self._is_unmanaged(
-                    cidr
-                ):
+                is_ours = any(one.range.intersect(cidr.range) for one in self._cluster.ranges)
+                if is_ours and not self._is_unmanaged(cidr):
                     text = f"ringipam issues addresses of {cidr}, and does not learn which ones {other} issues"
                     notes.append(Remark("", f"{text}: stop that, or exclude its addresses in a pool"))
         if kinds[STATIC] and self._found.wants_pools:

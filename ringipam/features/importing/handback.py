@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING
 
 from ringipam.api.leases import LeaseList, Leases
@@ -19,6 +19,7 @@ if TYPE_CHECKING:
 
 RESERVED_MAX = 65_536
 """In one subnet. Each is a file, and host-local reads all of them for each container."""
+NAMED_MAX = 5
 
 
 def addresses(
@@ -62,7 +63,25 @@ def addresses(
                 warn(f'{default}. The containers have another one: add "gateway": "{gateways[0]}"')
             elif not gateways and cidr.start + 1 in networks[name]:
                 warn(f"{default}, which is in use. Name the gateway that the containers have")
+    withheld = [Range(parse_address(first), parse_address(last) + 1) for first, last in obstacles["withheld"]]
+    for name, cidrs in spans.items():  # not before the gateways are checked, as those are among them
+        networks[name] = {at: None for cidr in cidrs for at in _each(name, cidr, withheld)} | networks[name]
+    _warn_of_sharing(spans, [one for one in leases if one.host != host], warn)
     return networks
+
+
+def _warn_of_sharing(spans: Mapping[str, set[Cidr]], elsewhere: Iterable[Lease], warn: Callable[[str], None]) -> None:
+    """host-local knows only the files of one network on one host."""
+    users = {(f"the network {name}", cidr) for name, cidrs in spans.items() for cidr in cidrs}
+    users |= {(f"the host {one.host}", one.block) for one in elsewhere if one.class_ == "container"}
+    for name, cidrs in spans.items():
+        for cidr in cidrs:
+            sharing = {user for user, other in users if other.range.intersect(cidr.range)} - {f"the network {name}"}
+            if sharing:
+                warn(
+                    f"{name} shares {cidr} with {', '.join(sorted(sharing)[:NAMED_MAX])}, and host-local does not learn"
+                    " what is issued there: give each its own rangeStart and rangeEnd"
+                )
 
 
 def _of_cluster(daemon: Client, warn: Callable[[str], None]) -> Sequence[Lease]:

@@ -12,11 +12,12 @@ from ringipam.core.leases.lasting import Lasting
 from ringipam.core.leases.listing import Listings
 from ringipam.core.part import Part, Verbs
 from ringipam.core.peer import Peer
+from ringipam.core.ring.intervals import difference
 from ringipam.core.space.search import Searches, Waiter
 from ringipam.core.state import State
 from ringipam.core.waiting import Waiting
 from ringipam.features.importing.ground import Gather, ObstaclesReport, ShowObstacles
-from ringipam.model.address import Range, address_text
+from ringipam.model.address import ALL_ADDRESSES, Range, address_text
 from ringipam.model.lease import is_device
 
 GATHER_MS = 2_000
@@ -48,8 +49,14 @@ class Ground(Part):
         recovering = self._listings.is_recovering() or not (others or self.possession.complete())
         held = self.register.held_within() if verb.devices_of else ()
         devices = [str(one.address) for one in held if is_device(one) and one.host == verb.devices_of]
-        report = ObstaclesReport(own, pools, self._lasting.obstacle(), copies, others, recovering, devices)
+        obstacle = self._lasting.obstacle()
+        report = ObstaclesReport(own, pools, obstacle, copies, others, recovering, devices, self._withheld())
         self.effects.reply(request, report)
+
+    def _withheld(self) -> list[list[str]]:
+        used = difference([ALL_ADDRESSES], self.strangers.without([ALL_ADDRESSES]))
+        spans = (*self.ranges.excluded, *self.possession.in_conflict, *used)
+        return [[address_text(start), address_text(end - 1)] for start, end in spans]
 
     def _gather(self, request: int, verb: Gather) -> None:
         is_able = self.possession.complete() and not self.history.on_hold

@@ -31,11 +31,11 @@ def held(client: Client) -> set[tuple[object, ...]]:
     return {(one.id, one.interface, one.class_, *sorted(one.labels.items())) for one in leases}
 
 
-def two_hosts(launch: Launch) -> tuple[tuple[Daemon, Client], tuple[Daemon, Client]]:
+def two_hosts(launch: Launch, *of_h1: str) -> tuple[tuple[Daemon, Client], tuple[Daemon, Client]]:
     """h1 owns the lower half of the range, and h2 the one from 10.40.0.0 on. Commands use h1."""
     listen = f"127.0.0.1:{free_port()}"
     second = launch("--listen", listen, "--init", "seed=h1,h2", name="h2")
-    first = launch("--init", "seed=h1,h2", listen)
+    first = launch(*of_h1, "--init", "seed=h1,h2", listen)
     first[1].allocate("user:ready", "10.33.0.0/24")  # waits until both know each other
     first[1].release("user:ready")
     return first, second
@@ -356,7 +356,7 @@ def test_while_a_host_is_away_its_claims_are_listed_and_no_pool_is_deleted(
 
 
 def test_all_that_is_taken_is_handed_back_or_nothing(launch: Launch, run: Run, tmp_path: Path) -> None:
-    (daemon, first), (other, second) = two_hosts(launch)
+    (daemon, first), (other, second) = two_hosts(launch, "--exclude", "10.44.0.10/31")
     (old := tmp_path / "old" / "web").mkdir(parents=True)
     (old / "lock").touch()
     (old / "10.44.0.1").write_bytes(b"ours\r\neth0")
@@ -371,10 +371,15 @@ def test_all_that_is_taken_is_handed_back_or_nothing(launch: Launch, run: Run, t
     done = run("hand-back", state := tmp_path / "networks")
 
     files = {path.name: path.read_text() for path in (state / "web").glob("10.*")}
-    reserved = {f"10.44.0.{last}": "ringipam:reserved" for last in (2, 3, 4, 9, 16, 17, 18, 19)}
+    reserved = {f"10.44.0.{last}": "ringipam:reserved" for last in (2, 3, 4, 9, 10, 11, 16, 17, 18, 19)}
     assert files == {"10.44.0.1": "ours\neth0", **reserved}
     assert "host-local takes 10.44.0.1, which is in use" in done.err
     assert run("import", state).out.endswith("there already: 1; left out: 0\nno changes\n")
+
+    assert "shares" not in done.err
+    second.allocate("far", "10.44.0.0/24")
+    sharing = run("hand-back", tmp_path / "shared", "--network", "db=10.44.0.128/25").err
+    assert "web shares 10.44.0.0/24 with the host h2, the network db" in sharing
 
     second.allocate("large", "10.46.0.0/15", block=15)
     assert "more than 65,536 addresses" in run("hand-back", tmp_path / "none", "--network", "db=10.46.0.0/15").err
