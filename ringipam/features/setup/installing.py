@@ -113,6 +113,11 @@ class _Setup:
                 f"{', '.join(options.peers)} is this host: to join a ring, give the address of another host. To begin a"
                 " new ring, name no host, or give --iprange"
             )
+        if options.use_data and not (peers or kept or options.iprange):  # as with a volume that is not mounted
+            raise RequestError(
+                f"{SYSTEM_DATA} has no data of a ring: bring that back, or name another host. To begin a new ring,"
+                " leave out --use-data"
+            )
         named = {"name": name} if name else {}
         config = load_config(None, {"iprange": options.iprange, "peers": peers, "init": "observer", **named})
         password = self._password(is_first=not peers and not kept)
@@ -195,11 +200,24 @@ class _Setup:
         if config.password_file is not None:
             _check_password(self._given_password(), config.password_file.read_bytes(), config.password_file)
         self._dialogue.say(f"{CONFIG} exists, and is used as it is")
+        if not (self._is_running or (SYSTEM_DATA / DATABASE).exists()) and _begins_alone(config):
+            self._check_first_start()
+            self._dialogue.say(PLANS["first"].format(listed(config.ranges)))
         survey = Survey(self._dialogue, replace(config, peers=tuple(_others(config.peers))), None)
         survey.check_others()
         if not (self._is_running or config.peers or config.init or config.listen or (SYSTEM_DATA / DATABASE).exists()):
             survey.hear_callers(can_join=True)
         return config, Role("configured", config.ranges), survey
+
+    def _check_first_start(self) -> None:
+        """A host that `setup` has started before had a ring, and the others need not call it any more."""
+        made = self._record.made
+        is_interrupted = "config" in made and "service" not in made
+        if CONFIG.read_bytes().startswith(HEADER.encode()) and not (is_interrupted or self._options.iprange):
+            raise RequestError(
+                f"the data of this host is gone, and with {CONFIG} it would begin a second ring: to join the old one,"
+                ' set `peers = ["HOST"]` and `init = "observer"` there. To begin a new ring, give --iprange'
+            )
 
     def _check_data_dir(self) -> None:
         """The service ignores `data_dir`. With an empty directory, it could form a second ring."""
@@ -243,6 +261,10 @@ class _Setup:
                 f"the daemon runs and keeps trying, but has no address yet: {'; '.join(reasons)}. See `ringipam"
                 " status`, and run `ringipam setup` again when that is solved"
             ) from None
+
+
+def _begins_alone(config: Config) -> bool:
+    return bool(config.ranges) and (config.init == "alone" or not (config.init or config.peers))
 
 
 def _stored() -> Stored:

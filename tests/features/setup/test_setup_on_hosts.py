@@ -99,6 +99,11 @@ def _data_and_an_edited_configuration_stay(h1: Installation, first: dict[str, st
     h1.shell(f"echo 'copies = 1' >> /{CONFIG}")
     assert h1.json("uninstall")["kept"] == [f"/{CONFIG}", f"/{PASSWORD}", "/var/lib/ringipam"]
 
+    h1.shell(f"""rm -r /var/lib/ringipam; sed -i 's|^init = .*|iprange = ["10.64.0.0/12"]|' /{CONFIG}""")  # as at first
+    assert "would begin a second ring" in h1.refuses("setup")
+    h1.shell(f"rm /{CONFIG}")
+    assert "has no data of a ring" in h1.refuses("setup", "--use-data")
+
 
 def test_hosts_that_name_each_other_form_one_ring_also_behind_a_firewall(make: Make) -> None:
     _, hosts = make(3)
