@@ -41,6 +41,16 @@ async def test_after_a_reboot_what_no_runtime_adds_again_is_released_and_the_res
         assert by_hand in await cni.leases()
 
 
+async def test_a_lease_that_was_asked_for_without_cni_is_kept(tmp_path: Path) -> None:
+    """As for a container of Weave Net that was imported with --network, and starts again through Weave Net's paths."""
+    async with open_host(tmp_path) as cni:
+        await cni("ADD", conf(ipam=TWO), container="c1")
+    async with open_host(tmp_path, boot="boot-2") as cni:
+        told = await cni.node.allocate("c1", "10.1.2.0/24")
+        assert len(await cni.reaper().check()) == 1
+        assert await cni.leases() == [told]
+
+
 async def test_runtimes_have_time_to_add_again(tmp_path: Path) -> None:
     """After a reboot, leases stay for `after_s` seconds, so that runtimes can add their containers again."""
     async with open_host(tmp_path) as cni:

@@ -23,6 +23,7 @@ from ringipam.core.wire.members import Standing
 from ringipam.core.wire.space import Denial
 from ringipam.errors import FencedError, InUseError, NoSpaceError, NotReadyError, OutOfRangeError, RequestError
 from ringipam.model.address import Cidr, Range, address_text, enclosing, parse_address, to_address
+from ringipam.model.attachment import BOOT
 from ringipam.model.lease import (
     ANONYMOUS,
     BLOCK,
@@ -235,6 +236,8 @@ class Finder(Part):
             lease = replace(lease, labels=verb.labels)
         elif note := new_description(lease, verb.labels):
             lease = lease.changed(note)
+        if BOOT in lease.labels and VIA not in verb.labels:  # no ADD tells any more whether its container runs
+            lease = lease.changed({BOOT: ""})
         self.leases.asked[lease.lease] = self.effects.now  # it may be for a new container with the same id
         return Leased(lease, new=False)
 
