@@ -64,8 +64,11 @@ def _departure(options: Namespace, dialogue: Dialogue) -> Iterator[Step]:
         with Client(SYSTEM_SOCKET) as daemon:
             waits_for_daemon(partial(Client, SYSTEM_SOCKET))
             status, peers = daemon.status(), daemon.peers()["peers"]
-            may_have_leases = status["leases"] > sum(lease.id == HOLDER for lease in daemon.leases())
+            leases = daemon.leases()
         has_others = any(peer["state"] not in ("left", "removed") for peer in peers)
+        may_have_leases = status["leases"] > sum(lease.id == HOLDER for lease in leases)
+        # `status` does not count users and machines, which outlive every host but the last.
+        may_have_leases |= not has_others and any(lease.class_ in ("user", "machine") for lease in leases)
         is_member = bool(status["cluster"]) and has_others and status["state"] != "left"
     elif is_member and not options.no_leave:
         raise RequestError(
@@ -79,7 +82,8 @@ def _departure(options: Namespace, dialogue: Dialogue) -> Iterator[Step]:
     may_have_leases = may_have_leases and not options.drop_leases
     if options.delete_data and may_have_leases:
         raise RequestError(
-            f"containers may still use addresses that only {SYSTEM_DATA} knows of: stop them, and give --drop-leases"
+            f"containers, users or machines may still use addresses that only {SYSTEM_DATA} knows of: stop them, and"
+            " give --drop-leases"
         )
     if is_member:
         dialogue.warn(["this host stays in its ring. If it never returns, run `ringipam remove-peer` on another one"])

@@ -88,8 +88,9 @@ def test_a_first_host_a_second_one_on_a_terminal_and_back(make: Make) -> None:
 
 def _data_and_an_edited_configuration_stay(h1: Installation, first: dict[str, str]) -> None:
     setup = ("setup", "--password-file", "/mnt/password")
-    result(h1.start("allocate", "c1", "--json"))
+    result(h1.start("allocate", "user:ann", "--json"))
     assert "--drop-leases" in h1.refuses("uninstall", "--delete-data")
+    result(h1.start("allocate", "c1", "--json"))
     assert h1.json("uninstall")["kept"] == ["/var/lib/ringipam"]
     assert not h1.json("uninstall", "--delete-data")["changed"]
 
