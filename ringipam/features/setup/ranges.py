@@ -59,7 +59,7 @@ def overlaps(ranges: Iterable[Cidr], used: Mapping[Cidr, str]) -> Iterator[str]:
     for one in ranges:
         if found := [f"{other} ({who})" for other, who in used.items() if one.range.intersect(other.range)]:
             others = ", ".join(found[:3])
-            yield f"{one} overlaps {others}: choose another range, or set `exclude` in the configuration"
+            yield f"{one} overlaps {others}: choose another range, or set `exclude` on every host"
 
 
 def _single(address: int) -> Cidr:
