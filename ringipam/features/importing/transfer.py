@@ -159,6 +159,8 @@ def _make(daemon: Client, cluster: Cluster, changes: Changes, timeout: float, ch
     version = cluster.version
     if changes.pools:
         version = daemon.apply(with_entries(cluster.plan, changes.pools, {}), based_on=version)["version"]
+    elif daemon.plan()["version"] != version:  # without its pool, a device would end with this host
+        raise RequestError("the address plan was changed meanwhile: repeat the command")
     for _, machines in _batches(changes.machines, "machines"):
         check()
         daemon.import_batch(machines=machines, timeout=timeout)

@@ -162,6 +162,19 @@ def test_undoing_keeps_what_was_claimed_while_the_question_was_open(
     assert {lease.id for lease in client.leases()} == {"printer", "other"}
 
 
+def test_no_device_is_imported_whose_pool_was_deleted_meanwhile(
+    launch: Launch, run: Run, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    _, client = launch()
+    client.prime()
+    client.apply({"pool": {"office": {"cidr": "10.34.0.0/24", "managed": False}}})
+    (tmp_path / "file").write_text("ip,name\n10.34.0.5/24,printer\n")
+    monkeypatch.setattr("ringipam.features.importing.cli.confirm", lambda *_: client.apply({}))
+
+    assert "changed meanwhile" in run("import", tmp_path / "file").err
+    assert client.leases() == []
+
+
 @pytest.mark.parametrize("signals", [[signal.SIGINT], [signal.SIGHUP] * 2, [signal.SIGTERM, signal.SIGINT]])
 def test_a_signal_undoes_the_import_and_a_second_one_leaves_it(
     launch: Launch, run: Run, monkeypatch: pytest.MonkeyPatch, signals: list[signal.Signals]
