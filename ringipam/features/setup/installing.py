@@ -215,8 +215,8 @@ class _Setup:
         is_interrupted = "config" in made and "service" not in made
         if CONFIG.read_bytes().startswith(HEADER.encode()) and not (is_interrupted or self._options.iprange):
             raise RequestError(
-                f"the data of this host is gone, and with {CONFIG} it would begin a second ring: to join the old one,"
-                ' set `peers = ["HOST"]` and `init = "observer"` there. To begin a new ring, give --iprange'
+                "this host was set up before and has no data, so it may begin a second ring: to join the old one, set"
+                f' `peers = ["HOST"]` and `init = "observer"` in {CONFIG}. To begin a new ring, give --iprange'
             )
 
     def _check_data_dir(self) -> None:

@@ -101,7 +101,7 @@ def _data_and_an_edited_configuration_stay(h1: Installation, first: dict[str, st
     assert h1.json("uninstall")["kept"] == [f"/{CONFIG}", f"/{PASSWORD}", "/var/lib/ringipam"]
 
     h1.shell(f"""rm -r /var/lib/ringipam; sed -i 's|^init = .*|iprange = ["10.64.0.0/12"]|' /{CONFIG}""")  # as at first
-    assert "would begin a second ring" in h1.refuses("setup")
+    assert "may begin a second ring" in h1.refuses("setup")
     h1.shell(f"rm /{CONFIG}")
     assert "has no data of a ring" in h1.refuses("setup", "--use-data")
 
