@@ -156,6 +156,7 @@ def _make_or_undo(
 
 
 def _make(daemon: Client, cluster: Cluster, changes: Changes, timeout: float, check: Callable[[], None]) -> None:
+    _check_machines(daemon, changes)
     version = cluster.version
     if changes.pools:
         version = daemon.apply(with_entries(cluster.plan, changes.pools, {}), based_on=version)["version"]
@@ -178,6 +179,14 @@ def _make(daemon: Client, cluster: Cluster, changes: Changes, timeout: float, ch
     if changes.groups:
         daemon.apply(with_entries(cluster.plan, changes.pools, changes.groups), based_on=version)
         check()
+
+
+def _check_machines(daemon: Client, changes: Changes) -> None:
+    """Raise RequestError if a new machine exists by now. Adding it would give its addresses to other hardware."""
+    macs = {one.machine.lower(): one.mac for one in changes.machines}
+    for one in daemon.machines()["machines"] if macs else ():
+        if macs.get(one["machine"].lower(), one["mac"]) != one["mac"]:
+            raise RequestError(f"the machine {one['machine']} was added meanwhile, with {one['mac']}")
 
 
 def _undo(daemon: Client, cluster: Cluster, changes: Changes, earlier: set[str]) -> str:

@@ -175,6 +175,23 @@ def test_no_device_is_imported_whose_pool_was_deleted_meanwhile(
     assert client.leases() == []
 
 
+def test_a_machine_that_was_added_meanwhile_keeps_its_hardware(
+    launch: Launch, run: Run, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    _, client = launch()
+    (tmp_path / "file").write_text("ip,name,mac\n10.34.0.5/24,nas,02005e100002\n")
+
+    def hesitate(*_: object) -> None:
+        client.add_machine("nas", "02:00:5e:10:00:01")
+        client.claim("machine:nas", "10.35.0.5/24")
+
+    monkeypatch.setattr("ringipam.features.importing.cli.confirm", hesitate)
+
+    done = run("import", tmp_path / "file")
+    assert [(one.interface, one.mac) for one in client.leases()] == [("10.35.0.5/24", "02:00:5e:10:00:01")]
+    assert "the machine nas was added meanwhile" in done.err
+
+
 @pytest.mark.parametrize("signals", [[signal.SIGINT], [signal.SIGHUP] * 2, [signal.SIGTERM, signal.SIGINT]])
 def test_a_signal_undoes_the_import_and_a_second_one_leaves_it(
     launch: Launch, run: Run, monkeypatch: pytest.MonkeyPatch, signals: list[signal.Signals]
