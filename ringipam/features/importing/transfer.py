@@ -21,7 +21,7 @@ from msgspec import json
 from tqdm import tqdm
 
 from ringipam.api.leases import LeaseList, Leases
-from ringipam.errors import RequestError, RingIpamError
+from ringipam.errors import DaemonUnreachableError, RequestError, RingIpamError
 from ringipam.features.importing.changes import Changes, Cluster, Subnets, with_entries
 from ringipam.features.importing.found import Remark
 from ringipam.features.importing.requests import MadeLease
@@ -139,14 +139,15 @@ def _make_or_undo(
 ) -> None:
     # Not the list of `cluster`: while the question was open, somebody may have claimed an address of the file.
     earlier = {lease.lease for lease in daemon.leases()}
+    begun = Changes()
     try:
-        _make(daemon, cluster, changes, timeout, check)
+        _make(daemon, cluster, changes, begun, timeout, check)
     except KeyboardInterrupt:
         warn(REMAINS)
         raise
     except RingIpamError as error:
         try:
-            outcome = _undo(daemon, cluster, changes, earlier)
+            outcome = _undo(daemon, cluster, begun, earlier)
         except RingIpamError as failed:
             raise type(failed)(f"{error.message}. Undoing failed too ({failed.message}), so {REMAINS}") from None
         except KeyboardInterrupt:
@@ -155,20 +156,26 @@ def _make_or_undo(
         raise type(error)(f"{error.message}. {outcome}") from None
 
 
-def _make(daemon: Client, cluster: Cluster, changes: Changes, timeout: float, check: Callable[[], None]) -> None:
+def _make(
+    daemon: Client, cluster: Cluster, changes: Changes, begun: Changes, timeout: float, check: Callable[[], None]
+) -> None:
+    """Notes in `begun` what may have been made. If anything else exists later, it is that of another operator."""
     _check_machines(daemon, changes)
     version = cluster.version
     if changes.pools:
-        version = daemon.apply(with_entries(cluster.plan, changes.pools, {}), based_on=version)["version"]
+        with _unless_refused(begun.pools, changes.pools):
+            version = daemon.apply(with_entries(cluster.plan, changes.pools, {}), based_on=version)["version"]
     elif daemon.plan()["version"] != version:  # without its pool, a device would end with this host
         raise RequestError("the address plan was changed meanwhile: repeat the command")
     for _, machines in _batches(changes.machines, "machines"):
         check()
+        begun.machines += machines
         daemon.import_batch(machines=machines, timeout=timeout)
     blocks = sum(step.kind == BLOCK for step in changes.steps)
     for steps in (changes.steps[:blocks], changes.steps[blocks:]):
         for start, claims in _batches([step.claim for step in steps], "addresses"):
             check()
+            begun.steps += steps[start : start + len(claims)]
             try:
                 daemon.import_batch(claims=claims, timeout=timeout)
             except RingIpamError as error:
@@ -177,8 +184,20 @@ def _make(daemon: Client, cluster: Cluster, changes: Changes, timeout: float, ch
                 raise
     check()
     if changes.groups:
-        daemon.apply(with_entries(cluster.plan, changes.pools, changes.groups), based_on=version)
+        with _unless_refused(begun.groups, changes.groups):
+            daemon.apply(with_entries(cluster.plan, changes.pools, changes.groups), based_on=version)
         check()
+
+
+@contextmanager
+def _unless_refused(begun: dict[str, T], new: dict[str, T]) -> Iterator[None]:
+    begun.update(new)
+    try:
+        yield
+    except RingIpamError as error:
+        if not isinstance(error, DaemonUnreachableError):  # then only the answer may be lost
+            begun.clear()
+        raise
 
 
 def _check_machines(daemon: Client, changes: Changes) -> None:
@@ -190,7 +209,7 @@ def _check_machines(daemon: Client, changes: Changes) -> None:
 
 
 def _undo(daemon: Client, cluster: Cluster, changes: Changes, earlier: set[str]) -> str:
-    """Remove what the import was to make, and what exists now. Its answers do not tell that: one may be lost.
+    """Remove what the import has begun to make, and what exists now. Its answers do not tell that: one may be lost.
 
     Leases with the numbers in `earlier` stay. Returns a sentence that says what remains.
     """

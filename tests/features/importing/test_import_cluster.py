@@ -8,6 +8,7 @@ import json
 import shutil
 import signal
 import time
+from argparse import Namespace
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -190,6 +191,22 @@ def test_a_machine_that_was_added_meanwhile_keeps_its_hardware(
     done = run("import", tmp_path / "file")
     assert [(one.interface, one.mac) for one in client.leases()] == [("10.35.0.5/24", "02:00:5e:10:00:01")]
     assert "the machine nas was added meanwhile" in done.err
+
+
+def test_undoing_keeps_the_pools_and_groups_of_an_import_that_was_faster(
+    launch: Launch, run: Run, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    _, client = launch()
+    (tmp_path / "dhcpd.conf").write_text("subnet 10.34.0.0 netmask 255.255.255.0 { range 10.34.0.9 10.34.0.99; }")
+    for file, kind in (tmp_path / "dhcpd.conf", "pool"), (SAMPLES / "keepalived.conf", "group"):
+
+        def hesitate(options: Namespace, _: str) -> None:
+            assert options.yes or run("import", options.file, "--yes").status == 0
+
+        monkeypatch.setattr("ringipam.features.importing.cli.confirm", hesitate)
+
+        assert "changed meanwhile" in run("import", file).err
+        assert client.plan()["plan"].get(kind)
 
 
 @pytest.mark.parametrize("signals", [[signal.SIGINT], [signal.SIGHUP] * 2, [signal.SIGTERM, signal.SIGINT]])
