@@ -36,12 +36,11 @@ def offered(host: Host, verb: Allocate, ranges: Sequence[Cidr], *, asked: bool) 
     assert host.peer is not None
     pools = read_documents(host.peer.shared.contents).pool.values()
     blocks = [lease.block.range for lease in host.peer.leases.values() if lease.class_ == BLOCK]
+    may_name_block = asked and verb.subnet is not None and not getattr(verb, "pool", "")
     found: list[Range] = []
     for subnet, span, avoid, *_ in sources(verb, ranges, host):
         wanted = subnet.issuable if span is None else subnet.range.intersect(span)
-        others = [
-            block for block in blocks if not (asked and not getattr(verb, "pool", "") and block.covers(subnet.range))
-        ]
+        others = [block for block in blocks if not (may_name_block and block.covers(subnet.range))]
         for pool in pools:
             named = pool.subnet.range.covers(subnet.range) and (pool.admits(host.settings.tags) or not asked)
             others += pool.never_issued if named else (pool.subnet.range,)

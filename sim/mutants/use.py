@@ -4,10 +4,13 @@ from __future__ import annotations
 
 from ringipam.core.leases.brought import Brought
 from ringipam.core.leases.confirmations import Confirmations
+from ringipam.core.leases.finder import Finder
+from ringipam.core.leases.lasting import Lasting
 from ringipam.core.leases.recovery import Recovery
 from ringipam.core.members.leaving import Leaving
 from ringipam.core.members.links import Links
 from ringipam.core.members.members import Members
+from ringipam.core.members.pledges import Pledges
 from ringipam.core.members.rejoin import Rejoins
 from ringipam.core.members.spreading import Spreading
 from ringipam.core.space.holders import Holders
@@ -20,7 +23,7 @@ from sim.mutants.mutant import Edit, Mutant, Shown, caught_by_tests, one_user
 MUTANTS = (
     one_user(
         "block-told-by-its-first-address",
-        1,
+        3,
         "The owner of a leased block learns only of its first address.",
         Edit(
             Holders.leased_not_owned,
@@ -56,13 +59,13 @@ MUTANTS = (
     ),
     one_user(
         "users-stay-behind",
-        11,
+        38,
         "A host that changes to another ring brings no leases of users, machines and devices.",
         Edit(Rejoins._finish_rejoin, "if not same_ring and not verb.drop_leases:", "if False:"),
     ),
     one_user(
         "removed-machines-are-off",
-        13,
+        169,
         "The address of a removed machine rests no longer than others, although its DHCP client goes on.",
         Edit(Use._note_offer, 'if ended.lease.class_ == "machine" and', "if False and"),
     ),
@@ -72,7 +75,7 @@ MUTANTS = (
         "A host that has lost data takes over the leases of its twin, which is running.",
         ("RecoverySparesTheLiving",),
         (Edit(Recovery._found, " or self._may_run_elsewhere(found)", ""),),
-        shown=Shown(58, seconds=80),
+        shown=Shown(160, seconds=80),
         features=True,
     ),
     Mutant(
@@ -160,6 +163,24 @@ TESTED = (
         "confirmed-without-newcomers",
         "A host that was off issues addresses before it knows the members that have joined since.",
         Edit(Spreading.recalled, " or recall.members > len(self.members)", ""),
+    ),
+    caught_by_tests(
+        "S8",
+        "suspended-leases-are-not-told",
+        "A takeover includes the address of a running container, as its grant came during the removal.",
+        Edit(Pledges._view, ", *suspended))", "))"),
+    ),
+    caught_by_tests(
+        "S33",
+        "block-covers-the-subnet",
+        "A chosen block may cover the host's --subnet, so that all its containers get addresses of that block.",
+        Edit(Finder._spared, "if subnet is not None and", "if False and"),
+    ),
+    caught_by_tests(
+        "V6",
+        "second-change-of-mode-does-not-wait",
+        "A mode that changes again while it is being confirmed holds without a word of the hosts that are cut off.",
+        Edit(Lasting.confirm, "if first != users.labels(changed) and", "if False and"),
     ),
     caught_by_tests(
         "S20",

@@ -28,7 +28,9 @@ def test_every_feature_has_addresses_in_these_runs() -> None:
 
 
 @pytest.mark.feature("virtual", "spares", "machines", "by_routes")
-@pytest.mark.parametrize("name", [mutant.name for mutant in MUTANTS.values() if mutant.features])
+@pytest.mark.parametrize(
+    "name", ["group-without-a-lease", "no-time-to-object", "conflict-ends-unheard", "first-answer-confirms"]
+)
 def test_a_broken_rule_is_noticed(name: str) -> None:
     """With fewer features, other seeds than the known ones catch these mutants."""
     found = hunt(MUTANTS[name], [shown(MUTANTS[name]), *(plan_of(MUTANTS[name], seed) for seed in range(40))])

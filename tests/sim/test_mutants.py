@@ -25,7 +25,7 @@ CALM = Plan(4, hosts=3, seconds=6, faults="none")
 @pytest.mark.slow
 @pytest.mark.parametrize(
     "mutant",
-    # The others are in test_features.py.
+    # Runs with all features take several seconds each: `python -m sim mutants` hunts for these.
     [mutant for mutant in MUTANTS.values() if mutant.explored is None and not mutant.features],
     ids=lambda mutant: mutant.name,
 )

@@ -161,7 +161,7 @@ MUTANTS = (
     ),
     one_user(
         "group-without-a-lease",
-        2,
+        3,
         "A group uses an address that is not leased to it.",
         Edit(
             VirtualAddresses._may_use,
