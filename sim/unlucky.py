@@ -18,8 +18,6 @@ if TYPE_CHECKING:
     from sim.cluster import Request, World
 
 PAUSE_MS, TIMEOUT_MS = 500, 1_000
-SIZE_MAX = 64
-"""Larger ranges take too long to look through."""
 
 
 class UnluckyUser:
@@ -33,8 +31,7 @@ class UnluckyUser:
     def _ask(self) -> None:
         world = self._world
         world.loop.after(PAUSE_MS, self._ask)
-        small = (one.issuable for one in world.ranges if one.size <= SIZE_MAX)
-        if found := [pair for whole in small for pair in self._used_and_free(whole)]:
+        if found := [pair for one in self._uses.small_ranges() for pair in self._used_and_free(one.issuable)]:
             name, address = self._rng.pick(found)
             holder, length = f"{UNLUCKY}-{world.elapsed_ms}", world.range_of(address).prefix_len
             world.ask(name, ClaimAddress(holder, address, length, TIMEOUT_MS, labels={VIA: "cni"}, is_new=True))

@@ -139,7 +139,7 @@ class Source(NamedTuple):
     avoid: tuple[int, ...] = ()
     """Addresses that must not be issued, such as the gateway of a network."""
     pooled: bool = False
-    """The request names a pool or no subnet, or is for a user or machine. So it gets no address in a leased block."""
+    """It gets no address in a leased block: it is a pool, a range that nobody named, or for a user or machine."""
 
 
 @served("POST /v1/leases", "allocate", "allocate", method=False)

@@ -227,10 +227,11 @@ class Views(Part):
         return any(one.range.intersect(source.subnet.range) for source in self.ranges.default)
 
     def _default_subnets(self) -> list[Cidr]:
-        """Without the networks of devices, if others remain: some clients use only the first."""
+        """Without networks of devices and leased blocks, if others remain: clients name these, or only the first."""
         subnets = list(dict.fromkeys(source.subnet for source in self.ranges.default))
-        unmanaged = {pool.subnet for pool in self.pools.all.values() if not pool.managed}
-        return [one for one in subnets if one not in unmanaged] or subnets
+        taken = {pool.subnet for pool in self.pools.all.values() if not pool.managed}
+        taken.update(lease.block for one in subnets if (lease := self.leases.block_over(one.start)) is not None)
+        return [one for one in subnets if one not in taken] or subnets
 
     def _health(self) -> HealthReport:
         states = [m.health for m in self.members.all() if m.peer != self.me and not m.standing.gone]

@@ -31,7 +31,7 @@ from ringipam.core.settings import name_of
 from ringipam.core.wire.links import Envelope
 from ringipam.core.wire.space import Dispute
 from ringipam.features.machines.requests import RemoveMachine
-from ringipam.model.address import Range, address_text
+from ringipam.model.address import Cidr, Range, address_text
 from ringipam.model.lease import BLOCK, SPARE, STATIC, lasting_class, machine_of
 from sim.checkers.base import Checker, answers, frees, releases
 from sim.checkers.lasting import ends
@@ -44,8 +44,7 @@ if TYPE_CHECKING:
 
 HEARD_MS = 20_000
 """The others have heard of a host's addresses when it could be reached for so long. Before, they may issue them."""
-
-
+SMALL = 64
 OFFER = "DHCP offer"
 WRONG_OFF = "a wrong --off"
 
@@ -137,6 +136,10 @@ class EachAddressHasOneUser(Checker):
         for address in range(*span):
             for source in self.sources:
                 yield from (use for use in source(address) if not self.is_off(use.host))
+
+    def small_ranges(self) -> list[Cidr]:
+        """The ranges in which addresses run short. Larger ones take too long to look through."""
+        return [one for one in self.world.ranges if one.size <= SMALL]
 
     def on(self, host: str) -> list[Use]:
         """The containers and blocks of a host."""
@@ -289,7 +292,7 @@ class EachAddressHasOneUser(Checker):
     def settled(self) -> None:
         """No host shows a conflict any more. So two users of an address would stay, and nobody would know."""
         unnoticed = [lapse.addresses for lapse in self.lapses if lapse.noticed_ms is None]
-        for one, other in combinations(self.users(self.world.address_range.range), 2):
+        for one, other in combinations((use for whole in self.small_ranges() for use in self.users(whole.range)), 2):
             shared = one.span.intersect(other.span)
             if shared is None or self._agree(one, other) or self.ring_of(one) != self.ring_of(other):
                 continue

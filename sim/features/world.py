@@ -14,6 +14,7 @@ from ringipam.core.rng import Rng
 from sim.checkers.promises import FormerUsersStay, OldDataIsVerified, RecoverySparesTheLiving
 from sim.checkers.use import EachAddressHasOneUser
 from sim.features import mixed
+from sim.features.feature import TIMEOUT_MS
 from sim.operators import Operators
 from sim.strangers import NobodyGetsTheAddressOfADevice
 from sim.unlucky import UnluckyUser
@@ -26,8 +27,8 @@ RANGES = ("10.0.0.0/27", "10.0.0.0/26", "10.0.0.0/26")
 SECOND_RING = 300
 """The share of seeds, in per mille, in which the last two hosts have formed a ring of their own."""
 SECOND_RING_STREAM = 8_723
-SETTLED_MS = 9_000
-"""Then a user of the second ring asks for an address, and keeps it. Other users release theirs soon."""
+USER_AT_MS = 9_000
+"""When each host of a second ring gives an address to a user who keeps it until the rings are joined."""
 
 
 class Features:
@@ -43,7 +44,7 @@ class Features:
         self.devices = NobodyGetsTheAddressOfADevice(world, self.uses)
         UnluckyUser(world, self.uses)
         for name in second_ring:
-            world.loop.after(SETTLED_MS, world.ask, name, Allocate(f"user:of-{name}", None, SETTLED_MS))
+            world.loop.after(USER_AT_MS, world.ask, name, Allocate(f"user:of-{name}", None, TIMEOUT_MS))
         world.features = self
 
 

@@ -63,6 +63,8 @@ async def test_a_late_del_keeps_the_address_of_a_container_that_was_added_again(
     """Podman may start a container again, with the same id in another namespace, while an earlier DEL is under way."""
     await cni("ADD", netns="/run/netns/before")
     await cni("ADD", netns=netns.path)
+    [lease] = await cni.leases()
+    assert (await cni.node.allocate(lease.id, str(lease.subnet))).lease == lease.lease  # somebody asks without CNI
 
     assert (await cni("DEL", netns="/run/netns/before")).done
     assert len(await cni.leases()) == 1

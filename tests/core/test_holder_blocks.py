@@ -12,7 +12,8 @@ from test_replicas import SOON_MS, allocate, filled, leases_on, world_of
 from ringipam.api.cluster import AddRange, Rejoin, RemovePeers
 from ringipam.api.leases import Allocate, AllocateBlock, ClaimAddress, Leased, Release
 from ringipam.api.request import Answer
-from ringipam.errors import InUseError, RingIpamError
+from ringipam.api.views import ShowStatus
+from ringipam.errors import InUseError, NoSpaceError, RingIpamError
 from ringipam.model.address import Cidr, Range, parse_address, parse_cidr
 from ringipam.model.config import parse_init
 from ringipam.model.lease import Lease
@@ -168,6 +169,12 @@ def test_a_block_that_is_chosen_does_not_cover_the_default_subnet() -> None:
     assert leased(answer(world, "h1", Allocate("c1", None, 5_000))).at not in Range(*block.span)
 
 
+def test_nor_does_one_that_would_be_the_whole_range() -> None:
+    world = with_default_subnet(parse_cidr("10.0.0.0/28"))
+
+    assert isinstance(answer(world, "h1", AllocateBlock("network", 24, None, 5_000)), NoSpaceError)
+
+
 def test_a_user_gets_no_address_of_a_block_that_is_the_default_subnet() -> None:
     world = with_default_subnet(subnet := parse_cidr("10.0.0.16/28"))
     leased(answer(world, "h1", AllocateBlock("network", 28, subnet, 5_000)))
@@ -183,3 +190,4 @@ def test_a_block_that_is_a_whole_range_is_not_used_when_the_other_range_is_full(
     allocate_all(world, "h1")
 
     assert issued_inside(world, added.range) == []
+    assert answer(world, "h1", ShowStatus())["subnet"] == "10.0.0.0/29", "CNI and Weave's paths name these subnets"

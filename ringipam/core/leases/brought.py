@@ -76,7 +76,7 @@ class Brought(Part):
             self.effects.warn(
                 f"brought {lease.address}",
                 f"{lease.id} has {lease.address} from another ring, and this one does not manage that: once all hosts"
-                " of that ring have come, add a range that contains it (`ringipam range add`)",
+                " of that ring have joined, add a range that contains it (`ringipam range add`)",
             )
             return False
         self.effects.warnings.pop(f"brought {lease.address}", None)

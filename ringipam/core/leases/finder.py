@@ -23,7 +23,7 @@ from ringipam.core.wire.members import Standing
 from ringipam.core.wire.space import Denial
 from ringipam.errors import FencedError, InUseError, NoSpaceError, NotReadyError, OutOfRangeError, RequestError
 from ringipam.model.address import Cidr, Range, address_text, enclosing, parse_address, to_address
-from ringipam.model.attachment import BOOT
+from ringipam.model.attachment import ASKED_FOR, BOOT
 from ringipam.model.lease import (
     ANONYMOUS,
     BLOCK,
@@ -237,7 +237,7 @@ class Finder(Part):
         elif note := new_description(lease, verb.labels):
             lease = lease.changed(note)
         if BOOT in lease.labels and VIA not in verb.labels:  # no ADD tells any more whether its container runs
-            lease = lease.changed({BOOT: ""})
+            lease = lease.changed({ASKED_FOR: "1"})
         self.leases.asked[lease.lease] = self.effects.now  # it may be for a new container with the same id
         return Leased(lease, new=False)
 
@@ -276,7 +276,7 @@ class Finder(Part):
             item.blocks = []
             for source in item.sources:
                 size = 1 << (source.subnet.bits - verb.prefix_len)
-                for piece in difference(self.pools.available(source.subnet.range), self._spared(source.subnet, size)):
+                for piece in difference(self.pools.available(source.subnet.range), self._spared(verb, size)):
                     item.blocks = [*self._searches.blocks_elsewhere(piece, size), *item.blocks]
         while item.blocks:
             block = item.blocks[-1]
@@ -298,15 +298,15 @@ class Finder(Part):
             within = source.subnet
             size = 1 << (within.bits - verb.prefix_len)
             taken = [*self.leases.in_blocks(*within.range), *self.pools.unavailable(within.range)]
-            start = self.use.choose_block(within.range, size, [*taken, *self._spared(within, size)])
+            start = self.use.choose_block(within.range, size, [*taken, *self._spared(verb, size)])
             if start is not None:
                 return Vacancy(start, Cidr(start, verb.prefix_len))
         return None
 
-    def _spared(self, within: Cidr, size: int) -> list[Range]:
+    def _spared(self, verb: AllocateBlock, size: int) -> list[Range]:
         """This host's `--subnet`, if a block that is chosen would cover it: its containers would get that block."""
-        subnet = self.settings.subnet
-        return [subnet.range] if subnet is not None and subnet.size <= size < within.size else []
+        subnet, is_named = self.settings.subnet, verb.subnet is not None and verb.subnet.size == size
+        return [subnet.range] if subnet is not None and subnet.size <= size and not is_named else []
 
     def _find_claimed(self, item: Item, verb: ClaimAddress) -> Leased | Vacancy | None:
         subnet, class_ = enclosing(verb.address, verb.prefix_len), self.class_of(verb)

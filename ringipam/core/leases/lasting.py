@@ -7,6 +7,7 @@ A machine's address is given to one interface at a time: before another one gets
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
+from functools import partial
 
 from msgspec.structs import replace
 
@@ -87,17 +88,19 @@ class Lasting(Part):
         def label(error: RingIpamError | None = None) -> None:
             if error is None:
                 labels = {MAC_LABEL: mac, WITHHELD: ""} if mac else users.first_labels(current)
-                self._confirmations.label(current, {ENDING: "", **labels, **notes}, due_ms, settle)
+                self._confirmations.label(current, {ENDING: "", **labels, **notes}, due_ms, partial(settle, labels))
             else:
                 on_result(error)
 
-        def settle(error: RingIpamError | None) -> None:
+        def settle(confirmed: Mapping[str, str], error: RingIpamError | None) -> None:
             changed = self.register.at(lease.at)
             if error is None and changed is not None and users.labels(changed):
                 # The plan or the lease may have changed meanwhile, so that another first step is needed.
+                # That the lease has its labels proves nothing: another request may still wait for the members.
                 first = users.first_labels(changed)
-                if first != users.labels(changed) and changed.changed(first).labels != changed.labels:
-                    self._confirmations.label(changed, first, due_ms, settle)
+                is_done = first.items() <= confirmed.items() and changed.changed(first).labels == changed.labels
+                if first != users.labels(changed) and not is_done:
+                    self._confirmations.label(changed, first, due_ms, partial(settle, first))
                 else:
                     self._confirmations.label(changed, users.labels(changed), due_ms, on_result)
             else:

@@ -28,7 +28,7 @@ import logging
 import trio
 
 from ringipam.errors import RingIpamError
-from ringipam.model.attachment import BOOT, NETNS, NETNS_ID, SEEN_FROM
+from ringipam.model.attachment import ASKED_FOR, BOOT, NETNS, NETNS_ID, SEEN_FROM
 from ringipam.model.lease import Lease
 from ringipam.runtimes.cni.attachments import Attachments
 from ringipam.runtimes.leases import AbandonedLeases
@@ -63,7 +63,7 @@ class Reaper:
 
     async def check(self) -> list[Lease]:
         """Check once and return the released leases. Raises RingIpamError if the node does not answer."""
-        leases = [lease for lease in await self._leases.of() if lease.labels.get(BOOT)]
+        leases = [one for one in await self._leases.of() if one.labels.get(BOOT) and ASKED_FOR not in one.labels]
         present = [lease for lease in leases if self._can_judge(lease)]
         gone = await self._leases.without_container(present) if present else []
         due = self._abandoned.update(gone, self._check_interval_s)
