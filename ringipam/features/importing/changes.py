@@ -435,7 +435,7 @@ class _Decision:
                 is_ours = any(one.range.intersect(cidr.range) for one in self._cluster.ranges)
                 if is_ours and not self._is_unmanaged(cidr):
                     text = f"ringipam issues addresses of {cidr}, and does not learn which ones {other} issues"
-                    notes.append(Remark("", f"{text}: stop that, or exclude its addresses in a pool"))
+                    notes.append(Remark("", f"{text}: stop {other}, or exclude its addresses in a pool"))
         if kinds[STATIC] and self._found.wants_pools:
             text = f"static addresses end when {self._cluster.host} is removed"
             notes.append(Remark("", f"{text}. In a pool with `managed = false` they outlive it"))

@@ -14,7 +14,7 @@ class ObstaclesReport(Report):
     has_others: Annotated[bool, about("Whether the cluster has other hosts, which confirm such leases.")]
     recovering: Annotated[bool, about("Whether this host may have had leases that it does not know now.")]
     devices: Annotated[list[str], about("The addresses of the devices that the host `devices_of` has claimed.")]
-    withheld: Annotated[list[list[str]], about("First and last of what is excluded, in conflict, or used unleased.")]
+    withheld: Annotated[list[list[str]], about("First and last address of each span that the host keeps unleased.")]
 
 
 @served("GET /v1/import/obstacles", "import_obstacles", "read")

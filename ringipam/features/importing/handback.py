@@ -20,6 +20,7 @@ if TYPE_CHECKING:
 RESERVED_MAX = 65_536
 """In one subnet. Each is a file, and host-local reads all of them for each container."""
 NAMED_MAX = 5
+"""How many of those who share a subnet a warning names."""
 
 
 def addresses(

@@ -159,7 +159,7 @@ def _make_or_undo(
 def _make(
     daemon: Client, cluster: Cluster, changes: Changes, begun: Changes, timeout: float, check: Callable[[], None]
 ) -> None:
-    """Notes in `begun` what may have been made. If anything else exists later, it is that of another operator."""
+    """Records in `begun` what it may have made. Anything else belongs to another operator."""
     _check_machines(daemon, changes)
     version = cluster.version
     if changes.pools:

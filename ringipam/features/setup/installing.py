@@ -108,12 +108,12 @@ class _Setup:
         if dialogue.can_ask and not options.peers and not kept:
             question = "Other hosts, by name or address (none if this is the first host)"
             peers = dialogue.ask(question, lambda text: _others(text.replace(",", " ").split()))
-        if options.peers and not (peers or kept or options.iprange):  # as with /etc/hosts of a cloned machine
+        if options.peers and not (peers or kept):  # as with /etc/hosts of a cloned machine
             raise RequestError(
                 f"{', '.join(options.peers)} is this host: to join a ring, give the address of another host. To begin a"
                 " new ring, name no host, or give --iprange"
             )
-        if options.use_data and not (peers or kept or options.iprange):  # as with a volume that is not mounted
+        if options.use_data and not (peers or kept):  # as with a volume that is not mounted
             raise RequestError(
                 f"{SYSTEM_DATA} has no data of a ring: bring that back, or name another host. To begin a new ring,"
                 " leave out --use-data"

@@ -60,6 +60,7 @@ def uninstall(options: Namespace) -> None:
 def _departure(options: Namespace, dialogue: Dialogue) -> Iterator[Step]:
     """Yield the steps that end this host's part in the ring. Raises RequestError if they would not be safe."""
     is_member = may_have_leases = (SYSTEM_DATA / DATABASE).exists()
+    has_last_users = False
     if service.daemon_process() is not None:
         with Client(SYSTEM_SOCKET) as daemon:
             waits_for_daemon(partial(Client, SYSTEM_SOCKET))
@@ -68,7 +69,7 @@ def _departure(options: Namespace, dialogue: Dialogue) -> Iterator[Step]:
         has_others = any(peer["state"] not in ("left", "removed") for peer in peers)
         may_have_leases = status["leases"] > sum(lease.id == HOLDER for lease in leases)
         # `status` does not count users and machines, which outlive every host but the last.
-        may_have_leases |= not has_others and any(lease.class_ in ("user", "machine") for lease in leases)
+        has_last_users = not has_others and any(lease.class_ in ("user", "machine") for lease in leases)
         is_member = bool(status["cluster"]) and has_others and status["state"] != "left"
     elif is_member and not options.no_leave:
         raise RequestError(
@@ -80,9 +81,9 @@ def _departure(options: Namespace, dialogue: Dialogue) -> Iterator[Step]:
         is_member = may_have_leases = False  # otherwise the step fails
         yield Step("leave the ring", partial(_leave, options))
     may_have_leases = may_have_leases and not options.drop_leases
-    if options.delete_data and may_have_leases:
+    if options.delete_data and (may_have_leases or (has_last_users and not options.drop_leases)):
         raise RequestError(
-            f"containers, users or machines may still use addresses that only {SYSTEM_DATA} knows of: stop them, and"
+            f"containers, users or machines may still use addresses that only {SYSTEM_DATA} knows of: once none does,"
             " give --drop-leases"
         )
     if is_member:

@@ -88,6 +88,9 @@ def test_a_first_host_a_second_one_on_a_terminal_and_back(make: Make) -> None:
 
 def _data_and_an_edited_configuration_stay(h1: Installation, first: dict[str, str]) -> None:
     setup = ("setup", "--password-file", "/mnt/password")
+    result(h1.start("allocate", "c1", "--json"))
+    assert "--drop-leases" in h1.refuses("uninstall", "--delete-data")
+    result(h1.start("release", "c1", "--json"))
     result(h1.start("allocate", "user:ann", "--json"))
     assert "--drop-leases" in h1.refuses("uninstall", "--delete-data")
     result(h1.start("allocate", "c1", "--json"))
@@ -103,7 +106,7 @@ def _data_and_an_edited_configuration_stay(h1: Installation, first: dict[str, st
     h1.shell(f"""rm -r /var/lib/ringipam; sed -i 's|^init = .*|iprange = ["10.64.0.0/12"]|' /{CONFIG}""")  # as at first
     assert "may begin a second ring" in h1.refuses("setup")
     h1.shell(f"rm /{CONFIG}")
-    assert "has no data of a ring" in h1.refuses("setup", "--use-data")
+    assert "has no data of a ring" in h1.refuses("setup", "--use-data", "--iprange", "10.64.0.0/12")
 
 
 def test_hosts_that_name_each_other_form_one_ring_also_behind_a_firewall(make: Make) -> None:
