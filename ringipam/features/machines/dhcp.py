@@ -10,7 +10,6 @@ from dataclasses import dataclass, field
 from functools import partial
 from itertools import islice
 
-from msgspec import json
 from msgspec.structs import replace
 
 from ringipam.core.leases.servers import offered_mac
@@ -21,10 +20,10 @@ from ringipam.core.state import State
 from ringipam.core.timers import Timer
 from ringipam.core.waiting import Waiting
 from ringipam.core.wire.members import Standing
+from ringipam.features.machines.notice import Notice
 from ringipam.features.machines.requests import DhcpChanges, ServeDhcp
 from ringipam.model.address import Cidr, address_text
 from ringipam.model.lease import Lease
-from ringipam.model.machine import DHCP
 from ringipam.model.plan import DHCP_POOLS_MAX, Pool
 
 PARK_MS = 5_000
@@ -50,8 +49,10 @@ class _Wait:
 
 
 class Dhcp(Users):
-    def __init__(self, state: State) -> None:
+    def __init__(self, state: State, notice: Notice) -> None:
         super().__init__(state)
+        self._notice = notice
+        notice.on_known = self._answer
         self._networks: tuple[Cidr, ...] = ()
         self._offered: dict[int, str] = {}
         """Address → the MAC address to which the server offers it."""
@@ -126,8 +127,9 @@ class Dhcp(Users):
         return dict(islice(found, DHCP_POOLS_MAX))
 
     def _allowed(self) -> dict[str, Pool]:
-        """The parts of these pools of which the others were told. A pool may have got another size since."""
-        told = sorted(self.shared.dhcp.get(self.me, ()), key=lambda one: one.size)
+        """The parts of these pools that all members know of. A pool may have got another size since."""
+        known = (one for one in self.shared.dhcp.get(self.me, ()) if one not in self._notice.unknown)
+        told = sorted(known, key=lambda one: one.size)
         return {
             name: pool if one.range.covers(pool.subnet.range) else replace(pool, cidr=str(one))
             for name, pool in self._wanted().items()
@@ -144,7 +146,7 @@ class Dhcp(Users):
             return
         told = {str(one) for one in self.shared.dhcp.get(self.me, ())}
         wanted = {str(pool.subnet) for pool in self._wanted().values()}
-        new, others = wanted - told, self.members.others()
+        new, others = (wanted - told) | set(map(str, self._notice.unknown)), self.members.others()
         # A host that does not know of this server could give an address away that the server offers, and the server
         # could offer an address that was given away.
         is_known = all(self.members.alive_ms(peer, self.effects.now) >= TOGETHER_MS for peer in others)
@@ -161,7 +163,7 @@ class Dhcp(Users):
             )
         still = {str(pool.subnet) for pool in self._served.values()} if is_settled else told
         if (now := wanted | still) != told:
-            self.shared.change({f"{DHCP}{self.me}": json.encode(sorted(now)).decode() if now else ""})
+            self._notice.publish(now)
 
     def _unpark(self) -> None:
         self._answer(at_once=True)
@@ -179,7 +181,7 @@ class Dhcp(Users):
             self._served = served
             self._changed = {*self._offered, *(lease.at for lease in self.register.held_within())}
         changes = self._changes()
-        new = [wait for wait in self._waits if not wait.number]
+        new = [wait for wait in self._waits if not wait.number and not self._begins_soon(wait.addresses)]
         if not (is_new or changes or new or at_once):
             return
         self._number += 1
@@ -196,6 +198,9 @@ class Dhcp(Users):
             ),
         )
         self._is_new = False
+
+    def _begins_soon(self, addresses: frozenset[int]) -> bool:
+        return any(at in one.range for one in self._notice.unknown for at in addresses)
 
     def _changes(self) -> dict[int, str]:
         """Return the addresses for which the server has to change something: address → MAC address, or "" for none."""

@@ -25,6 +25,7 @@ from ringipam.core.settings import name_of
 from ringipam.core.state import State
 from ringipam.errors import InUseError, NotFoundError, NotReadyError, RequestError, RingIpamError
 from ringipam.features.machines.dhcp import Dhcp
+from ringipam.features.machines.notice import Notice
 from ringipam.features.machines.requests import (
     AddressMachine,
     AssociateMachine,
@@ -53,8 +54,9 @@ Named = TypeVar("Named", PutMachine, AddressMachine, AssociateMachine, RemoveMac
 
 
 def parts(peer: Peer, stored: Stored) -> list[Part]:
-    dhcp = peer.confirmations.users["machine"] = Dhcp(peer.state)
-    return [dhcp, Machines(peer.state, peer.allocator, peer.lasting)]
+    notice = Notice(peer.state, stored)
+    dhcp = peer.confirmations.users["machine"] = Dhcp(peer.state, notice)
+    return [notice, dhcp, Machines(peer.state, peer.allocator, peer.lasting)]
 
 
 class Machines(Part):

@@ -5,6 +5,7 @@ from __future__ import annotations
 from ringipam.core.leases.confirmations import Confirmations
 from ringipam.core.leases.lasting import Lasting
 from ringipam.features.machines.dhcp import Dhcp
+from ringipam.features.machines.notice import Notice
 from sim.mutants.mutant import Edit, caught_by_tests
 
 TESTED = (
@@ -39,5 +40,11 @@ TESTED = (
         "server-begins-alone",
         "A server begins while other hosts do not know of it.",
         Edit(Dhcp._publish, "if others and not (is_known and self.register.compared):", "if False:"),
+    ),
+    caught_by_tests(
+        "S30",
+        "server-begins-unconfirmed",
+        "A server begins although a host that was cut off a moment ago has not heard of it.",
+        Edit(Notice.publish, "set(new) if self.members.others() else set()", "set()"),
     ),
 )

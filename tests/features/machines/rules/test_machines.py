@@ -268,6 +268,31 @@ def test_s30_a_machine_keeps_its_address_while_a_server_that_offers_it_cannot_be
     assert all(offers == {leased.lease.at: MAC} for offers in servers.offers.values())
 
 
+@pytest.mark.parametrize("restarts", [False, True], ids=["", "also after a restart"])
+def test_s30_a_server_begins_only_when_every_member_knows_of_it(restarts: bool) -> None:
+    """h4 is cut off just then, so it still counts as reachable. It could give the address to other hardware."""
+    servers = begin(1)
+    world, h1 = servers.world, servers.world.hosts["h1"]
+    assert ask(world, "h1", PutMachine("m1", MAC)) is None
+    assert isinstance(leased := ask(world, "h1", AddressMachine("m1", POOL, 8_000)), Leased)
+    networks, servers.networks["h1"] = servers.networks["h1"], ()
+    world.run_for(20_000)
+    assert not h1.peer.shared.dhcp[h1.settings.peer]
+
+    servers.networks["h1"] = networks
+    assert world.run_until(lambda: bool(h1.peer.shared.dhcp[h1.settings.peer]), 10_000)
+    for name in "h1", "h2", "h3":
+        world.cut("h4", name)
+    if restarts:
+        world.run_for(100)
+        world.crash("h1")
+        world.restart("h1")
+    assert not world.run_until(lambda: bool(servers.offers["h1"]), 20_000)
+
+    world.network.mend_all()
+    assert world.run_until(lambda: servers.offers["h1"] == {leased.lease.at: MAC}, 40_000)
+
+
 @pytest.mark.parametrize("seed", [*range(4), 16, 18, 107, 193])
 def test_m4_no_server_offers_an_address_to_two_machines_whatever_fails(seed: int) -> None:
     run(seed)

@@ -1,0 +1,87 @@
+"""Makes sure that every member has stored that this host serves a subnet by DHCP, before it does (safety.md S30).
+
+A host that was cut off a moment ago still counts as reachable. Without knowing of the server, it would give an address
+to another interface while the server offers it. Members are asked as in anti-entropy, which every release answers.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+
+from msgspec import json
+
+from ringipam.core.durable import PutMeta, Stored
+from ringipam.core.gossip.roster import position
+from ringipam.core.part import Messages, Part
+from ringipam.core.state import State
+from ringipam.core.wire.gossip import Members
+from ringipam.model.address import Cidr, Range
+from ringipam.model.machine import DHCP, read_subnets
+
+UNKNOWN = "dhcp unknown"
+"""The key in `meta` of `Notice.unknown`."""
+REPEAT_MS = 500
+BACK_MS = 2_000
+"""A host that returns compares all documents first. It would take this question for the end of that."""
+
+
+class Notice(Part):
+    def __init__(self, state: State, stored: Stored) -> None:
+        super().__init__(state)
+        self.unknown = set(read_subnets(stored.meta.get(UNKNOWN, "")))
+        """The subnets that this host has published, and that some member may not know."""
+        self.on_known: Callable[[], None] = lambda: None
+        self._document = f"{DHCP}{self.me}"
+        self._informed: set[str] = set()
+        self._timer = self.timers.new(self._ask)
+
+    def messages(self) -> Messages:
+        return {Members: self._answered}
+
+    def enter(self) -> None:
+        if self.unknown:
+            self._timer.within()
+
+    def publish(self, subnets: Iterable[str]) -> None:
+        """Tell the others that this host serves just these subnets."""
+        known = [one for one in self.shared.dhcp.get(self.me, ()) if one not in self.unknown]
+        self.shared.change({self._document: _content(subnets)})
+        new = (one for one in self.shared.dhcp[self.me] if not any(other.range.covers(one.range) for other in known))
+        self._informed.clear()
+        self._store(set(new) if self.members.others() else set())
+        self._ask()
+
+    def missing(self) -> list[str]:
+        """The members that have not shown yet that they know all subnets."""
+        return [peer for peer in self.members.others() if peer not in self._informed] if self.unknown else []
+
+    def _ask(self) -> None:
+        self._check()  # a silent member may have been removed
+        if not self.unknown:
+            return
+        self._timer.after(REPEAT_MS)
+        at = position(self._document)
+        for peer in self.missing():
+            if self.members.alive_ms(peer, self.effects.now) >= BACK_MS:
+                self.effects.send(peer, Members((), (), self.shared.documents.get(self._document, ())))
+                self.effects.send(peer, Members((), (Range(at, at + 1),)))  # it answers with what it has stored there
+
+    def _answered(self, sender: str, message: Members) -> None:
+        if self.unknown and set(message.documents).intersection(self.shared.documents.get(self._document, ())[:1]):
+            self._informed.add(sender)
+            self._check()
+
+    def _check(self) -> None:
+        if self.unknown and not self.missing():
+            self._store(set())
+            self.on_known()
+
+    def _store(self, unknown: set[Cidr]) -> None:
+        if unknown != self.unknown:
+            self.unknown = unknown
+            self.effects.change(PutMeta(UNKNOWN, _content(map(str, unknown))))
+
+
+def _content(subnets: Iterable[str]) -> str:
+    listed = sorted(subnets)
+    return json.encode(listed).decode() if listed else ""
