@@ -292,7 +292,9 @@ class EachAddressHasOneUser(Checker):
     def settled(self) -> None:
         """No host shows a conflict any more. So two users of an address would stay, and nobody would know."""
         unnoticed = [lapse.addresses for lapse in self.lapses if lapse.noticed_ms is None]
-        for one, other in combinations((use for whole in self.small_ranges() for use in self.users(whole.range)), 2):
+        managed = self.world.members()[0].disk.durable.ranges  # without those of a ring that was given up
+        ranges = (whole for whole in self.small_ranges() if whole.start in managed)
+        for one, other in combinations((use for whole in ranges for use in self.users(whole.range)), 2):
             shared = one.span.intersect(other.span)
             if shared is None or self._agree(one, other) or self.ring_of(one) != self.ring_of(other):
                 continue
@@ -313,7 +315,8 @@ class EachAddressHasOneUser(Checker):
             concerned = address in lapse.addresses or goes_on & lapse.hosts
             if concerned and hosts & lapse.hosts and not self._heard(lapse.noticed_ms, *lapse.hosts):
                 return lapse.why
-        if hosts & self.world.doubts.copies.keys() and self.world.doubts.excuses_lease(address):
+        is_from_twins = hosts & self.world.doubts.copies.keys() or self._granted_by_twins(address, hosts)
+        if is_from_twins and self.world.doubts.excuses_lease(address):
             return "a copy of a disk is in use"
         joined = (use.host for use in (new, old) if use.host in self._rings.since_ms)
         are_heard = all(self._heard(self._rings.since_ms[host], host) for host in joined)
@@ -325,6 +328,13 @@ class EachAddressHasOneUser(Checker):
         # Container engines never use an id again.
         again = new.host in self._wiped and new.holder in self._former.get(address, ())
         return "an id was used again after a disk was lost" if again else ""
+
+    def _granted_by_twins(self, address: int, hosts: set[str]) -> bool:
+        """Whether two hosts each own an address by their ring, as the twins of a copied disk have both granted it."""
+        peers = [self.world.hosts[name].peer for name in hosts if name]
+        claims = [peer.ring.at(address) for peer in peers if peer is not None and peer.ring is not None]
+        are_theirs = {name_of(claim.owner) for claim in claims} == hosts and len(hosts) == 2
+        return are_theirs and all(name_of(claim.writer) in self.world.doubts.copies for claim in claims)
 
     def _known_by(self, use: Use) -> str:
         """The only host that knows of a use, or "" if all may know it. They learn of a device soon after its claim."""
