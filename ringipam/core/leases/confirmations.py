@@ -10,6 +10,7 @@ from collections import OrderedDict
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import partial
+from hashlib import blake2b
 
 from msgspec.structs import replace
 
@@ -251,12 +252,17 @@ class Confirmations(Part):
             missing = [
                 peer for peer in filter(self.members.reachable, self.members.others()) if peer not in task.confirmed
             ]
-            self._ask(task, missing, lambda number: StoreLasting(number, segments, (change,)))
+            known = _hash(self._must_stop([change]))
+            self._ask(task, missing, lambda number: StoreLasting(number, segments, (change,), known))
             for peer in members:
                 if peer not in witnessed:
                     self._donor.request_witness(peer)
             if self.me in unready:
                 self._when_done_here([change], partial(self._done_here, task, change))
+
+    def _must_stop(self, changes: Sequence[Registration]) -> tuple[str, ...]:
+        """The members that have to confirm these changes, as far as this host knows them."""
+        return tuple(sorted({peer for one in changes for peer in self.users_of(one.lease).must_stop(one.lease)}))
 
     def _free(self, change: Registration) -> None:
         """The end of a lease was confirmed: from now on, others can get the address."""
@@ -351,7 +357,9 @@ class Confirmations(Part):
             )
 
             def answer(reason: str) -> None:
-                self.effects.send(sender, LastingAnswer(message.number, not reason, newer, reason))
+                must_stop = self._must_stop(message.changes)
+                members = () if _hash(must_stop) == message.members else must_stop
+                self.effects.send(sender, LastingAnswer(message.number, not reason, newer, reason, members))
 
             if reason := self._objection(sender, message, newer):
                 answer(reason)
@@ -377,6 +385,7 @@ class Confirmations(Part):
 
     def answered(self, sender: str, answer: LastingAnswer) -> None:
         self.use.learn_lasting(answer.changes)
+        self.members.learn_names(answer.members, sender)  # one may have joined during a partition (V6)
         for task in [task for task in self._tasks if task.number == answer.number]:
             if task.change is not None:
                 self._note_answer(task, sender, "" if answer.done else answer.reason)
@@ -443,6 +452,10 @@ class Confirmations(Part):
                 f" there, run `ringipam remove-peer {owner} --off`, and repeat the request"
             )
         return f"{name}, which owns the address, cannot be reached: {GONE_OR_BACK}"
+
+
+def _hash(peers: Sequence[str]) -> bytes:
+    return blake2b("\n".join(peers).encode(), digest_size=8).digest() if peers else b""
 
 
 def _changed_meanwhile(task: _Task) -> NotReadyError:

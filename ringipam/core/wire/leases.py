@@ -255,6 +255,8 @@ class StoreLasting(Body):
     segments: Segments
     """The ring at these addresses, which the receiver stores too."""
     changes: Registrations
+    members: Added[Hash] = b""
+    """If every member has to confirm them: a hash of those that the sender knows."""
 
 
 @message(49)
@@ -282,3 +284,5 @@ class LastingAnswer(Body):
     changes: Registrations
     """Newer changes that the receiver lacks."""
     reason: Reason
+    members: Added[PeerIds] = ()
+    """If every member has to confirm the change: those that the sender knows, unless the question had their hash."""

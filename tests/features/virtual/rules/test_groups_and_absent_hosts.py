@@ -5,14 +5,19 @@ from __future__ import annotations
 from dataclasses import replace
 
 import pytest
+from group_daemons import Daemons
 from holders import answer, apply
 from test_holder_absences import cut_off, remove
 from test_holder_groups import WEB, Mode, ring_with_daemons
 from test_holder_meetings import leased
 
 from ringipam.api.cluster import Apply
-from ringipam.api.leases import ClaimAddress
+from ringipam.api.leases import Allocate, ClaimAddress
+from ringipam.core.wire.gossip import Members
+from ringipam.core.wire.links import Envelope
+from ringipam.errors import InUseError
 from ringipam.model.plan import Group, Plan
+from sim.cluster import World
 
 
 @pytest.mark.parametrize(("name", "mode"), [("www", "majority"), ("web", "available")])
@@ -49,3 +54,31 @@ def test_with_verify_a_removed_host_that_is_switched_on_brings_up_no_group() -> 
     world.run_for(30_000)
 
     assert daemons.up(WEB) == []
+
+
+def test_a_deleted_group_keeps_its_address_for_a_newcomer_of_which_gossip_has_not_told_the_owner_yet() -> None:
+    """h3 joins h2 during a partition, and is cut off from it before that ends."""
+    world = World(hosts=2, init="consensus=2", copies=1, checked=False)
+    newcomer = world.add_host("h3", "observer", ["h2"])
+    daemons = Daemons(world)
+    daemons.shared.add(WEB)
+    leased(world, "h1", Allocate("first", None, 9_000))
+    apply(world, "h1", web=Group(("10.0.0.20/24",), prefer="h1", mode="available"))
+    world.run_for(10_000)
+    cut_off(world, "h1")
+    apply(world, "h1")
+    newcomer.start()
+    world.run_for(15_000)
+    world.cut("h2", "h3")
+    world.run_for(55_000)
+
+    def lose_member_lists(source: str, _: str, message: object, *__: object) -> None:
+        if source == "h1" and isinstance(message, Envelope) and isinstance(message.body, Members):
+            world.network.unsaid = frozenset({Members})
+
+    world.network.on_send = lose_member_lists
+    world.mend("h1", "h2")
+    world.run_for(14_000)
+
+    assert daemons.up(WEB) == ["h3"]
+    assert isinstance(answer(world, "h1", ClaimAddress("c1", WEB, 24, 5_000, is_new=True)), InUseError)
