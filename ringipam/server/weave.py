@@ -52,7 +52,7 @@ async def _allocate(asker: Asker, arguments: Arguments) -> Response:
     leases = _inside(subnet, await leases_of(asker, holder))
     held = next((lease for lease in leases if lease.class_ != BLOCK), None)
     if held is not None:  # claim it again, so that the node can refuse an address in doubt
-        verb = ClaimAddress(holder, held.at, held.prefix_len, timeout_ms, outside=True)
+        verb = ClaimAddress(holder, held.at, held.prefix_len, timeout_ms, outside=True, class_=class_)
     answer = await asker.ask(verb)
     assert isinstance(answer, Leased)
     return text_response(HTTPStatus.OK, f"{answer.lease.address}/{subnet.prefix_len}")

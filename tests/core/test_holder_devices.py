@@ -7,7 +7,17 @@ from solo import ip
 from test_replicas import allocate, world_of
 
 from ringipam.api.cluster import Apply, Leave, RemovePeers
-from ringipam.api.leases import AllLeased, Allocate, AllocateAll, ClaimAddress, Leased, LeaseList, Leases, Release
+from ringipam.api.leases import (
+    AllLeased,
+    Allocate,
+    AllocateAll,
+    ClaimAddress,
+    Leased,
+    LeaseList,
+    Leases,
+    Reconcile,
+    Release,
+)
 from ringipam.errors import InUseError, NotFoundError, NotReadyError
 from ringipam.features.machines.requests import AddressMachine, AssociateMachine, PutMachine, RemoveMachine
 from ringipam.model.plan import Plan, Pool
@@ -179,3 +189,23 @@ def test_attaching_an_address_does_not_decide_which_of_two_machines_has_their_na
     world.run_for(25_000)
 
     assert {at: world.hosts["h1"].disk.durable.register[at].lease.mac for at in macs} == macs
+
+
+def test_an_allocated_address_that_its_holder_has_claimed_is_kept_by_reconcile() -> None:
+    world = world_of()
+    [lease] = allocate(world, "h1", ["db"])
+    leased(answer(world, "h1", ClaimAddress("db", lease.at, 24, 5_000)))
+
+    assert [one.id for one in answer(world, "h1", Reconcile(frozenset(), 0)).leases] == ["first"]
+
+
+def test_an_allocated_address_that_is_claimed_for_a_device_outlives_its_host() -> None:
+    world = world_of(checked=False)
+    [lease] = allocate(world, "h3", ["laser1"])
+    answer(world, "h3", Apply(Plan(pool={"printers": Pool("10.0.0.128/28", managed=False)})))
+    leased(answer(world, "h3", ClaimAddress("laser1", lease.at, 28, 5_000)))
+    world.crash("h3")
+    world.run_for(12_000)
+    assert isinstance(answer(world, "h1", RemovePeers((world.hosts["h3"].settings.peer,), 10_000, off=True)), dict)
+
+    assert isinstance(answer(world, "h1", ClaimAddress("laser2", lease.at, 28, 5_000)), InUseError)

@@ -150,6 +150,8 @@ class Allocator(Part):
 
     def _store(self, verb: SingleRequest, found: Leased | Vacancy, *, alone: bool = True) -> Leased:
         leased = self.save_labels(found) if isinstance(found, Leased) else self.issue(verb, found, alone=alone)
+        if alone and not leased.new and isinstance(verb, ClaimAddress):
+            leased = Leased(self._lasting.share_claimed(leased.lease), new=False)
         if leased.lease.lease <= self.history.issued_after and self.settings.copies:
             self.history.note_answer(leased.lease)
         return leased

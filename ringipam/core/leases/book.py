@@ -48,7 +48,7 @@ def leases_within(leases: SortedDict, span: LeaseSpan) -> list[Lease]:
 
 
 def digest(leases: Iterable[Lease]) -> bytes:
-    """A hash of the numbers and labels of these leases. Everything else of a lease never changes."""
+    """A hash of the numbers and labels of these leases. Nothing else of a lease changes without them."""
     text = "\n".join(f"{lease.lease} {sorted(lease.labels.items()) if lease.labels else ''}" for lease in leases)
     return blake2b(text.encode(), digest_size=DIGEST_SIZE).digest()
 
@@ -135,7 +135,7 @@ class LeaseBook:
         self._blocked.add(*lease.block.range)
 
     def replace(self, lease: Lease) -> None:
-        """Replace the lease that has the same number, address, id and class."""
+        """Replace the lease that has the same number, address and id. Only a container's gets another class."""
         self.by_number[lease.lease] = self._by_address[lease.at] = lease
         self._by_id[lease.id] = tuple(lease if of.lease == lease.lease else of for of in self._by_id[lease.id])
         self.changed.setdefault(lease.lease, False)

@@ -11,7 +11,7 @@ from ringipam.api.leases import Allocate, AllocateBlock, ClaimAddress, Leased, S
 from ringipam.core.leases.confirmations import NO_COPIES
 from ringipam.core.leases.lasting import Lasting
 from ringipam.core.leases.servers import Servers
-from ringipam.core.leases.wording import holder_meant, new_description
+from ringipam.core.leases.wording import asked_again, holder_meant
 from ringipam.core.part import Part
 from ringipam.core.ring.intervals import difference
 from ringipam.core.settings import name_of
@@ -23,7 +23,6 @@ from ringipam.core.wire.members import Standing
 from ringipam.core.wire.space import Denial
 from ringipam.errors import FencedError, InUseError, NoSpaceError, NotReadyError, OutOfRangeError, RequestError
 from ringipam.model.address import Cidr, Range, address_text, enclosing, parse_address, to_address
-from ringipam.model.attachment import ASKED_FOR, BOOT
 from ringipam.model.lease import (
     ANONYMOUS,
     BLOCK,
@@ -232,14 +231,8 @@ class Finder(Part):
             raise NotReadyError(f"{lease.id} has {lease.address}, which is in doubt: see `ringipam conflicts`")
         if lease.class_ in LASTING:
             return None  # all hosts will know it in a moment
-        if not isinstance(verb, AllocateBlock) and verb.same and lease.labels != verb.labels:
-            lease = replace(lease, labels=verb.labels)
-        elif note := new_description(lease, verb.labels):
-            lease = lease.changed(note)
-        if BOOT in lease.labels and VIA not in verb.labels:  # no ADD tells any more whether its container runs
-            lease = lease.changed({ASKED_FOR: "1"})
         self.leases.asked[lease.lease] = self.effects.now  # it may be for a new container with the same id
-        return Leased(lease, new=False)
+        return Leased(asked_again(lease, verb), new=False)
 
     def class_of(self, verb: SingleRequest) -> str:
         """The class of a new lease."""

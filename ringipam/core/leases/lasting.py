@@ -210,10 +210,18 @@ class Lasting(Part):
         for pool in self._unmanaged():
             claimed = self.use.leases_within(*pool.subnet.range)
             found += [replace(one, class_=DEVICE) for one in claimed if self.is_for_device(one, one.at)]
-        for lease in found:
-            if self.possession.possesses(*lease.span) and self.register.at(lease.at) is None:
-                self.use.share(lease)
-                self.confirm(lease, self.effects.now + SHARE_MS)
+        for lease in filter(self._can_share, found):
+            self.use.share(lease)
+            self.confirm(lease, self.effects.now + SHARE_MS)
+
+    def _can_share(self, lease: Lease) -> bool:
+        return self.possession.possesses(*lease.span) and self.register.at(lease.at) is None
+
+    def share_claimed(self, lease: Lease) -> Lease:
+        """Return a lease that was claimed again. If it is for a device now, call `confirm` before anybody is told."""
+        if self.is_for_device(lease, lease.at) and self._can_share(lease):
+            self.use.share(lease := replace(lease, class_=DEVICE))
+        return lease
 
     def _repair(self) -> None:
         """Confirm leases of machines again that have another MAC address than their machine, or none.

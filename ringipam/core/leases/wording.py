@@ -1,11 +1,15 @@
-"""What a request means for the leases that exist: whose they are, and which description they get."""
+"""What a request means for the leases that exist: whose they are, and what a repeated one changes in them."""
 
 from __future__ import annotations
 
 from collections.abc import Mapping
 
+from msgspec.structs import replace
+
+from ringipam.api.leases import Allocate, AllocateBlock, ClaimAddress
 from ringipam.core.part import Part
-from ringipam.model.lease import DESCRIPTION, LABELS_MAX, NO_LABELS, Lease, machine_of
+from ringipam.model.attachment import ASKED_FOR, BOOT
+from ringipam.model.lease import DESCRIPTION, LABELS_MAX, NAMED, NO_LABELS, STATIC, VIA, Lease, machine_of
 from ringipam.model.machine import MACHINE
 
 
@@ -25,6 +29,20 @@ def holder_to_end(part: Part, holder: str) -> str:
     machine = machine_of(holder)
     was_added = MACHINE + machine.removeprefix("machine:") in part.shared.documents
     return holder if was_added or part.register.of_all(machine, held=False) else holder_meant(part, holder)
+
+
+def asked_again(lease: Lease, verb: Allocate | AllocateBlock | ClaimAddress) -> Lease:
+    """Return a lease of this host as a repeated request leaves it: it ends no sooner than a new one would (S39)."""
+    if not isinstance(verb, AllocateBlock) and verb.same and lease.labels != verb.labels:
+        lease = replace(lease, labels=verb.labels)
+    elif note := new_description(lease, verb.labels):
+        lease = lease.changed(note)
+    if BOOT in lease.labels and VIA not in verb.labels and len(lease.labels) < LABELS_MAX:
+        lease = lease.changed({ASKED_FOR: "1"})
+    if lease.class_ == "container" and not isinstance(verb, AllocateBlock) and verb.class_ == STATIC and not lease.via:
+        mark = {NAMED: "1"} if len(lease.labels) < LABELS_MAX else NO_LABELS  # replicas are compared by their labels
+        lease = replace(lease.changed(mark), class_=STATIC)
+    return lease
 
 
 def new_description(lease: Lease, labels: Mapping[str, str]) -> Mapping[str, str]:

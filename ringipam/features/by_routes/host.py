@@ -27,7 +27,7 @@ from ringipam.api.leases import (
     Release,
 )
 from ringipam.api.request import Answer, Verb
-from ringipam.core.leases.wording import new_description
+from ringipam.core.leases.wording import asked_again
 from ringipam.core.ring.intervals import difference
 from ringipam.errors import (
     InUseError,
@@ -178,16 +178,10 @@ class ByRoutesAsker:
         return None
 
     async def _relabel(self, lease: Lease, verb: Single) -> Leased | None:
-        """Store the description of a repeated request, or all labels if they say where the container runs now.
-
-        Returns None if the lease has ended.
-        """
-        noted = lease.changed(new_description(lease, verb.labels))
-        labels = {**verb.labels, TICKET: lease.ticket} if verb.same else noted.labels
-        if labels == lease.labels:
-            return Leased(lease, new=False)
+        """Tell the node that a lease was asked for again, and what that changes. Returns None if it has ended."""
+        wanted = asked_again(lease, verb)
         try:
-            answer = await answer_to(self._asker, recorded_again(lease, labels))
+            answer = await answer_to(self._asker, recorded_again(wanted, {**wanted.labels, TICKET: lease.ticket}))
             assert isinstance(answer, Leased)
         except NotFoundError:
             return None

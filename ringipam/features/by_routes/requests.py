@@ -17,7 +17,7 @@ class RecordLease(Request[Leased | LeaseChecked], frozen=True):
     """Store a lease of an address that this host has by its routes, not by the ring."""
 
     lease: str
-    """Give new labels to this lease, if it still exists. "" for a new one."""
+    """Give this lease the class and labels, if it still exists. "" for a new one."""
 
     id: str
     address: int

@@ -52,7 +52,9 @@ class Records(Part):
             claim = Allocate(verb.id, None, 0, verb.class_, verb.labels)
             leased = self._allocator.issue(claim, Vacancy(verb.address, enclosing(verb.address, verb.prefix_len)))
         elif verb.lease and lease is not None:
-            leased = self._allocator.save_labels(Leased(replace(lease, labels=verb.labels), new=False))
+            self.leases.asked[lease.lease] = self.effects.now  # it may be for a new container with the same id
+            wanted = replace(lease, class_=verb.class_, labels=verb.labels)
+            leased = self._allocator.save_labels(Leased(lease if wanted == lease else wanted, new=False))
         else:
             raise in_use(verb.address, holder.id, holder.host)
         self.effects.reply(request, leased)

@@ -17,7 +17,7 @@ from trio.testing import MockClock
 
 from ringipam.api.cluster import Apply, PlanReport, ShowPlan
 from ringipam.api.host import LookAround
-from ringipam.api.leases import Allocate, ClaimAddress, Leased, Release
+from ringipam.api.leases import Allocate, ClaimAddress, Leased, Reconcile, Release
 from ringipam.api.request import Answer, Verb
 from ringipam.core.durable import PutDocument
 from ringipam.core.space.needs import OWN
@@ -29,8 +29,9 @@ from ringipam.features.by_routes.tickets import Ticket, new_ticket, read_record,
 from ringipam.kernel.netlink import Netlink
 from ringipam.kernel.routes import PROTOCOL, Route, put_route, routes
 from ringipam.model.address import Cidr, parse_address, parse_cidr
+from ringipam.model.attachment import BOOT
 from ringipam.model.config import parse_init
-from ringipam.model.lease import TICKET, Lease
+from ringipam.model.lease import TICKET, VIA, Lease
 from ringipam.model.plan import Group, Plan, Pool
 from ringipam.server.questions import leases_of
 from sim.cluster import World
@@ -469,5 +470,30 @@ def test_a_group_gets_no_address_that_a_container_of_a_silent_host_has_by_routes
             with pytest.raises(InUseError, match="a route leads to it"):
                 await asker.ask(Apply(Plan(group={"web": Group(("10.61.0.9/24",))})))
             assert await asker.ask(Apply(Plan(group={"web": Group(("10.61.0.10/24",))})))
+
+    in_own_network(play)
+
+
+@pytest.mark.root
+def test_a_lease_that_is_asked_for_again_ends_no_sooner_than_a_new_one() -> None:
+    """Else `reconcile` releases the first two, and the reaper of CNI the third."""
+
+    async def play() -> None:
+        world = site()
+        async with daemon(world, "h2") as asker:
+            again = Allocate("again", None, 20_000, pool="edge")
+            of_cni = Allocate("pod", None, 20_000, labels={VIA: "cni", BOOT: "earlier"}, pool="edge")
+            claimed = await lease(asker, "claimed")
+            await asker.ask(ClaimAddress("claimed", claimed.at, 25, 20_000))
+            for verb in again, of_cni:
+                await asker.ask(verb)
+            await pass_time(world, 4)
+
+            await asker.ask(again)
+            await asker.ask(Allocate("pod", None, 20_000, pool="edge"))
+            await asker.ask(Reconcile(frozenset(), 2_000))
+
+            left = {one.id: BOOT in one.labels for one in await leases_of(asker)}
+            assert left == {"claimed": False, "again": False, "pod": False}
 
     in_own_network(play)
