@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from holders import allocate_all, answer, leased
 from solo import ip
+from test_holder_absences import cut_off, lose_disk, remove
 from test_replicas import allocate, world_of
 
 from ringipam.api.cluster import Apply, Leave, RemovePeers
@@ -20,6 +21,7 @@ from ringipam.api.leases import (
 )
 from ringipam.errors import InUseError, NotFoundError, NotReadyError
 from ringipam.features.machines.requests import AddressMachine, AssociateMachine, PutMachine, RemoveMachine
+from ringipam.model.address import parse_cidr
 from ringipam.model.plan import Plan, Pool
 
 MAC = "02:00:5e:10:00:01"
@@ -209,3 +211,20 @@ def test_an_allocated_address_that_is_claimed_for_a_device_outlives_its_host() -
     assert isinstance(answer(world, "h1", RemovePeers((world.hosts["h3"].settings.peer,), 10_000, off=True)), dict)
 
     assert isinstance(answer(world, "h1", ClaimAddress("laser2", lease.at, 28, 5_000)), InUseError)
+
+
+def test_a_host_that_is_cut_off_does_not_tell_a_device_its_former_address_together_with_another() -> None:
+    world, printers = world_of(checked=False), parse_cidr("10.0.0.192/26")
+    answer(world, "h3", Apply(Plan(pool={"printers": Pool(str(printers), managed=False)})))
+    lease = leased(answer(world, "h3", ClaimAddress("laser1", ip("10.0.0.200"), 26, 5_000)))
+    former = world.hosts["h3"].settings.peer
+    lose_disk(world, "h3")
+    remove(world, "h1", former)
+    both = AllocateAll((Allocate("laser1", printers, 5_000), Allocate("laser1", None, 5_000)), 5_000)
+    answer(world, "h3", Release("laser1", answer(world, "h3", both).leased[1].lease.at))
+    cut_off(world, "h3")
+    world.run_for(12_000)
+    answer(world, "h1", Release("laser1", lease.at))
+    leased(answer(world, "h1", ClaimAddress("laser2", lease.at, 26, 5_000)))
+
+    assert isinstance(answer(world, "h3", both), NotReadyError)

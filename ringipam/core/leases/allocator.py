@@ -10,7 +10,7 @@ from ringipam.api.cluster import Prime
 from ringipam.api.leases import AllLeased, Allocate, AllocateAll, AllocateBlock, ClaimAddress, Leased
 from ringipam.api.views import PendingReport
 from ringipam.core.leases.finder import Finder, Item, SingleRequest, Vacancy, claimed_by
-from ringipam.core.leases.lasting import Lasting
+from ringipam.core.leases.lasting import Lasting, after_all
 from ringipam.core.leases.servers import Servers
 from ringipam.core.leases.wording import new_description
 from ringipam.core.members.election import Election
@@ -82,6 +82,8 @@ class Allocator(Part):
         self._lasting = lasting
         self._unconfirmed: Waiting[Leased] = Waiting(state)
         """Requests for lasting leases that wait for other hosts to confirm them."""
+        self._with_devices: Waiting[AllLeased] = Waiting(state)
+        """The same for requests for several addresses."""
         self._election = election
         self._searches = searches
         self._demand = demand
@@ -163,6 +165,13 @@ class Allocator(Part):
             self._unconfirmed.add(request, answer)
             note = new_description(answer.lease, pending.items[0].verb.labels)
             self._lasting.confirm(answer.lease, pending.due_ms, partial(self._confirmed, request), note)
+        elif isinstance(answer, AllLeased) and (
+            devices := [one.lease for one in answer.leased if one.lease.class_ in LASTING]
+        ):  # their owners may have released them (S29)
+            self._with_devices.add(request, answer)
+            after = after_all(len(devices), lambda error: self._with_devices.answer(request, error or answer))
+            for lease in devices:
+                self._lasting.confirm(lease, pending.due_ms, after)
         else:
             self.effects.reply(request, answer)
         return True
