@@ -165,6 +165,8 @@ class Allocate(Request[Leased], frozen=True):
     """The name of a pool, instead of a subnet."""
     settle_ms: int = 0
     """If set, the routing table says what is taken, and this is the wait for other hosts (features/by_routes)."""
+    is_implied: bool = False
+    """The user has not named the subnets: they are the default ones, or that of a pool. See `Source.pooled`."""
 
     @classmethod
     def from_outside(

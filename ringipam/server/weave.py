@@ -48,7 +48,7 @@ async def _allocate(asker: Asker, arguments: Arguments) -> Response:
     subnet = _subnet_of(arguments) or await default_subnet(asker)
     # `reconcile` would release a `container` lease of the host itself.
     class_ = "static" if holder == EXPOSED else "container"
-    verb: Allocate | ClaimAddress = Allocate(holder, subnet, timeout_ms, class_)
+    verb: Allocate | ClaimAddress = Allocate(holder, subnet, timeout_ms, class_, is_implied="net" not in arguments.path)
     leases = _inside(subnet, await leases_of(asker, holder))
     held = next((lease for lease in leases if lease.class_ != BLOCK), None)
     if held is not None:  # claim it again, so that the node can refuse an address in doubt

@@ -863,3 +863,17 @@ async def test_del_may_spell_the_namespace_in_another_way(cni: Host) -> None:
     await cni("DEL", netns="/var/run/netns/c1")
 
     assert await cni.leases() == []
+
+
+async def test_only_who_names_a_block_gets_its_addresses_though_it_is_a_whole_range_or_pool(tmp_path: Path) -> None:
+    async with open_host(tmp_path, iprange=SUBNET) as cni:
+        await cni.node.allocate("net", block=24)
+        assert not (await cni("ADD", conf(ipam={}))).done
+        assert not (await cni("ADD", conf(ipam={}, **PTP))).done
+        async with await trio.open_unix_socket(cni.socket) as stream:
+            await stream.send_all(b"POST /ip/of-weave HTTP/1.1\r\nHost: x\r\n\r\n")
+            assert b" 400 " in await stream.receive_some()
+        await cni.node.apply({"pool": {"pods": {"cidr": SUBNET}}})
+        assert not (await cni("ADD", conf(ipam={"pool": "pods"}))).done
+
+        assert (await cni("ADD")).done

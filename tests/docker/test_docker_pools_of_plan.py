@@ -33,3 +33,11 @@ async def test_an_unknown_pool_or_one_beside_a_subnet_is_refused(tmp_path: Path)
         assert "there is no pool 'pots'" in (await pool(docker, pool="pots"))["Err"]
         assert "not both" in (await pool(docker, "10.32.5.0/24", pool="pods"))["Err"]
         assert await docker.leases() == []
+
+
+async def test_a_pool_that_is_leased_as_a_block_is_refused(tmp_path: Path) -> None:
+    async with plugin(tmp_path) as docker:
+        await docker.node.apply({"pool": {"pods": {"cidr": "10.32.4.0/24"}}})
+        await docker.node.allocate("net", pool="pods", block=24)
+
+        assert "lies in the block" in (await pool(docker, pool="pods"))["Err"]

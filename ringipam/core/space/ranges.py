@@ -147,7 +147,10 @@ class Ranges:
                 Source(one.subnet, verb.span or one.span, verb.avoid, one.pooled or is_lasting) for one in self.default
             )
         first = Source(verb.subnet, verb.span, verb.avoid, pooled=bool(verb.pool) or is_lasting)
-        return tuple(part for source in (first, *verb.instead) for part in self._parts(source))
+        sources: Iterable[Source] = first, *verb.instead
+        if verb.is_implied:
+            sources = (one._replace(pooled=one.pooled or one.subnet != self._subnet) for one in sources)
+        return tuple(part for source in sources for part in self._parts(source))
 
     def _parts(self, source: Source) -> tuple[Source, ...]:
         """The parts of a source that lie in ranges.

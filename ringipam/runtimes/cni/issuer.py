@@ -66,6 +66,7 @@ def address_request(
         same,
         pool,
         0 if pool else settle_ms,
+        ranges[0].is_implied,
     )
 
 
@@ -131,8 +132,9 @@ def _gateway_requests(ranges: Iterable[AddressRange]) -> dict[Cidr, Allocate]:
 
     The lease has no network or boot in its labels, so DEL, GC and the reaper leave it alone.
     """
-    spans = {one.subnet: one.span.intersect(one.subnet.issuable) for one in ranges if _needs_gateway(one)}
-    return {
-        subnet: Allocate(gateway_id(subnet), subnet, ADD_MS, "static", {VIA: "cni"}, span, same=(VIA,))
-        for subnet, span in spans.items()
-    }
+    return {one.subnet: _gateway_request(one) for one in ranges if _needs_gateway(one)}
+
+
+def _gateway_request(one: AddressRange) -> Allocate:
+    holder, span = gateway_id(one.subnet), one.span.intersect(one.subnet.issuable)
+    return Allocate(holder, one.subnet, ADD_MS, "static", {VIA: "cni"}, span, same=(VIA,), is_implied=one.is_implied)

@@ -44,6 +44,8 @@ class AddressRange:
     gateway: int | None
     host_is_gateway: bool
     """Whether this host takes the gateway, and the ring knows who has that address. If none is named, it leases one."""
+    is_implied: bool = False
+    """The configuration names a pool or no subnet. So it gets no address of a leased block."""
 
 
 RangeSet = tuple[AddressRange, ...]
@@ -104,7 +106,7 @@ def read_sets(network: NetworkConfig, ipam: Ipam, default: tuple[Cidr, ...]) -> 
     gateway = _HOST if (has_bridge or main("type") == "ptp") and not ipam.settle_ms else _FIRST
     sets = _sets(network.section("runtimeConfig"), "ipRanges", gateway)
     if ipam.text("subnet"):
-        sets.append((_range_of(ipam, gateway),))
+        sets.append((replace(_range_of(ipam, gateway), is_implied=bool(ipam.text("pool"))),))
     sets += _sets(ipam, "ranges", gateway)
     if ipam.settle_ms and (not sets or any(len(ranges) > 1 for ranges in sets)):
         raise RequestError("with uniqueBy routes, ipam names one subnet for each address")
@@ -134,7 +136,7 @@ def _unnamed(ipam: Ipam, default: Sequence[Cidr], gateway: str) -> RangeSet:
     with suppress(RequestError):  # `_range_of` reports it
         told = [parse_address(text) for text in map(ipam.text, ADDRESS_KEYS) if text]
         subnets = [subnet for subnet in default if all(address in subnet.range for address in told)]
-    return tuple(_range_of(ipam, gateway, str(subnet)) for subnet in subnets or default[:1])
+    return tuple(replace(_range_of(ipam, gateway, str(subnet)), is_implied=True) for subnet in subnets or default[:1])
 
 
 def _sets(section: Section, key: str, gateway: str) -> list[RangeSet]:

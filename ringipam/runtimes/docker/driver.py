@@ -20,7 +20,7 @@ from ringipam.model.plan import pool_named
 from ringipam.runtimes.docker import pools
 from ringipam.runtimes.docker.pools import DockerPool, PoolRequest, parse_pool_id
 from ringipam.runtimes.leases import RuntimeLeases
-from ringipam.server.questions import planned_pools, ranges, release
+from ringipam.server.questions import leases_of, planned_pools, ranges, release
 from ringipam.server.routes import Asker
 
 TIMEOUT_MS = 30_000
@@ -63,7 +63,7 @@ class Driver:
         pools.check_request(request)
         known = await ranges(self._asker)
         if name := pools.planned(request):
-            request = replace(request, pool=pool_named(await planned_pools(self._asker), name).cidr)
+            request = replace(request, pool=await self._subnet_of(name))
         request = pools.without_subnet(request)
         if request.pool:
             return pools.named_pool(request, known)
@@ -78,6 +78,14 @@ class Driver:
         lease = await self._block(holder, wanted)
         self.unused_blocks.add(holder)
         return DockerPool(request.address_space, lease.block, block=(holder, lease.lease))
+
+    async def _subnet_of(self, name: str) -> str:
+        """Return the subnet of a pool of the address plan. Containers would get addresses of a block that covers it."""
+        pool = pool_named(await planned_pools(self._asker), name)
+        for lease in await leases_of(self._asker):
+            if lease.span.covers(pool.subnet.range):
+                raise InUseError(f"the pool {name} lies in the block {lease.block} of {lease.id}")
+        return pool.cidr
 
     async def _block(self, holder: str, wanted: Sequence[tuple[Cidr, int]]) -> Lease:
         """Lease a block from the first of these ranges that has one. If none has, raise the error of the last."""
