@@ -14,8 +14,9 @@ from ringipam.api.leases import Allocate, AllocateBlock, ClaimAddress, Leased, L
 from ringipam.api.views import ShowConflicts, ShowStatus
 from ringipam.core.durable import Stored
 from ringipam.model.address import parse_address, to_address
+from ringipam.model.attachment import BOOT
 from ringipam.model.config import parse_init
-from ringipam.model.lease import Lease
+from ringipam.model.lease import VIA, Lease
 from sim.cluster import World
 
 HOUR_MS = 3_600_000
@@ -431,3 +432,23 @@ def test_a_member_that_knows_only_the_old_disk_hides_no_lease(works: bool) -> No
     world.run_for(SOON_MS)
 
     assert {"db", "forgotten", "new"} <= recovered(world)
+
+
+def test_a_lease_of_an_old_disk_names_the_boot_of_its_last_add_also_while_a_member_is_down() -> None:
+    """Otherwise the reaper of CNI releases it while its container is running."""
+    world = world_of(checked=False)
+    host = world.hosts["h2"]
+    world.crash("h4")
+    snapshots = []
+    for boot in "earlier", "present":
+        snapshots.append(host.disk.read())
+        world.crash("h2")
+        world.restart("h2")
+        leased(answer(world, "h2", Allocate("pod", None, 5_000, labels={VIA: "cni", BOOT: boot}, same=(VIA,))))
+        world.run_for(3_000)
+    world.crash("h2")
+    world.went_back(host, snapshots[1], "its disk was put back")
+    world.restart("h2")
+    world.run_for(15_000)
+
+    assert [lease.labels[BOOT] for lease in host.disk.durable.leases.values()] == ["present"]

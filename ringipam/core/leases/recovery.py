@@ -163,6 +163,9 @@ class Recovery(Part):
         """
         latest = self.history.issued_after or max((lease.lease for lease in leases), default="")
         own = [lease for lease in self.leases if lease.lease > latest or not replaces]
+        if replaces:  # it has the later labels, such as the boot of a container, unless that has asked since the start
+            newer = {lease.lease: lease for lease in leases if lease.lease not in self.leases.asked}
+            own = [newer.get(lease.lease, lease) for lease in own]
         # Of a block that was made again, the first lease stays: the containers of both are younger than that.
         blocks = {(lease.id, lease.span): lease for lease in leases if lease.class_ == BLOCK}
         own = [blocks.get((lease.id, lease.span), lease) for lease in own]
