@@ -7,13 +7,16 @@ safety.md its rules (S1 and S8 to S10).
 from __future__ import annotations
 
 from collections.abc import Sequence
+from contextlib import suppress
 from hashlib import blake2b
 from itertools import chain
 
 from ringipam.core.durable import Pledge
 from ringipam.core.members.links import Links
+from ringipam.core.members.shared import ADDING
 from ringipam.core.part import Messages, Part
 from ringipam.core.ring.intervals import Intervals, covering_ranges
+from ringipam.core.settings import name_of
 from ringipam.core.space.possession import EPOCH_JUMP_MAX, RANGES_PER_MESSAGE_MAX
 from ringipam.core.state import State
 from ringipam.core.wire.claims import Segment
@@ -21,7 +24,7 @@ from ringipam.core.wire.leases import Registration
 from ringipam.core.wire.members import Health, Member, Standing
 from ringipam.core.wire.rounds import AskRemoval, DenyRemoval, PromiseRemoval, QueryRound, RangeStored, RoundOver
 from ringipam.errors import PeerError, RequestError
-from ringipam.model.address import Range
+from ringipam.model.address import ALL_ADDRESSES, Range, address_text, family_of
 
 QUERY_INTERVAL_MS = 2_000
 """How often a member asks for the outcome of a round."""
@@ -122,6 +125,9 @@ class Pledges(Part):
             # The coordinator does not know this range yet, and would add one that overlaps it.
             return DenyRemoval(ask.epoch, 0, "", f"says that the cluster manages {known} already")
         bound = self.other_coordinator(coordinator, ask.targets)
+        adding = [peer for peer in self._adding() if peer != coordinator]
+        if new and new != self.ranges.promised and adding and not bound:  # it can remember only one range (S26)
+            return DenyRemoval(ask.epoch, 0, "", f"does not know yet whether {name_of(adding[0])} has added a range")
         if bound == self.me and coordinator < self.me:
             self.end(self.me)  # the coordinator with the lesser id has priority
             bound = self.other_coordinator(coordinator, ask.targets)
@@ -242,6 +248,25 @@ class Pledges(Part):
         if all(pledge.targets for pledge in (*self.members.pledges.values(), *self.members.awaited.values())):
             self.ranges.promise(None)
 
+    def _adding(self) -> list[str]:
+        """The other members that may have added a range without this peer knowing."""
+        pledges = (*self.members.pledges.items(), *self.members.awaited.items())
+        return [peer for peer, one in pledges if not one.targets and peer != self.me and not self.members.gone(peer)]
+
+    def _tell_range(self) -> None:
+        """Tell hosts that join meanwhile of a range that may have been added. They would take it for outside (S26).
+
+        The coordinator ends that, as it knows the outcome, and the member that told it may be down by then.
+        """
+        new = self.ranges.promised
+        texts = dict.fromkeys(self._adding(), f'["{_cidr_text(new)}"]') if new and new.start in ALL_ADDRESSES else {}
+        if not self.ranges.proposed and not self.history.on_hold:
+            texts[self.me] = ""
+        for coordinator, text in texts.items():
+            if self.shared.contents.get(name := f"{ADDING}{coordinator}", "") != text and not self.history.fenced:
+                with suppress(RequestError):  # there are too many documents
+                    self.shared.change({name: text})
+
     def mark_removed(self, targets: Sequence[str]) -> None:
         for peer in targets:
             known = self.members.get(peer) or Member(peer, "", 0, Health.DEAD, ())
@@ -271,6 +296,12 @@ class Pledges(Part):
         for coordinator, pledge in self.members.awaited.items():
             if coordinator not in self.members.pledges:
                 self.effects.send(coordinator, QueryRound(pledge.epoch))
+        self._tell_range()
+
+
+def _cidr_text(whole: Range) -> str:
+    bits = 32 if family_of(whole.start) == 4 else 128
+    return f"{address_text(whole.start)}/{bits - (whole.size - 1).bit_length()}"
 
 
 def _count_fitting(changes: Sequence[Registration]) -> int:

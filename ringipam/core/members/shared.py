@@ -31,6 +31,8 @@ NAMESAKES = "namesakes/"
 """The documents that name the hosts of which there are two."""
 KEPT = "brought/"
 """The documents that name leases of another ring which some host has kept as its own (core/leases/brought.py)."""
+ADDING = "adding/"
+"""The documents about coordinators that may have added a range. Members write them while they wait for the outcome."""
 MANY = MACHINE, NEEDS, KEPT
 """The kinds of documents of which there can be `MACHINES_MAX`."""
 DOCUMENTS_MAX, MACHINES_MAX = 5_000, 100_000
@@ -64,6 +66,7 @@ class SharedDocuments:
         """MAC address of a first interface → its machine."""
         self.dhcp: dict[str, tuple[Cidr, ...]] = {}
         """Each host with a DHCP server → the subnets that it serves."""
+        self._adding: dict[str, tuple[Cidr, ...]] = {}
         self.needs: dict[str, dict[int, str]] = {}
         """Each peer → the addresses that it needs itself, and what for."""
         self.needs_changes = 0
@@ -167,6 +170,8 @@ class SharedDocuments:
                 self.machine_of_mac[machine.mac] = own
         elif kind == DHCP[:-1]:
             self.dhcp[own] = read_subnets(versions[0].content)
+        elif kind == ADDING[:-1]:
+            self._adding[own] = read_subnets(versions[0].content)
         elif kind == NEEDS[:-1]:
             self.needs[own] = read_needs(versions[0].content)
             self.needs_changes += 1
@@ -179,6 +184,11 @@ class SharedDocuments:
         self.named = {enclosing(address, length): device for address, length, device in placed if device}
         self.group_at = {address: name for name, group in groups.items() for address, *_ in group.placed}
         self.pools.set(self.plan.pool, self.group_at)
+
+    def may_be_added(self, address: int) -> bool:
+        """Whether a member may have added a range with this address."""
+        found = (peer for peer, ranges in self._adding.items() if any(address in one.range for one in ranges))
+        return not all(map(self._members.gone, found))
 
     def machine_named(self, text: str) -> str:
         """Return the name of the machine that differs from `text` in case at most, or else `text`.

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 
 from ringipam.api.leases import Allocate, Source
 from ringipam.core.durable import PutMeta, PutRange, Stored
@@ -34,7 +34,9 @@ class Ranges:
         self.proposed: tuple[Cidr, ...] = ()
         """The range that this host is about to add. It already accepts claims there."""
         promised = stored.meta.get(PROMISED, "").split()
-        self._promised = Range(*map(int, promised)) if promised else None
+        self.promised = Range(*map(int, promised)) if promised else None
+        self.promised_by_others: Callable[[int], bool] = lambda _: False
+        """Whether an address lies in a range that others have agreed to, perhaps before this host joined."""
         self.default: tuple[Source, ...] = ()
         """Where an address comes from if the request names no subnet."""
         self.prefetched: tuple[Range, ...] = ()
@@ -69,13 +71,13 @@ class Ranges:
 
     def promise(self, new: Range | None) -> None:
         """Note that another host may have added a range by now. None once its fate is known."""
-        if new != self._promised:
-            self._promised = new
+        if new != self.promised:
+            self.promised = new
             self._effects.change(PutMeta(PROMISED, f"{new.start} {new.end}" if new else ""))
 
     def may_contain(self, address: int) -> bool:
         """Whether an address lies in a range, or in one that is being added."""
-        added = self._promised is not None and address in self._promised
+        added = (self.promised is not None and address in self.promised) or self.promised_by_others(address)
         return added or self.of(address) is not None or any(address in one.range for one in self.proposed)
 
     def enter_ring(self, ranges: Iterable[Cidr]) -> None:

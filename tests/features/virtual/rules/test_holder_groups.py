@@ -16,6 +16,7 @@ from ringipam.api.views import ShowStatus
 from ringipam.errors import InUseError
 from ringipam.features.virtual.requests import MoveGroup, ShowGroups
 from ringipam.model.address import parse_cidr
+from ringipam.model.config import parse_init
 from ringipam.model.lease import spare_id
 from ringipam.model.plan import Group, Plan
 from sim.cluster import World
@@ -124,10 +125,21 @@ def parted_as_a_range_is_added() -> tuple[World, Daemons]:
     return world, daemons
 
 
-def test_a_group_does_not_come_up_in_a_range_that_was_perhaps_added() -> None:
+@pytest.mark.parametrize("then", ["nothing", "another range is tried", "a disk is lost"])
+def test_a_group_does_not_come_up_in_a_range_that_was_perhaps_added(then: str) -> None:
     world, daemons = parted_as_a_range_is_added()
+    if then == "another range is tried":
+        world.run_for(12_000)
+        for host in "h2", "h1":
+            answer(world, host, AddRange(parse_cidr("10.2.0.0/24"), 2_000))
+        world.run_for(3_000)
+    elif then == "a disk is lost":
+        world.crash("h1")
+        world.lose_disk(world.hosts["h1"], parse_init("observer", ("h2:6783",)))
+        world.restart("h1")
+        world.run_for(10_000)
 
-    apply(world, "h1", web=Group(("10.1.0.5/24",), prefer="h1"))
+    apply(world, "h1", web=Group(("10.1.0.5/24",), prefer="h1", mode="majority" if then == "nothing" else "available"))
     world.run_for(15_000)
 
     assert daemons.up(ip("10.1.0.5")) == []
@@ -311,3 +323,14 @@ def test_a_change_to_majority_waits_for_all_although_the_one_to_available_was_no
     world.run_for(20_000)
 
     assert [daemons.group_of[host, WEB] for host in daemons.up(WEB)] == ["web"], "h3 still has the former group"
+
+
+def test_addresses_are_outside_the_ranges_again_once_it_is_known_that_their_range_was_not_added() -> None:
+    world, _ = ring_with_daemons()
+    world.crash("h3")
+    world.ask("h1", AddRange(parse_cidr("10.1.0.0/24"), 5_000))
+    world.run_for(4_000)
+    assert f"adding/{world.hosts['h1'].settings.peer}" in world.hosts["h1"].disk.durable.documents
+    world.crash("h2")
+
+    leased(answer(world, "h1", ClaimAddress("c1", ip("10.1.0.1"), 24, 5_000, outside=True)))
