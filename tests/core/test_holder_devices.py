@@ -228,3 +228,11 @@ def test_a_host_that_is_cut_off_does_not_tell_a_device_its_former_address_togeth
     leased(answer(world, "h1", ClaimAddress("laser2", lease.at, 26, 5_000)))
 
     assert isinstance(answer(world, "h3", both), NotReadyError)
+
+
+def test_a_host_that_is_alone_answers_the_claim_of_an_allocated_address_for_a_device() -> None:
+    world = world_of(1, checked=False)
+    [lease] = allocate(world, "h1", ["laser1"])
+    answer(world, "h1", Apply(Plan(pool={"printers": Pool("10.0.0.0/28", managed=False)})))
+
+    assert leased(answer(world, "h1", ClaimAddress("laser1", lease.at, 28, 5_000))).class_ == "static"

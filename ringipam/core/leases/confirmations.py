@@ -115,6 +115,9 @@ class Confirmations(Part):
         names = ", ".join(map(self.members.title, self._members()))
         return f"another host must store it, and {names} cannot be reached: {GONE_OR_BACK}"
 
+    def has_members(self) -> bool:
+        return bool(self._members())
+
     def may_lack_leases(self) -> bool:
         return bool(self.settings.copies and not self.register.compared and self._members())
 

@@ -218,8 +218,11 @@ class Lasting(Part):
         return self.possession.possesses(*lease.span) and self.register.at(lease.at) is None
 
     def share_claimed(self, lease: Lease) -> Lease:
-        """Return a lease that was claimed again. If it is for a device now, call `confirm` before anybody is told."""
-        if self.is_for_device(lease, lease.at) and self._can_share(lease):
+        """Return a lease that was claimed again. If it is for a device now, call `confirm` before anybody is told.
+
+        A host that is alone answers at once, and shares it later. Its answer would look like that of an ended lease.
+        """
+        if self.is_for_device(lease, lease.at) and self._can_share(lease) and self._confirmations.has_members():
             self.use.share(lease := replace(lease, class_=DEVICE))
         return lease
 
