@@ -330,11 +330,11 @@ class EachAddressHasOneUser(Checker):
         return "an id was used again after a disk was lost" if again else ""
 
     def _granted_by_twins(self, address: int, hosts: set[str]) -> bool:
-        """Whether two hosts each own an address by their ring, as the twins of a copied disk have both granted it."""
+        """Whether two hosts each own an address by their ring, while twins may both have granted it."""
         peers = [self.world.hosts[name].peer for name in hosts if name]
-        claims = [peer.ring.at(address) for peer in peers if peer is not None and peer.ring is not None]
-        are_theirs = {name_of(claim.owner) for claim in claims} == hosts and len(hosts) == 2
-        return are_theirs and all(name_of(claim.writer) in self.world.doubts.copies for claim in claims)
+        owners = {name_of(peer.ring.at(address).owner) for peer in peers if peer is not None and peer.ring is not None}
+        doubts = self.world.doubts
+        return bool(doubts.copies) and doubts.excuses(address, address + 1) and len(hosts) == 2 and owners == hosts
 
     def _known_by(self, use: Use) -> str:
         """The only host that knows of a use, or "" if all may know it. They learn of a device soon after its claim."""

@@ -7,6 +7,7 @@ from ringipam.core.leases.confirmations import Confirmations
 from ringipam.core.leases.finder import Finder
 from ringipam.core.leases.lasting import Lasting
 from ringipam.core.leases.recovery import Recovery
+from ringipam.core.leases.wording import asked_again
 from ringipam.core.members.leaving import Leaving
 from ringipam.core.members.links import Links
 from ringipam.core.members.members import Members
@@ -15,6 +16,7 @@ from ringipam.core.members.rejoin import Rejoins
 from ringipam.core.members.spreading import Spreading
 from ringipam.core.space.holders import Holders
 from ringipam.core.space.possession import Possession
+from ringipam.core.space.ranges import Ranges
 from ringipam.core.space.resolutions import Resolutions
 from ringipam.core.space.strangers import Strangers
 from ringipam.core.space.use import Use
@@ -181,6 +183,24 @@ TESTED = (
         "second-change-of-mode-does-not-wait",
         "A mode that changes again while it is being confirmed holds without a word of the hosts that are cut off.",
         Edit(Lasting.confirm, "if first != users.labels(changed) and", "if False and"),
+    ),
+    caught_by_tests(
+        "S39",
+        "claim-leaves-a-container-lease",
+        "An address that its holder claims after an allocation is still released by `reconcile`.",
+        Edit(asked_again, 'if lease.class_ == "container" and', "if False and"),
+    ),
+    caught_by_tests(
+        "V6",
+        "newcomers-are-not-asked",
+        "The address of a group is free without a word of a member that only other members know.",
+        Edit(Confirmations.answered, "self.members.learn_names(answer.members, sender)", "pass"),
+    ),
+    caught_by_tests(
+        "S26",
+        "new-range-is-not-told",
+        "A host that joins while a range is being added takes its addresses for outside the ranges.",
+        Edit(Ranges.may_contain, " or self.promised_by_others(address)", ""),
     ),
     caught_by_tests(
         "S20",
