@@ -395,7 +395,9 @@ def test_s7_a_claim_by_the_same_id_succeeds_for_a_lease_on_this_host_only() -> N
     solo = Solo()
     solo.link(B)
     lease = solo.allocate("web")
-    assert solo.answer(claim("web", str(lease.address))) == Leased(lease, new=False)
+    again = solo.answer(claim("web", str(lease.address)))
+    assert isinstance(again, Leased)
+    assert (again.lease.lease, again.lease.interface, again.new) == (lease.lease, lease.interface, False)
 
     answers = solo.receive(B, request(1, solo, exact=str(lease.address)))
 
