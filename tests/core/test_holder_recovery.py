@@ -7,6 +7,7 @@ from dataclasses import replace
 
 import pytest
 from holders import allocate_all, answer, in_doubt, leased
+from msgspec import structs
 from test_replicas import SOON_MS, allocate, copies_of, leases_on, world_of
 
 from ringipam.api.cluster import Connect, Rejoin, RemovePeers, Resolve
@@ -383,6 +384,27 @@ def restart(world: World, host: str) -> None:
     world.crash(host)
     world.restart(host)
     world.run_for(3_000)
+
+
+def test_a_replica_with_one_address_twice_gives_a_conflict_and_a_disk_that_can_be_opened() -> None:
+    """Both twins of a cloned machine have written to it."""
+    world, _ = small_world()
+    host = world.hosts["h2"]
+    earlier = host.disk.read()
+    [lease] = allocate(world, "h2", ["here"])
+    world.run_for(SOON_MS)
+    world.crash("h2")
+    of_twin = structs.replace(lease, id="on-the-twin", lease=f"{lease.lease[:-2]}ZZ")
+    for name in copies_of(world, "h2"):
+        world.crash(name)
+        world.hosts[name].disk.durable.copies[host.settings.peer, of_twin.lease] = of_twin
+        world.restart(name)
+    world.run_for(SOON_MS)
+    world.went_back(host, earlier, "its disk was put back")
+    world.restart("h2")
+
+    assert len(recovered(world) & {"here", "on-the-twin"}) == 1
+    assert str(lease.address) in in_doubt(world, "h2")
 
 
 def test_a_lease_of_an_old_disk_stays_if_its_holder_was_told_it_again() -> None:

@@ -184,6 +184,7 @@ class Recovery(Part):
             return any(exclude_each_other(lease, other) for other in found)
 
         known = [lease for lease in leases if lease.lease not in numbers and is_current(lease)]
-        rivals = list(filter(is_rival, known))
+        last = {lease.at: lease for lease in known}  # twins write to one replica, so it can have an address twice
+        rivals = [lease for lease in known if is_rival(lease) or last[lease.at] is not lease]
         left_out = {lease.lease for lease in rivals}
         return [*(lease for lease in known if lease.lease not in left_out), *own], rivals

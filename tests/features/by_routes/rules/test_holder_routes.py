@@ -29,7 +29,7 @@ from ringipam.features.by_routes.tickets import Ticket, new_ticket, read_record,
 from ringipam.kernel.netlink import Netlink
 from ringipam.kernel.routes import PROTOCOL, Route, put_route, routes
 from ringipam.model.address import Cidr, parse_address, parse_cidr
-from ringipam.model.attachment import BOOT
+from ringipam.model.attachment import ASKED_FOR, BOOT
 from ringipam.model.config import parse_init
 from ringipam.model.lease import TICKET, VIA, Lease
 from ringipam.model.plan import Group, Plan, Pool
@@ -493,7 +493,7 @@ def test_a_lease_that_is_asked_for_again_ends_no_sooner_than_a_new_one() -> None
             await asker.ask(Allocate("pod", None, 20_000, pool="edge"))
             await asker.ask(Reconcile(frozenset(), 2_000))
 
-            left = {one.id: BOOT in one.labels for one in await leases_of(asker)}
-            assert left == {"claimed": False, "again": False, "pod": False}
+            left = {one.id: ASKED_FOR in one.labels for one in await leases_of(asker)}
+            assert left == {"claimed": False, "again": False, "pod": True}
 
     in_own_network(play)
