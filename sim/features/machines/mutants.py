@@ -38,7 +38,7 @@ TESTED = (
     caught_by_tests(
         "S30",
         "server-begins-alone",
-        "A server begins while other hosts do not know of it.",
+        "A server is announced while its host may lack leases that others know.",
         Edit(Dhcp._publish, "if others and not (is_known and self.register.compared):", "if False:"),
     ),
     caught_by_tests(

@@ -293,6 +293,23 @@ def test_s30_a_server_begins_only_when_every_member_knows_of_it(restarts: bool) 
     assert world.run_until(lambda: servers.offers["h1"] == {leased.lease.at: MAC}, 40_000)
 
 
+def test_s30_a_host_that_is_cut_off_names_no_new_server() -> None:
+    """It may lack leases, and would offer an address that was released meanwhile."""
+    servers = begin(1)
+    world = servers.world
+    assert ask(world, "h1", PutMachine("m1", MAC)) is None
+    assert isinstance(ask(world, "h1", AddressMachine("m1", POOL, 8_000)), Leased)
+    networks, servers.networks["h2"] = servers.networks["h2"], ()
+    world.run_for(20_000)
+    world.network.cut_between(["h2"], ["h1", "h3", "h4"])
+    world.run_for(15_000)
+    servers.networks["h2"] = networks
+    world.run_for(15_000)
+
+    h2 = world.hosts["h2"]
+    assert not h2.peer.shared.dhcp[h2.settings.peer]
+
+
 @pytest.mark.parametrize("seed", [*range(4), 16, 18, 107, 193])
 def test_m4_no_server_offers_an_address_to_two_machines_whatever_fails(seed: int) -> None:
     run(seed)
