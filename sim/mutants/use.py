@@ -25,7 +25,7 @@ from sim.mutants.mutant import Edit, Mutant, Shown, caught_by_tests, one_user
 MUTANTS = (
     one_user(
         "block-told-by-its-first-address",
-        3,
+        214,
         "The owner of a leased block learns only of its first address.",
         Edit(
             Holders.leased_not_owned,
@@ -77,7 +77,7 @@ MUTANTS = (
         "A host that has lost data takes over the leases of its twin, which is running.",
         ("RecoverySparesTheLiving",),
         (Edit(Recovery._found, " or self._may_run_elsewhere(found)", ""),),
-        shown=Shown(160, seconds=80),
+        shown=Shown(361, seconds=80),
         features=True,
     ),
     Mutant(
