@@ -108,7 +108,7 @@ class _Setup:
         if dialogue.can_ask and not options.peers and not kept:
             question = "Other hosts, by name or address (none if this is the first host)"
             peers = dialogue.ask(question, lambda text: _others(text.replace(",", " ").split()))
-        if options.peers and not (peers or kept):  # as with /etc/hosts of a cloned machine
+        if options.peers and not (peers or kept or options.iprange):  # as with /etc/hosts of a cloned machine
             raise RequestError(
                 f"{', '.join(options.peers)} is this host: to join a ring, give the address of another host. To begin a"
                 " new ring, name no host, or give --iprange"

@@ -138,6 +138,7 @@ def test_a_host_that_a_ring_expects_does_not_begin_alone(make: Make) -> None:
     lab.hosts[0].launch("--init", "alone", "--watch", "none", h2.address)
 
     assert "is this host" in h2.refuses("setup", h2.address)
+    assert "expects this host" in h2.refuses("setup", h2.address, "--iprange", "10.64.0.0/12"), "as if it named no host"
     assert "192.168.77.1 expects this host, and it has another password" in h2.refuses("setup")
     until("h1 has a ring", lambda: lab.hosts[0].view("status")["cluster"])
     assert "h1 has a ring and expects this host" in h2.refuses("setup", "--password-file", "/mnt/password")
