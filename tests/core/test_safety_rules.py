@@ -395,9 +395,8 @@ def test_s7_a_claim_by_the_same_id_succeeds_for_a_lease_on_this_host_only() -> N
     solo = Solo()
     solo.link(B)
     lease = solo.allocate("web")
-    again = solo.answer(claim("web", str(lease.address)))
-    assert isinstance(again, Leased)
-    assert (again.lease.lease, again.lease.interface, again.new) == (lease.lease, lease.interface, False)
+    static = structs.replace(lease, class_="static", labels={"ringipam.named": "1"})  # S39
+    assert solo.answer(claim("web", str(lease.address))) == Leased(static, new=False)
 
     answers = solo.receive(B, request(1, solo, exact=str(lease.address)))
 

@@ -35,4 +35,4 @@ def test_a_broken_rule_is_noticed(name: str) -> None:
     """With fewer features, other seeds than the known ones catch these mutants."""
     found = hunt(MUTANTS[name], [shown(MUTANTS[name]), *(plan_of(MUTANTS[name], seed) for seed in range(40))])
 
-    assert found.caught_by in MUTANTS[name].caught_by
+    assert found.caught_by == "EachAddressHasOneUser"

@@ -51,9 +51,9 @@ class Notice(Part):
         self._store(set(new) if self.members.others() else set())
         self._ask()
 
-    def missing(self) -> list[str]:
+    def _missing(self) -> list[str]:
         """The members that have not shown yet that they know all subnets."""
-        return [peer for peer in self.members.others() if peer not in self._informed] if self.unknown else []
+        return [peer for peer in self.members.others() if peer not in self._informed]
 
     def _ask(self) -> None:
         self._check()  # a silent member may have been removed
@@ -61,7 +61,7 @@ class Notice(Part):
             return
         self._timer.after(REPEAT_MS)
         at = position(self._document)
-        for peer in self.missing():
+        for peer in self._missing():
             if self.members.alive_ms(peer, self.effects.now) >= BACK_MS:
                 self.effects.send(peer, Members((), (), self.shared.documents.get(self._document, ())))
                 self.effects.send(peer, Members((), (Range(at, at + 1),)))  # it answers with what it has stored there
@@ -72,7 +72,7 @@ class Notice(Part):
             self._check()
 
     def _check(self) -> None:
-        if self.unknown and not self.missing():
+        if self.unknown and not self._missing():
             self._store(set())
             self.on_known()
 
