@@ -9,7 +9,7 @@ from holders import allocate_all, answer
 from solo import ip
 from test_holder_meetings import leased
 from test_holder_rings import give_up, two_rings
-from test_replicas import SOON_MS
+from test_replicas import SOON_MS, world_of
 
 from ringipam.api.cluster import AddRange, Apply, Connect, Rejoin, RemovePeers
 from ringipam.api.leases import Allocate, ClaimAddress, Release
@@ -117,3 +117,23 @@ def test_a_removal_leaves_a_host_a_leased_address_whose_grant_arrives_late() -> 
     world.run_for(35_000)
 
     assert str(lease.address) not in allocate_all(world, "h3")
+
+
+@pytest.mark.parametrize("is_refused", [True, False], ids=["after the refusal", "before it"])
+def test_a_removal_that_is_refused_hides_no_free_address(is_refused: bool) -> None:
+    """h3 is back while h1 waits for h4. What it grants until the round is aborted is suspended."""
+    world = world_of(address_range="10.0.0.0/27", checked=False)
+    world.network.cut_between(["h4"], ["h1", "h2", "h3"])
+    world.crash("h3")
+    world.run_for(12_000)
+    removal = world.ask("h1", RemovePeers((world.hosts["h3"].settings.peer,), 60_000, off=True))
+    world.run_for(1_000)
+    world.restart("h3")
+    world.run_for(100)
+    world.network.mend_all()
+    if is_refused:
+        assert world.run_until(lambda: not removal.open, 10_000)
+        assert not world.hosts["h1"].disk.durable.pledges
+
+    for number in range(29):
+        leased(world, "h1", Allocate(f"fill-{number}", None, 40_000))

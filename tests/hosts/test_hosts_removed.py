@@ -83,6 +83,7 @@ def test_a_host_that_is_back_before_its_removal_has_ended_is_not_removed(make_la
     assert "nothing was removed: h" in why
     assert h3.state() == "ready"
     assert new.partition("/")[0] in {lease["address"] for lease in leases_of(h3)}
+    until("h4 can give its addresses again", lambda: all(host.alive() == 3 for host in lab.hosts))
     fill(h1)
     assert assert_no_address_twice(lab.hosts) == 30
 

@@ -215,7 +215,7 @@ class Finder(Part):
         """Whether this host has addresses there that it may issue later."""
         issuable = self.ranges.issuable(source)
         resting = any(self.use.space.has_strict_rest(*piece) for piece in self._available(source, taken))
-        return bool(resting or self.possession.count_withheld(*issuable))
+        return resting or self.possession.awaits_round(*issuable)
 
     def _existing(self, lease: Lease, verb: SingleRequest) -> Leased | None:
         """Answer with an existing lease, with updated labels if the request names labels to match; None means wait."""

@@ -228,6 +228,8 @@ class Rounds(Part):
         for request in [one for _, one in self._requests.items() if one.targets == targets and not one.force]:
             if self.effects.now >= request.alive_due_ms:
                 self._requests.answer(request.number, _alive_error(alive, witness))
+        if self._current is not None and not self._requests_for(self._current):
+            self._abort("its host is alive")  # at once, as what that host grants is suspended until then
 
     def _ask_members(self, current: OpenRound) -> None:
         """Ask each member for the ranges that it has not answered for."""

@@ -122,7 +122,7 @@ class Donor(Part):
         want = max(1, request.want)
         found = [self.use.space.block_to_grant(*piece, want, request.urgent) for piece in pieces]
         best = max((block for block in found if block is not None), key=lambda block: block.size, default=None)
-        if best is None and self.possession.count_withheld(request.start, request.end):
+        if best is None and self.possession.awaits_round(request.start, request.end):
             self._deny(asker, request, Denial.NOT_YET)
         elif best is None:
             resting = any(self.use.space.has_strict_rest(*piece) for piece in pieces)

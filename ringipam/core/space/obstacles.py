@@ -89,6 +89,8 @@ class Obstacles:
         possession = self._state.possession
         if possession.count_withheld(*wanted):
             return "waits until another host has stored the new range"
+        if possession.awaits_round(*wanted):
+            return "waits for the outcome of a removal"
         use = self._state.use
         if use.space.has_strict_rest(*wanted):
             return REFUSALS[Denial.RESTING]

@@ -348,16 +348,21 @@ class Possession:
 
     def count_withheld(self, start: int, end: int) -> int:
         """How many addresses of `[start, end)` are withheld until another host has stored their range (S26)."""
-        segments = [segment for piece in self.suspended.within(start, end) for segment in self.ring.segments(*piece)]
-        return sum(segment.end - segment.start for segment in segments if segment.claim.writer == self._me)
+        return sum(one.end - one.start for one in self._suspended_within(start, end) if one.claim.writer == self._me)
+
+    def awaits_round(self, start: int, end: int) -> bool:
+        """Whether addresses of `[start, end)` are suspended until a range is stored, or a removal has ended."""
+        return any(not self._members.gone(one.claim.writer) for one in self._suspended_within(start, end))
+
+    def _suspended_within(self, start: int, end: int) -> list[Segment]:
+        return [segment for piece in self.suspended.within(start, end) for segment in self.ring.segments(*piece)]
 
     def release_new_range(self, start: int, end: int) -> None:
         """Allow addresses of a range that was added here to be issued. They need no rest, as nobody has used them."""
-        for piece in list(self.suspended.within(start, end)):
-            for segment in list(self.ring.segments(*piece)):
-                if segment.claim.writer == self._me:  # other parts came from a peer that is gone or being removed
-                    self.end_suspension(segment.start, segment.end)
-                    self.follower.gained(segment.start, segment.end, ())
+        for segment in self._suspended_within(start, end):
+            if segment.claim.writer == self._me:  # other parts came from a peer that is gone or being removed
+                self.end_suspension(segment.start, segment.end)
+                self.follower.gained(segment.start, segment.end, ())
 
     def return_after_rest(self, start: int, end: int) -> None:
         """Make possessed addresses available again, after a strict rest in which others can report leases."""
