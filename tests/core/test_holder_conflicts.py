@@ -176,13 +176,17 @@ def test_what_begins_to_use_an_address_waits_until_former_holders_had_time_to_ob
     assert isinstance(answer(world, "h1", verbs[kind]), Leased)
 
 
-def test_an_address_that_was_taken_over_rests_although_its_container_ends_at_once() -> None:
+@pytest.mark.parametrize("restarts", [False, True], ids=["", "after a restart"])
+def test_an_address_that_was_taken_over_rests_although_its_container_ends_at_once(restarts: bool) -> None:
     """The range is full, so the next container gets every address whose rest can be cut short."""
     world, address = conflict()
     world.network.mend_all()
     world.run_for(12_000)
     assert isinstance(answer(world, "h1", Resolve(address, address + 1, take=True)), dict)
     allocate_all(world, "h1")
+    if restarts:
+        world.crash("h1")
+        world.restart("h1")
 
     answer(world, "h1", Release("moves"))
 

@@ -48,6 +48,8 @@ if TYPE_CHECKING:
 
 OFFERED = "offered "
 """A key in `meta` begins with it for each address that a machine may still use, as it got it by DHCP."""
+OBJECTIONS = "objections until"
+"""The key in `meta` of the time until which hosts may object to a takeover, for `Use._objections`."""
 REGISTER_MAX = 1_000_000
 """Lasting leases, including those that have ended. A hostile member could otherwise invent them without end."""
 
@@ -64,6 +66,7 @@ class Use(Holders):
         """Address that a machine may still use → until when."""
         self._objections: dict[int, int] = {}
         """Address that has a holder → until when another host may say that it has the address, too."""
+        self._objections_ms = int(stored.meta.get(OBJECTIONS, "0"))
         if self._possession.cluster:
             self._fill(stored)
         self._possession.follower = self
@@ -83,6 +86,9 @@ class Use(Holders):
         for lease in self._register.held_within():
             self.space.remove(lease.at, lease.at + 1)
         self._rest_offered(self._possession.undoubted())
+        until = min(self._objections_ms, self._effects.now + self._settings.strict_rest_ms)
+        if until > self._effects.now:  # it is not stored which addresses these are
+            self._objections = dict.fromkeys((one.at for one in (*self._leases, *self._register.held_within())), until)
 
     # ── what is free ─────────────────────────────────────────────────────────────────────────────
 
@@ -229,6 +235,10 @@ class Use(Holders):
         """Take an address that has a holder out of `space`. If that ends soon, a strict rest goes on."""
         if rest := self.space.rest_at(address):
             self._objections[address] = rest.until if rest.strict else 0
+            until = min(self._objections[address], self._effects.now + self._settings.strict_rest_ms)
+            if until > self._objections_ms:
+                self._objections_ms = until
+                self._effects.change(PutMeta(OBJECTIONS, str(until)))
         return self.space.remove(address, address + 1)
 
     def end(self, lease: Lease) -> bool:
@@ -407,6 +417,6 @@ class Use(Holders):
             if held or change.claim.epoch == claim.epoch:
                 self._register.put(change._replace(claim=claim, number=change.number + 1, held=held))
         if self._register.at(address) is not None:
-            self.lost(address, address + 1)
+            self._effects.store_rests(self._hold(address))
         elif known is not None:
             self.free(address, address + 1)
