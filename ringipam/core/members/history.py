@@ -151,6 +151,10 @@ class History:
         """The members that can say what they remember of this host, and have not, while that matters."""
         return list(filter(reachable, self.silent())) if self.issued_after else []
 
+    def not_heard(self) -> list[str]:
+        """The members that may know of another process of this peer, as they have not confirmed this one."""
+        return self.silent() if self.issued_after and not self.fenced else []
+
     def doubt(self, *, verify: bool) -> None:
         """Possess nothing until the other members have confirmed this host's data."""
         self.begin()

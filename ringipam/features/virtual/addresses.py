@@ -20,6 +20,7 @@ from dataclasses import dataclass, field
 from functools import partial
 
 from ringipam.core.leases.users import Users
+from ringipam.core.settings import name_of
 from ringipam.core.space.strangers import SEARCHED
 from ringipam.core.state import State
 from ringipam.core.timers import Timer
@@ -138,7 +139,13 @@ class VirtualAddresses(Users):
         self.timers.new(partial(self.answer, frozenset())).at(self._known_ms)
 
     def when_done(self, leases: Sequence[Lease], on_result: Callable[[str], None]) -> None:
-        """Call `on_result` with "" once no group of this host uses these addresses against their leases."""
+        """Call `on_result` with "" once no group of this host uses these addresses against their leases.
+
+        A clone would speak for its twin, too. It does not hear the members that are linked with that one.
+        """
+        if (silent := self.history.not_heard()) and any(map(self.must_stop, leases)):
+            on_result(f"has not heard from {name_of(silent[0])} since it has started or was cut off")
+            return
         self._waits.append(wait := _Wait(frozenset(lease.at for lease in leases), on_result))
         wait.timer = self.timers.new(partial(self._end, wait, "still has it up")).after(WAIT_MS)
         self.answer(frozenset())

@@ -86,6 +86,28 @@ def test_a_group_that_is_deleted_keeps_its_address_until_the_host_that_has_it_kn
     assert "10.0.0.20" not in issued
 
 
+def test_a_clone_does_not_say_for_its_twin_that_an_address_is_down() -> None:
+    """The original has the group up, and is linked with h4 only. The owner of the address asks the clone."""
+    world, daemons = ring_with_daemons(4, "10.0.0.0/26")
+    daemons.shared.add(WEB)
+    apply(world, "h1", web=Group(("10.0.0.20/26",), prefer="h1", mode="available"))
+    world.run_for(15_000)
+    assert answer(world, "h1", MoveGroup("web", "h3")) is None
+    world.run_for(5_000)
+    assert (daemons.up(WEB), world.owner_of("10.0.0.20")) == (["h3"], "h1")
+    clone = world.copy_host(world.hosts["h3"], "clone")
+    world.network.cut_between(["h3"], ["h1", "h2", "clone"])
+    world.cut("clone", "h4")
+    clone.start()
+    world.run_for(3_000)
+    world.hosts["h3"].paused_until = world.loop.now + 120_000
+
+    apply(world, "h1")
+    world.run_for(100_000)
+
+    assert isinstance(answer(world, "h1", ClaimAddress("container", WEB, 26, 5_000)), InUseError)
+
+
 def test_a_group_that_changes_to_majority_is_up_on_one_host_even_if_the_former_one_is_cut_off() -> None:
     world, daemons = ring_with_daemons(address_range="10.0.0.0/26")
     daemons.shared.add(WEB)  # until the change, it may be up on both sides
