@@ -375,6 +375,10 @@ class _Decision:
         if _was_restarted(entry, lease):
             claim = Claim(holder, lease.interface, "container", dict(entry.labels))
             self._changes.steps.append(Step(entry.place, "container", claim))
+        elif entry.class_ == STATIC and lease.class_ == "container" and not lease.via:  # it would end sooner (S39)
+            if lease.host != self._cluster.host:
+                raise RequestError(f"{lease.address} of {holder} is a container's on {lease.host}: claim it there")
+            self._changes.steps.append(Step(entry.place, STATIC, Claim(holder, lease.interface, "static", {})))
         else:
             self._changes.unchanged += 1
 

@@ -147,6 +147,18 @@ def test_a_step_that_fails_undoes_all_others_and_a_repetition_completes(
     assert {one[0] for one in held(first)} == {"stays", "device", "machine:fine", "machine:unserved"}
 
 
+def test_a_static_row_keeps_reconcile_from_the_lease_of_a_container_with_its_id(
+    launch: Launch, run: Run, tmp_path: Path
+) -> None:
+    _, first = launch()
+    address = first.allocate("device").interface
+    (tmp_path / "file").write_text(f"ip,name\n{address},device\n")
+
+    assert run("import", tmp_path / "file", "--yes").status == 0
+
+    assert [lease.class_ for lease in first.leases() if lease.id == "device"] == ["static"]
+
+
 def test_undoing_keeps_what_was_claimed_while_the_question_was_open(
     launch: Launch, run: Run, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
