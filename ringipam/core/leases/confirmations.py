@@ -10,13 +10,13 @@ from collections import OrderedDict
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import partial
-from hashlib import blake2b
 
 from msgspec.structs import replace
 
 from ringipam.core.gossip.antientropy import compare_register
 from ringipam.core.leases.servers import Servers
 from ringipam.core.leases.users import Users
+from ringipam.core.members.identity import hash_of
 from ringipam.core.part import Messages, Part
 from ringipam.core.settings import name_of
 from ringipam.core.space.donor import Donor
@@ -458,7 +458,7 @@ class Confirmations(Part):
 
 
 def _hash(peers: Sequence[str]) -> bytes:
-    return blake2b("\n".join(peers).encode(), digest_size=8).digest() if peers else b""
+    return hash_of(peers) if peers else b""
 
 
 def _changed_meanwhile(task: _Task) -> NotReadyError:

@@ -8,10 +8,10 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from contextlib import suppress
-from hashlib import blake2b
 from itertools import chain
 
 from ringipam.core.durable import Pledge
+from ringipam.core.members.identity import hash_of
 from ringipam.core.members.links import Links
 from ringipam.core.members.shared import ADDING
 from ringipam.core.part import Messages, Part
@@ -71,8 +71,7 @@ class Pledges(Part):
         return [peer for peer in self.members.others() if peer not in targets]
 
     def electorate_hash(self, targets: Sequence[str]) -> bytes:
-        known = sorted({*self.members.others(), self.me}.difference(targets))
-        return blake2b("\n".join(known).encode(), digest_size=8).digest()
+        return hash_of({*self.members.others(), self.me}.difference(targets))
 
     def other_coordinator(self, coordinator: str, targets: Sequence[str]) -> str:
         """Another coordinator that has this peer's pledge, or "". A peer is bound to one round at a time (S9).
