@@ -90,7 +90,7 @@ class RejoinReport(Report):
     leases: list[LeaseReport]
     becomes: str
     next: str
-    once: Annotated[str, about("The condition under which `next` is safe.")]
+    once: Annotated[str, about("The condition under which `next` is safe. Without `next`, check it at once.")]
 
 
 @served("POST /v1/rejoin", "rejoin", "admin", once=True)

@@ -148,6 +148,8 @@ def _rejoin(options: Namespace) -> None:
     confirm(options, f"give up {plan['from']} for good")
     done = daemon.rejoin(drop_leases=options.drop_leases)
     following = f"; next, here, once {done['once']}: {done['next']}" if done["next"] else ""
+    if done["once"] and not done["next"]:
+        following = f"; other hosts issue its former addresses: make sure that {done['once']}"
     print_answer(options, done, f"now {done['to']}{following}")
 
 

@@ -10,17 +10,22 @@ from holders import allocate_all, answer, in_doubt, leased
 from msgspec import structs
 from test_replicas import SOON_MS, allocate, copies_of, leases_on, world_of
 
-from ringipam.api.cluster import Connect, Rejoin, RemovePeers, Resolve
+from ringipam.api.cluster import AddRange, Connect, Rejoin, RemovePeers, Resolve
 from ringipam.api.leases import Allocate, AllocateBlock, ClaimAddress, Leased, LeaseList, Leases, Release
 from ringipam.api.views import ShowConflicts, ShowStatus
 from ringipam.core.durable import Stored
-from ringipam.model.address import parse_address, to_address
+from ringipam.core.members.rejoin import AFTER_REJOIN
+from ringipam.core.wire.gossip import Ranges
+from ringipam.errors import NotReadyError
+from ringipam.features.by_routes.requests import RecordLease
+from ringipam.model.address import parse_address, parse_cidr, to_address
 from ringipam.model.attachment import BOOT
 from ringipam.model.config import parse_init
-from ringipam.model.lease import VIA, Lease
+from ringipam.model.lease import TICKET, VIA, Lease
 from sim.cluster import World
 
 HOUR_MS = 3_600_000
+ROUTED = RecordLease("", "routed", parse_address("10.1.0.7"), 24, "container", {TICKET: "1"})
 
 
 def put_back_and_cut_off(*, clock_ms: int, restarts: bool = False) -> tuple[World, list[str]]:
@@ -419,6 +424,64 @@ def test_a_lease_of_an_old_disk_stays_if_its_holder_was_told_it_again() -> None:
     restart(world, "h2")
 
     assert "db" in recovered(world)
+
+
+def test_a_lease_that_is_unique_by_routes_stays_too_if_its_holder_was_told_it_again() -> None:
+    world, _ = small_world()
+    lease = leased(answer(world, "h2", ROUTED))
+    earlier = world.hosts["h2"].disk.read()
+    answer(world, "h2", Release(lease.id))
+    work(world)
+    go_back(world, earlier)
+
+    assert leased(answer(world, "h2", structs.replace(ROUTED, lease=lease.lease))) == lease
+
+    assert lease.id in recovered(world)
+
+
+def test_an_old_disk_that_waits_to_be_verified_takes_no_address_of_a_range_that_it_has_forgotten() -> None:
+    world, _ = small_world()
+    host = world.hosts["h2"]
+    earlier, host.settings = host.disk.read(), replace(host.settings, verify=True)
+    assert isinstance(answer(world, "h1", AddRange(parse_cidr("10.1.0.0/24"), 10_000)), dict)
+    leased(answer(world, "h1", ClaimAddress("first", ROUTED.address, 24, 10_000)))
+    go_back(world, earlier)
+
+    assert isinstance(answer(world, "h2", ROUTED), NotReadyError)
+
+
+def test_a_lease_is_restored_although_the_old_disk_says_that_its_address_was_given_away() -> None:
+    """It came back later, and the ring that says so arrives after the replica."""
+    world, _ = small_world()
+    [first] = allocate(world, "h2", ["first"])
+    answer(world, "h2", Release("first"))
+    leased(answer(world, "h3", ClaimAddress("between", first.at, 27, 5_000)))
+    earlier = world.hosts["h2"].disk.read()
+    answer(world, "h3", Release("between"))
+    leased(answer(world, "h2", ClaimAddress("last", first.at, 27, 5_000)))
+    world.run_for(30_000)
+    go_back(world, earlier)
+    world.network.unsaid = frozenset([Ranges])
+
+    assert "last" in recovered(world)
+
+
+def test_a_removed_host_with_an_old_disk_says_at_its_rejoin_that_containers_may_be_forgotten() -> None:
+    """The others have deleted its replicas, and no removal of its former peer is left that would ask for that."""
+    world, _ = small_world()
+    earlier = world.hosts["h2"].disk.read()
+    allocate(world, "h2", ["forgotten"])
+    go_back(world, earlier)
+    world.run_for(12_000)
+    assert isinstance(answer(world, "h1", RemovePeers((world.hosts["h2"].settings.peer,), 10_000, off=True)), dict)
+    world.run_for(SOON_MS)
+    world.network.mend_all()
+    world.run_for(12_000)
+
+    done = answer(world, "h2", Rejoin())
+
+    assert isinstance(done, dict)
+    assert (done["next"], done["once"]) == ("", AFTER_REJOIN)
 
 
 def test_a_lease_stays_that_a_slow_clock_has_numbered_below_those_of_the_old_disk() -> None:

@@ -80,10 +80,8 @@ class Allocator(Part):
         super().__init__(state)
         self._servers = Servers(state)
         self._lasting = lasting
-        self._unconfirmed: Waiting[Leased] = Waiting(state)
+        self._unconfirmed: Waiting[Leased | AllLeased] = Waiting(state)
         """Requests for lasting leases that wait for other hosts to confirm them."""
-        self._with_devices: Waiting[AllLeased] = Waiting(state)
-        """The same for requests for several addresses."""
         self._election = election
         self._searches = searches
         self._demand = demand
@@ -154,6 +152,10 @@ class Allocator(Part):
         leased = self.save_labels(found) if isinstance(found, Leased) else self.issue(verb, found, alone=alone)
         if alone and not leased.new and isinstance(verb, ClaimAddress):
             leased = Leased(self._lasting.share_claimed(leased.lease), new=False)
+        return self.told(leased)
+
+    def told(self, leased: Leased) -> Leased:
+        """Note that a holder is told its lease, which lost data may have ended (S27)."""
         if leased.lease.lease <= self.history.issued_after and self.settings.copies:
             self.history.note_answer(leased.lease)
         return leased
@@ -164,20 +166,20 @@ class Allocator(Part):
         if isinstance(answer, Leased) and answer.lease.class_ in LASTING:
             self._unconfirmed.add(request, answer)
             note = new_description(answer.lease, pending.items[0].verb.labels)
-            self._lasting.confirm(answer.lease, pending.due_ms, partial(self._confirmed, request), note)
+            self._lasting.confirm(answer.lease, pending.due_ms, partial(self._confirmed, request, answer), note)
         elif isinstance(answer, AllLeased) and (
             devices := [one.lease for one in answer.leased if one.lease.class_ in LASTING]
         ):  # their owners may have released them (S29)
-            self._with_devices.add(request, answer)
-            after = after_all(len(devices), lambda error: self._with_devices.answer(request, error or answer))
+            self._unconfirmed.add(request, answer)
+            after = after_all(len(devices), lambda error: self._unconfirmed.answer(request, error or answer))
             for lease in devices:
                 self._lasting.confirm(lease, pending.due_ms, after)
         else:
             self.effects.reply(request, answer)
         return True
 
-    def _confirmed(self, request: int, error: RingIpamError | None) -> None:
-        if (answer := self._unconfirmed.open.get(request)) is None:
+    def _confirmed(self, request: int, answer: Leased, error: RingIpamError | None) -> None:
+        if request not in self._unconfirmed.open:
             return
         lease = self.register.at(answer.lease.at) or answer.lease
         if error is None:

@@ -13,9 +13,11 @@ from ringipam.core.leases.listing import Found, Listings
 from ringipam.core.members.links import Links
 from ringipam.core.members.rejoin import Rejoins
 from ringipam.core.part import Part
+from ringipam.core.ring.ring import Ring
 from ringipam.core.settings import name_of
 from ringipam.core.state import State
 from ringipam.core.wire.members import Health, Standing
+from ringipam.model.address import ALL_ADDRESSES
 from ringipam.model.lease import BLOCK, Lease
 
 INTERVAL_MS = 1_000
@@ -36,6 +38,8 @@ class Recovery(Part):
         """The peers that the disk knew at the start. With an old disk, later peers of this host are not among them."""
         self._commit = self.history.commits.number
         """The last commit that the disk had at the start."""
+        self._old_ring = Ring(ALL_ADDRESSES)
+        """The ring of an old disk. The leases of a newer replica were made after the grants in it."""
         self._settled: set[str] = set()
         """Former peers whose leases cannot be restored."""
         self._reported: set[str] = set()
@@ -65,6 +69,8 @@ class Recovery(Part):
             return
         if self._hold_until_ms is None:
             self._hold_until_ms = self.effects.now + HOLD_MS
+            if self.history.lost_data:
+                self._old_ring = Ring.from_tokens(ALL_ADDRESSES, list(self.possession.ring.tokens()))
         if former := self._former_peers(self.members.others()):
             self._searching = True
             self._listings.find(self._found, without=former)
@@ -171,7 +177,8 @@ class Recovery(Part):
         own = [blocks.get((lease.id, lease.span), lease) for lease in own]
 
         def is_current(lease: Lease) -> bool:
-            claims = self.possession.ring.columns(*lease.span)[1]
+            earlier = self._old_ring.columns(*lease.span)[1] if replaces else ()
+            claims = [one for one in self.possession.ring.columns(*lease.span)[1] if one not in earlier]
             granted = any(one.writer == peer and name_of(one.owner) != self.settings.name for one in claims)
             lasting = (one for one in self.register.within(*lease.span) if one.held and one.claim.owner == peer)
             later = (one.lease for one in lasting if one.lease.lease > lease.lease)

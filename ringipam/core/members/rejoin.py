@@ -154,7 +154,7 @@ class Rejoins(Part):
             else "kept: each address is claimed from its current owner; `ringipam conflicts` lists those that another"
             " host uses now",
             next=f"ringipam remove-peer {self.me} --off" if owns_still else "",
-            once=AFTER_REJOIN if owns_still else "",
+            once=AFTER_REJOIN if owns_still or self.members.me.standing is Standing.REMOVED else "",
         )
 
     def _shared_leases(self) -> list[Lease]:

@@ -10,7 +10,7 @@ from ringipam.api.request import Request
 
 class LeaseChecked(Struct, frozen=True):
     is_searching: bool
-    """The network is still being asked for strangers."""
+    """The network is still being asked for strangers, or the members whether this host's data is current."""
 
 
 class RecordLease(Request[Leased | LeaseChecked], frozen=True):

@@ -43,6 +43,10 @@ class Records(Part):
             raise NotFoundError(f"{to_address(verb.address)} was released meanwhile")
         if holder is None:
             is_searching = verb.dry_run and verb.is_new and self.use.must_search(verb.address, verb.address + 1)
+            if verb.is_new and self.history.unconfirmed and not self.history.fenced:  # an old disk can lack a range
+                if not self.history.hold_passes:
+                    raise NotReadyError(f"nothing was issued: {self.history.on_hold}")
+                is_searching = verb.dry_run
             user = self.use.stranger_against(verb.address, is_named=verb.is_named, is_new=verb.is_new)
             if user and not is_searching:
                 raise InUseError(f"{to_address(verb.address)} is used by {user}, which has no lease")
@@ -57,4 +61,4 @@ class Records(Part):
             leased = self._allocator.save_labels(Leased(lease if wanted == lease else wanted, new=False))
         else:
             raise in_use(verb.address, holder.id, holder.host)
-        self.effects.reply(request, leased)
+        self.effects.reply(request, self._allocator.told(leased))
