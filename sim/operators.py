@@ -57,6 +57,8 @@ class Operators(Orders):
         """Host, and first and last address of a conflict → since when it was shown there."""
         self._acted_ms: dict[str, int] = {}
         """What somebody did last, and when. Nobody repeats it at once."""
+        self._former_peers: set[str] = set()
+        """The peers that `rejoin` has advised to remove."""
         self._is_hasty = self._draw.chance(HASTY)
         world.listeners.append(self._answered)
         world.loop.after(ROUND_MS, self._round)
@@ -123,7 +125,7 @@ class Operators(Orders):
         elif state == "fenced":
             since = self._fenced_since.setdefault(host.settings.peer, self.world.loop.now)
             if self.world.loop.now - since >= DECIDED_MS and self._is_due(f"rejoin {name}"):
-                self._run(name, Rejoin())
+                self._run(name, Rejoin(), partial(self._rejoined, name))
         elif self._is_next_to_change(name):
             self._join_first_ring(name, status)
         else:
@@ -133,6 +135,12 @@ class Operators(Orders):
             self._run(name, ShowPeers(), partial(self._remove_dead, name, status))
         if self.adding and state == "ready" and self._is_due("add a range"):
             self._run(name, AddRange(self._draw.pick(list(self.adding)), TIMEOUT_MS))
+
+    def _rejoined(self, name: str, answer: dict[str, Any]) -> None:
+        if answer["next"]:
+            self._former_peers.add(answer["from"])
+        elif answer["once"]:
+            self._stop_unlisted([name], lambda: None)
 
     def _has_left(self, host: Host) -> None:
         match self.leaving.pop(host.name, ""):
@@ -180,17 +188,26 @@ class Operators(Orders):
         """Remove the peers of machines that are off, and those that `status` advises to remove."""
         peers = {f"{one['name']}.{one['uid']}": one for one in answer["peers"]}
         advised = {peer for text in status["warnings"] for found in ADVISED.findall(text) for peer in found.split()}
-        off = {peer for peer, one in peers.items() if one["state"] == "dead" and self._is_off(one["name"])}
-        if not self.is_tidying:
+        off = {peer for peer, one in peers.items() if one["state"] == "dead" and self._is_off_for_good(peer, one)}
+        if self.is_tidying:
+            off |= {peer for peer in self._former_peers & peers.keys() if peers[peer]["state"] == "dead"}
+        else:
             off &= self.dead.keys()
         gone = sorted(advised | off)
         if not gone or not self._is_due("remove"):
             return
-        former = sorted({name_of(peer) for peer in gone} - {name_of(peer) for peer in off})
+        former = sorted({name_of(peer) for peer in gone if not self._is_off(name_of(peer))})
         for other in former:
-            if not self.world.hosts[other].up and not self._is_off(other):
+            if not self.world.hosts[other].up:
                 return  # nobody can compare its containers now
         self._stop_unlisted(former, lambda: self._run(name, RemovePeers(tuple(gone), TIMEOUT_MS, off=True)))
+
+    def _is_off_for_good(self, peer: str, shown: dict[str, Any]) -> bool:
+        """A clone has the name of its original, and another address. The original may be the same peer."""
+        machine = self.world.hosts.get(shown["address"].partition(":")[0])
+        if machine is not None and machine.stranger and self._is_off(machine.name):
+            return self._is_off(shown["name"]) or self.world.hosts[shown["name"]].settings.peer != peer
+        return self._is_off(shown["name"])
 
     def _is_off(self, name: str) -> bool:
         host = self.world.hosts.get(name)

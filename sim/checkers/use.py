@@ -6,7 +6,8 @@ This is judged by what happens outside of the core. Somebody uses an address
   of the host is switched off;
 * as a user or a machine: from the answer until a release is requested, on any host;
 * as a device that was claimed by hand: from the answer on, until an operator gives it another address;
-* as a group or for a service: while a kernel has it configured;
+* as a group or for a service: while a kernel has it configured. A group may do that from its lease on, so that is when
+  nobody else may have the address;
 * as a machine that gets it by DHCP: while a server offers it.
 
 Only what docs/safety.md names under "What cannot be prevented" is excused (`Lapse`), and only until the host in
@@ -17,7 +18,7 @@ must be shown as a conflict, so that operators can end it.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, field
 from itertools import combinations
 from typing import TYPE_CHECKING, NamedTuple
@@ -117,6 +118,8 @@ class EachAddressHasOneUser(Checker):
         """The addresses of `conflicts resolve --take`, which waits for nobody."""
         self._excused: set[frozenset[tuple[int, str]]] = set()
         """The pairs of holders whose common address was excused."""
+        self._groups: dict[int, Use] = {}
+        """Address → the group that got the latest lease of it, with the host that asked."""
         self._lives: dict[str, list[tuple[int, int]]] = {}
         """Host → when each of its processes began and ended; 0 while it is running."""
         self._seen = 0
@@ -192,6 +195,9 @@ class EachAddressHasOneUser(Checker):
     def answered(self, request: Request) -> None:
         for verb, leased in answers(request):
             lease = leased.lease
+            if lease.class_ == "group" and leased.new:
+                group = self._groups[lease.at] = Use("group", lease.id, request.host, lease.span)
+                self._meets(group, (use for use in self.users(lease.span) if use.lease is not None))
             if lease.class_ == "group" or lease.id.startswith(SPARE):
                 continue  # their kernels say when they are used
             use = self._use(request.host, lease)
@@ -199,6 +205,7 @@ class EachAddressHasOneUser(Checker):
             if lease.lease in self._told or any(self._ends(one, use) for one in since):
                 continue
             self.begins(use)
+            self._meets(use, self._leased_groups(use))
             if use.host and leased.new and (not isinstance(verb, ClaimAddress) or verb.is_new):
                 self._check_promises(use)
             self._told[lease.lease] = use
@@ -214,7 +221,19 @@ class EachAddressHasOneUser(Checker):
 
     def begins(self, new: Use) -> None:
         """Somebody begins to use addresses. Fail if anybody else uses one of them."""
-        for old in self.users(new.span):
+        self._meets(new, self.users(new.span))
+
+    def _leased_groups(self, new: Use) -> Iterator[Use]:
+        """The groups that have leased these addresses, and cannot know of the new holder. They may be down."""
+        for address in (at for at in self._groups if at in new.span):
+            group = self._groups[address]
+            change = self.world.hosts[group.host].disk.durable.register.get(address)
+            is_held = change is not None and change.held and change.lease.id == group.holder
+            if is_held and self._excuse(address, new, group):
+                yield group
+
+    def _meets(self, new: Use, others: Iterable[Use]) -> None:
+        for old in others:
             shared = new.span.intersect(old.span)
             assert shared is not None
             pair = frozenset((shared.start, use.lease.lease if use.lease else use.holder) for use in (new, old))
@@ -318,6 +337,8 @@ class EachAddressHasOneUser(Checker):
         is_from_twins = hosts & self.world.doubts.copies.keys() or self._granted_by_twins(address, hosts)
         if is_from_twins and self.world.doubts.excuses_lease(address):
             return "a copy of a disk is in use"
+        if any(use.kind in ("group", OFFER) and self._twin_has_answered(use.host, address) for use in (new, old)):
+            return "a clone has answered for its twin"
         joined = (use.host for use in (new, old) if use.host in self._rings.since_ms)
         are_heard = all(self._heard(self._rings.since_ms[host], host) for host in joined)
         joins = any(
@@ -335,6 +356,14 @@ class EachAddressHasOneUser(Checker):
         owners = {name_of(peer.ring.at(address).owner) for peer in peers if peer is not None and peer.ring is not None}
         doubts = self.world.doubts
         return bool(doubts.copies) and doubts.excuses(address, address + 1) and len(hosts) == 2 and owners == hosts
+
+    def _twin_has_answered(self, name: str, address: int) -> bool:
+        """Whether only the twin of a host has stored the latest change of a lease, and the host cannot be heard."""
+        doubts, hosts = self.world.doubts, self.world.hosts
+        if name not in doubts.copies or self._heard(doubts.copied_ms, name):
+            return False
+        own, twins = (hosts[one].disk.durable.register.get(address) for one in (name, doubts.copies[name]))
+        return own is not None and twins is not None and twins.stamp > own.stamp
 
     def _known_by(self, use: Use) -> str:
         """The only host that knows of a use, or "" if all may know it. They learn of a device soon after its claim."""
