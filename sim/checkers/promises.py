@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from ringipam.core.durable import BeginAnew, Change
+from ringipam.core.durable import BeginAnew, Change, DropLease, PutLease
 from ringipam.core.events import Effect, Event
-from sim.checkers.base import Checker, restores
+from sim.checkers.base import Checker, answers, restores
 
 if TYPE_CHECKING:
     from sim.checkers.use import EachAddressHasOneUser
-    from sim.cluster import World
+    from sim.cluster import Request, World
     from sim.host import Host
 
 
@@ -104,3 +104,32 @@ class RecoverySparesTheLiving(Checker):
         far = [one for one in sound if world.network.linked(twin.name, one.name)]
         if any(world.network.linked(one.name, other.name) for one in near for other in far if other not in near):
             self.fail(f"{host.name} takes over the leases of {host.settings.peer}, which is running on {twin.name}")
+
+
+class RecoveryKeepsWhatWasTold(Checker):
+    """A host keeps the leases that it has answered with since its disk was put back, whatever a replica says (S27).
+
+    Operators stop the containers that a host has forgotten, so no other checker would miss these.
+    """
+
+    def __init__(self, world: World, uses: EachAddressHasOneUser) -> None:
+        super().__init__(world)
+        self._uses = uses
+        self._told: dict[str, set[str]] = {}
+        """Host → the numbers of these leases."""
+
+    def wiped(self, host: Host) -> None:
+        self._told[host.name] = set()
+
+    def answered(self, request: Request) -> None:
+        if request.host in self._told:
+            self._told[request.host].update(leased.lease.lease for _, leased in answers(request))
+
+    def changed(self, host: Host, event: Event | None, effects: list[Effect], changes: tuple[Change, ...]) -> None:
+        if not self._told.get(host.name) or not restores(changes):
+            return
+        dropped = self._told[host.name] & {change.lease for change in changes if isinstance(change, DropLease)}
+        kept = {(change.lease.id, change.lease.span) for change in changes if isinstance(change, PutLease)}
+        for use in self._uses.on(host.name):
+            if use.lease is not None and use.lease.lease in dropped and (use.holder, use.span) not in kept:
+                self.fail(f"{host.name} forgets that the {use} has {use.lease.address}")

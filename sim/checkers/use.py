@@ -23,6 +23,8 @@ from dataclasses import dataclass, field
 from itertools import combinations
 from typing import TYPE_CHECKING, NamedTuple
 
+from msgspec.structs import replace
+
 from ringipam.api.cluster import RemovePeers, Resolve, ResolvedReport
 from ringipam.api.leases import ClaimAddress, Release
 from ringipam.core.durable import BeginAnew, Change, Conflict, PutConflict, PutMeta, PutRound
@@ -36,7 +38,7 @@ from ringipam.model.address import Cidr, Range, address_text
 from ringipam.model.lease import BLOCK, SPARE, STATIC, lasting_class, machine_of
 from sim.checkers.base import Checker, answers, frees, releases
 from sim.checkers.lasting import ends
-from sim.workload import PRINTER
+from sim.workload import BRIDGE, PRINTER
 
 if TYPE_CHECKING:
     from ringipam.model.lease import Lease
@@ -202,6 +204,8 @@ class EachAddressHasOneUser(Checker):
                 continue  # their kernels say when they are used
             use = self._use(request.host, lease)
             since = (one for one in self._releases if one.open or one.asked_ms >= request.asked_ms)
+            if lease.lease in self._told and isinstance(verb, ClaimAddress) and lease.id.startswith(BRIDGE):
+                self._told[lease.lease] = use._replace(lease=replace(lease, class_=STATIC))  # no list has to name it
             if lease.lease in self._told or any(self._ends(one, use) for one in since):
                 continue
             self.begins(use)

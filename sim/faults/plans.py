@@ -6,7 +6,7 @@ from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING
 
 from ringipam.api.cluster import Apply, Prime
-from ringipam.api.leases import AllocateBlock, ClaimAddress, Release
+from ringipam.api.leases import Allocate, AllocateBlock, ClaimAddress, Leased, Reconcile, Release
 from ringipam.core.rng import Rng
 from ringipam.model.address import address_text
 from ringipam.model.plan import Plan, Pool
@@ -88,6 +88,22 @@ def _printer(world: World, fault: Fault, features: Features) -> None:
     world.ask(fault.hosts[0], verb)
 
 
+def _claimed(world: World, fault: Fault, features: Features) -> None:
+    """Allocate an address for a virtual machine, claim it so that it stays, and reconcile without naming it."""
+    name, holder = fault.hosts[0], f"{BRIDGE}-of-{fault.at_ms}"
+    labels = {"for": holder}
+    request = world.ask(name, Allocate(holder, None, TIMEOUT_MS, labels=labels))
+
+    def claim() -> None:
+        if isinstance(request.answer, Leased):
+            lease = request.answer.lease
+            again = ClaimAddress(holder, lease.at, lease.prefix_len, TIMEOUT_MS, labels=labels)
+            in_turn(world, name, again, Reconcile(frozenset(), 0, labels))
+
+    world.loop.after(fault.for_ms // 4, claim)
+    world.loop.after(TIMEOUT_MS + fault.for_ms, world.ask, name, Release(holder))
+
+
 def changes(rng: Rng, hosts: Sequence[str], quiet_ms: int, faulty_ms: int) -> list[Fault]:
     """Draw the changes of one run."""
     found = [_drawn(rng, "plan", hosts, BEGIN_MS, BEGIN_MS + 1)]
@@ -97,7 +113,7 @@ def changes(rng: Rng, hosts: Sequence[str], quiet_ms: int, faulty_ms: int) -> li
         found += [_drawn(rng, one.fault, hosts, since_ms + 1_000, since_ms + 7_000) for _ in range(one.early_faults)]
     for kind, most in [("plan", 4), *((one.fault, one.faults_max) for one in mixed() if one.fault), ("printer", 2)]:
         found += [_drawn(rng, kind, hosts, since_ms, until_ms) for _ in range(rng.below(most + 1))]
-    return found
+    return [*found, _drawn(rng, "claimed", hosts, since_ms, until_ms)]
 
 
 def _drawn(rng: Rng, kind: str, hosts: Sequence[str], since_ms: int, until_ms: int) -> Fault:
@@ -128,5 +144,6 @@ KINDS: dict[str, Kind] = {
         *((one.fault, _of_feature(one), one.does) for one in mixed() if one.fault),
         ("block", _block, "a network of containers gets a block, and keeps it for long"),
         ("printer", _printer, "a device gets an address by hand"),
+        ("claimed", _claimed, "an allocated address is claimed, and `reconcile` does not name it"),
     ]
 }

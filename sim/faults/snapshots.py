@@ -47,6 +47,28 @@ def _start_both(world: World, fault: Fault, pair: list[Host], saved: list[tuple[
         world.restart(host.name)
 
 
+def _restore_apart(world: World, fault: Fault) -> bool:
+    """Put a disk back. Its host reaches nobody at first, so it trusts the data and issues addresses."""
+    found = spare(world, fault)
+    if not found or world.doubts.lapses or not found[0].up:
+        return False
+    saved = found[0].settings.peer, found[0].disk.read()
+    world.loop.after(FORGOTTEN_MS + fault.for_ms // 4, _start_apart, world, fault, found[0], *saved)
+    return True
+
+
+def _start_apart(world: World, fault: Fault, host: Host, peer: str, earlier: Stored) -> None:
+    rest, parted_ms = others(world, host.name), PARTED_MS + fault.for_ms // 2
+    is_same = host.up and host in world.orders.staying() and host.settings.peer == peer
+    if is_same and not world.healing and not world.doubts.lapses and len(rest) >= STAY:
+        world.crash(host.name)
+        world.went_back(host, earlier, "its disk was put back")
+        for other in sorted(world.hosts.keys() - {host.name}):
+            cut_for(world, host.name, other, parted_ms)
+        world.restart(host.name)
+        world.ask(host.name, Allocate(f"{host.name}-restored", None, parted_ms))
+
+
 def _live_clone(world: World, fault: Fault) -> bool:
     """Clone a running machine, so that both have one boot. Each reaches other hosts than its twin."""
     found = spare(world, fault)
@@ -69,6 +91,7 @@ KINDS: dict[str, Kind] = {
     name: Kind(strike, f"with `--features`: {does}", None, apart=True, mixed=True)
     for name, strike, does in [
         ("restore-two", _restore_two, "two hosts with old data start, and reach only each other at first"),
+        ("restore-apart", _restore_apart, "a host with old data starts while it is cut off, and issues addresses"),
         ("live-clone", _live_clone, "a machine is cloned while it runs, and each twin reaches other hosts"),
     ]
 }

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 
 from ringipam.api.leases import Allocate
 from ringipam.core.rng import Rng
-from sim.checkers.promises import FormerUsersStay, OldDataIsVerified, RecoverySparesTheLiving
+from sim.checkers.promises import FormerUsersStay, OldDataIsVerified, RecoveryKeepsWhatWasTold, RecoverySparesTheLiving
 from sim.checkers.use import EachAddressHasOneUser
 from sim.features import mixed
 from sim.features.feature import TIMEOUT_MS
@@ -39,6 +39,7 @@ class Features:
         world.watch(OldDataIsVerified(world, self.uses))
         world.watch(FormerUsersStay(world, self.uses, second_ring))
         world.watch(RecoverySparesTheLiving(world))
+        world.watch(RecoveryKeepsWhatWasTold(world, self.uses))
         self.daemons = {feature.fault: feature.daemons(world, self.uses) for feature in mixed()}
         """The daemons of each feature, by the kind of fault that concerns them."""
         self.devices = NobodyGetsTheAddressOfADevice(world, self.uses)

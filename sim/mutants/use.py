@@ -71,6 +71,21 @@ MUTANTS = (
         "The address of a removed machine rests no longer than others, although its DHCP client goes on.",
         Edit(Use._note_offer, 'if ended.lease.class_ == "machine" and', "if False and"),
     ),
+    one_user(
+        "claim-leaves-a-container-lease",
+        0,
+        "An address that its holder claims after an allocation is still released by `reconcile`.",
+        Edit(asked_again, 'if lease.class_ == "container" and', "if False and"),
+    ),
+    Mutant(
+        "replica-replaces-later-leases",
+        "S27",
+        "A host with an old disk drops the leases that it has made before it knew that.",
+        ("RecoveryKeepsWhatWasTold",),
+        (Edit(Recovery._restorable, "if lease.lease > latest or not replaces", "if not replaces"),),
+        shown=Shown(1, seconds=80),
+        features=True,
+    ),
     Mutant(
         "twin-taken-for-a-former-self",
         "S35",
@@ -183,12 +198,6 @@ TESTED = (
         "second-change-of-mode-does-not-wait",
         "A mode that changes again while it is being confirmed holds without a word of the hosts that are cut off.",
         Edit(Lasting.confirm, "if first != users.labels(changed) and", "if False and"),
-    ),
-    caught_by_tests(
-        "S39",
-        "claim-leaves-a-container-lease",
-        "An address that its holder claims after an allocation is still released by `reconcile`.",
-        Edit(asked_again, 'if lease.class_ == "container" and', "if False and"),
     ),
     caught_by_tests(
         "V6",
