@@ -31,7 +31,6 @@ from ringipam.model.lease import (
     LASTING,
     VIA,
     Lease,
-    is_device,
     lasting_class,
     machine_of,
     network,
@@ -364,10 +363,7 @@ class Finder(Part):
 
     def _is_for(self, lease: Lease, verb: ClaimAddress) -> bool:
         """Whether a lease of this id answers a claim (S7). Devices of two hosts can have one id."""
-        is_here = not is_device(lease) or lease.host == self.settings.name
-        if is_device(lease) and self.settings.name in self.shared.namesakes:
-            is_here &= self.possession.ring.at(lease.at).owner == self.me
-        return is_here and lease.class_ != BLOCK and _same_labels(lease, verb)
+        return self._lasting.is_meant(lease) and lease.class_ != BLOCK and _same_labels(lease, verb)
 
     def stop_search(self, item: Item) -> None:
         if item.waiter is not None:
