@@ -4,11 +4,13 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from holders import answer, leased
+from holders import allocate_all, answer, in_doubt, leased
 from solo import ip
+from test_holder_rings import STAYS, give_up, two_rings
 
-from ringipam.api.cluster import Apply
-from ringipam.api.leases import Allocate, ClaimAddress, Leased, Release
+from ringipam.api.cluster import Apply, Resolve
+from ringipam.api.leases import Allocate, AllocateBlock, ClaimAddress, Leased, Release
+from ringipam.model.address import address_text, parse_cidr
 from ringipam.model.plan import Plan, Pool
 from sim.cluster import World
 
@@ -39,3 +41,25 @@ def test_nor_does_its_release_end_that_device() -> None:
     answer(world, "h3", Release("db"))
 
     assert not isinstance(answer(world, "h1", ClaimAddress("other", DEVICE.address, 24, 5_000)), Leased)
+
+
+def test_a_block_keeps_an_address_in_conflict_whose_container_has_ended() -> None:
+    """Both rings have issued it. The operator releases both leases, and resolves the conflict on each host."""
+    world, _ = two_rings()
+    subnet, both = parse_cidr("10.0.0.12/30"), ip("10.0.0.13")
+    block = leased(answer(world, "h5", AllocateBlock("net", 30, subnet, 9_000)))
+    leased(answer(world, "h5", ClaimAddress("inside", both, 30, 9_000)))
+    leased(answer(world, "h2", ClaimAddress("other", both, 27, 9_000)))
+    give_up(world)
+    world.run_for(20_000)
+    assert "10.0.0.13" in in_doubt(world, "h2")
+
+    answer(world, "h5", Release("inside"))
+    answer(world, "h2", Release("other"))
+    for _ in range(2):
+        for host in world.hosts:
+            if in_doubt(world, host):
+                answer(world, host, Resolve(both, both + 1))
+        world.run_for(60_000)
+
+    assert not {*map(address_text, range(*block.span))} & allocate_all(world, *STAYS).keys()

@@ -134,12 +134,14 @@ class Disputes(Part):
 
     def _claim_carried(self) -> None:
         """Claim the addresses of carried leases from their owners, a few at a time."""
-        if self._carried and self._carried_at != self.possession.ring_changes:  # a part may have another owner now
+        # A part may have another owner now. If a lease has ended, a block or a rival may still have its address.
+        has_ended = any(lease.lease not in self.leases.by_number for lease in self._carried.values())
+        if has_ended or (self._carried and self._carried_at != self.possession.ring_changes):
             self._carried_at, self._carried = self.possession.ring_changes, self.use.owned_elsewhere()
         self._carried = {
             piece: lease
             for piece, lease in self._carried.items()
-            if lease.lease in self.leases.by_number and not self.possession.possesses_ignoring_hold(*piece)
+            if not self.possession.possesses_ignoring_hold(*piece)
         }
         for piece, claim in list(self._claims.items()):
             used = [peer for peer, denied in claim.refused.items() if denied.reason is Denial.IN_USE]
