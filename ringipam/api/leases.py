@@ -229,7 +229,8 @@ class ClaimAddress(Request[Leased], frozen=True):
     is_new: bool = False
     """Nothing uses the address for `id` yet, so it is refused if something else on the network does."""
     settle_ms: int = 0
-    """As for `Allocate`."""
+    is_implied: bool = False
+    """Both as for `Allocate`."""
 
     @classmethod
     def from_outside(cls, holder: NewHolder, address: Text, len_: Text, timeout_ms: Timeout, labels: Labels) -> Self:

@@ -6,11 +6,13 @@ from dataclasses import replace
 
 from holders import allocate_all, answer, in_doubt, leased
 from solo import ip
+from test_holder_blocks import with_default_subnet
 from test_holder_rings import STAYS, give_up, two_rings
 
 from ringipam.api.cluster import Apply, Resolve
 from ringipam.api.leases import Allocate, AllocateBlock, ClaimAddress, Leased, Release
 from ringipam.model.address import address_text, parse_cidr
+from ringipam.model.lease import VIA
 from ringipam.model.plan import Plan, Pool
 from sim.cluster import World
 
@@ -63,3 +65,10 @@ def test_a_block_keeps_an_address_in_conflict_whose_container_has_ended() -> Non
         world.run_for(60_000)
 
     assert not {*map(address_text, range(*block.span))} & allocate_all(world, *STAYS).keys()
+
+
+def test_a_block_that_docker_tries_does_not_cover_the_default_subnet() -> None:
+    """After Docker has refused a block, the driver looks in parts of the range, which can be as small as a block."""
+    world = with_default_subnet(subnet := parse_cidr("10.0.0.16/28"))
+
+    assert not isinstance(answer(world, "h1", AllocateBlock("net", 28, subnet, 5_000, {VIA: "docker"})), Leased)

@@ -297,12 +297,13 @@ class Finder(Part):
 
     def _spared(self, verb: AllocateBlock, size: int) -> list[Range]:
         """This host's `--subnet`, if a block that is chosen would cover it: its containers would get that block."""
-        subnet, is_named = self.settings.subnet, verb.subnet is not None and verb.subnet.size == size
+        subnet, is_named = self.settings.subnet, claimed_by(verb) is not None
         return [subnet.range] if subnet is not None and subnet.size <= size and not is_named else []
 
     def _find_claimed(self, item: Item, verb: ClaimAddress) -> Leased | Vacancy | None:
         subnet, class_ = enclosing(verb.address, verb.prefix_len), self.class_of(verb)
-        within = None if class_ in LASTING else subnet.range
+        is_unnamed = class_ in LASTING or (verb.is_implied and subnet != self.settings.subnet)
+        within = None if is_unnamed else subnet.range
         if (holder := self.use.holder(verb.address, within)) is not None:
             lease = holder.lease
             is_same = holder.id == verb.id and (lease is None or self._is_for(lease, verb))

@@ -37,17 +37,18 @@ def address_request(
     """Return the request for `address`, or else for any address of a set. `held` are the attachment's leases."""
     settle_ms = ipam.settle_ms
     if address is not None:
-        prefix_len = next(one.subnet.prefix_len for one in ranges if address in one.span)
+        within = next(one for one in ranges if address in one.span)
         return ClaimAddress(
             container,
             address,
-            prefix_len,
+            within.subnet.prefix_len,
             ADD_MS,
             labels={**labels, NAMED: "1"},
             class_="container",
             same=same,
             settle_ms=settle_ms,
             is_new=True,
+            is_implied=within.is_implied,
         )
     sources = [Source(one.subnet, one.span, (one.gateway,) if one.gateway else ()) for one in ranges]
     if subnets := [lease.subnet for lease in held if lease.labels.get(SET) == labels[SET]]:
