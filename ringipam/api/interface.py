@@ -17,7 +17,7 @@ from ringipam.api.views import ShowStatus
 from ringipam.errors import RequestError
 from ringipam.model.address import Address, Network, address_text, parse_address, parse_cidr
 from ringipam.model.config import OLDER_THAN_S, TIMEOUT_S, check_age
-from ringipam.model.lease import Lease, check_ids
+from ringipam.model.lease import BLOCK, Lease, check_ids
 from ringipam.model.text import typed
 
 
@@ -90,7 +90,7 @@ class Interface(AsyncMethods, ABC):
         """Return the prefix length of the only network that is known to contain an address, or raise RequestError.
 
         That is its pool, or else the default subnet, or else its range. The subnets of leases count, too. In a pool,
-        only its own leases do, as others get none of its addresses.
+        only its own leases do, as others get none of its addresses. A block has to be named (safety.md S33).
         """
 
         def around(cidrs: Iterable[str]) -> set[int]:
@@ -105,6 +105,11 @@ class Interface(AsyncMethods, ABC):
             or around(one["range"] for one in status["ranges"])
         ) | around(map(str, {lease.subnet for lease in leases}))
         shown = address_text(address)
+        for block in (lease for lease in leases if lease.class_ == BLOCK and address in lease.span):
+            raise RequestError(
+                f"{shown} lies in the block {block.block} of {block.id}: only for a container of that block, write"
+                f" {shown}/{block.prefix_len}"
+            )
         if len(lengths) != 1:
             choices = " or ".join(f"{shown}/{length}" for length in sorted(lengths)) or f"{shown}/LEN"
             raise RequestError(
