@@ -200,6 +200,11 @@ class Views(Part):
                 f"{self.ranges.not_added} had no ring before the upgrade, so no addresses are issued there: once all"
                 f" hosts are upgraded, run ringipam range add {self.ranges.not_added}"
             )
+        found += [
+            f"{lease.address} of {lease.id} is also an address of the group {group}: give one of them another address"
+            for address, group in self.shared.group_at.items()
+            if (lease := self.leases.at(address)) is not None and self.ranges.of(address) is None
+        ]
         if self.possession.conflicts:
             found.append(f"{len(self.possession.conflicts)} ranges are in doubt: see `ringipam conflicts`")
         if added := self.possession.count_withheld(*ALL_ADDRESSES):

@@ -20,7 +20,7 @@ import trio
 from msgspec.structs import replace
 
 from ringipam.api.leases import Leased, Leases, Release
-from ringipam.errors import NotReadyError, RequestTimeoutError
+from ringipam.errors import NotReadyError, RequestTimeoutError, StoreError
 from ringipam.features.by_routes.choices import leftovers
 from ringipam.features.by_routes.requests import RecordLease
 from ringipam.features.by_routes.table import Table, route_to
@@ -54,6 +54,8 @@ class Holdings:
         """Addresses that this host is taking again after its restart."""
         self._ended: set[Ticket] = set()
         """Tickets whose leases were released, or which were given up, since the last comparison."""
+        self._failed: set[Ticket] = set()
+        """Tickets that were withdrawn as their commit failed. The disk may have their leases all the same."""
         self._unexplained: list[int] = []
         """Addresses whose routes are published here, although no lease is known."""
         self._conflicts: dict[int, str] = {}
@@ -77,7 +79,7 @@ class Holdings:
         while lease.at in self._returning:
             await trio.sleep(CHECK_S / 10)
         record = _record(lease)
-        if lease.at not in self.leased and record.boot == self._boot and record.ticket not in self._ended:
+        if lease.at not in self.leased and self._has_stayed(record) and record.ticket not in self._ended:
             # It was restored a moment ago.
             self._keep(lease, record)
             self._restore_routes([lease.at])
@@ -114,7 +116,9 @@ class Holdings:
             assert isinstance(answer, Leased)
             self.leased[address] = answer.lease
             return answer
-        except BaseException:
+        except BaseException as error:
+            if isinstance(error, StoreError):
+                self._failed.add(ticket.held)
             self._withdraw(address)
             raise
 
@@ -147,6 +151,10 @@ class Holdings:
             self._ended.add(ticket.held)
             with going_on():
                 self.table.delete(address, ticket.route)
+
+    def _has_stayed(self, record: Record) -> bool:
+        """Whether neither a restart of the host nor this daemon has removed the routes of a lease."""
+        return record.boot == self._boot and record.ticket not in self._failed
 
     def _keep(self, lease: Lease, record: Record) -> None:
         """Go on with a lease from before the start. Its ticket stays the same, so this host is still the first one."""
@@ -222,7 +230,7 @@ class Holdings:
             is_taking = address in self._returning or encoded(address) in self.held
             if record.ticket in self._ended or (known is None and is_taking):
                 continue  # it was released meanwhile, or is being stored
-            if known is None and record.boot != self._boot and record.ticket not in published:  # others may have it
+            if known is None and not self._has_stayed(record) and record.ticket not in published:  # others may have it
                 self._returning.add(address)
                 nursery.start_soon(self._take_again, lease, record.settle_s)
             elif known is None or known.lease != lease.lease:

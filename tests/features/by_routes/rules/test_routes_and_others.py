@@ -1,0 +1,70 @@
+"""An address that is unique by routes meets a failing disk, or a group (docs/edge.md)."""
+
+from __future__ import annotations
+
+import pytest
+import trio
+from holders import answer, apply, leased
+from test_holder_routes import Node, in_own_network, pass_time, publish_elsewhere, site
+
+from ringipam.api.leases import ClaimAddress
+from ringipam.api.request import Answer, Verb
+from ringipam.api.views import ShowStatus
+from ringipam.errors import InUseError, StoreError
+from ringipam.features.by_routes.holdings import Holdings
+from ringipam.features.by_routes.host import ByRoutesAsker
+from ringipam.features.by_routes.requests import RecordLease
+from ringipam.features.by_routes.tickets import new_ticket
+from ringipam.model.address import parse_address
+from ringipam.model.plan import Group
+
+ADDRESS = parse_address("10.60.0.9")
+
+
+class FailingOnce(Node):
+    """Its first lease is reported as failed, and found on the disk all the same."""
+
+    has_failed = False
+
+    async def ask(self, verb: Verb) -> Answer:
+        found = await super().ask(verb)
+        if isinstance(verb, RecordLease) and not verb.dry_run and not self.has_failed:
+            self.has_failed = True
+            raise StoreError("the disk has failed")
+        return found
+
+
+@pytest.mark.root
+@pytest.mark.parametrize("wait_s", [0, 25])
+def test_a_lease_whose_commit_has_failed_is_not_told_once_another_host_has_the_address(wait_s: int) -> None:
+    async def play() -> None:
+        world = site()
+        node, claim = FailingOnce(world, "h2"), ClaimAddress("web", ADDRESS, 25, 20_000, settle_ms=100)
+        asker = ByRoutesAsker(node, Holdings(node, "boot", is_able=True))
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(asker.holdings.run)
+            with pytest.raises(StoreError):
+                await asker.ask(claim)
+            publish_elsewhere(ADDRESS, new_ticket(ADDRESS, (1 << 31) - 1, 0).held)
+            await pass_time(world, wait_s)
+
+            with pytest.raises(InUseError):
+                await asker.ask(claim)
+            nursery.cancel_scope.cancel()
+
+    in_own_network(play)
+
+
+@pytest.mark.feature("virtual")
+def test_status_names_a_container_whose_address_a_group_got_in_a_partition() -> None:
+    world = site()
+    world.run_for(3_000)
+    world.network.cut_between(["h1", "h3", "h4"], ["h2"])
+    world.run_for(12_000)
+    leased(answer(world, "h2", RecordLease("", "web", ADDRESS, 25, "container", {})))
+    apply(world, "h1", db=Group(("10.60.0.9/25",)))
+
+    world.network.mend_all()
+    world.run_for(15_000)
+
+    assert "10.60.0.9 of web is also an address of the group db" in str(answer(world, "h2", ShowStatus())["warnings"])
