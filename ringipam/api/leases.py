@@ -302,6 +302,8 @@ class Leases(Request[LeaseList], frozen=True):
     where: LeaseFilter = EVERY_LEASE
     pool: str = ""
     older_than_ms: int = 0
+    own: bool = False
+    """Leave out what other hosts have claimed under the id, as the caller uses or releases what it is told (S7)."""
 
     @classmethod
     def from_outside(

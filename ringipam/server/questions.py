@@ -20,7 +20,7 @@ from ringipam.server.routes import Asker
 
 async def leases_of(asker: Asker, holder: str | None = None) -> tuple[Lease, ...]:
     """Return the leases of `holder` on this host, or all of them."""
-    answer = await asker.ask(Leases(holder))
+    answer = await asker.ask(Leases(holder, own=True))
     assert isinstance(answer, LeaseList)
     return answer.leases
 

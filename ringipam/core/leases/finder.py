@@ -364,7 +364,7 @@ class Finder(Part):
 
     def _is_for(self, lease: Lease, verb: ClaimAddress) -> bool:
         """Whether a lease of this id answers a claim (S7). Devices of two hosts can have one id."""
-        return self._lasting.is_meant(lease) and lease.class_ != BLOCK and _same_labels(lease, verb)
+        return self.use.is_meant(lease) and lease.class_ != BLOCK and _same_labels(lease, verb)
 
     def stop_search(self, item: Item) -> None:
         if item.waiter is not None:

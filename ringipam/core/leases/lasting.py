@@ -32,7 +32,6 @@ from ringipam.model.lease import (
     VIA,
     WITHHELD,
     Lease,
-    is_device,
 )
 from ringipam.model.plan import Pool
 
@@ -120,14 +119,7 @@ class Lasting(Part):
     def of(self, holder: str) -> list[Lease]:
         """The lasting leases that a request for `holder` on this host means. Devices of two hosts can have one id."""
         leases = self.register.of(holder)
-        return leases and [one for one in leases if self.is_meant(one) and self.shared.as_here(one).id == holder]
-
-    def is_meant(self, lease: Lease) -> bool:
-        """Whether its id means a lease on this host. Not so a device of another host, even of one with this name."""
-        if not is_device(lease):
-            return True
-        is_certain = lease.host not in self.shared.namesakes or self.possession.ring.at(lease.at).owner == self.me
-        return lease.host == self.settings.name and is_certain
+        return leases and [one for one in leases if self.use.is_meant(one) and self.shared.as_here(one).id == holder]
 
     # ── release ──────────────────────────────────────────────────────────────────────────────────
 
@@ -139,7 +131,7 @@ class Lasting(Part):
         held = [lease for lease in self.register.of_all(verb.id, held=True) if matches(lease, verb)]
         if verb.address is None and verb.lease is None:
             # Each host can have claimed a device under the same id, and then releases its own.
-            elsewhere = [lease for lease in held if not self.is_meant(lease)]
+            elsewhere = [lease for lease in held if not self.use.is_meant(lease)]
             held = [lease for lease in held if lease not in elsewhere]
             if elsewhere and not held:
                 one = elsewhere[0]

@@ -113,6 +113,8 @@ class Listings(Part):
         lasting = self.register.of(verb.id) if verb.id is not None else self.register.held_within()
         if verb.id is None and not verb.cluster:
             lasting = [lease for lease in lasting if self.possession.ring.at(lease.at).owner == self.me]
+        if verb.id is not None and verb.own:
+            lasting = list(filter(self.use.is_meant, lasting))
         own = [*(self.leases.of(verb.id) if verb.id is not None else self.leases), *map(as_claimed, lasting)]
         if (where := self._where(verb)) != EVERY_LEASE:
             own = list(filter(where.predicate(), own))

@@ -11,7 +11,7 @@ from sortedcontainers import SortedDict
 from ringipam.core.ring.intervals import Intervals, covering_ranges, difference, merged, to_ranges
 from ringipam.core.space.possession import RANGES_PER_MESSAGE_MAX
 from ringipam.model.address import ALL_ADDRESSES, Range
-from ringipam.model.lease import BLOCK, GATEWAY, STATIC, Lease, as_claimed, group_id, is_own_gateway
+from ringipam.model.lease import BLOCK, GATEWAY, STATIC, Lease, as_claimed, group_id, is_device, is_own_gateway
 
 if TYPE_CHECKING:
     from ringipam.core.state import State
@@ -60,6 +60,13 @@ class Holders:
             return Holder(reserved.id, reserved.host)
         group = self._shared.group_at.get(address)
         return Holder(group_id(group), "all hosts") if group else None
+
+    def is_meant(self, lease: Lease) -> bool:
+        """Whether its id means a lease on this host. Not so a device of another host, even of one with this name."""
+        if not is_device(lease):
+            return True
+        is_certain = lease.host not in self._shared.namesakes or self._possession.ring.at(lease.at).owner == self._me
+        return lease.host == self._settings.name and is_certain
 
     def holder_of_gateway(self, address: int, leases: Iterable[Lease]) -> Holder | None:
         """Return who keeps this host from taking an address as a gateway. `leases` are its leases on all hosts.
