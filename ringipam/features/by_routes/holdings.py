@@ -55,7 +55,7 @@ class Holdings:
         self._ended: set[Ticket] = set()
         """Tickets whose leases were released, or which were given up, since the last comparison."""
         self._failed: set[Ticket] = set()
-        """Tickets that were withdrawn as their commit failed. The disk may have their leases all the same."""
+        """Tickets that were withdrawn as the disk or the kernel failed. The disk may have their leases all the same."""
         self._unexplained: list[int] = []
         """Addresses whose routes are published here, although no lease is known."""
         self._conflicts: dict[int, str] = {}
@@ -115,9 +115,10 @@ class Holdings:
             answer = await answer_to(self._asker, replace(wanted, labels=labels))
             assert isinstance(answer, Leased)
             self.leased[address] = answer.lease
+            self._publish_decision(ticket)
             return answer
         except BaseException as error:
-            if isinstance(error, StoreError):
+            if isinstance(error, StoreError | OSError):
                 self._failed.add(ticket.held)
             self._withdraw(address)
             raise
@@ -184,7 +185,6 @@ class Holdings:
                         self.table.numbers()  # notices deleted routes
                         if trio.current_time() >= self._compare_s:
                             await self._compare(nursery, learn_until_s)
-                        self._publish_decisions()
                         self._look_for_conflicts()
                     await trio.sleep(CHECK_S)
 
@@ -257,15 +257,11 @@ class Holdings:
         finally:
             self._returning.discard(lease.at)
 
-    def _publish_decisions(self) -> None:
-        """Replace the tickets of candidates that have won. That is not urgent: they win against all later ones, too,
-        unless hosts could not reach each other."""
-        for address in self.leased:
-            ticket = self.held[encoded(address)]
-            if ticket != ticket.held:
-                self.held[ticket.address] = ticket.held
-                put_route(self.table.netlink, route_to(ticket.held.route))
-                self.table.delete(ticket.route)
+    def _publish_decision(self, ticket: Ticket) -> None:
+        """Replace the ticket of a candidate that has won. Once it is told, its routes must stay without the lease."""
+        put_route(self.table.netlink, route_to(ticket.held.route))
+        self.held[ticket.address] = ticket.held
+        self.table.delete(ticket.route)
 
     def _look_for_conflicts(self) -> None:
         """Notice that a host that could not be reached has the same address, and had it first."""

@@ -5,7 +5,17 @@ from __future__ import annotations
 import pytest
 import trio
 from holders import answer, apply, leased
-from test_holder_routes import Node, in_own_network, pass_time, publish_elsewhere, site
+from test_holder_routes import (
+    Node,
+    daemon,
+    in_own_network,
+    lease,
+    lose_data,
+    pass_time,
+    publish_elsewhere,
+    routed,
+    site,
+)
 
 from ringipam.api.leases import ClaimAddress
 from ringipam.api.request import Answer, Verb
@@ -51,6 +61,24 @@ def test_a_lease_whose_commit_has_failed_is_not_told_once_another_host_has_the_a
             with pytest.raises(InUseError):
                 await asker.ask(claim)
             nursery.cancel_scope.cancel()
+
+    in_own_network(play)
+
+
+@pytest.mark.root
+def test_an_address_stays_taken_if_the_data_is_lost_just_after_the_answer() -> None:
+    """No other host has a copy of the lease yet."""
+
+    async def play() -> None:
+        world = site()
+        async with daemon(world, "h2") as asker:
+            web = await lease(asker, "web")
+
+        lose_data(world, "h2")
+        async with daemon(world, "h2"):
+            await pass_time(world, 30)
+
+        assert web.at in routed()
 
     in_own_network(play)
 
