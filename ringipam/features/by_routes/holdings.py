@@ -105,10 +105,13 @@ class Holdings:
                 raise NotReadyError("this host is shutting down: repeat the request")
             numbers = table.numbers().get(ticket.address, set())
             is_elsewhere = bool(leads_elsewhere(table.netlink, address))
+            has_changed = table.network_changes != network_changes
+            is_foreign = has_changed and table.is_in_foreign_network(address, wanted.prefix_len)
+            if wanted.lease and (is_elsewhere or is_foreign) and table.leads_only_here(address, wanted.prefix_len):
+                is_elsewhere = is_foreign = False
             # If somebody has deleted the ticket, other hosts may have chosen the address.
             is_won = ticket.number in numbers and may_keep(ticket.number, numbers - {ticket.number}, is_elsewhere)
-            has_changed = table.network_changes != network_changes
-            if not is_won or (has_changed and table.is_in_foreign_network(address, wanted.prefix_len)):
+            if not is_won or is_foreign:
                 self._withdraw(address)
                 return None
             labels = {**wanted.labels, TICKET: str(Record(ticket.held, self._boot, settle_s))}
@@ -246,11 +249,8 @@ class Holdings:
         wanted = recorded_again(lease, {key: value for key, value in lease.labels.items() if key != TICKET})
         try:
             with going_on():
-                is_taken = (
-                    encoded(lease.at) in self.table.numbers()
-                    or leads_elsewhere(self.table.netlink, lease.at)
-                    or self.table.is_in_foreign_network(lease.at, lease.prefix_len)
-                )
+                table = self.table
+                is_taken = encoded(lease.at) in table.numbers() or not table.leads_only_here(lease.at, lease.prefix_len)
                 if is_taken or not await self.take(wanted, settle_s):
                     await self._asker.ask(Release(lease.id, lease=lease.lease))
                     logger.warning("%s of %s was taken by another host while this one was off", lease.address, lease.id)

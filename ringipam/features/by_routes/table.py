@@ -10,8 +10,17 @@ from contextlib import suppress
 from ringipam.core.ring.intervals import difference
 from ringipam.features.by_routes.choices import Scope, nth
 from ringipam.features.by_routes.tickets import Ticket, encoded, read_ticket
-from ringipam.kernel.netlink import Netlink
-from ringipam.kernel.routes import Route, RouteChanges, delete_route, leads_elsewhere, parts_elsewhere, routes
+from ringipam.kernel.netlink import Netlink, family_number
+from ringipam.kernel.routes import (
+    BY_HAND,
+    PROTOCOL,
+    Route,
+    RouteChanges,
+    delete_route,
+    leads_elsewhere,
+    parts_elsewhere,
+    routes,
+)
 from ringipam.model.address import Cidr, enclosing, family_of
 
 READS_MAX = 5
@@ -90,6 +99,16 @@ class Table:
         """Whether a route leads to a part of the subnet with this address. A lookup would only find our own route."""
         parts = parts_elsewhere(self.netlink, enclosing(address, prefix_len))
         return any(part.size > 1 and address in part for part in parts)
+
+    def leads_only_here(self, address: int, prefix_len: int) -> bool:
+        """Whether each route of another program to the address, or to its part of the subnet, was set by hand to an
+        interface of this host. If the address is leased here, those lead to its holder."""
+        return all(
+            route.protocol == PROTOCOL or (route.protocol <= BY_HAND and route.gateway is None)
+            for route in routes(self.netlink, 0, [family_number(address)])
+            if address in route.destination.range
+            and (route.destination.prefix_len > prefix_len or route.destination.size == 1)
+        )
 
     def delete(self, *addresses: int) -> None:
         for address in addresses:

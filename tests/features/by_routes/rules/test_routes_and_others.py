@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+import subprocess
+
 import pytest
 import trio
 from holders import answer, apply, leased
 from test_holder_routes import (
     Node,
     daemon,
+    flush,
     in_own_network,
     lease,
     lose_data,
@@ -79,6 +82,36 @@ def test_an_address_stays_taken_if_the_data_is_lost_just_after_the_answer() -> N
             await pass_time(world, 30)
 
         assert web.at in routed()
+
+    in_own_network(play)
+
+
+@pytest.mark.root
+@pytest.mark.parametrize(
+    ("command", "is_kept"),
+    [
+        ("route add 10.60.0.9 dev lo", True),
+        ("route add 10.60.0.8/30 dev lo", True),
+        ("address add 10.60.0.9/32 dev lo", True),
+        ("route add 10.60.0.9 dev lo proto bird", False),
+        ("route add 10.60.0.8/30 dev lo proto bird", False),
+    ],
+)
+def test_after_a_reboot_the_holders_own_route_is_not_taken_for_another_host(command: str, is_kept: bool) -> None:
+    """The network configuration of a service or virtual machine is there before the daemon."""
+
+    async def play() -> None:
+        world = site()
+        async with daemon(world, "h2") as asker:
+            await asker.ask(ClaimAddress("db", ADDRESS, 25, 20_000, settle_ms=100))
+            await pass_time(world, 3)
+
+        flush()
+        subprocess.run(["ip", *command.split()], check=True)
+        async with daemon(world, "h2", boot="other"):
+            await pass_time(world, 15)
+
+        assert (ADDRESS in routed()) is is_kept
 
     in_own_network(play)
 
