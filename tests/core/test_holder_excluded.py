@@ -1,0 +1,59 @@
+"""A machine can have an address that hosts were launched to exclude. It rests like any other, and stays excluded."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+import pytest
+from holders import answer, leased
+from solo import ip
+from test_addresses_of_machines import OFFERED_MS
+
+from ringipam.api.leases import Allocate, AllocateBlock, ClaimAddress, Leased
+from ringipam.api.request import Verb
+from ringipam.features.machines.requests import PutMachine, RemoveMachine
+from ringipam.model.address import Range, parse_cidr
+from sim.cluster import World
+from sim.features.machines.daemon import SPAN, begin
+
+ADDRESS, EXCLUDED = ip("10.0.0.5"), parse_cidr("10.0.0.4/30")
+
+
+def restart_all(world: World) -> None:
+    for host in world.hosts.values():
+        host.settings = replace(host.settings, excluded=(Range(*EXCLUDED.range),))
+        world.crash(host.name)
+        world.restart(host.name)
+    world.run_for(20_000)
+
+
+def removed() -> World:
+    """A machine got an excluded address by DHCP, and was removed while it is running."""
+    world = begin(1).world
+    restart_all(world)
+    answer(world, "h1", PutMachine("m1", "02:00:5e:10:00:01"))
+    assert leased(answer(world, "h1", ClaimAddress("machine:m1", ADDRESS, 24, 8_000))).mac
+    assert answer(world, "h1", RemoveMachine("m1")) is None
+    return world
+
+
+@pytest.mark.parametrize(
+    "verb", [ClaimAddress("c1", ADDRESS, 24, 5_000, is_new=True), AllocateBlock("net", 30, EXCLUDED, 5_000)]
+)
+def test_nothing_begins_to_use_it_while_the_removed_machine_may(verb: Verb) -> None:
+    world = removed()
+    world.run_for(35_000)
+    assert not isinstance(answer(world, "h1", verb), Leased)
+
+    world.run_for(OFFERED_MS)
+    leased(answer(world, "h1", verb))
+
+
+def test_it_is_not_issued_after_a_restart_during_that_time() -> None:
+    world = removed()
+    restart_all(world)
+    world.run_for(OFFERED_MS + 15_000)
+
+    found = [answer(world, "h1", Allocate(f"c{number}", SPAN, 2_000)) for number in range(6)]
+
+    assert ADDRESS not in [one.lease.at for one in found if isinstance(one, Leased)]
