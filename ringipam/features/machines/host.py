@@ -71,7 +71,7 @@ class DhcpKeeper:
 
     async def run(self) -> None:
         """Keep the entries until cancelled. Without a server, only end what was left."""
-        if not self._server and not self._note.exists():
+        if not (self._server or self._note.exists() or self._own.is_dir()):  # the note is lost with the data
             return
         try:
             await self._keep()
