@@ -154,7 +154,8 @@ class Use(Holders):
 
     def must_rest(self, start: int, end: int) -> bool:
         """Whether somebody may have one of these addresses, and has not been heard yet. Nobody begins to use them."""
-        return self.space.has_strict_rest(start, end)
+        offered = (at for at, until in self._offered.items() if until > self._effects.now)  # it may be excluded
+        return self.space.has_strict_rest(start, end) or any(start <= at < end for at in offered)
 
     def without_strangers(self, pieces: Sequence[Range]) -> Sequence[Range]:
         """The parts of `pieces` that no stranger is known to use."""
@@ -290,7 +291,7 @@ class Use(Holders):
             return
         for piece in pieces:
             for address in [address for address in self._offered if address in piece]:
-                if not self._held_at(address, address + 1):
+                if not self._held_at(address, address + 1) and address not in self._ranges.excluded:
                     rest = self.space.rest(address, address + 1, self._offered[address], strict=True)
                     self._effects.store_rests(rest)
 
