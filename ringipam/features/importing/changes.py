@@ -129,6 +129,8 @@ class _Decision:
         self._seen: dict[int, Entry] = {}
         self._named: dict[str, Entry] = {}
         self._collides = False
+        self._guessed: set[int] = set()
+        """Addresses whose prefix length the file does not tell. They name no block (S33)."""
 
     def make(self) -> Changes:
         changes, inside = self._changes, []
@@ -170,6 +172,8 @@ class _Decision:
             if entry.prefix_len is not None:
                 continue
             at = entry.address
+            if not (declared.of(at) or beside.of(at)):
+                self._guessed.add(at)
             if at in self._leases:
                 entry.prefix_len = self._leases[at].prefix_len
             elif len(subnets := declared.of(at)[:1] or beside.of(at) or self._in_pools.of(at)) == 1:
@@ -390,7 +394,8 @@ class _Decision:
         if at in self._virtual:
             raise RequestError(f"{shown} is a virtual address of the group {self._virtual[at]}")
         for block in map(self._blocks.__getitem__, self._in_blocks.of(at)):
-            if block.host != self._cluster.host or lasting_class(holder) or (entry.prefix_len or 0) < block.prefix_len:
+            is_named = at not in self._guessed and (entry.prefix_len or 0) >= block.prefix_len
+            if block.host != self._cluster.host or lasting_class(holder) or not is_named:
                 raise RequestError(f"{shown} lies in the block {block.subnet} of {block.id} on {block.host}")
         if lasting_class(holder) and obstacles["lasting"]:
             raise RequestError(f"{holder} can get no address: {obstacles['lasting']}")

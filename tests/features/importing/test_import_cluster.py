@@ -159,6 +159,20 @@ def test_a_static_row_keeps_reconcile_from_the_lease_of_a_container_with_its_id(
     assert [lease.class_ for lease in first.leases() if lease.id == "device"] == ["static"]
 
 
+def test_a_row_without_a_length_does_not_name_a_block_that_is_its_whole_pool(
+    launch: Launch, run: Run, tmp_path: Path
+) -> None:
+    _, client = launch()
+    client.apply({"pool": {"pods": {"cidr": "10.34.0.0/24"}}})
+    client.allocate("net", pool="pods", block=24)
+    (tmp_path / "file").write_text("ip,name\n10.34.0.5,device\n")
+
+    done = run("import", tmp_path / "file", "--yes")
+
+    assert done.status == 1
+    assert "lies in the block 10.34.0.0/24 of net" in done.out + done.err
+
+
 def test_undoing_keeps_what_was_claimed_while_the_question_was_open(
     launch: Launch, run: Run, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
