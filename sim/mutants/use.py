@@ -217,5 +217,17 @@ TESTED = (
         "The release of a block ends the strict rests of its addresses.",
         Edit(Use.free, "if rest.strict)", "if False)"),
     ),
+    caught_by_tests(
+        "S20",
+        "restart-ends-strict-rests",
+        "An address that was taken over and claimed is free at its release, if its host has restarted meanwhile.",
+        Edit(Use._fill, "if until > self._effects.now:", "if False:"),
+    ),
+    caught_by_tests(
+        "S30",
+        "owner-trusts-the-newcomer",
+        "The owner ends a lease that is still offered, as the host that asks knows no DHCP server.",
+        Edit(Confirmations._objection_to, "and known.lease.mac and self._servers", "and False and self._servers"),
+    ),
 )
 """Rules for histories that seeds seldom reach."""

@@ -14,6 +14,8 @@ from test_replicas import SOON_MS, world_of
 from ringipam.api.cluster import AddRange, Apply, Connect, Rejoin, RemovePeers
 from ringipam.api.leases import Allocate, ClaimAddress, Release
 from ringipam.api.views import ShowStatus
+from ringipam.core.wire.gossip import Members
+from ringipam.errors import NotReadyError
 from ringipam.features.machines.requests import AddressMachine, PutMachine
 from ringipam.model.address import parse_cidr
 from ringipam.model.config import parse_init
@@ -65,6 +67,25 @@ def test_machines_are_still_served_when_their_pool_is_resized_while_a_host_is_do
     world.run_for(60_000)
 
     assert servers.offers == {"h1": {lease.at: MAC}, "h2": {lease.at: MAC}}
+
+
+def test_a_newcomer_that_knows_no_dhcp_server_yet_releases_no_address_that_one_offers() -> None:
+    servers = dhcp.begin(1)
+    world = servers.world
+    world.run_for(20_000)
+    answer(world, "h1", PutMachine("m1", MAC))
+    lease = leased(world, "h1", AddressMachine("m1", dhcp.POOL, 8_000))
+    world.run_for(SOON_MS)
+    cut_off(world, "h2")
+    world.network.unsaid = frozenset([Members])
+    world.add_host("h5", "observer", ["h1", "h3", "h4"]).start()
+    world.cut("h5", "h2")
+    world.run_for(15_000)
+
+    released = answer(world, "h5", Release(lease.id))
+
+    assert servers.offers["h2"] == {lease.at: MAC}
+    assert isinstance(released, NotReadyError)
 
 
 def user_outside_the_ranges() -> tuple[World, Lease]:

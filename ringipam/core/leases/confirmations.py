@@ -309,6 +309,9 @@ class Confirmations(Part):
         if task.release and current and known.held and users:
             first = f"`ringipam machine detach {users[0]} {known.lease.address}`"
             return NotReadyError(f"{known.lease.address} is used by the machines {', '.join(users)}: first run {first}")
+        if task.release and current and known.held and known.lease.mac and self._servers.of(known.lease):
+            # The host that asks has just joined, and did not know that a server has to stop offering it first (S30).
+            return NotReadyError(f"{known.lease.address} is still offered by DHCP: repeat the release")
         mac = task.labels.get(MAC_LABEL)
         if mac and mac != known.lease.mac and self._servers.of(known.lease):
             # Only an address that no server offers to anybody else may get another MAC address (S30).
