@@ -90,7 +90,7 @@ class RejoinReport(Report):
     leases: list[LeaseReport]
     becomes: str
     next: str
-    once: Annotated[str, about("The condition under which `next` is safe. Without `next`, check it at once.")]
+    once: Annotated[str, about("What must hold before `next` is run, or right now if `next` is empty.")]
 
 
 @served("POST /v1/rejoin", "rejoin", "admin", once=True)

@@ -29,6 +29,7 @@ from ringipam.api.cluster import RemovePeers, Resolve, ResolvedReport
 from ringipam.api.leases import ClaimAddress, Release
 from ringipam.core.durable import BeginAnew, Change, Conflict, PutConflict, PutMeta, PutRound
 from ringipam.core.events import Asked, Effect, Event, Received, Reply
+from ringipam.core.members.history import ISSUED_AFTER
 from ringipam.core.ring.intervals import Intervals
 from ringipam.core.settings import name_of
 from ringipam.core.wire.links import Envelope
@@ -120,6 +121,8 @@ class EachAddressHasOneUser(Checker):
         """The addresses of `conflicts resolve --take`, which waits for nobody."""
         self._excused: set[frozenset[tuple[int, str]]] = set()
         """The pairs of holders whose common address was excused."""
+        self._confirmed_twins: set[str] = set()
+        """The clones and their originals that have stored something while they had heard all members."""
         self._groups: dict[int, Use] = {}
         """Address → the group that got the latest lease of it, with the host that asked."""
         self._lives: dict[str, list[tuple[int, int]]] = {}
@@ -341,7 +344,7 @@ class EachAddressHasOneUser(Checker):
         is_from_twins = hosts & self.world.doubts.copies.keys() or self._granted_by_twins(address, hosts)
         if is_from_twins and self.world.doubts.excuses_lease(address):
             return "a copy of a disk is in use"
-        if any(use.kind in ("group", OFFER) and self._twin_has_answered(use.host, address) for use in (new, old)):
+        if any(use.kind in ("group", OFFER) and self._twin_has_answered(use, address) for use in (new, old)):
             return "a clone has answered for its twin"
         joined = (use.host for use in (new, old) if use.host in self._rings.since_ms)
         are_heard = all(self._heard(self._rings.since_ms[host], host) for host in joined)
@@ -361,13 +364,18 @@ class EachAddressHasOneUser(Checker):
         doubts = self.world.doubts
         return bool(doubts.copies) and doubts.excuses(address, address + 1) and len(hosts) == 2 and owners == hosts
 
-    def _twin_has_answered(self, name: str, address: int) -> bool:
-        """Whether only the twin of a host has stored the latest change of a lease, and the host cannot be heard."""
-        doubts, hosts = self.world.doubts, self.world.hosts
+    def _twin_has_answered(self, use: Use, address: int) -> bool:
+        """Whether only the twin of a host knows that a use has to end, and the host cannot be heard."""
+        doubts, hosts, name = self.world.doubts, self.world.hosts, use.host
         if name not in doubts.copies or self._heard(doubts.copied_ms, name):
             return False
         own, twins = (hosts[one].disk.durable.register.get(address) for one in (name, doubts.copies[name]))
-        return own is not None and twins is not None and twins.stamp > own.stamp
+        if own is None or twins is None or twins.stamp <= own.stamp:
+            return False
+        has_ended = not twins.held or twins.lease.lease != own.lease.lease
+        if use.kind == OFFER:
+            return has_ended or twins.lease.mac != own.lease.mac
+        return doubts.copies[name] in self._confirmed_twins and (has_ended or twins.lease.mode != own.lease.mode)
 
     def _known_by(self, use: Use) -> str:
         """The only host that knows of a use, or "" if all may know it. They learn of a device soon after its claim."""
@@ -406,6 +414,8 @@ class EachAddressHasOneUser(Checker):
         return self._told_in.get(use.lease.lease, self._ring(use.lease.host))
 
     def committed(self, host: Host, changes: tuple[Change, ...]) -> None:
+        if host.name in self.world.doubts.copies and (host.fenced or not host.disk.durable.meta.get(ISSUED_AFTER)):
+            self._confirmed_twins.add(host.name)
         ring = self._ring(host.name)
         before = self._rings.of.get(host.name, ring)
         if ring and before and ring != before:

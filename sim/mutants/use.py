@@ -61,7 +61,7 @@ MUTANTS = (
     ),
     one_user(
         "users-stay-behind",
-        65,
+        0,
         "A host that changes to another ring brings no leases of users, machines and devices.",
         Edit(Rejoins._finish_rejoin, "if not same_ring and not verb.drop_leases:", "if False:"),
     ),

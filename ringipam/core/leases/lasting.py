@@ -135,7 +135,8 @@ class Lasting(Part):
             held = [lease for lease in held if lease not in elsewhere]
             if elsewhere and not held:
                 one = elsewhere[0]
-                raise NotFoundError(f"{one.id} was claimed on {one.host}: name its address, {one.address}")
+                where = f"another host called {one.host}" if one.host == self.settings.name else one.host
+                raise NotFoundError(f"{one.id} was claimed on {where}: name its address, {one.address}")
         released = [lease for lease in self.register.of_all(verb.id, held=False) if matches(lease, verb)]
         if not (held or released):
             raise NotReadyError(NOT_COMPARED) if self._confirmations.may_lack_leases() else no_such_lease(verb)

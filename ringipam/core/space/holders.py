@@ -62,7 +62,10 @@ class Holders:
         return Holder(group_id(group), "all hosts") if group else None
 
     def is_meant(self, lease: Lease) -> bool:
-        """Whether its id means a lease on this host. Not so a device of another host, even of one with this name."""
+        """Whether a request on this host for the id of a lease is about that lease.
+
+        It is not about a device that another host has claimed, even if that host has the same name.
+        """
         if not is_device(lease):
             return True
         is_certain = lease.host not in self._shared.namesakes or self._possession.ring.at(lease.at).owner == self._me

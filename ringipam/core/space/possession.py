@@ -351,8 +351,11 @@ class Possession:
         return sum(one.end - one.start for one in self._suspended_within(start, end) if one.claim.writer == self._me)
 
     def awaits_round(self, start: int, end: int) -> bool:
-        """Whether addresses of `[start, end)` are suspended until a range is stored, or a removal has ended."""
-        return any(not self._members.gone(one.claim.writer) for one in self._suspended_within(start, end))
+        """Whether addresses of `[start, end)` are suspended until a range is stored, or a running removal ends."""
+        pledges = self._members.pledges.items()
+        running = (one.targets for peer, one in pledges if peer == self._me or self._members.reachable(peer))
+        writers = {self._me}.union(*running)
+        return any(one.claim.writer in writers for one in self._suspended_within(start, end))
 
     def _suspended_within(self, start: int, end: int) -> list[Segment]:
         return [segment for piece in self.suspended.within(start, end) for segment in self.ring.segments(*piece)]

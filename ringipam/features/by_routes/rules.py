@@ -44,7 +44,7 @@ class Records(Part):
         if holder is None:
             is_searching = verb.dry_run and verb.is_new and self.use.must_search(verb.address, verb.address + 1)
             if verb.is_new and self.history.unconfirmed and not self.history.fenced:  # an old disk can lack a range
-                if not self.history.hold_passes:
+                if not (verb.dry_run or self.history.hold_passes):
                     raise NotReadyError(f"nothing was issued: {self.history.on_hold}")
                 is_searching = verb.dry_run
             user = self.use.stranger_against(verb.address, is_named=verb.is_named, is_new=verb.is_new)

@@ -171,7 +171,7 @@ MUTANTS = (
     ),
     one_user(
         "free-before-it-is-down",
-        52,
+        62,
         "An address that left its group is free although members may still have it up.",
         Edit(VirtualAddresses.must_stop, "lease.is_ending or", "False and"),
     ),
@@ -225,5 +225,11 @@ TESTED = (
         "passed-lease-is-shared-at-once",
         "A group changes to mode `available` while the group that had its address may be up.",
         Edit(VirtualAddresses.first_labels, "and lease.is_passed", "and False"),
+    ),
+    caught_by_tests(
+        "V6",
+        "clone-speaks-for-its-twin",
+        "A clone that has not heard all members says that an address is down, which its twin has up.",
+        Edit(History.not_heard, "if self.issued_after and", "if False and"),
     ),
 )
