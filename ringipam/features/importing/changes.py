@@ -380,9 +380,10 @@ class _Decision:
             claim = Claim(holder, lease.interface, "container", dict(entry.labels))
             self._changes.steps.append(Step(entry.place, "container", claim))
         elif entry.class_ == STATIC and lease.class_ == "container" and not lease.via:  # it would end sooner (S39)
-            if lease.host != self._cluster.host:
-                raise RequestError(f"{lease.address} of {holder} is a container's on {lease.host}: claim it there")
-            self._changes.steps.append(Step(entry.place, STATIC, Claim(holder, lease.interface, "static", {})))
+            raise RequestError(
+                f"{holder} has {lease.address} as a container, so `reconcile` can release it: run"
+                f" `ringipam claim {holder} {lease.interface}` on {lease.host}, and import the file again"
+            )
         else:
             self._changes.unchanged += 1
 
@@ -395,8 +396,11 @@ class _Decision:
             raise RequestError(f"{shown} is a virtual address of the group {self._virtual[at]}")
         for block in map(self._blocks.__getitem__, self._in_blocks.of(at)):
             is_named = at not in self._guessed and (entry.prefix_len or 0) >= block.prefix_len
-            if block.host != self._cluster.host or lasting_class(holder) or not is_named:
-                raise RequestError(f"{shown} lies in the block {block.subnet} of {block.id} on {block.host}")
+            where = f"{shown} lies in the block {block.subnet} of {block.id} on {block.host}"
+            if block.host != self._cluster.host or lasting_class(holder):
+                raise RequestError(where)
+            if not is_named:
+                raise RequestError(f"{where}: only for a container of that block, write {shown}/{block.prefix_len}")
         if lasting_class(holder) and obstacles["lasting"]:
             raise RequestError(f"{holder} can get no address: {obstacles['lasting']}")
         for name, pool in map(self._pools.__getitem__, self._in_pools.of(at)):

@@ -147,16 +147,18 @@ def test_a_step_that_fails_undoes_all_others_and_a_repetition_completes(
     assert {one[0] for one in held(first)} == {"stays", "device", "machine:fine", "machine:unserved"}
 
 
-def test_a_static_row_keeps_reconcile_from_the_lease_of_a_container_with_its_id(
+def test_a_static_row_is_not_there_already_as_the_lease_of_a_container(
     launch: Launch, run: Run, tmp_path: Path
 ) -> None:
     _, first = launch()
     address = first.allocate("device").interface
     (tmp_path / "file").write_text(f"ip,name\n{address},device\n")
 
-    assert run("import", tmp_path / "file", "--yes").status == 0
+    done = run("import", tmp_path / "file", "--yes")
 
-    assert [lease.class_ for lease in first.leases() if lease.id == "device"] == ["static"]
+    assert (done.status, f"`ringipam claim device {address}`" in done.out + done.err) == (1, True)
+    assert run("claim", "device", address).status == 0
+    assert run("import", tmp_path / "file").out.endswith("no changes\n")
 
 
 def test_a_row_without_a_length_does_not_name_a_block_that_is_its_whole_pool(
