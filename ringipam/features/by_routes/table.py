@@ -23,6 +23,7 @@ from ringipam.kernel.routes import (
 )
 from ringipam.model.address import Cidr, enclosing, family_of
 
+LOOPBACK = 1
 READS_MAX = 5
 """How often all routes are read until none changes meanwhile."""
 RANDOM_TRIES = 64
@@ -101,10 +102,9 @@ class Table:
         return any(part.size > 1 and address in part for part in parts)
 
     def leads_only_here(self, address: int, prefix_len: int) -> bool:
-        """Whether each route of another program to the address, or to its part of the subnet, was set by hand to an
-        interface of this host. If the address is leased here, those lead to its holder."""
+        """Whether all routes to a leased address, or to its part of the subnet, are ours or lead to its holder."""
         return all(
-            route.protocol == PROTOCOL or (route.protocol <= BY_HAND and route.gateway is None)
+            route.protocol == PROTOCOL or _leads_to_a_holder(route)
             for route in routes(self.netlink, 0, [family_number(address)])
             if address in route.destination.range
             and (route.destination.prefix_len > prefix_len or route.destination.size == 1)
@@ -135,3 +135,9 @@ def routed(addresses: Collection[int]) -> frozenset[int]:
 def _singles(netlink: Netlink) -> list[Route]:
     """Return the routes of all programs to single addresses."""
     return [route for route in routes(netlink, 0) if route.destination.size == 1]
+
+
+def _leads_to_a_holder(route: Route) -> bool:
+    """Whether a route was set by hand to something on this host. One to a whole network may lead to other users."""
+    is_narrow = route.destination.size == 1 or route.device == LOOPBACK
+    return route.protocol <= BY_HAND and route.gateway is None and bool(route.device) and is_narrow

@@ -95,6 +95,7 @@ def test_an_address_stays_taken_if_the_data_is_lost_just_after_the_answer() -> N
         ("address add 10.60.0.9/32 dev lo", True),
         ("route add 10.60.0.9 dev lo proto bird", False),
         ("route add 10.60.0.8/30 dev lo proto bird", False),
+        ("route add blackhole 10.60.0.9", False),
     ],
 )
 def test_after_a_reboot_the_holders_own_route_is_not_taken_for_another_host(command: str, is_kept: bool) -> None:
