@@ -105,10 +105,10 @@ class Interface(AsyncMethods, ABC):
             or around(one["range"] for one in status["ranges"])
         ) | around(map(str, {lease.subnet for lease in leases}))
         shown = address_text(address)
-        for block in (lease for lease in leases if lease.class_ == BLOCK and address in lease.span):
+        if block := next((lease for lease in leases if lease.class_ == BLOCK and address in lease.span), None):
             raise RequestError(
-                f"{shown} lies in the block {block.block} of {block.id}: only for a container of that block, write"
-                f" {shown}/{block.prefix_len}"
+                f"{shown} lies in the block {block.block} of {block.id} on {block.host}: only for a container of that"
+                f" block, write {shown}/{block.prefix_len} there"
             )
         if len(lengths) != 1:
             choices = " or ".join(f"{shown}/{length}" for length in sorted(lengths)) or f"{shown}/LEN"

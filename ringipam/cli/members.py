@@ -148,8 +148,6 @@ def _rejoin(options: Namespace) -> None:
     confirm(options, f"give up {plan['from']} for good")
     done = daemon.rejoin(drop_leases=options.drop_leases)
     following = f"; next, here, once {done['once']}: {done['next']}" if done["next"] else ""
-    if done["once"] and not done["next"]:
-        following = f"; other hosts issue its former addresses: make sure that {done['once']}"
     print_answer(options, done, f"now {done['to']}{following}")
 
 
@@ -159,6 +157,8 @@ def _show_rejoin_plan(plan: dict[str, Any]) -> None:
     if plan["leases"]:
         rows = [(lease["id"], lease["address"], lease["since"]) for lease in plan["leases"]]
         print_table(("ID", "ADDRESS", "SINCE"), rows)
+    if plan["once"] and not plan["next"]:
+        print(f"other hosts issue its former addresses: make sure that {plan['once']}")
 
 
 def _add_range(options: Namespace) -> None:
