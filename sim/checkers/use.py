@@ -341,7 +341,8 @@ class EachAddressHasOneUser(Checker):
             concerned = address in lapse.addresses or goes_on & lapse.hosts
             if concerned and hosts & lapse.hosts and not self._heard(lapse.noticed_ms, *lapse.hosts):
                 return lapse.why
-        is_from_twins = hosts & self.world.doubts.copies.keys() or self._granted_by_twins(address, hosts)
+        issuers = {self._issuer(use, address) for use in (new, old)}
+        is_from_twins = (hosts | issuers) & self.world.doubts.copies.keys() or self._granted_by_twins(address, issuers)
         if is_from_twins and self.world.doubts.excuses_lease(address):
             return "a copy of a disk is in use"
         if any(use.kind in ("group", OFFER) and self._twin_has_answered(use, address) for use in (new, old)):
@@ -356,6 +357,13 @@ class EachAddressHasOneUser(Checker):
         # Container engines never use an id again.
         again = new.host in self._wiped and new.holder in self._former.get(address, ())
         return "an id was used again after a disk was lost" if again else ""
+
+    def _issuer(self, use: Use, address: int) -> str:
+        """The host that has made the lease of a use."""
+        if use.lease is not None:
+            return use.host or use.lease.host
+        change = self.world.hosts[use.host].disk.durable.register.get(address)
+        return change.lease.host if use.kind in ("group", OFFER) and change is not None else use.host
 
     def _granted_by_twins(self, address: int, hosts: set[str]) -> bool:
         """Whether two hosts each own an address by their ring, while twins may both have granted it."""
