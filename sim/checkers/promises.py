@@ -121,6 +121,10 @@ class RecoveryKeepsWhatWasTold(Checker):
     def wiped(self, host: Host) -> None:
         self._told[host.name] = set()
 
+    def restarted(self, host: Host) -> None:
+        if host.name in self.world.doubts.copies:  # it cannot tell the work of a clone from data that it has lost
+            self._told.pop(host.name, None)
+
     def answered(self, request: Request) -> None:
         if request.host in self._told:
             self._told[request.host].update(leased.lease.lease for _, leased in answers(request))

@@ -224,6 +224,12 @@ TESTED = (
         Edit(Use._fill, "if until > self._effects.now:", "if False:"),
     ),
     caught_by_tests(
+        "S27",
+        "replica-of-a-clone-replaces-leases",
+        "A host drops the leases of its running containers, as the replica that its clone has written lacks them.",
+        Edit(Recovery._restorable, " or self.history.was_current", ""),
+    ),
+    caught_by_tests(
         "S30",
         "owner-trusts-the-newcomer",
         "The owner ends a lease that is still offered, as the host that asks knows no DHCP server.",

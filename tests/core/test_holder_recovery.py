@@ -484,6 +484,24 @@ def test_a_removed_host_with_an_old_disk_says_at_its_rejoin_that_containers_may_
     assert (done["next"], done["once"]) == ("", AFTER_REJOIN)
 
 
+def test_a_process_whose_data_was_confirmed_keeps_its_leases_whatever_a_clone_has_copied() -> None:
+    """The clone has replaced the replicas, and is stopped."""
+    world, _ = small_world()
+    clone = world.copy_host(world.hosts["h2"], "clone")
+    clone.settings = replace(clone.settings, boot_id="h2")
+    allocate(world, "h2", ["only-here"])
+    world.network.cut_between(["h2"], ["h1", "h3", "h4", "clone"])
+    world.run_for(12_000)
+    clone.start()
+    for number in range(25):
+        answer(world, "clone", Allocate(f"brief-{number}", None, 5_000))
+        answer(world, "clone", Release(f"brief-{number}"))
+    world.run_for(12_000)
+    world.crash("clone")
+
+    assert "only-here" in recovered(world)
+
+
 def test_a_lease_stays_that_a_slow_clock_has_numbered_below_those_of_the_old_disk() -> None:
     world, _ = small_world()
     earlier = world.hosts["h2"].disk.read()

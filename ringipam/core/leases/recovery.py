@@ -165,10 +165,11 @@ class Recovery(Part):
         The replica may lack the last second, in which `peer` can have released an address, and granted it to another
         host or issued it to a user. Such leases are left out. Others are kept even if somebody else has the address, as
         is what this host issued later, so that a conflict becomes known. Only a replica that is newer than an old disk
-        `replaces` the earlier leases there.
+        `replaces` the earlier leases there. It does not if this process had current data: then the replica is that of a
+        clone, or the running machine was put back together with its containers.
         """
         latest = self.history.issued_after or max((lease.lease for lease in leases), default="")
-        own = [lease for lease in self.leases if lease.lease > latest or not replaces]
+        own = [lease for lease in self.leases if lease.lease > latest or not replaces or self.history.was_current]
         if replaces:  # it has the later labels, such as the boot of a container, unless that has asked since the start
             newer = {lease.lease: lease for lease in leases if lease.lease not in self.leases.asked}
             own = [newer.get(lease.lease, lease) for lease in own]

@@ -72,6 +72,8 @@ class History:
         self.issued_after = stored.meta.get(ISSUED_AFTER, "")
         """The last lease from before the data became doubtful; "" once all members have confirmed it. If it is
         old, this host has answered with later leases without knowing that (core/leases/recovery.py)."""
+        self.was_current = False
+        """All members have confirmed the data of this process once. So its containers have the leases that it knows."""
         self.last_lease: Callable[[], str] = str
         """Returns the number of the latest lease."""
         self.continue_apart: Callable[[], bool] = bool
@@ -144,7 +146,7 @@ class History:
     def end_if_all_heard(self) -> None:
         """The data is current once every member has said so. One that cannot be reached may remember more."""
         if self.issued_after and self.heard and not self.silent():
-            self.issued_after = ""
+            self.issued_after, self.was_current = "", True
             self._effects.change(PutMeta(ISSUED_AFTER, ""))
 
     def unheard(self, reachable: Callable[[str], bool]) -> list[str]:
