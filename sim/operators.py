@@ -15,6 +15,7 @@ from ringipam.api.cluster import AddRange, Connect, Leave, Rejoin, RemovePeers, 
 from ringipam.api.leases import ClaimAddress, LeaseList, Leases, Release
 from ringipam.api.request import Verb
 from ringipam.api.views import ShowConflicts, ShowPeers, ShowStatus
+from ringipam.core.peer import Peer
 from ringipam.core.settings import name_of
 from ringipam.errors import NotReadyError, RequestTimeoutError, RingIpamError
 from ringipam.model.address import parse_address
@@ -334,4 +335,6 @@ class Operators(Orders):
     def content(self) -> bool:
         """Whether nothing is left to do. Only this looks into the hosts."""
         conflicts = any(host.disk.durable.conflicts for host in self.world.members())
-        return super().content and not self._given_up and not conflicts
+        peers = (host.peer for host in self.world.members() if isinstance(host.peer, Peer))
+        is_shown = conflicts or any(peer.disputes.carried() for peer in peers)
+        return super().content and not self._given_up and not is_shown
