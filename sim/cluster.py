@@ -396,6 +396,9 @@ class World:
         given.discard_all(owned_by(before, host))
         for number in earlier.leases.keys() - before.leases.keys():
             given.add(*earlier.leases[number].span)  # it has these leases again, though they were released
+        for number in earlier.leases.keys() & before.leases.keys():
+            if earlier.leases[number].class_ != before.leases[number].class_:
+                given.add(*earlier.leases[number].span)  # it was claimed, and `reconcile` can release it again
         forgotten = [before.leases[number].span for number in before.leases.keys() - earlier.leases.keys()]
         for address, change in before.register.items():
             if change.held and earlier.register.get(address) != change:
