@@ -147,13 +147,13 @@ class Spares(Part):
         elif state == RESERVED and address in seen.confirmed:
             self._change(lease, STANDBY)
         elif state == RESERVED and (
-            self._age_s(lease) >= CONFIRM_S or not self._fits(lease) or self._is_doubtful(lease)
+            self._age_s(lease) >= CONFIRM_S or not self._fits(lease) or self._is_doubtful(lease, seen)
         ):
             self._ending.add(lease.lease)
             self._retry_ms[spare_pool(lease.id)] = self.effects.now + RETRY_MS
         elif state == STANDBY and is_used:
             self._change(lease, ACTIVE)
-        elif state == STANDBY and self._is_doubtful(lease):
+        elif state == STANDBY and self._is_doubtful(lease, seen):
             self._ending.add(self._change(lease, RESERVED).lease)
         elif state == ACTIVE and not is_used and seen.used is not None:
             self._change(lease, STANDBY)
@@ -197,9 +197,13 @@ class Spares(Part):
                     found.append((holder, name, pool.block))
         return found
 
-    def _is_doubtful(self, lease: Lease) -> bool:
-        """Whether another host may use an address, too. Then this one gives it up, unless a service uses it."""
-        return self.possession.in_conflict.first(*lease.span) is not None
+    def _is_doubtful(self, lease: Lease, seen: KeepSpares) -> bool:
+        """Whether somebody else may use an address, too. Then this host gives it up, unless a service uses it.
+
+        A replica can name an address that this host gave up and issued just before it lost its data (S27).
+        """
+        is_only_copied = lease.at not in seen.configured and self.use.owned_by_former_peer(lease.at)
+        return is_only_copied or self.possession.in_conflict.first(*lease.span) is not None
 
     def _fits(self, lease: Lease) -> bool:
         """Whether an address is one of those that its pool has now."""
