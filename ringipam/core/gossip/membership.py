@@ -49,6 +49,8 @@ class Membership:
         self.roster = Roster()
         self.departures = 0
         """How many members have left or were removed. Caches that depend on them compare this number."""
+        self.standings = 0
+        """The same for how often a member was new, began to leave, has left or was removed."""
         self._others: list[str] | None = None
         """The cached result of `others`."""
         self._store(me, 0)
@@ -150,6 +152,7 @@ class Membership:
         known = self._known.get(member.peer)
         departs = member.standing.gone and not (known and known.standing.gone)
         self.departures += departs
+        self.standings += known is None or known.standing is not member.standing
         if known is None or departs:
             self._others = None
         if known is None or departs or (member.health is Health.ALIVE) is not (known.health is Health.ALIVE):

@@ -7,11 +7,11 @@ from contextlib import suppress
 
 from ringipam.api.host import LookAround, ToSearch
 from ringipam.core.part import Part, Verbs
-from ringipam.core.space.needs import FOUND, HAD, HAD_MS, NEEDS, TALKS, write_needs
+from ringipam.core.space.needs import BRIDGE, FOUND, HAD, HAD_MS, NEEDS, OWN, TALKS, write_needs
 from ringipam.core.state import State
 from ringipam.core.waiting import Waiting
 from ringipam.errors import RequestError
-from ringipam.model.lease import STATIC, Lease
+from ringipam.model.lease import GATEWAY, STATIC, Lease
 
 PARK_MS = TELL_MS = 5_000
 CHECK_MS = 1_000
@@ -28,7 +28,7 @@ class Lookout(Part):
         self._tell_ms = 0
         self._talked_to = self.strangers.talked_to
         known = self.shared.needs.get(self.me, {}).items()
-        self._had_ms = {address: self.effects.now for address, use in known if use != FOUND}
+        self._had_ms = {address: self.effects.now for address, use in known if use not in (FOUND, BRIDGE)}
         """The addresses that this host has or had by itself → when they were last there."""
         self._found_ms = {address: self.effects.now for address, use in known if use == FOUND}
         """Devices without a lease → when they answered last."""
@@ -50,7 +50,8 @@ class Lookout(Part):
         self._note_found()
         had = {at: HAD for at in self._had_ms if at not in told and not self._is_ours(at)}
         found = {at: FOUND for at in self._found_ms if at not in needs}
-        self._needs = write_needs([*self._parted(needs), *self._parted(had), found])
+        bridges = {at: BRIDGE for at, use in told.items() if use == OWN and at not in needs and self._is_gateway(at)}
+        self._needs = write_needs([*self._parted(needs), *self._parted(had), found, bridges])
         self.use.look_ahead()
         for earlier, _ in self._parked.items():
             self._parked.cancel(earlier)
@@ -96,6 +97,11 @@ class Lookout(Part):
         lease = self._lease_of(address)
         is_claimed = lease is not None and lease.class_ == STATIC and lease.at == address and not lease.via
         return lease is not None and lease.class_ != "group" and not is_claimed
+
+    def _is_gateway(self, address: int) -> bool:
+        """Whether this host has leased an address as a gateway, in a subnet that other hosts can use too."""
+        lease = self.leases.at(address)
+        return lease is not None and lease.id.startswith(GATEWAY) and self.leases.block_over(address) is None
 
     def _lease_of(self, address: int) -> Lease | None:
         holder = self.use.holder(address)

@@ -18,6 +18,8 @@ FOUND = "a device that answered"
 """The address of something without a lease that this host has found on its network."""
 HAD = "an address that it had"
 """The interface can be down, or the host be repaired. Only who asks for such an address gets it."""
+BRIDGE = "the gateway on its bridge"
+"""The host has leased it. This counts once the host leaves or is removed, as the bridge outlives the lease."""
 HAD_MS = 7 * 86_400_000
 """How long such an address is kept for the host. After a restart, this begins anew."""
 LENGTH_MAX = 1_800

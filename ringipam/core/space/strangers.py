@@ -30,7 +30,8 @@ from ringipam.core.members.shared import SharedDocuments
 from ringipam.core.ring.intervals import difference, merged, to_ranges
 from ringipam.core.ring.space import Space
 from ringipam.core.settings import Settings, name_of
-from ringipam.core.space.needs import FOUND, HAD, HAD_MS, OWN
+from ringipam.core.space.needs import BRIDGE, FOUND, HAD, HAD_MS, OWN
+from ringipam.core.wire.members import Standing
 from ringipam.errors import RequestError
 from ringipam.model.address import Cidr, Range, address_text, parse_address
 from ringipam.model.config import parse_endpoint
@@ -133,7 +134,7 @@ class Strangers:
 
     def _update_needed(self) -> None:
         near, members = self._networks().cidrs, self._members
-        key = self._shared.needs_changes, members.departures, len(members), self._effects.now // HOUR_MS, near
+        key = self._shared.needs_changes, members.standings, self._effects.now // HOUR_MS, near
         if key != self._needed_for:
             self._needed_for = key
             present = {self._me, *self._members.others()}
@@ -141,7 +142,8 @@ class Strangers:
                 address: Need(name_of(peer), use if peer in present else HAD)
                 for peer, needs in sorted(self._shared.needs.items(), key=lambda one: (one[0] in present, one[0]))
                 for address, use in needs.items()
-                if (peer in present or (use in {OWN, HAD} and self._is_missed(peer)))
+                if (peer in present or (use in {OWN, HAD, BRIDGE} and self._is_missed(peer)))
+                and not (use == BRIDGE and members.standing(peer) is Standing.MEMBER)
                 and not (peer == self._me and use == FOUND and any(address in one.range for one in near))
             }
             for peer in present:  # this counts more than what others say of such an address

@@ -1,0 +1,74 @@
+"""The gateway of a container network stays on its bridge when its host departs, so nobody else is given it (S37)."""
+
+from __future__ import annotations
+
+import pytest
+from holders import allocate_all, answer, leased
+
+from ringipam.api.cluster import Leave, RemovePeers
+from ringipam.api.host import LookAround
+from ringipam.api.leases import Allocate, Leased, Release
+from ringipam.core.space.needs import OWN
+from ringipam.model.lease import ROLE, STATIC, VIA, Lease, gateway_id
+from sim.cluster import World
+
+
+def look(world: World, *own: int) -> None:
+    """The daemon of h3 says which addresses are on its interfaces."""
+    world.ask("h3", LookAround((), (), dict.fromkeys(own, OWN), {}))
+    world.run_for(7_000)
+
+
+def with_bridge() -> tuple[World, Lease]:
+    """h3 has a network of Docker without containers."""
+    world = World(address_range="10.0.0.0/28", checked=False)
+    subnet, labels = world.address_range, {VIA: "docker", ROLE: "gateway"}
+    gateway = leased(answer(world, "h3", Allocate(gateway_id(subnet), subnet, 20_000, STATIC, labels)))
+    look(world, gateway.at)
+    return world, gateway
+
+
+@pytest.mark.parametrize("leaves", [True, False])
+def test_no_container_gets_the_gateway_of_a_host_that_has_departed(leaves: bool) -> None:
+    """Docker makes the bridge again if a machine that was removed is repaired."""
+    world, gateway = with_bridge()
+    if leaves:
+        departed = answer(world, "h3", Leave(20_000))
+    else:
+        world.crash("h3")
+        departed = answer(world, "h1", RemovePeers((world.hosts["h3"].settings.peer,), 30_000, off=True))
+    assert isinstance(departed, dict), departed
+    world.run_for(35_000)
+
+    issued = allocate_all(world, "h1", "h2")
+
+    assert str(gateway.address) not in issued
+    assert len(issued) == 13
+
+
+def test_nor_does_one_that_asks_while_the_host_is_leaving() -> None:
+    """The heirs have its ranges before they know that it has left."""
+    world, _ = with_bridge()
+    allocate_all(world, "h1", "h2")
+    world.ask("h3", Leave(20_000))
+    requests = []
+    for number in range(100):
+        requests += [world.ask(host, Allocate(f"new{number}", None, 5_000)) for host in ("h1", "h2")]
+        world.run_for(2)
+    world.run_for(6_000)
+
+    assert world.hosts["h3"].disk.durable.meta["fenced"]
+    assert not [one.answer for one in requests if isinstance(one.answer, Leased)]
+
+
+def test_the_gateway_of_a_network_that_was_removed_is_free() -> None:
+    world, gateway = with_bridge()
+    world.run_for(60_000)
+    look(world, gateway.at)
+    world.crash("h3")
+    world.restart("h3")
+    answer(world, "h3", Release(gateway.id))
+    look(world)
+    answer(world, "h3", Leave(20_000))
+
+    assert str(gateway.address) in allocate_all(world, "h1", "h2")
