@@ -10,7 +10,10 @@ from test_holder_blocks import with_default_subnet
 from test_holder_rings import STAYS, give_up, two_rings
 
 from ringipam.api.cluster import Apply, Resolve
+from ringipam.api.host import LookAround
 from ringipam.api.leases import Allocate, AllocateBlock, ClaimAddress, Leased, Release
+from ringipam.core.space.needs import OWN
+from ringipam.errors import InUseError
 from ringipam.model.address import address_text, parse_cidr
 from ringipam.model.lease import VIA
 from ringipam.model.plan import Plan, Pool
@@ -72,3 +75,18 @@ def test_a_block_that_docker_tries_does_not_cover_the_default_subnet() -> None:
     world = with_default_subnet(subnet := parse_cidr("10.0.0.16/28"))
 
     assert not isinstance(answer(world, "h1", AllocateBlock("net", 28, subnet, 5_000, {VIA: "docker"})), Leased)
+
+
+def test_a_block_that_is_named_does_not_cover_the_own_address_of_another_host() -> None:
+    """On that host it may, as the gateway of a block that it has forgotten is on its bridge."""
+    world = World(checked=False)
+    leased(answer(world, "h1", Allocate("first", None, 20_000)))
+    world.ask("h2", LookAround((), (), {ip("10.0.0.20"): OWN}, {}))
+    world.run_for(8_000)
+    block = AllocateBlock("net", 28, parse_cidr("10.0.0.16/28"), 5_000)
+
+    refused = answer(world, "h1", block)
+
+    assert isinstance(refused, InUseError), refused
+    assert refused.message.startswith("10.0.0.20 is used by h2")
+    leased(answer(world, "h2", block))

@@ -261,6 +261,8 @@ class Finder(Part):
         if self._must_wait():
             return None
         self._check_pools(item.sources)
+        if (exactly := claimed_by(verb)) is not None:
+            self.use.check_not_of_another(*exactly)
         if (found := self._free_block(item, verb)) is not None:
             span = found.address, found.address + found.subnet.size
             return None if self.use.must_search(*span) or self.use.must_rest(*span) else found
@@ -350,8 +352,8 @@ class Finder(Part):
         for name, pool in self.pools.all.items() if verb.is_new else ():
             if pool.gateway == address_text(verb.address):
                 raise InUseError(f"{to_address(verb.address)} is the gateway of the pool {name}")
-        if not verb.id.startswith(("group:", GATEWAY)) and (need := self.use.own_of_another(verb.address)) is not None:
-            raise InUseError(f"{to_address(verb.address)} is used by {need}: claim it on that host")
+        if not verb.id.startswith(("group:", GATEWAY)):
+            self.use.check_not_of_another(verb.address, verb.address + 1)
         if is_new and (user := self.use.stranger(verb.address)):
             raise InUseError(
                 f"{to_address(verb.address)} is used by {user}, which has no lease: see `ringipam conflicts`"

@@ -35,7 +35,7 @@ from ringipam.core.wire.leases import Registration
 from ringipam.core.wire.limits import COUNTER_MAX
 from ringipam.core.wire.members import Free
 from ringipam.core.wire.space import Rest
-from ringipam.errors import PeerError
+from ringipam.errors import InUseError, PeerError
 from ringipam.model.address import Cidr, Range, address_text, parse_address
 from ringipam.model.lease import (
     LASTING,
@@ -169,6 +169,12 @@ class Use(Holders):
         """Return which other host has an address by itself, or None."""
         need = self._strangers.needed.get(address)
         return str(need) if need is not None and need.use == OWN and need.host != self._settings.name else None
+
+    def check_not_of_another(self, start: int, end: int) -> None:
+        """Raise an error if another host has one of these addresses by itself. Nobody can claim that here (S37)."""
+        for address in (start,) if end - start == 1 else self._strangers.needed:
+            if start <= address < end and (need := self.own_of_another(address)) is not None:
+                raise InUseError(f"{address_text(address)} is used by {need}: claim it on that host")
 
     def stranger_against(self, address: int, *, is_named: bool, is_new: bool) -> str:
         """Return what keeps a holder from getting an address that it has chosen outside the ranges, or "" (S37)."""
