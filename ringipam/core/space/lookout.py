@@ -46,6 +46,8 @@ class Lookout(Part):
         told = {**dict.fromkeys(sorted(self.strangers.talked_to), TALKS), **verb.needs}
         needs = {at: use for at, use in told.items() if not self._is_ours(at)}
         self._talked_to = self.strangers.talked_to
+        if (own := frozenset(at for at, use in needs.items() if use == OWN)) != self.strangers.own:
+            self.strangers.own = own  # each allocation compares it, which is fast if it is the same object
         self._note_own(needs)
         self._note_found()
         had = {at: HAD for at in self._had_ms if at not in told and not self._is_ours(at)}

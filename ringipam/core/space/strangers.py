@@ -31,6 +31,7 @@ from ringipam.core.ring.intervals import difference, merged, to_ranges
 from ringipam.core.ring.space import Space
 from ringipam.core.settings import Settings, name_of
 from ringipam.core.space.needs import BRIDGE, FOUND, HAD, HAD_MS, OWN
+from ringipam.core.space.ranges import Ranges
 from ringipam.core.wire.members import Standing
 from ringipam.errors import RequestError
 from ringipam.model.address import Cidr, Range, address_text, parse_address
@@ -97,8 +98,11 @@ def _inside(pieces: tuple[Range, ...], networks: tuple[Range, ...]) -> tuple[Ran
 
 
 class Strangers:
-    def __init__(self, settings: Settings, shared: SharedDocuments, members: Members, effects: Effects) -> None:
+    def __init__(
+        self, settings: Settings, ranges: Ranges, shared: SharedDocuments, members: Members, effects: Effects
+    ) -> None:
         self._me = settings.peer
+        self._ranges = ranges
         self._shared = shared
         self._members = members
         self._effects = effects
@@ -120,6 +124,8 @@ class Strangers:
         """Addresses in the ranges that this host reaches outside the cluster, such as that of an operator."""
         self.named: Mapping[Cidr, str] = {}
         """The networks of `shared.named` that the daemon has looked for."""
+        self.own: frozenset[int] = frozenset()
+        """The addresses that this host has by itself. It tells them later, and only as many as a document holds."""
         self._needed_for: object = None
         self._needed: dict[int, Need] = {}
         self._spans: tuple[Range, ...] = ()
@@ -133,8 +139,8 @@ class Strangers:
         return self._needed
 
     def _update_needed(self) -> None:
-        near, members = self._networks().cidrs, self._members
-        key = self._shared.needs_changes, members.standings, self._effects.now // HOUR_MS, near
+        near, members, ranges = self._networks().cidrs, self._members, self._ranges
+        key = self._shared.needs_changes, members.standings, self._effects.now // HOUR_MS, near, ranges.all, self.own
         if key != self._needed_for:
             self._needed_for = key
             present = {self._me, *self._members.others()}
@@ -150,6 +156,8 @@ class Strangers:
                 own = {at for at, use in self._shared.needs.get(peer, {}).items() if use == OWN}
                 if peer not in self._shared.needs and (address := self._address_of(peer)):
                     own.add(address)  # it has told nothing yet
+                if peer == self._me:
+                    own.update(filter(ranges.of, self.own))
                 self._needed |= dict.fromkeys(own, Need(name_of(peer), OWN))
             self._spans = tuple(to_ranges(sorted(self._needed)))
 

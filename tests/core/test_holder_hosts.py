@@ -1,0 +1,29 @@
+"""A host gives its own addresses to no container, also if it has not told them to the others (S37)."""
+
+from __future__ import annotations
+
+from holders import allocate_all, answer, leased
+from solo import ip
+
+from ringipam.api.host import LookAround
+from ringipam.api.leases import Allocate
+from ringipam.core.space.needs import OWN
+from ringipam.model.address import address_text
+from sim.cluster import World
+
+
+def test_not_to_the_request_that_forms_the_ring() -> None:
+    world = World(checked=False)
+    answer(world, "h1", LookAround((), (), {ip("10.0.0.1"): OWN}, {}))
+
+    assert leased(answer(world, "h1", Allocate("first", None, 20_000))).at == ip("10.0.0.2")
+
+
+def test_nor_if_it_has_more_than_it_can_tell() -> None:
+    world = World(hosts=1, address_range="10.100.100.0/23", init="alone", checked=False)
+    leased(answer(world, "h1", Allocate("first", None, 20_000)))
+    own = range(ip("10.100.100.3"), ip("10.100.101.200"), 2)
+    answer(world, "h1", LookAround((), (), dict.fromkeys(own, OWN), {}))
+    world.run_for(7_000)
+
+    assert not {*map(address_text, own)} & allocate_all(world, "h1").keys()
