@@ -9,12 +9,14 @@ from itertools import count
 from typing import Any
 
 import trio
+from msgspec.structs import replace
 
-from ringipam.api.host import Farewell
+from ringipam.api.host import Farewell, LookAround
 from ringipam.api.legacy import WITH_OLD_FIELDS, DualStack
 from ringipam.api.request import Answer, Verb
 from ringipam.api.views import History, StatusReport
 from ringipam.core.durable import Stored
+from ringipam.core.events import Asked
 from ringipam.core.peer import Feature, Peer
 from ringipam.core.rng import Rng
 from ringipam.core.settings import Settings
@@ -121,6 +123,8 @@ class Node(DualStack):
         self._replaced = trio.Event()
         """Set when `_backend` changes or the node closes."""
         self._closing = False
+        self._surroundings: LookAround | None = None
+        """What the daemon has last said of this host's networks and addresses."""
 
     @property
     def listening(self) -> str:
@@ -141,6 +145,8 @@ class Node(DualStack):
         """Return the answer once it is durable. Raises RingIpamError if the answer is an error."""
         if isinstance(verb, History):  # works even if the disk is full
             return await self._environment.in_thread(history, self.config.data_dir, verb.address)
+        if isinstance(verb, LookAround):
+            self._surroundings = replace(verb, answers={})
         while not self._closing:
             answering, replaced = self._backend, self._replaced
             try:
@@ -210,6 +216,8 @@ class Node(DualStack):
             nursery.start_soon(driver.look_up)
             nursery.start_soon(self._watch_files, driver)
             driver.start()
+            if self._surroundings is not None:  # else the waiting requests would get addresses without a search (S37)
+                driver.handle(Asked(next(self._numbers), self._surroundings))
             self._answer_by(driver)
             task_status.started()
             failure = await driver.failed()
