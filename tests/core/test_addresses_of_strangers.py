@@ -100,6 +100,20 @@ def test_where_nothing_can_be_searched_addresses_are_issued_as_before() -> None:
     assert isinstance(gone.solo.answer(Allocate("c", None, 5_000)), Leased)
 
 
+@pytest.mark.parametrize(
+    "verb", [Allocate("c", None, 5_000), ClaimAddress("c", ip("10.0.0.1"), 24, 5_000, is_new=True)]
+)
+def test_a_daemon_that_was_frozen_searches_before_it_issues_an_address(verb: Verb) -> None:
+    """The printer was switched on meanwhile."""
+    network = Network(Solo())
+    network.solo.now += VALID_MS
+    network.strangers.add(ip("10.0.0.1"))
+
+    found = network.answer(verb)
+
+    assert isinstance(found, InUseError) or str(found.lease.address) == "10.0.0.2"
+
+
 def test_behind_a_bridge_strangers_are_searched_if_another_member_may_be_there() -> None:
     alone = Network(Solo(), near=(), bridged=(NEAR,))
     assert alone.searched == []

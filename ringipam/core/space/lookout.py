@@ -61,7 +61,11 @@ class Lookout(Part):
         self._check(at_once=is_first)
 
     def start(self) -> None:
-        self.timers.every(CHECK_MS, self._check)
+        self.timers.every(CHECK_MS, self._tick)
+
+    def _tick(self) -> None:
+        self.strangers.silent_ms += CHECK_MS
+        self._check()
 
     def _note_found(self) -> None:
         """Remember devices that were found. After a restart, that counts until their network can be searched again."""

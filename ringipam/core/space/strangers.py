@@ -112,6 +112,8 @@ class Strangers:
         self._near_for: object = None
         self._heard_ms = 0
         """When the daemon last said where it can search."""
+        self.silent_ms = SILENT_MS
+        """For how long this peer has run since then. While the whole process is frozen, the daemon cannot speak."""
         self._clear = SortedDict()
         """Address → until when it counts that nobody has answered."""
         self.taken: SortedDict = SortedDict()
@@ -226,7 +228,7 @@ class Strangers:
         return self._networks().cidrs
 
     def _networks(self) -> _Networks:
-        if self._effects.now >= self._heard_ms + SILENT_MS:
+        if self.silent_ms >= SILENT_MS:
             return NO_NETWORKS
         key = self._told, self._shared.needs_changes, len(self._members)
         if key != self._near_for:
@@ -258,9 +260,9 @@ class Strangers:
         """Whether `[start, end)` contains addresses that have to be searched for first. Begins with that."""
         if end - start > WANTED_MAX:
             return False  # a block that would take too long
-        is_awake = self.is_watched and self._effects.now < self._heard_ms + SILENT_MS
+        self._catch_up()
         unseen = self._shared.named.items() - self.named.items()
-        if unseen and is_awake and any(start in network.range for network, _ in unseen):
+        if unseen and self.silent_ms < SILENT_MS and any(start in network.range for network, _ in unseen):
             return True  # until the daemon has said whether it can search there
         networks = self._networks()
         before = bisect_right(networks.bounds, start)
@@ -286,6 +288,7 @@ class Strangers:
         near = _inside(tuple(pieces), self._networks().ranges)
         if not near:
             return space.pick_from(pieces, named), False
+        self._catch_up()
         far = difference(pieces, near)
         resting = space.pick_from(far, named) if far else None
         if resting is not None and space.free.first(resting, resting + 1) is not None:
@@ -351,7 +354,7 @@ class Strangers:
             self._clear.clear()
             self.wanted, self._searched = {}, set()
             self._effects.retry_requests = True
-        self._told, self._heard_ms = (near, bridged), now
+        self._told, self._heard_ms, self.silent_ms = (near, bridged), now, 0
         for address, answer in answers.items():
             self._clear.pop(address, None)
             known = self.taken.pop(address, None)
@@ -371,6 +374,11 @@ class Strangers:
             del self._clear[address]
         if address in self.taken:
             del self.taken[address]
+
+    def _catch_up(self) -> None:
+        """After the process was frozen, a request can come before the daemon's news."""
+        if self.silent_ms < SILENT_MS <= self._effects.now - self._heard_ms:
+            self._clear.clear()
 
     def forget_old(self) -> None:
         """Forget the results of old searches, so that addresses which strangers have given up are tried again."""
