@@ -26,7 +26,7 @@ from ringipam.model.address import Cidr, parse_address, to_address
 from ringipam.server.routes import Asker
 
 ROUTES_S = 60.0
-"""How often the next hops are read. A host can have thousands of routes."""
+"""How often the routes are read. A host can have thousands of routes."""
 QUIET_S = 31.0
 """How long an interface may forward nothing after it came up, as its switch first looks for loops (spanning tree)."""
 REPEAT_S = 1.0
@@ -49,6 +49,8 @@ class Surroundings:
         self._table = table
         self._announcements = announcements
         self._next_hops: dict[int, int] = {}
+        self._on_link: list[tuple[Cidr, int]] = []
+        """The networks in which this host has a /128 or /32, as from DHCPv6, with their interfaces."""
         self._outward: set[int] = set()
         """The bridges with a port that leads out of this host."""
         self._routes_s = 0.0
@@ -89,6 +91,7 @@ class Surroundings:
             near: Mapping[Cidr, Link] = {}
             search: Collection[int] | None = None
             with going_on():
+                self._read_routes()
                 near = self._near()
                 search = await self._ask(near)
             task_status.started()
@@ -138,15 +141,17 @@ class Surroundings:
         self._up_s = {number: (self._up_s or {}).get(number, since) for number in known}
         numbers = {name: number for number, name in if_nameindex()} if self._named else {}
         named = [(network, numbers.get(name, 0)) for network, name in self._named.items()]
-        return {
-            network: known[device] for network, device in (*named, *networks(self._table.read())) if device in known
-        }
+        attached = (*named, *self._on_link, *networks(self._table.read()))
+        return {network: known[device] for network, device in attached if device in known}
 
-    def _needs(self) -> Mapping[int, str]:
-        """Return the addresses that this host needs itself."""
+    def _read_routes(self) -> None:
         if trio.current_time() >= self._routes_s:
             self._routes_s = trio.current_time() + ROUTES_S
             self._next_hops = foreign_next_hops(self._table.netlink)
+            self._on_link = _on_link(self._table)
+
+    def _needs(self) -> Mapping[int, str]:
+        """Return the addresses that this host needs itself."""
         needs = dict.fromkeys(name_servers(), "its name server") | dict.fromkeys(self._next_hops, "its next hop")
         needs |= dict.fromkeys(_own(self._table.read()), OWN)
         return {address: use for address, use in needs.items() if _is_global(address)}
@@ -186,6 +191,20 @@ def _answer(device: int, mac: str) -> str:
 def _own(there: Iterable[Present]) -> Iterable[int]:
     """Return the addresses that this host has by itself."""
     return (one.interface.address for one in there if not one.tag)
+
+
+def _on_link(table: AddressTable) -> list[tuple[Cidr, int]]:
+    """Return the networks that only a route tells, around addresses of this host, with their interfaces."""
+    single: dict[int, list[int]] = {}
+    for network, device in networks(table.read()):
+        if network.size == 1 and _is_global(network.start):
+            single.setdefault(device, []).append(network.start)
+    return [
+        (one.destination, one.device)
+        for one in (routes(table.netlink, 0) if single else ())
+        if one.gateway is None and one.protocol != PROTOCOL and one.destination.prefix_len
+        if any(address in one.destination.range for address in single.get(one.device, ()))
+    ]
 
 
 def _is_global(address: int) -> bool:

@@ -197,3 +197,16 @@ def test_a_group_does_not_take_the_address_of_a_device_in_a_network_where_no_hos
     until("the free one is up", lambda: any(has(one, "203.0.113.6") for one in lab.hosts))
     until("the reason is shown", lambda: "203.0.113.5 is used by" in host.cli("groups"))
     assert not any(has(one, "203.0.113.5") for one in lab.hosts)
+
+
+def test_a_host_with_an_address_from_dhcpv6_searches_its_network(tmp_path: Path) -> None:
+    """Such an address is a /128. Only a route, from the router's advertisement, says how large the network is."""
+    with Lab(tmp_path, 1, "fd77::100/120") as lab:
+        (host,) = lab.hosts
+        run(*entering(lab.switch), "ip", "address", "add", "fd77::101/64", "dev", "br0", "nodad")
+        run(*host.inside, "ip", "address", "add", "fd77::1/128", "dev", "br0", "nodad")
+        run(*host.inside, "ip", "route", "add", "fd77::/64", "dev", "br0", "proto", "ra")
+        run(*host.inside, "ip", "route", "add", "default", "via", "fd77::fe")
+        host.launch()
+
+        assert host.allocate("c1") == "fd77::102/120"
