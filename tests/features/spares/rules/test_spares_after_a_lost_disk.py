@@ -7,12 +7,13 @@ from typing import Any
 from holders import answer
 from test_holder_absences import lose_disk
 from test_holder_meetings import leased
+from test_holder_recovery import restart
 from test_replicas import SOON_MS, leases_on, world_of
 
 from ringipam.api.cluster import Apply
-from ringipam.api.leases import Allocate, ClaimAddress, Release
+from ringipam.api.leases import Allocate, ClaimAddress
 from ringipam.features.spares.requests import KeepSpares, UseSpare
-from ringipam.model.lease import RESERVED, STANDBY, STATE, spare_id
+from ringipam.model.lease import STANDBY, STATE, spare_id
 from ringipam.model.plan import Plan, Pool
 
 
@@ -35,16 +36,22 @@ def test_a_spare_address_in_use_is_configured_again_after_a_lost_disk() -> None:
 def test_a_spare_address_that_was_given_up_in_the_last_second_does_not_come_back() -> None:
     """A container has it now, which no replica knows."""
     world = world_of(checked=False)
-    pool = Pool("10.0.0.64/27", announce=("arp",), standby=1, test="10.0.0.1")
+    pool = Pool("10.0.0.64/27", announce=("arp",), standby=1, test="10.0.0.1", release_after_s=1.0)
     answer(world, "h2", Apply(Plan(pool={"ready": pool})))
-    spare = leased(world, "h2", Allocate(spare_id("ready", 1), None, 5_000, "spare", {STATE: RESERVED}, pool="ready"))
+    first, surplus = (
+        leased(world, "h2", Allocate(spare_id("ready", number), None, 5_000, "spare", {STATE: STANDBY}, pool="ready"))
+        for number in (1, 2)
+    )
+    restart(world, "h2")
+    answer(world, "h2", KeepSpares(frozenset({first.at, surplus.at})))
     world.run_for(SOON_MS)
-    answer(world, "h2", Release(spare.id))
-    leased(world, "h2", ClaimAddress("container", spare.at, 27, 5_000))
+    for configured in ({first.at, surplus.at}, {first.at}):
+        answer(world, "h2", KeepSpares(frozenset(configured)))
+    leased(world, "h2", ClaimAddress("container", surplus.at, 27, 5_000))
     world.crash("h2")
 
     lose_disk(world, "h2")
-    assert leases_on(world, "h2") == {spare.id}
-    rounds: list[Any] = [answer(world, "h2", KeepSpares(frozenset())) for _ in range(3)]
+    assert leases_on(world, "h2") == {first.id, surplus.id}
+    kept: Any = answer(world, "h2", KeepSpares(frozenset({first.at})))
 
-    assert [one.places for one in rounds] == [[], [], []]
+    assert [address for address, *_ in kept.places] == [first.at]
