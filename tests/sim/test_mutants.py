@@ -61,7 +61,13 @@ PLANTED_BY_HAND = {
 """No mutant is for these checkers. The bugs that they must catch are in test_checkers.py."""
 
 
-OTHERS = {"RisesFromEveryRecord", "EachAddressHasOneUser", "NobodyGetsTheAddressOfADevice", "RecoverySparesTheLiving"}
+OTHERS = {
+    "RisesFromEveryRecord",
+    "EachAddressHasOneUser",
+    "NobodyGetsTheAddressOfADevice",
+    "RecoverySparesTheLiving",
+    "RecoveryKeepsWhatWasTold",
+}
 """Checkers that only some runs have."""
 
 
