@@ -303,13 +303,14 @@ class Confirmations(Part):
         current = known.lease.lease == task.lease.lease
         if not task.release and not (current and known.held):
             return _released_meanwhile(task)
-        if task.release and current and known.held and known.number > task.known:
+        ends = task.release and current and known.held
+        if ends and known.number > task.known:
             return NotReadyError(f"{task.lease.id} has asked for {task.lease.address} again: repeat the release")
         users = known.lease.used_by
-        if task.release and current and known.held and users:
+        if ends and users:
             first = f"`ringipam machine detach {users[0]} {known.lease.address}`"
             return NotReadyError(f"{known.lease.address} is used by the machines {', '.join(users)}: first run {first}")
-        if task.release and current and known.held and known.lease.mac and self._servers.of(known.lease):
+        if ends and known.lease.mac and self._servers.of(known.lease):
             # The host that asks has just joined, and did not know that a server has to stop offering it first (S30).
             return NotReadyError(f"{known.lease.address} is still offered by DHCP: repeat the release")
         mac = task.labels.get(MAC_LABEL)

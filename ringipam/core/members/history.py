@@ -149,12 +149,8 @@ class History:
             self.issued_after, self.was_current = "", True
             self._effects.change(PutMeta(ISSUED_AFTER, ""))
 
-    def unheard(self, reachable: Callable[[str], bool]) -> list[str]:
-        """The members that can say what they remember of this host, and have not, while that matters."""
-        return list(filter(reachable, self.silent())) if self.issued_after else []
-
     def not_heard(self) -> list[str]:
-        """The members that may know of another process of this peer, as they have not confirmed this one."""
+        """The silent members, while it matters that they may remember more of this peer, or know a clone of it."""
         return self.silent() if self.issued_after and not self.fenced else []
 
     def doubt(self, *, verify: bool) -> None:

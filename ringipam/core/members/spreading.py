@@ -287,7 +287,10 @@ class Spreading(Part):
 
     def _ask_silent(self) -> None:
         """Only time calls this, as a question for each answer would flood the network."""
-        silent = self.history.silent() if self.history.unconfirmed else self.history.unheard(self.members.reachable)
+        if self.history.unconfirmed:
+            silent = self.history.silent()
+        else:
+            silent = list(filter(self.members.reachable, self.history.not_heard()))
         for peer in islice(self.rng.drawn(silent), QUERIES_MAX):
             self.effects.send(peer, RecallQuery())
 
