@@ -6,8 +6,8 @@ This is judged by what happens outside of the core. Somebody uses an address
   of the host is switched off;
 * as a user or a machine: from the answer until a release is requested, on any host;
 * as a device that was claimed by hand: from the answer on, until an operator gives it another address;
-* as a group or for a service: while a kernel has it configured. A group may do that from its lease on, so that is when
-  nobody else may have the address;
+* as a group or for a service: while a kernel has it configured. Nobody else may have the address when a group gets
+  its lease, unless that is excused. A group that was leased beside an excused holder may come up later;
 * as a machine that gets it by DHCP: while a server offers it.
 
 Only what docs/safety.md names under "What cannot be prevented" is excused (`Lapse`), and only until the host in
