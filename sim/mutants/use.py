@@ -43,7 +43,7 @@ MUTANTS = (
         "no-time-to-object",
         7,
         "A group or a fixed container gets an address whose former holder was not heard yet.",
-        Edit(Use.must_rest, "return self.space.has_strict_rest(start, end)", "return False"),
+        Edit(Use.must_rest, "return any(rest.strict for rest in self.resting(start, end))", "return False"),
     ),
     one_user(
         "free-before-the-release-is-confirmed",

@@ -79,10 +79,6 @@ class Quarantine:
         """Yield the rests in `[lo, hi)`, in order and clipped to it. Do not change the quarantine meanwhile."""
         return (rest._replace(start=max(rest.start, lo), end=min(rest.end, hi)) for rest in self._overlapping(lo, hi))
 
-    def at(self, address: int) -> Resting | None:
-        """Return the rest that contains an address, not clipped to it."""
-        return next(self._overlapping(address, address + 1), None) if self._rows else None
-
     def rest(self, start: int, end: int, until: int, strict: bool = False) -> Rows:
         """Make `[start, end)` rest until `until`. This replaces earlier rests."""
         if start >= end:

@@ -127,10 +127,6 @@ class Space:
         """Return the rests in `[lo, hi)`, in order and clipped to it."""
         return self._quarantine.within(lo, hi)
 
-    def rest_at(self, address: int) -> Resting | None:
-        """Return the rest that contains an address, not clipped to it."""
-        return self._quarantine.at(address)
-
     def count_free(self, lo: int, hi: int, at_most: int | None = None) -> int:
         """Count the free addresses in `[lo, hi)`, up to `at_most`."""
         return self.free.count(lo, hi, at_most)

@@ -143,7 +143,7 @@ class Donor(Part):
         assert self.eligible(asker)
         rests = tuple(
             Rest(start, end, max(0, until - self.effects.now), strict)
-            for start, end, until, strict in self.use.space.resting(block.start, block.end)
+            for start, end, until, strict in self.use.resting(block.start, block.end)
         )
         segments = self.possession.ring.grant(block.start, block.end, asker, self.me)
         self.possession.join(segments, self.me)

@@ -26,7 +26,7 @@ from ringipam.core.durable import DropLease, DropMeta, PutLease, PutMeta, Stored
 from ringipam.core.events import LeaseEnded
 from ringipam.core.leases.book import exclude_each_other
 from ringipam.core.ring.intervals import difference, merged
-from ringipam.core.ring.quarantine import Rows
+from ringipam.core.ring.quarantine import Quarantine, Resting
 from ringipam.core.ring.space import Space
 from ringipam.core.space.holders import Holders
 from ringipam.core.space.needs import OWN
@@ -64,8 +64,8 @@ class Use(Holders):
         offered = (key.removeprefix(OFFERED) for key in stored.meta if key.startswith(OFFERED))
         self._offered = {parse_address(text): until for text in offered}
         """Address that a machine may still use → until when."""
-        self._objections: dict[int, int] = {}
-        """Address that has a holder → until when another host may say that it has the address, too."""
+        self._objections = Quarantine()
+        """The strict rests of addresses that are not in `space`, as they are held, excluded or in conflict."""
         self._objections_ms = int(stored.meta.get(OBJECTIONS, "0"))
         if self._possession.cluster:
             self._fill(stored)
@@ -88,7 +88,9 @@ class Use(Holders):
         self._rest_offered(self._possession.undoubted())
         until = min(self._objections_ms, self._effects.now + self._settings.strict_rest_ms)
         if until > self._effects.now:  # it is not stored which addresses these are
-            self._objections = dict.fromkeys((one.at for one in (*self._leases, *self._register.held_within())), until)
+            held = (Range(one.at, one.at + 1) for one in (*self._leases, *self._register.held_within()))
+            for start, end in (*held, *self._possession.in_conflict, *self._ranges.excluded):
+                self._objections.rest(start, end, until, strict=True)
 
     # ── what is free ─────────────────────────────────────────────────────────────────────────────
 
@@ -155,7 +157,14 @@ class Use(Holders):
     def must_rest(self, start: int, end: int) -> bool:
         """Whether somebody may have one of these addresses, and has not been heard yet. Nobody begins to use them."""
         offered = (at for at, until in self._offered.items() if until > self._effects.now)  # it may be excluded
-        return self.space.has_strict_rest(start, end) or any(start <= at < end for at in offered)
+        return any(rest.strict for rest in self.resting(start, end)) or any(start <= at < end for at in offered)
+
+    def resting(self, start: int, end: int) -> list[Resting]:
+        """The rests in `[start, end)`, in order. A grant passes them on."""
+        return sorted((*self.space.resting(start, end), *self._objected(start, end)))
+
+    def _objected(self, start: int, end: int) -> list[Resting]:
+        return [rest for rest in self._objections.within(start, end) if rest.until > self._effects.now]
 
     def without_strangers(self, pieces: Sequence[Range]) -> Sequence[Range]:
         """The parts of `pieces` that no stranger is known to use."""
@@ -236,17 +245,29 @@ class Use(Holders):
         address = lease.at
         self._strangers.begins(address)
         if self._ranges.of(address) is not None:
-            self._effects.store_rests(self._hold(address))
+            self._withhold(address, address + 1)
 
-    def _hold(self, address: int) -> Rows:
-        """Take an address that has a holder out of `space`. If that ends soon, a strict rest goes on."""
-        if rest := self.space.rest_at(address):
-            self._objections[address] = rest.until if rest.strict else 0
-            until = min(self._objections[address], self._effects.now + self._settings.strict_rest_ms)
-            if until > self._objections_ms:
-                self._objections_ms = until
-                self._effects.change(PutMeta(OBJECTIONS, str(until)))
-        return self.space.remove(address, address + 1)
+    def _withhold(self, start: int, end: int) -> None:
+        """Take addresses out of `space`. Their strict rests go on, whatever happens to them meanwhile (S20)."""
+        if self.space.next_wake is not None:
+            for rest in [rest for rest in self.space.resting(start, end) if rest.strict]:
+                self._objections.rest(*rest)
+                until = min(rest.until, self._effects.now + self._settings.strict_rest_ms)
+                if until > self._objections_ms:
+                    self._objections_ms = until
+                    self._effects.change(PutMeta(OBJECTIONS, str(until)))
+        self._effects.store_rests(self.space.remove(start, end))
+
+    def _resume_rests(self, start: int, end: int) -> None:
+        """Addresses are in `space` again. Those that were withheld in a strict rest continue it."""
+        if not self._objections:
+            return
+        self._objections.remove_expired(self._effects.now)
+        for lo, hi, until, _ in self._objected(start, end):
+            later = (rest.until for rest in self.space.resting(lo, hi) if rest.strict)
+            until = max(until, self._effects.now + self._settings.quarantine_ms, *later)
+            self._effects.store_rests(self.space.rest(lo, hi, until, strict=True))
+        self._objections.discard(start, end)
 
     def end(self, lease: Lease) -> bool:
         """Delete a lease of this host. Returns whether this host may issue its addresses again."""
@@ -317,16 +338,13 @@ class Use(Holders):
             objected = (Range(*rest[:2]) for rest in self.space.resting(start, end) if rest.strict)  # these go on
             holes = merged((*held, *objected, *self._ranges.excluded.within(start, end)))
             pieces = difference(self._possession.undoubted(start, end), holes)
-        now, until = self._effects.now, self._objections.pop(start, 0)
         rest_ms = self._settings.named_ms if was_named else self._settings.quarantine_ms
         for piece in pieces:
-            if until > now and start == piece[0]:
-                until = max(until, now + self._settings.quarantine_ms)
-                self._effects.store_rests(self.space.rest(*piece, until, strict=True))
-            elif rest_ms:
+            if rest_ms:
                 self._effects.store_rests(self.space.rest(*piece, self._effects.now + rest_ms))
             else:
                 self.space.add(*piece)
+            self._resume_rests(*piece)
         self._rest_offered(pieces)
         return bool(pieces)
 
@@ -341,16 +359,17 @@ class Use(Holders):
             rest_ms = min(rest.remaining_ms, self._settings.rest_ms_max(strict=rest.strict))
             if lo < hi and rest_ms:
                 rows(self.space.rest(lo, hi, now + rest_ms, strict=rest.strict))
+        self._resume_rests(start, end)
         self._rest_offered([Range(start, end)])
         for lo, hi in (*self._ranges.excluded.within(start, end), *self._possession.in_conflict.within(start, end)):
-            rows(self.space.remove(lo, hi))
+            self._withhold(lo, hi)
         for lease in self._held_at(start, end):
-            rows(self._hold(lease.at))
+            self._withhold(lease.at, lease.at + 1)
 
     def reserve(self, lease: Lease) -> None:
         """Give an address to nobody else, if this host gets it."""
         self._reserved[lease.at] = lease
-        self._effects.store_rests(self.space.remove(*lease.span))
+        self._withhold(*lease.span)
 
     def end_reservation(self, address: int) -> None:
         if self._reserved.pop(address, None) is not None:
@@ -358,7 +377,7 @@ class Use(Holders):
 
     def lost(self, start: int, end: int) -> None:
         """This peer does not possess `[start, end)` any more."""
-        self._effects.store_rests(self.space.remove(start, end))
+        self._withhold(start, end)
 
     def leased(self, start: int, end: int) -> list[Range]:
         """The addresses of `[start, end)` that are leased on this host."""
@@ -424,6 +443,6 @@ class Use(Holders):
             if held or change.claim.epoch == claim.epoch:
                 self._register.put(change._replace(claim=claim, number=change.number + 1, held=held))
         if self._register.at(address) is not None:
-            self._effects.store_rests(self._hold(address))
+            self._withhold(address, address + 1)
         elif known is not None:
             self.free(address, address + 1)

@@ -1,0 +1,74 @@
+"""A strict rest goes on whatever happens to the address meanwhile (safety.md S20)."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+import pytest
+from holders import allocate_all, answer, leased
+from solo import ip
+from test_holder_conflicts import remove
+from test_replicas import allocate, world_of
+
+from ringipam.api.cluster import Rejoin
+from ringipam.api.leases import ClaimAddress, Leased, Release
+from ringipam.model.address import Range, address_text
+from sim.cluster import World
+
+
+def remove_while_running(world: World, host: str) -> None:
+    for other in world.hosts.keys() - {host}:
+        world.cut(host, other)
+    world.run_for(12_000)
+    remove(world, host)
+
+
+def restart(world: World, host: str) -> None:
+    world.crash(host)
+    world.restart(host)
+    world.run_for(3_000)
+
+
+@pytest.mark.parametrize("restarts", [False, True], ids=["", "after a restart"])
+def test_it_goes_on_when_a_third_host_reports_the_address_and_releases_it(restarts: bool) -> None:
+    """h3 and then h2 were removed by mistake, each with a container at the address. Only h3 comes back."""
+    world = world_of(address_range="10.0.0.0/27", checked=False)
+    [lease] = allocate(world, "h3", ["first"])
+    remove_while_running(world, "h3")
+    world.run_for(35_000)
+    leased(answer(world, "h2", ClaimAddress("second", lease.at, 27, 10_000)))
+    remove_while_running(world, "h2")
+    for other in "h1", "h4":
+        world.mend("h3", other)
+    world.run_for(8_000)
+    assert world.hosts["h1"].disk.durable.conflicts
+    if restarts:
+        restart(world, "h1")
+    assert isinstance(answer(world, "h3", Rejoin()), dict)
+    world.run_for(10_000)
+    assert world.hosts["h3"].peer.ring.at(lease.at).owner == world.hosts["h3"].settings.peer
+
+    answer(world, "h3", Release("first"))
+
+    assert not isinstance(answer(world, "h3", ClaimAddress("next", lease.at, 27, 1_000, is_new=True)), Leased)
+
+
+@pytest.mark.parametrize("restarts", [False, True], ids=["", "after a restart"])
+@pytest.mark.parametrize("asker", ["h1", "h3", "h4"])
+def test_an_excluded_address_rests_after_a_takeover(asker: str, restarts: bool) -> None:
+    world, address = world_of(address_range="10.0.0.0/27", checked=False), ip("10.0.0.20")
+    for host in world.hosts.values():
+        host.settings = replace(host.settings, excluded=(Range(address, address + 1),))
+        restart(world, host.name)
+    world.run_for(10_000)
+    fixed = ClaimAddress("first", address, 27, 5_000, is_new=True)
+    leased(answer(world, "h2", fixed))
+    remove_while_running(world, "h2")
+    if restarts:
+        restart(world, "h1")
+
+    assert not isinstance(answer(world, asker, ClaimAddress("next", address, 27, 5_000, is_new=True)), Leased)
+
+    world.run_for(65_000)
+    assert address_text(address) not in allocate_all(world, "h1", "h3", "h4")
+    leased(answer(world, asker, ClaimAddress("next", address, 27, 5_000, is_new=True)))
