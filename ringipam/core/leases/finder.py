@@ -304,8 +304,7 @@ class Finder(Part):
 
     def _find_claimed(self, item: Item, verb: ClaimAddress) -> Leased | Vacancy | None:
         subnet, class_ = enclosing(verb.address, verb.prefix_len), self.class_of(verb)
-        is_unnamed = class_ in LASTING or (verb.is_implied and subnet != self.settings.subnet)
-        within = None if is_unnamed else subnet.range
+        within = subnet.range if class_ not in LASTING and self.ranges.names_block(verb, subnet) else None
         if (holder := self.use.holder(verb.address, within)) is not None:
             lease = holder.lease
             is_same = holder.id == verb.id and (lease is None or self._is_for(lease, verb))

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable
 
-from ringipam.api.leases import Allocate, Source
+from ringipam.api.leases import Allocate, ClaimAddress, Source
 from ringipam.core.durable import PutMeta, PutRange, Stored
 from ringipam.core.effects import Effects
 from ringipam.core.ring.intervals import Intervals, difference
@@ -151,8 +151,15 @@ class Ranges:
         first = Source(verb.subnet, verb.span, verb.avoid, pooled=bool(verb.pool) or is_lasting)
         sources: Iterable[Source] = first, *verb.instead
         if verb.is_implied:
-            sources = (one._replace(pooled=one.pooled or one.subnet != self._subnet) for one in sources)
+            sources = (one._replace(pooled=one.pooled or not self.names_block(verb, one.subnet)) for one in sources)
         return tuple(part for source in sources for part in self._parts(source))
+
+    def names_block(self, verb: Allocate | ClaimAddress, subnet: Cidr) -> bool:
+        """Whether a container may get an address of a block that is the subnet of its request (safety.md S33).
+
+        A subnet that a runtime has only derived from a pool or a range names no block, unless it is `--subnet`.
+        """
+        return not verb.is_implied or subnet == self._subnet
 
     def _parts(self, source: Source) -> tuple[Source, ...]:
         """The parts of a source that lie in ranges.
