@@ -56,7 +56,7 @@ MUTANTS = (
         "design, possession",
         "An address that is issued stays among the free ones.",
         ("exception", "NoAddressLeasedTwice", "NothingLeaks", "RisesFromEveryRecord"),
-        (Edit(Use._take, "self._effects.store_rests(self._hold(address))", "pass"),),
+        (Edit(Use._take, "self._withhold(address, address + 1)", "pass"),),
     ),
     Mutant(
         "released-and-lost",

@@ -15,6 +15,7 @@ from ringipam.core.members.pledges import Pledges
 from ringipam.core.members.rejoin import Rejoins
 from ringipam.core.members.spreading import Spreading
 from ringipam.core.space.holders import Holders
+from ringipam.core.space.objections import Objections
 from ringipam.core.space.possession import Possession
 from ringipam.core.space.ranges import Ranges
 from ringipam.core.space.resolutions import Resolutions
@@ -221,7 +222,13 @@ TESTED = (
         "S20",
         "restart-ends-strict-rests",
         "An address that was taken over and claimed is free at its release, if its host has restarted meanwhile.",
-        Edit(Use._fill, "if until > self._effects.now:", "if False:"),
+        Edit(Objections.__init__, "if key.startswith(OBJECTION):", "if False:"),
+    ),
+    caught_by_tests(
+        "S20",
+        "conflict-ends-strict-rests",
+        "A host that reports an address that was taken over gets it without its rest.",
+        Edit(Use.lost, "self._withhold(start, end)", "self._effects.store_rests(self.space.remove(start, end))"),
     ),
     caught_by_tests(
         "S27",

@@ -7,11 +7,13 @@ from dataclasses import replace
 import pytest
 from holders import allocate_all, answer, leased
 from solo import ip
+from test_addresses_of_machines import OFFERED_MS, removed
 from test_holder_conflicts import remove
 from test_replicas import allocate, world_of
 
-from ringipam.api.cluster import Rejoin
+from ringipam.api.cluster import Rejoin, RemovePeers
 from ringipam.api.leases import ClaimAddress, Leased, Release
+from ringipam.core.space.objections import OBJECTION
 from ringipam.model.address import Range, address_text
 from sim.cluster import World
 
@@ -72,3 +74,43 @@ def test_an_excluded_address_rests_after_a_takeover(asker: str, restarts: bool) 
     world.run_for(65_000)
     assert address_text(address) not in allocate_all(world, "h1", "h3", "h4")
     leased(answer(world, asker, ClaimAddress("next", address, 27, 5_000, is_new=True)))
+
+
+def test_it_ends_although_two_hosts_take_the_address_from_each_other() -> None:
+    world = world_of(address_range="10.0.0.0/27", checked=False)
+    [lease] = allocate(world, "h2", ["first"])
+    remove_while_running(world, "h2")
+
+    found = [
+        answer(world, host, ClaimAddress(host, lease.at + 1, 27, 10_000, is_new=True)) for host in ["h3", "h4"] * 2
+    ]
+
+    assert [isinstance(one, Leased) for one in found].count(True) == 1
+
+
+def test_other_addresses_do_not_rest_for_it_after_a_restart() -> None:
+    world = world_of(address_range="10.0.0.0/27", checked=False)
+    [lease] = allocate(world, "h2", ["first"])
+    fixed = ClaimAddress("web", ip("10.0.0.5"), 27, 1_000, is_new=True)
+    leased(answer(world, "h1", fixed))
+    remove_while_running(world, "h2")
+    leased(answer(world, "h1", ClaimAddress("found", lease.at, 27, 5_000)))
+    restart(world, "h1")
+
+    answer(world, "h1", Release("web"))
+
+    leased(answer(world, "h1", fixed))
+    world.run_for(60_000)
+    assert not [key for key in world.hosts["h1"].disk.durable.meta if key.startswith(OBJECTION)]
+
+
+def test_the_last_seconds_of_a_removed_machine_do_not_shorten_it() -> None:
+    world, lease = removed()
+    world.run_for(OFFERED_MS - 25_000)
+    owner = world.hosts[world.owner_of(str(lease.address))]
+    world.orders.kill(owner)
+    world.run_for(12_000)
+    heir = next(name for name, host in world.hosts.items() if host.up)
+    assert isinstance(answer(world, heir, RemovePeers((owner.settings.peer,), 20_000, off=True)), dict)
+
+    assert not isinstance(answer(world, heir, ClaimAddress("next", lease.at, 24, 22_000, is_new=True)), Leased)

@@ -160,19 +160,21 @@ class Explaining(Part):
             return f"it lies outside {self.ranges}" if self.ranges.all else "this host has no ring"
         if address in self.possession.in_conflict:
             return "it is in doubt: see `ringipam conflicts`"
+        rest = next(iter(self.use.resting(address, address + 1)), None) if owner == self.me else None
+        rests = f"it rests for {age_text(max(0, rest.until - self.effects.now) / 1000)}" if rest is not None else ""
+        claimable = (
+            f"{rests}, and can only be claimed" if rest is not None and rest.strict else "it can only be claimed"
+        )
         pool = self.pools.all.get(self.pools.of(address))
         if pool is not None and not pool.managed:
-            return "its pool is not managed: it can only be claimed"
+            return f"its pool is not managed: {claimable}"
         if address in self.ranges.excluded or (pool is not None and any(address in span for span in pool.excluded)):
-            return "it is excluded: it can only be claimed"
+            return f"it is excluded: {claimable}"
         if pool is not None and not pool.admits(self.members.tags(owner)):
             return f"only hosts with the tag {' or '.join(pool.hosts)} issue it, and one of them will get it"
         if owner != self.me:
             return f"{name_of(owner)} may issue it" if owner else "its owner is not known yet"
-        rest = next(iter(self.use.space.resting(address, address + 1)), None)
-        if rest is not None:
-            return f"it rests for {age_text(max(0, rest.until - self.effects.now) / 1000)} before it is issued again"
-        return "this host may issue it"
+        return f"{rests} before it is issued again" if rests else "this host may issue it"
 
 
 def _leases(inquiry: Exchange[AddressFound], own: Iterable[Lease] = ()) -> list[Lease]:

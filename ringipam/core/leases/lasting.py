@@ -189,7 +189,7 @@ class Lasting(Part):
 
     def enter(self) -> None:
         self.timers.every(REPAIR_MS, self._repair)
-        self.timers.every(REPAIR_MS, self.use.end_offers)
+        self.timers.every(REPAIR_MS, self.use.forget_old)
         self.timers.every(SHARE_MS, self._share)
 
     def _unmanaged(self) -> list[Pool]:

@@ -6,7 +6,8 @@ states:
 
     free ── begin ──▶ held ── end ──▶ resting ── time ──▶ free
 
-* **Free** and **resting** addresses are in `space`, from which requests are served. Resting ones are issued last.
+* **Free** and **resting** addresses are in `space`, from which requests are served. Resting ones are issued last,
+  and those in a *strict* rest not at all. That goes on while the address is not in `space` (objections.py).
 * An address is **held** while a lease of any class covers it: one of this host, also one that was restored from a copy,
   or one of a user, machine, device or group, which all hosts know. A block is held as a whole, although single
   addresses of it can be leased for containers inside it.
@@ -26,10 +27,11 @@ from ringipam.core.durable import DropLease, DropMeta, PutLease, PutMeta, Stored
 from ringipam.core.events import LeaseEnded
 from ringipam.core.leases.book import exclude_each_other
 from ringipam.core.ring.intervals import difference, merged
-from ringipam.core.ring.quarantine import Quarantine, Resting
+from ringipam.core.ring.quarantine import Resting
 from ringipam.core.ring.space import Space
 from ringipam.core.space.holders import Holders
 from ringipam.core.space.needs import OWN
+from ringipam.core.space.objections import Objections
 from ringipam.core.space.possession import EPOCH_JUMP_MAX
 from ringipam.core.wire.leases import Registration
 from ringipam.core.wire.limits import COUNTER_MAX
@@ -48,8 +50,6 @@ if TYPE_CHECKING:
 
 OFFERED = "offered "
 """A key in `meta` begins with it for each address that a machine may still use, as it got it by DHCP."""
-OBJECTIONS = "objections until"
-"""The key in `meta` of the time until which hosts may object to a takeover, for `Use._objections`."""
 REGISTER_MAX = 1_000_000
 """Lasting leases, including those that have ended. A hostile member could otherwise invent them without end."""
 
@@ -64,9 +64,7 @@ class Use(Holders):
         offered = (key.removeprefix(OFFERED) for key in stored.meta if key.startswith(OFFERED))
         self._offered = {parse_address(text): until for text in offered}
         """Address that a machine may still use → until when."""
-        self._objections = Quarantine()
-        """The strict rests of addresses that are not in `space`, as they are held, excluded or in conflict."""
-        self._objections_ms = int(stored.meta.get(OBJECTIONS, "0"))
+        self._objections = Objections(self._settings, stored, self._effects)
         if self._possession.cluster:
             self._fill(stored)
         self._possession.follower = self
@@ -86,11 +84,6 @@ class Use(Holders):
         for lease in self._register.held_within():
             self.space.remove(lease.at, lease.at + 1)
         self._rest_offered(self._possession.undoubted())
-        until = min(self._objections_ms, self._effects.now + self._settings.strict_rest_ms)
-        if until > self._effects.now:  # it is not stored which addresses these are
-            held = (Range(one.at, one.at + 1) for one in (*self._leases, *self._register.held_within()))
-            for start, end in (*held, *self._possession.in_conflict, *self._ranges.excluded):
-                self._objections.rest(start, end, until, strict=True)
 
     # ── what is free ─────────────────────────────────────────────────────────────────────────────
 
@@ -161,10 +154,7 @@ class Use(Holders):
 
     def resting(self, start: int, end: int) -> list[Resting]:
         """The rests in `[start, end)`, in order. A grant passes them on."""
-        return sorted((*self.space.resting(start, end), *self._objected(start, end)))
-
-    def _objected(self, start: int, end: int) -> list[Resting]:
-        return [rest for rest in self._objections.within(start, end) if rest.until > self._effects.now]
+        return sorted((*self.space.resting(start, end), *self._objections.within(start, end)))
 
     def without_strangers(self, pieces: Sequence[Range]) -> Sequence[Range]:
         """The parts of `pieces` that no stranger is known to use."""
@@ -248,26 +238,23 @@ class Use(Holders):
             self._withhold(address, address + 1)
 
     def _withhold(self, start: int, end: int) -> None:
-        """Take addresses out of `space`. Their strict rests go on, whatever happens to them meanwhile (S20)."""
+        """Take addresses out of `space`, for whatever reason. Their strict rests go on (S20)."""
         if self.space.next_wake is not None:
-            for rest in [rest for rest in self.space.resting(start, end) if rest.strict]:
-                self._objections.rest(*rest)
-                until = min(rest.until, self._effects.now + self._settings.strict_rest_ms)
-                if until > self._objections_ms:
-                    self._objections_ms = until
-                    self._effects.change(PutMeta(OBJECTIONS, str(until)))
+            for rest in self.space.resting(start, end):
+                if rest.strict:
+                    self._objections.keep(rest)
         self._effects.store_rests(self.space.remove(start, end))
 
     def _resume_rests(self, start: int, end: int) -> None:
         """Addresses are in `space` again. Those that were withheld in a strict rest continue it."""
-        if not self._objections:
-            return
-        self._objections.remove_expired(self._effects.now)
-        for lo, hi, until, _ in self._objected(start, end):
-            later = (rest.until for rest in self.space.resting(lo, hi) if rest.strict)
-            until = max(until, self._effects.now + self._settings.quarantine_ms, *later)
-            self._effects.store_rests(self.space.rest(lo, hi, until, strict=True))
-        self._objections.discard(start, end)
+        for lo, hi, until, _ in self._objections.take(start, end):
+            self._rest_strictly(lo, hi, until)
+
+    def _rest_strictly(self, start: int, end: int, until: int) -> None:
+        """This shortens neither a strict rest nor the usual one of an address that was just released."""
+        usual_ms = self._effects.now + self._settings.quarantine_ms
+        others = (rest.until if rest.strict else min(rest.until, usual_ms) for rest in self.space.resting(start, end))
+        self._effects.store_rests(self.space.rest(start, end, max([until, *others]), strict=True))
 
     def end(self, lease: Lease) -> bool:
         """Delete a lease of this host. Returns whether this host may issue its addresses again."""
@@ -307,8 +294,9 @@ class Use(Holders):
         ended = self._register.changes.get(address)
         return ended.lease.id if ended is not None and self._offered.get(address, 0) > self._effects.now else ""
 
-    def end_offers(self) -> None:
-        """Forget the addresses that no machine can use any more."""
+    def forget_old(self) -> None:
+        """Forget the addresses that no removed machine or unheard host can use any more."""
+        self._objections.forget_old()
         for address in [address for address, until in self._offered.items() if until <= self._effects.now]:
             del self._offered[address]
             self._effects.change(DropMeta(f"{OFFERED}{address_text(address)}"))
@@ -319,8 +307,7 @@ class Use(Holders):
         for piece in pieces:
             for address in [address for address in self._offered if address in piece]:
                 if not self._held_at(address, address + 1) and address not in self._ranges.excluded:
-                    rest = self.space.rest(address, address + 1, self._offered[address], strict=True)
-                    self._effects.store_rests(rest)
+                    self._rest_strictly(address, address + 1, self._offered[address])
 
     def free(self, start: int, end: int, *, was_named: bool = False) -> bool:
         """Let addresses rest that nobody has any more (S20). Returns whether this host may issue any of them.

@@ -1,0 +1,50 @@
+"""Keeps the strict rests of addresses that are not free: they are held, excluded, in conflict, or were granted.
+
+During a strict rest, a host that has the address and was not heard yet can object (safety.md S20). `Space` forgets a
+rest together with its address, so the rest is kept here until the address is back, or the time is over.
+"""
+
+from __future__ import annotations
+
+from ringipam.core.durable import DropMeta, PutMeta, Stored
+from ringipam.core.effects import Effects
+from ringipam.core.ring.quarantine import Quarantine, Resting, Rows
+from ringipam.core.settings import Settings
+
+OBJECTION = "objection "
+"""A key in `meta` is this and the start of a range. The value is its end, and when its rest ends."""
+
+
+class Objections:
+    def __init__(self, settings: Settings, stored: Stored, effects: Effects) -> None:
+        self._effects = effects
+        self._rests = Quarantine()
+        latest = effects.now + settings.rest_ms_max(strict=True)  # the clock may have been set back
+        for key, value in stored.meta.items():
+            if key.startswith(OBJECTION):
+                end, until = map(int, value.split())
+                self._rests.rest(int(key.removeprefix(OBJECTION)), end, min(until, latest), strict=True)
+
+    def within(self, start: int, end: int) -> list[Resting]:
+        """The rests in `[start, end)` that have not ended, in order."""
+        if not self._rests:
+            return []
+        return [rest for rest in self._rests.within(start, end) if rest.until > self._effects.now]
+
+    def keep(self, rest: Resting) -> None:
+        self._store(self._rests.rest(*rest))
+
+    def take(self, start: int, end: int) -> list[Resting]:
+        """Remove and return the rests in `[start, end)`."""
+        found = self.within(start, end)
+        self._store(self._rests.discard(start, end))
+        return found
+
+    def forget_old(self) -> None:
+        self._store(Rows(tuple(rest.start for rest in self._rests.remove_expired(self._effects.now)), ()))
+
+    def _store(self, rows: Rows) -> None:
+        for start in rows.dropped:
+            self._effects.change(DropMeta(f"{OBJECTION}{start}"))
+        for start, end, until, _ in rows.put:
+            self._effects.change(PutMeta(f"{OBJECTION}{start}", f"{end} {until}"))
