@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from collections import Counter
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
 from random import SystemRandom
@@ -17,9 +17,9 @@ from ringipam.core.space.needs import OWN
 from ringipam.errors import RequestError
 from ringipam.host.announcements import Announcements
 from ringipam.host.upkeep import answer_to, going_on, now_s, running
-from ringipam.kernel.addresses import AddressTable, Present, networks
+from ringipam.kernel.addresses import VIRTUAL, AddressTable, Present, networks
 from ringipam.kernel.links import Link, links
-from ringipam.kernel.neighbours import neighbours
+from ringipam.kernel.neighbours import behind, neighbours
 from ringipam.kernel.netlink import INTERFACES, Changes, Netlink
 from ringipam.kernel.routes import PROTOCOL, routes
 from ringipam.model.address import Cidr, parse_address, to_address
@@ -51,8 +51,8 @@ class Surroundings:
         self._next_hops: dict[int, int] = {}
         self._on_link: list[tuple[Cidr, int]] = []
         """The networks in which this host has a /128 or /32, as from DHCPv6, with their interfaces."""
-        self._outward: set[int] = set()
-        """The bridges with a port that leads out of this host."""
+        self._outward: dict[int, int] = {}
+        """The ports that lead out of this host → their bridges."""
         self._routes_s = 0.0
         self._up_s: dict[int, float] | None = None
         """Interface → since when it is known to be up."""
@@ -88,7 +88,7 @@ class Surroundings:
 
     async def _look_around(self, task_status: trio.TaskStatus[None]) -> None:
         while True:
-            near: Mapping[Cidr, Link] = {}
+            near: Sequence[tuple[Cidr, Link]] = ()
             search: Collection[int] | None = None
             with going_on():
                 self._read_routes()
@@ -100,25 +100,36 @@ class Surroundings:
                 await trio.sleep(REPEAT_S)
                 continue
             with going_on():
-                for network, link in near.items():
-                    found = [address for address in search if address in network.range]
-                    for at in range(0, len(found), BATCH_MAX):
-                        answers = await self._search(link.number, network, found[at : at + BATCH_MAX])
-                        self._answers |= answers
-                        if not answers:
-                            await trio.sleep(REPEAT_S)  # the core asks again
-                            break
+                await self._search_near(near, search)
 
-    async def _ask(self, near: Mapping[Cidr, Link]) -> Collection[int]:
+    async def _search_near(self, near: Iterable[tuple[Cidr, Link]], search: Collection[int]) -> None:
+        """Search on each interface in the network of an address. It is free only if nobody answers on any of them."""
+        silent, uncertain = set[int](), set[int]()
+        for network, link in near:
+            found = [address for address in search if address in network.range]
+            for at in range(0, len(found), BATCH_MAX):
+                answers = await self._search(link, network, found[at : at + BATCH_MAX])
+                self._answers |= {address: answer for address, answer in answers.items() if answer}
+                silent.update(answers)
+                if not answers:
+                    uncertain.update(() if self._is_inner(link) else found[at:])
+                    await trio.sleep(REPEAT_S)  # the core asks again
+                    break
+        self._answers = dict.fromkeys(silent - uncertain, "") | self._answers
+
+    def _is_inner(self, link: Link) -> bool:
+        """Whether this is a bridge to which perhaps only containers of this host are connected."""
+        return link.kind == "bridge" and link.number not in {*self._outward.values(), *self._next_hops.values()}
+
+    async def _ask(self, near: Sequence[tuple[Cidr, Link]]) -> Collection[int]:
         """Tell the core what is known, and return the addresses to search for."""
         answers, self._answers = self._answers, {}
         needs = self._needs()
-        leading_out = self._outward.union(self._next_hops.values())
         bridges: dict[int, list[Cidr]] = {}
-        for network, link in near.items():
-            if link.kind == "bridge" and link.number not in leading_out:
+        for network, link in near:
+            if self._is_inner(link):
                 bridges.setdefault(link.number, []).append(network)
-        own = tuple(one for one, link in near.items() if link.number not in bridges)
+        own = tuple(dict.fromkeys(one for one, link in near if link.number not in bridges))
         with trio.CancelScope() as self._asking:
             verb = LookAround(own, tuple(map(tuple, bridges.values())), needs, answers, self._named)
             answer = await answer_to(self._asker, verb)
@@ -126,14 +137,14 @@ class Surroundings:
             return tuple(answer.search)
         return ()
 
-    def _near(self) -> dict[Cidr, Link]:
+    def _near(self) -> list[tuple[Cidr, Link]]:
         """Return the networks in which this daemon can search, with their interfaces."""
         if not self._announcements.is_able:
-            return {}
+            return []
         found = links(self._table.netlink)
-        self._outward = {link.bridge for link in found if link.kind not in INSIDE and link.is_running}
+        self._outward = {link.number: link.bridge for link in found if link.kind not in INSIDE and link.is_running}
         # With its card unplugged, a bridge still runs for the containers on it, but nobody else can answer.
-        cut = {link.bridge for link in found if link.kind not in INSIDE} - self._outward
+        cut = {link.bridge for link in found if link.kind not in INSIDE}.difference(self._outward.values())
         known = {link.number: link for link in found if link.is_ethernet and link.is_running and link.number not in cut}
         now = trio.current_time()
         # What is up when the daemon starts is taken to be up since the machine has booted.
@@ -141,8 +152,8 @@ class Surroundings:
         self._up_s = {number: (self._up_s or {}).get(number, since) for number in known}
         numbers = {name: number for number, name in if_nameindex()} if self._named else {}
         named = [(network, numbers.get(name, 0)) for network, name in self._named.items()]
-        attached = (*named, *self._on_link, *networks(self._table.read()))
-        return {network: known[device] for network, device in attached if device in known}
+        attached = dict.fromkeys((*named, *self._on_link, *networks(self._table.read())))
+        return [(network, known[device]) for network, device in attached if device in known]
 
     def _read_routes(self) -> None:
         if trio.current_time() >= self._routes_s:
@@ -156,12 +167,12 @@ class Surroundings:
         needs |= dict.fromkeys(_own(self._table.read()), OWN)
         return {address: use for address, use in needs.items() if _is_global(address)}
 
-    async def _search(self, device: int, network: Cidr, addresses: Collection[int]) -> dict[int, str]:
+    async def _search(self, link: Link, network: Cidr, addresses: Collection[int]) -> dict[int, str]:
         """Return who answered for each address, or "" if nobody did; nothing if that is not certain yet."""
+        device = link.number
         found = await self._announcements.find_others(device, addresses)
-        up_s = (self._up_s or {}).get(device, 0.0)
-        # A neighbour that has answered since the interface came up shows that its switch forwards.
-        if not found and trio.current_time() < up_s + QUIET_S and not neighbours(self._table.netlink, device):
+        is_new = trio.current_time() < (self._up_s or {}).get(device, 0.0) + QUIET_S
+        if is_new and not self._is_forwarding(link, found.values()):
             return {}
         for mac, count in Counter(found.values()).items():
             if count >= min(DISTRUST, len(addresses)) and (device, mac) not in self._proxies:
@@ -169,6 +180,13 @@ class Surroundings:
         strangers = {at: mac for at, mac in found.items() if not self._proxies.get((device, mac))}
         self._announcements.watch(device, [address for address in addresses if address not in strangers])
         return dict.fromkeys(addresses, "") | {at: _answer(device, mac) for at, mac in strangers.items()}
+
+    def _is_forwarding(self, link: Link, answered: Iterable[str]) -> bool:
+        """Whether the switch has let a neighbour answer since an interface came up. Containers answer without it."""
+        netlink = self._table.netlink
+        macs = {*answered, *(mac.hex(":") for mac in neighbours(netlink, link.number).values())}
+        ports = [port for port, bridge in self._outward.items() if bridge == link.number and link.kind == "bridge"]
+        return any(mac.hex(":") in macs for port in ports for mac in behind(netlink, port)) if ports else bool(macs)
 
     def _claimed(self, device: int, address: int, mac: str) -> None:
         """Somebody else has an address that was free."""
@@ -189,8 +207,8 @@ def _answer(device: int, mac: str) -> str:
 
 
 def _own(there: Iterable[Present]) -> Iterable[int]:
-    """Return the addresses that this host has by itself."""
-    return (one.interface.address for one in there if not one.tag)
+    """Return the addresses that this host has by itself. Spare ones stay without their lease, virtual ones end."""
+    return (one.interface.address for one in there if one.tag != VIRTUAL)
 
 
 def _on_link(table: AddressTable) -> list[tuple[Cidr, int]]:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import socket
 import struct
 
 from ringipam.kernel.netlink import DUMP, Netlink, attribute, attributes, read_address
@@ -22,3 +23,9 @@ def neighbours(netlink: Netlink, device: int) -> dict[int, bytes]:
         if HEAD.unpack_from(entry)[2] & KNOWN and len(told.get(LINK_ADDRESS, b"")) == 6:
             found[read_address(told[DESTINATION])] = told[LINK_ADDRESS]
     return found
+
+
+def behind(netlink: Netlink, port: int) -> set[bytes]:
+    """Return the MAC addresses that a bridge has heard on one of its ports since that came up."""
+    entries = netlink.ask(GET_NEIGHBOURS, HEAD.pack(socket.AF_BRIDGE, port, 0, 0, 0), DUMP)
+    return {attributes(entry, HEAD.size)[LINK_ADDRESS] for entry in entries if HEAD.unpack_from(entry)[2] & KNOWN}

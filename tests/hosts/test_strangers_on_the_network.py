@@ -210,3 +210,41 @@ def test_a_host_with_an_address_from_dhcpv6_searches_its_network(tmp_path: Path)
         host.launch()
 
         assert host.allocate("c1") == "fd77::102/120"
+
+
+@pytest.mark.parametrize("device_on", ["br0", "eth1"])
+@pytest.mark.parametrize("length", [24, 16])
+def test_each_interface_in_the_network_of_an_address_is_searched(tmp_path: Path, length: int, device_on: str) -> None:
+    with Lab(tmp_path, 1, "10.99.0.0/25") as lab:
+        (host,) = lab.hosts
+        run(*entering(lab.switch), "ip", "link", "add", "eth1", "type", "veth", "peer", "eth1", "netns", host.namespace)
+        run(*entering(lab.switch), "ip", "link", "set", "eth1", "up")
+        run(*entering(lab.switch), "sysctl", "net.ipv4.conf.all.arp_ignore=1")  # it answers on one interface only
+        run(*entering(lab.switch), "ip", "address", "add", "10.99.0.1/24", "dev", device_on)
+        run(*host.inside, "ip", "link", "set", "eth1", "up")
+        run(*host.inside, "ip", "address", "add", "10.99.0.201/24", "dev", "br0")
+        run(*host.inside, "ip", "address", "add", f"10.99.0.202/{length}", "dev", "eth1")
+        run(*host.inside, "ip", "route", "add", "default", "via", "192.168.77.250")
+        host.launch()
+
+        assert host.allocate("c1") == "10.99.0.2/25"
+
+
+def test_the_containers_on_a_bridge_do_not_show_that_the_switch_forwards(tmp_path: Path) -> None:
+    with Lab(tmp_path, 1, "10.99.0.0/25") as lab:
+        (host,) = lab.hosts
+        switch = entering(lab.switch)
+        card = "link set eth0 nomaster\nlink add card link eth0 type macvlan mode passthru\nlink set card master br0 up"
+        run(*host.inside, "ip", "-batch", "-", input_text=f"{card}\naddress add 10.99.0.201/24 dev br0\n")
+        run(*switch, "ip", "link", "set", "br0", "address", "02:00:5e:10:00:01")  # not that of the switch's port
+        run(*switch, "ip", "address", "add", "10.99.0.1/24", "dev", "br0")
+        host.start_container("10.99.0.202/24", bridge="br0")
+        for neighbour in ("10.99.0.1", "10.99.0.202"):
+            run(*host.inside, "ping", "-c", "1", neighbour)
+        run(*switch, "ip", "link", "set", "p1", "down")
+        run(*switch, "ip", "link", "set", "br0", "type", "bridge", "forward_delay", "600", "stp_state", "1")
+        host.launch()
+        run(*switch, "ip", "link", "set", "p1", "up")  # it forwards after 12 s
+        time.sleep(4)  # by then, the daemon has noticed
+
+        assert host.allocate("c1") == "10.99.0.2/25"

@@ -3,15 +3,17 @@
 from __future__ import annotations
 
 import re
+import shutil
 import signal
 import subprocess
 import sys
 from collections import Counter
 from collections.abc import Iterator
 from contextlib import ExitStack
+from pathlib import Path
 
 import pytest
-from lab import Host, Lab, run, until
+from lab import Host, Lab, entering, fill, leases_of, run, until
 
 from ringipam.kernel.addresses import SPARE, add_address, delete_address, present_addresses
 from ringipam.kernel.links import set_down, set_up
@@ -174,3 +176,27 @@ def test_an_address_that_gets_no_answer_is_not_ready_and_the_reason_is_shown(sit
             assert site.ready(host) == 1
         finally:
             add_address(switch, "br0", f"{ROUTER}/24")
+
+
+def test_an_address_that_a_service_uses_without_a_lease_is_the_hosts_own(tmp_path: Path) -> None:
+    with Lab(tmp_path, 1, "192.168.77.128/29") as lab, ExitStack() as ending:
+        (host,) = lab.hosts
+        run(*entering(lab.switch), "ip", "address", "add", f"{ROUTER}/24", "dev", "br0")
+        host.launch()
+        (host.directory / "plan").write_text(PLAN.replace("/26", "/29"))
+        host.cli("apply", str(host.directory / "plan"), "--yes")
+        address = min(until("an address is configured", lambda: on_interfaces(host)))
+        command = [*host.inside, sys.executable, "-c", SERVICE, address]
+        service = ending.enter_context(subprocess.Popen(command, stdout=subprocess.PIPE))
+        ending.callback(service.kill)
+        assert service.stdout is not None
+        service.stdout.readline()
+        host.stop()
+        shutil.rmtree(host.data)
+        host.launch()
+
+        assert fill(host)
+        assert address not in {lease["address"] for lease in leases_of(host)}
+
+        host.cli("claim", "web", f"{address}/24")
+        assert address in on_interfaces(host)
