@@ -408,13 +408,15 @@ async def test_an_add_after_the_ranges_changed_gets_new_addresses_and_releases_t
 
 PTP: dict[str, Any] = {"type": "ptp"}
 BRIDGE: dict[str, Any] = {"type": "bridge", "isGateway": True}
+MISSPELT: dict[str, Any] = {"type": "bridge", "isgateway": True}
+"""The plugin `bridge` ignores the case of keys."""
 
 
 def gateways(said: Said) -> list[str]:
     return [ip["gateway"] for ip in said.json["ips"]]
 
 
-@pytest.mark.parametrize("main", [PTP, BRIDGE, {"type": "bridge", "isDefaultGateway": True}])
+@pytest.mark.parametrize("main", [PTP, BRIDGE, {"type": "bridge", "isDefaultGateway": True}, MISSPELT])
 async def test_each_host_leases_a_gateway_of_its_own(tmp_path: Path, main: dict[str, Any]) -> None:
     network = conf(**main)
     async with open_host(tmp_path / "a", insecure=True) as one:
@@ -476,6 +478,17 @@ async def test_a_gateway_is_checked_again_after_an_add_that_failed(cni: Host) ->
     await cni.node.allocate("first", subnet=SUBNET)
 
     refused = await cni("ADD", network)
+
+    assert (refused.number, "first" in refused.message) == (7, True)
+
+
+async def test_a_gateway_is_checked_again_when_it_has_gone_with_the_last_container(cni: Host) -> None:
+    network = conf(ipam={"subnet": SUBNET, "gateway": "10.1.2.1"}, **PTP)
+    assert (await cni("ADD", network)).done
+    assert (await cni("DEL", network)).done
+    await cni.node.allocate("first", subnet=SUBNET)
+
+    refused = await cni("ADD", network, container="c2")
 
     assert (refused.number, "first" in refused.message) == (7, True)
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import replace
 from typing import Any
 
@@ -11,6 +12,8 @@ import trio
 from ringipam.api.host import CheckGateway
 from ringipam.api.leases import AllLeased, Allocate, AllocateAll, ClaimAddress, Leased, Source
 from ringipam.errors import InUseError, RequestError
+from ringipam.kernel.netlink import Netlink
+from ringipam.kernel.routes import way_to
 from ringipam.model.address import Cidr
 from ringipam.model.attachment import SET
 from ringipam.model.lease import NAMED, VIA, Lease, gateway_id, network
@@ -110,11 +113,12 @@ class Issuer:
     async def _check_gateways(self, ranges: Iterable[AddressRange]) -> set[int]:
         """Raise RequestError if somebody has the address that this host is about to get as a gateway.
 
-        Returns those that need no further check if the ADD succeeds. Nobody can get them then, as they are the host's.
+        Returns those that need no further check if the ADD succeeds, for as long as the host has them. With `ptp`, a
+        gateway goes with the last container, and somebody else can get it.
         """
         certain = set()
         for one in ranges:
-            if one.host_is_gateway and one.gateway is not None and one.gateway not in self._gateways:
+            if one.host_is_gateway and one.gateway is not None and not self._has_taken(one.gateway):
                 try:
                     answer: Any = await self._leases.asker.ask(CheckGateway(one.gateway))
                 except InUseError as error:
@@ -122,6 +126,14 @@ class Issuer:
                 if answer.is_certain:
                     certain.add(one.gateway)
         return certain
+
+    def _has_taken(self, gateway: int) -> bool:
+        if gateway not in self._gateways:
+            return False
+        with suppress(OSError), Netlink() as netlink:
+            way = way_to(netlink, gateway)
+            return way is not None and way.is_local
+        return False
 
 
 def _needs_gateway(source: AddressRange) -> bool:

@@ -30,8 +30,9 @@ IGNORED = ("resolveConf", "dataDir", "Name")
 """Other programs write these, and `name`."""
 IPAM_KEYS = (*RANGE_KEYS, *BY_ROUTES, "type", "name", "pool", "ranges", "routes", "resolvConf", *IGNORED)
 
-_HOST, _FIRST, _NONE = "host", "first", "none"
-"""What a range has if no gateway is named: an address that this host leases, the subnet's first address, or none."""
+_HOST, _SHARED, _FIRST, _NONE = "host", "shared", "first", "none"
+"""What a range has if no gateway is named: an address that this host leases, the subnet's first address on each host,
+that address on a router, or none."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -43,7 +44,7 @@ class AddressRange:
     """Without the subnet's first address and the broadcast address of IPv4, unless the configuration names them."""
     gateway: int | None
     host_is_gateway: bool
-    """Whether this host takes the gateway, and the ring knows who has that address. If none is named, it leases one."""
+    """Whether this host takes the gateway. If there is none, it leases one."""
     is_implied: bool = False
     """The configuration names a pool or no subnet. So it gets no address of a leased block."""
 
@@ -100,10 +101,11 @@ def read_sets(network: NetworkConfig, ipam: Ipam, default: tuple[Cidr, ...]) -> 
 
     If there are none, the default subnets are the only set.
     """
-    main = network.data.get
-    has_bridge = main("type") == "bridge" and (main("isGateway") or main("isDefaultGateway"))
+    main = {key.lower(): value for key, value in network.data.items()}.get  # as plugins in Go read it
+    has_bridge = main("type") == "bridge" and (main("isgateway") or main("isdefaultgateway"))
     # Without a ring, no host knows which gateways the others have. All can have the same, as no bridge connects them.
-    gateway = _HOST if (has_bridge or main("type") == "ptp") and not ipam.settle_ms else _FIRST
+    on_host = _SHARED if ipam.settle_ms else _HOST
+    gateway = on_host if has_bridge or main("type") == "ptp" else _FIRST
     sets = _sets(network.section("runtimeConfig"), "ipRanges", gateway)
     if ipam.text("subnet"):
         sets.append((replace(_range_of(ipam, gateway), is_implied=bool(ipam.text("pool"))),))
@@ -173,9 +175,9 @@ def _parse_range(path: str, default_gateway: str, cidr: str, first: str, last: s
         end = _bound(subnet, "rangeEnd", last) + 1 if last else subnet.issuable.end
         if start >= end:
             raise RequestError(f"rangeStart and rangeEnd leave no address of {subnet}")
-        unnamed = subnet.start + 1 if default_gateway == _FIRST else None
+        unnamed = subnet.start + 1 if default_gateway in (_SHARED, _FIRST) else None
         address = parse_address(gateway) if gateway else unnamed
-    return AddressRange(subnet, Range(start, end), address, default_gateway == _HOST)
+    return AddressRange(subnet, Range(start, end), address, default_gateway in (_HOST, _SHARED))
 
 
 def _bound(subnet: Cidr, name: str, value: str) -> int:

@@ -367,3 +367,16 @@ def cni(host: Host, command: str, ipam: object, container: str = "c1") -> dict[s
     _, answer = host.http("POST", "/v1/cni", f"{head}\0{json.dumps(config)}")
     found: dict[str, list[dict[str, str]]] = json.loads(answer or "{}")
     return found
+
+
+def test_a_host_takes_no_gateway_that_a_container_of_a_member_has(site: Site) -> None:
+    gateway = allocate(site.hosts[0], "first")
+    variables = {"COMMAND": "ADD", "CONTAINERID": "second", "NETNS": "/nowhere/ns", "IFNAME": "eth0"}
+    environment = "".join(f"CNI_{name}={value}\0" for name, value in variables.items())
+    ipam = {"type": "ringipam", "pool": "edge", "gateway": gateway}
+    network = {"cniVersion": "1.0.0", "name": "edge", "type": "ptp", "ipam": ipam}
+
+    _, answer = site.hosts[1].http("POST", "/v1/cni", f"{environment}\0{json.dumps(network)}")
+
+    site.hosts[0].cli("release", "first")
+    assert f"{gateway} cannot be the gateway: first on h1 has it" in answer
