@@ -129,7 +129,7 @@ class Surroundings:
         for network, link in near:
             if self._is_inner(link):
                 bridges.setdefault(link.number, []).append(network)
-        own = tuple(dict.fromkeys(one for one, link in near if link.number not in bridges))
+        own = tuple(one for one, link in near if link.number not in bridges)
         with trio.CancelScope() as self._asking:
             verb = LookAround(own, tuple(map(tuple, bridges.values())), needs, answers, self._named)
             answer = await answer_to(self._asker, verb)

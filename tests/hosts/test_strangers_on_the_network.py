@@ -248,3 +248,23 @@ def test_the_containers_on_a_bridge_do_not_show_that_the_switch_forwards(tmp_pat
         time.sleep(4)  # by then, the daemon has noticed
 
         assert host.allocate("c1") == "10.99.0.2/25"
+
+
+@pytest.mark.feature("virtual")
+def test_only_a_host_that_can_search_for_a_new_virtual_address_leases_it(tmp_path: Path) -> None:
+    with Lab(tmp_path, 2, "10.99.0.0/24") as lab:
+        far, near = lab.hosts
+        run(*entering(lab.switch), "ip", "address", "add", "10.99.0.50/24", "dev", "br0")
+        run(*near.inside, "ip", "address", "add", "10.99.0.202/24", "dev", "br0")
+        lab.launch_all()
+        far.cli("prime")
+        plan, text = tmp_path / "plan", '[group.web]\nprefer = "h1"\naddresses = ["192.168.77.100/24", {}]\n'
+        plan.write_text(text.format(""))
+        far.cli("apply", str(plan), "--yes")
+        until("the group is up", lambda: has(far, "192.168.77.100"), 40)
+
+        plan.write_text(text.format('"10.99.0.50/24", "10.99.0.51/24"'))
+        far.cli("apply", str(plan), "--yes")
+
+        until("the free address is up", lambda: has(near, "10.99.0.51"), 40)
+        assert not has(near, "10.99.0.50")

@@ -34,6 +34,7 @@ from ringipam.model.address import address_text
 from ringipam.model.config import Config
 from ringipam.model.health import Event
 from ringipam.model.plan import Group
+from ringipam.server.questions import leases_of
 
 KEEP_S = 0.1
 """How often the core is asked while there are groups."""
@@ -181,7 +182,8 @@ class GroupKeeper:
         self._refused = {name: why for name, why in self._refused.items() if name in unleased}
         if answer.unleased and now_s() >= self._lease_due_s:
             self._lease_due_s = now_s() + LEASE_S
-            self._nursery.start_soon(self._lease, answer.unleased)
+            near = {address for address, device in devices.items() if device and is_up(device)}
+            self._nursery.start_soon(self._lease, answer.unleased, near)
         if answer.returned != self._returned:
             self._returned = answer.returned
             announcements.repeat()
@@ -206,12 +208,16 @@ class GroupKeeper:
             logger.info("the group %s cannot be up here: %s", name, unfit[name])
         self._unfit = unfit
 
-    async def _lease(self, new: Collection[tuple[str, int, int]]) -> None:
-        """Lease the addresses of groups inside the cluster's ranges, so that they are issued to nobody else."""
+    async def _lease(self, new: Collection[tuple[str, int, int]], near: Collection[int]) -> None:
+        """Lease the addresses of groups inside the cluster's ranges, so that they are issued to nobody else.
+
+        A new one must be `near`. Otherwise nobody would search for it, and another host could take it from a device.
+        """
         self._refused = {}
         for holder, address, prefix_len in new:
             try:
-                await self._host.node.ask(ClaimAddress(holder, address, prefix_len, LEASE_MS))
+                if address in near or any(one.at == address for one in await leases_of(self._host.node, holder)):
+                    await self._host.node.ask(ClaimAddress(holder, address, prefix_len, LEASE_MS))
             except RingIpamError as error:
                 self._refused[holder.partition(":")[2]] = error.message
 
