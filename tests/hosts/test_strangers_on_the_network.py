@@ -251,8 +251,9 @@ def test_the_containers_on_a_bridge_do_not_show_that_the_switch_forwards(tmp_pat
 
 
 @pytest.mark.feature("virtual")
-def test_only_a_host_that_can_search_for_a_new_virtual_address_leases_it(tmp_path: Path) -> None:
-    with Lab(tmp_path, 2, "10.99.0.0/24") as lab:
+@pytest.mark.parametrize("managed", ["10.99.0.0/24", "10.32.0.0/24"])
+def test_only_a_host_that_can_search_for_a_new_virtual_address_begins_to_use_it(tmp_path: Path, managed: str) -> None:
+    with Lab(tmp_path, 2, managed) as lab:
         far, near = lab.hosts
         run(*entering(lab.switch), "ip", "address", "add", "10.99.0.50/24", "dev", "br0")
         run(*near.inside, "ip", "address", "add", "10.99.0.202/24", "dev", "br0")

@@ -139,6 +139,7 @@ class Groups(Part):
             for name, bid in self._bids.items()
             if bid.has_it and name in self._settings
             for address, prefix_len in self._virtual.usable(name, self._settings[name])
+            if verb.near is None or address in verb.near or address in verb.present
             if (left_ms := self._until(name, self._settings[name], address) - now) > 0
         ]
         self._present |= {address for _, address, *_ in up}  # the daemon will configure them

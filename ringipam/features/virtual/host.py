@@ -149,7 +149,8 @@ class GroupKeeper:
         if not keeps_tags():
             present |= {one.interface.address for one in there} & devices.keys()
         self._find_unfit(devices, is_up)
-        verb = KeepGroups(frozenset(present), tuple(sorted(self._unfit)), self._partly | self._unfit)
+        near = frozenset(address for address, device in devices.items() if device and is_up(device))
+        verb = KeepGroups(frozenset(present), tuple(sorted(self._unfit)), self._partly | self._unfit, near)
         answer = await answer_to(self._host.node, verb)
         if not {name for name, *_ in answer.up} <= self._groups.keys():
             self._plan_due_s = 0.0  # a group was created or renamed: read the plan first
@@ -182,7 +183,6 @@ class GroupKeeper:
         self._refused = {name: why for name, why in self._refused.items() if name in unleased}
         if answer.unleased and now_s() >= self._lease_due_s:
             self._lease_due_s = now_s() + LEASE_S
-            near = {address for address, device in devices.items() if device and is_up(device)}
             self._nursery.start_soon(self._lease, answer.unleased, near)
         if answer.returned != self._returned:
             self._returned = answer.returned

@@ -79,6 +79,8 @@ class KeepGroups(Request[GroupsToKeep], frozen=True):
     """The groups that this host cannot have now."""
     why: Mapping[str, str] = field(default_factory=dict)
     """The reasons, also for groups of which it can have only a part, as an interface is missing or down."""
+    near: frozenset[int] | None = None
+    """The addresses for which this host has a running interface; None for all. It can search for no others."""
 
 
 class Neighbour(NamedTuple):
