@@ -13,6 +13,7 @@ from ringipam.api.cluster import AddRange, Rejoin, RemovePeers
 from ringipam.api.leases import Allocate, AllocateBlock, ClaimAddress, Leased, Release
 from ringipam.api.request import Answer
 from ringipam.api.views import ShowStatus
+from ringipam.core.wire.space import Dispute
 from ringipam.errors import InUseError, NoSpaceError, RingIpamError
 from ringipam.model.address import Cidr, Range, parse_address, parse_cidr
 from ringipam.model.config import parse_init
@@ -191,3 +192,28 @@ def test_a_block_that_is_a_whole_range_is_not_used_when_the_other_range_is_full(
 
     assert issued_inside(world, added.range) == []
     assert answer(world, "h1", ShowStatus())["subnet"] == "10.0.0.0/29", "CNI and Weave's paths name these subnets"
+
+
+def test_the_owner_of_a_part_of_a_block_is_told_of_a_part_that_it_has_got_since() -> None:
+    """h2 was removed by mistake. It reports its block just as the parts pass from h1 to h3."""
+    world = world_of(address_range="10.0.0.0/26", checked=False)
+    block, removed = block_of(world, "h2").block.range, world.hosts["h2"]
+    world.network.cut_between(["h2"], ["h1", "h3", "h4"])
+    world.run_for(12_000)
+    assert isinstance(answer(world, "h1", RemovePeers((removed.settings.peer,), 10_000, off=True)), dict)
+
+    def pass_to_h3(address: int) -> None:
+        leased(answer(world, "h3", ClaimAddress("brief", address, 26, 5_000)))
+        answer(world, "h3", Release("brief"))
+
+    pass_to_h3(block.start + 1)
+    world.network.unsaid = frozenset({Dispute})
+    world.network.mend_all()
+    world.run_for(12_000)
+    world.network.cut_between(["h2"], ["h1", "h3", "h4"])
+    pass_to_h3(block.start + 2)
+
+    told = removed.peer.state.use.leased_not_owned()[world.hosts["h3"].settings.peer]
+
+    assert removed.peer.ring.at(block.start + 2).owner == world.hosts["h1"].settings.peer
+    assert told == (block,)

@@ -92,7 +92,7 @@ class Disputes(Part):
     def _tell(self) -> None:
         """Tell other owners which of their addresses are leased here, so that they do not issue them."""
         for owner, ranges in self.use.leased_not_owned().items():
-            if not owner or self.members.gone(owner) or self.use.owned_by_former_peer(ranges[0].start):
+            if not owner or self.members.gone(owner) or self.use.is_former_peer(owner):
                 continue
             told_ms, known = self.acknowledged_by.get(owner, (0, ()))
             if known != ranges or told_ms + REPEAT_MS <= self.effects.now:

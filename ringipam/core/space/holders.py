@@ -116,8 +116,10 @@ class Holders:
 
     def owned_by_former_peer(self, address: int) -> bool:
         """Whether a former peer of this host owns the address. Nobody issues it before that peer is removed."""
-        owner = self._possession.ring.at(address).owner
-        return owner in self._history.former and not self._members.reachable(owner)
+        return self.is_former_peer(self._possession.ring.at(address).owner)
+
+    def is_former_peer(self, peer: str) -> bool:
+        return peer in self._history.former and not self._members.reachable(peer)
 
     def owned_elsewhere(self) -> dict[Range, Lease]:
         """Leased addresses that this peer does not own, for example after a rejoin."""
@@ -139,7 +141,8 @@ class Holders:
         """Addresses that are leased here and owned by others, by owner. The owners are told, and do not issue them.
 
         If there are too many ranges for a message, nearby ones are merged, and then include the addresses between them.
-        The owner is "" for addresses outside the cluster's ranges.
+        The owner is "" for addresses outside the cluster's ranges. The owner of a part of a block is told of all of it,
+        as it may have got more than this peer knows.
         """
         found: dict[str, list[Range]] = {}
         for address in self.configured:  # if a range is added there, this host gets the address
@@ -149,8 +152,8 @@ class Holders:
         brought = (lease for lease in self._reserved.values() if not self._possession.ring.at(lease.at).owner)
         for lease in chain(self._leases, self._history.rivals.values(), brought):
             if lease.class_ == BLOCK:
-                for start, end, claim in self._possession.ring.segments(*lease.span):
-                    found.setdefault(claim.owner, []).append(Range(start, end))
+                for owner in {claim.owner: None for claim in self._possession.ring.columns(*lease.span)[1]}:
+                    found.setdefault(owner, []).append(Range(*lease.span))
             else:
                 found.setdefault(self._possession.ring.at(lease.at).owner, []).append(lease.span)
         found.pop(self._me, None)
