@@ -39,6 +39,7 @@ from ringipam.model.address import Cidr, Range, address_text
 from ringipam.model.lease import BLOCK, SPARE, STATIC, lasting_class, machine_of
 from sim.checkers.base import Checker, answers, frees, releases
 from sim.checkers.lasting import ends
+from sim.cluster import owned_by
 from sim.workload import BRIDGE, PRINTER
 
 if TYPE_CHECKING:
@@ -366,9 +367,9 @@ class EachAddressHasOneUser(Checker):
         return change.lease.host if use.kind in ("group", OFFER) and change is not None else use.host
 
     def _granted_by_twins(self, address: int, hosts: set[str]) -> bool:
-        """Whether two hosts each own an address by their ring, while twins may both have granted it."""
-        peers = [self.world.hosts[name].peer for name in hosts if name]
-        owners = {name_of(peer.ring.at(address).owner) for peer in peers if peer is not None and peer.ring is not None}
+        """Whether two hosts each own an address by their disk, while twins may both have granted it."""
+        both = (self.world.hosts[name] for name in hosts if name)
+        owners = {one.name for one in both if any(address in mine for mine in owned_by(one.disk.durable, one))}
         doubts = self.world.doubts
         return bool(doubts.copies) and doubts.excuses(address, address + 1) and len(hosts) == 2 and owners == hosts
 
