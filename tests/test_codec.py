@@ -274,7 +274,7 @@ BODIES: dict[type, st.SearchStrategy[Any]] = {
     LastingAnswer: st.builds(LastingAnswer, counts, st.booleans(), changes, prose, some(peer_ids)),
     CompareRegister: st.builds(CompareRegister, digests, prints),
     ReplicaQuery: st.builds(ReplicaQuery, counts, peer_ids, lease_ids),
-    AddressQuery: st.builds(AddressQuery, counts, widths),
+    AddressQuery: st.builds(AddressQuery, counts, widths, st.booleans()),
     AddressFound: st.builds(
         AddressFound,
         counts,

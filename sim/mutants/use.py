@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from ringipam.core.leases.brought import Brought
 from ringipam.core.leases.confirmations import Confirmations
+from ringipam.core.leases.explaining import Explaining
 from ringipam.core.leases.finder import Finder
 from ringipam.core.leases.lasting import Lasting
 from ringipam.core.leases.recovery import Recovery
@@ -28,11 +29,7 @@ MUTANTS = (
         "block-told-by-its-first-address",
         214,
         "The owner of a leased block learns only of its first address.",
-        Edit(
-            Holders.leased_not_owned,
-            "self._possession.ring.segments(*lease.span)",
-            "self._possession.ring.segments(lease.at, lease.at + 1)",
-        ),
+        Edit(Holders.leased_not_owned, "Range(*lease.span)", "Range(lease.at, lease.at + 1)"),
     ),
     one_user(
         "conflict-ends-unheard",
@@ -235,6 +232,12 @@ TESTED = (
         "replica-of-a-clone-replaces-leases",
         "A host drops the leases of its running containers, as the replica that its clone has written lacks them.",
         Edit(Recovery._restorable, " or self.history.was_current", ""),
+    ),
+    caught_by_tests(
+        "S37",
+        "new-gateway-is-issued",
+        "The owner issues an address that another host has just taken as a gateway.",
+        Edit(Explaining.asked, "if query.is_gateway:", "if False:"),
     ),
     caught_by_tests(
         "S30",

@@ -6,9 +6,10 @@ import pytest
 from holders import allocate_all, answer, leased
 
 from ringipam.api.cluster import Leave, RemovePeers
-from ringipam.api.host import LookAround
+from ringipam.api.host import CheckGateway, GatewayAllowed, LookAround
 from ringipam.api.leases import Allocate, Leased, Release
 from ringipam.core.space.needs import OWN
+from ringipam.model.address import parse_address
 from ringipam.model.lease import ROLE, STATIC, VIA, Lease, gateway_id
 from sim.cluster import World
 
@@ -72,3 +73,17 @@ def test_the_gateway_of_a_network_that_was_removed_is_free() -> None:
     answer(world, "h3", Leave(20_000))
 
     assert str(gateway.address) in allocate_all(world, "h1", "h2")
+
+
+@pytest.mark.parametrize("taker", ["h1", "h3"], ids=["its owner", "another host"])
+def test_a_named_gateway_is_not_issued_before_its_host_has_said_that_it_has_it(taker: str) -> None:
+    world, address = World(address_range="10.0.0.0/28", checked=False), parse_address("10.0.0.2")
+    leased(answer(world, "h1", Allocate("first", None, 20_000)))
+    world.run_for(5_000)
+    assert world.owner_of("10.0.0.2") == "h1"
+
+    assert answer(world, taker, CheckGateway(address)) == GatewayAllowed(is_certain=True)
+
+    assert "10.0.0.2" not in allocate_all(world, "h1")
+    world.run_for(30_000)
+    assert leased(answer(world, "h1", Allocate("later", None, 5_000))).at == address, "no host has taken it after all"

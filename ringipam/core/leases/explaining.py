@@ -70,11 +70,12 @@ class Explaining(Part):
                 is_certain = owner not in silent if owner else self.possession.complete() and not silent
                 self.effects.reply(request, GatewayAllowed(is_certain))
 
-        self.find_leases(address, verb.timeout_ms, found)
+        self.use.await_gateway(address)
+        self.find_leases(address, verb.timeout_ms, found, is_gateway=True)
 
-    def find_leases(self, address: int, timeout_ms: int, done: Found) -> None:
+    def find_leases(self, address: int, timeout_ms: int, done: Found, *, is_gateway: bool = False) -> None:
         """Call `done` with the leases of an address on all hosts that can be reached."""
-        query = partial(AddressQuery, address=address)
+        query = partial(AddressQuery, address=address, is_gateway=is_gateway)
         self._inquiries.ask(
             self.members.others(), query, timeout_ms, partial(self._found, self._leases_at(address), done)
         )
@@ -83,6 +84,8 @@ class Explaining(Part):
         done(_leases(inquiry, own), set(inquiry.silent))
 
     def asked(self, sender: str, query: AddressQuery) -> None:
+        if query.is_gateway:
+            self.use.await_gateway(query.address)
         if len(self._reads) < READS_MAX and (sender, query) not in self._reads.values():  # it is repeated
             self._counter += 1
             self._reads[self._counter] = sender, query

@@ -48,7 +48,7 @@ class RemovalPlans(Part):
         if not self.history.hold_passes and (hold := self.history.on_hold_without(targets)):
             raise FencedError(f"this host cannot change the cluster: {hold}")
         if self.members.me.standing is not Standing.MEMBER:
-            raise NotReadyError("this host is leaving: run the command on another")
+            raise NotReadyError("this host is leaving: run the command on another, or on a new one if all are leaving")
 
     def resolve(self, verb: RemovePeers) -> tuple[str, ...]:
         self.check_ring()

@@ -50,6 +50,8 @@ if TYPE_CHECKING:
 
 OFFERED = "offered "
 """A key in `meta` begins with it for each address that a machine may still use, as it got it by DHCP."""
+RENEW_MS = 5_000
+"""How often the rest of a gateway is stored anew, while one ADD follows the other."""
 REGISTER_MAX = 1_000_000
 """Lasting leases, including those that have ended. A hostile member could otherwise invent them without end."""
 
@@ -352,6 +354,19 @@ class Use(Holders):
             self._withhold(lo, hi)
         for lease in self._held_at(start, end):
             self._withhold(lease.at, lease.at + 1)
+
+    def await_gateway(self, address: int) -> None:
+        """A host takes a gateway without a lease. The address rests until that host has said that it has it (S37).
+
+        Every host notes that, as the address may be granted to it just now.
+        """
+        until = self._effects.now + self._settings.strict_rest_ms
+        if any(rest.strict and rest.until > until - RENEW_MS for rest in self.resting(address, address + 1)):
+            return
+        if self.space.count(address, address + 1):
+            self._rest_strictly(address, address + 1, until)
+        elif self._ranges.of(address) is not None and not self._held_at(address, address + 1):
+            self._objections.keep(Resting(address, address + 1, until, strict=True))
 
     def reserve(self, lease: Lease) -> None:
         """Give an address to nobody else, if this host gets it."""

@@ -111,6 +111,8 @@ class AddressQuery(Body):
 
     number: Count
     address: Wide
+    is_gateway: Added[bool] = False
+    """Whether the sender is about to take the address as a gateway, unless somebody has it."""
 
 
 @message(53)
