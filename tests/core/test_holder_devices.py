@@ -236,3 +236,16 @@ def test_a_host_that_is_alone_answers_the_claim_of_an_allocated_address_for_a_de
     answer(world, "h1", Apply(Plan(pool={"printers": Pool("10.0.0.0/28", managed=False)})))
 
     assert leased(answer(world, "h1", ClaimAddress("laser1", lease.at, 28, 5_000))).class_ == "static"
+
+
+def test_a_floating_address_is_not_released_while_it_is_being_attached() -> None:
+    world = world_of(address_range="10.0.0.0/27", checked=False)
+    floating = leased(answer(world, "h1", Allocate("user:ann", None, 5_000)))
+    assert answer(world, "h1", PutMachine("m1", MAC)) is None
+    world.run_for(3_000)
+
+    world.ask("h1", Release("user:ann"))
+    attached = answer(world, "h1", AssociateMachine("m1", floating.at))
+    world.run_for(35_000)
+
+    assert attached is not None or str(floating.address) not in allocate_all(world, "h1")

@@ -39,7 +39,7 @@ from ringipam.features.machines.requests import (
     Unseen,
 )
 from ringipam.model.address import address_text
-from ringipam.model.lease import LAST_USE, USED_BY, Lease, lasting_class, machine_id
+from ringipam.model.lease import ENDING, LAST_USE, USED_BY, Lease, lasting_class, machine_id
 from ringipam.model.machine import MACHINE, Machine
 from ringipam.model.plan import DOCUMENT_LENGTH_MAX
 
@@ -168,10 +168,11 @@ class Machines(Part):
             )
 
     def _mark(self, leases: Sequence[Lease], name: str, mark: str, done: OnResult) -> None:
-        """Note with the leases of floating addresses whether a machine uses them."""
+        """Note with the leases of floating addresses whether a machine uses them. A use stops a running release."""
         after = after_all(len(leases), done)
+        labels = {f"{USED_BY}{name}": mark} | ({ENDING: ""} if mark else {})
         for lease in leases:
-            self._lasting.note(lease, {f"{USED_BY}{name}": mark}, self.effects.now + CHANGE_MS, after)
+            self._lasting.note(lease, labels, self.effects.now + CHANGE_MS, after)
 
     def _remove(self, request: int, verb: RemoveMachine) -> None:
         """Release the addresses of a machine, and forget it."""
