@@ -119,3 +119,13 @@ def test_two_machines_that_got_one_name_in_a_partition_keep_their_addresses() ->
         world.run_for(1_000)
         for offers in servers.offers.values():
             assert offers.items() <= has.items(), "the other machine got it by DHCP a minute ago"
+
+
+@pytest.mark.parametrize("mac", ["02:00:5e:10:00:01", "02:00:5e:10:00:09"], ids=["the same", "other"])
+def test_of_machines_with_its_name_only_the_same_hardware_claims_it_at_once(mac: str) -> None:
+    world, lease = removed()
+    assert answer(world, "h1", PutMachine("m1", mac)) is None
+
+    claimed = answer(world, "h1", ClaimAddress("machine:m1", lease.at, 29, 5_000))
+
+    assert isinstance(claimed, Leased) == (mac == lease.mac)

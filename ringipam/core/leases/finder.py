@@ -357,8 +357,8 @@ class Finder(Part):
             raise InUseError(
                 f"{to_address(verb.address)} is used by {user}, which has no lease: see `ringipam conflicts`"
             )
-        if lasting_class(verb.id) and (machine := self.use.last_offered_to(verb.address)) not in ("", verb.id):
-            raise InUseError(f"{machine} may still use {to_address(verb.address)} by DHCP: see `ringipam why`")
+        if lasting_class(verb.id) and (ended := self.use.offered_to_another(verb.address, verb.id)):
+            raise InUseError(f"{ended.lease.id} may still use {ended.lease.address} by DHCP: see `ringipam why`")
         if is_new and self.use.must_rest(verb.address, verb.address + 1):
             return None
         return Vacancy(verb.address, subnet)

@@ -291,10 +291,13 @@ class Use(Holders):
             self._offered[ended.address] = self._effects.now + self._settings.offered_ms
             self._effects.change(PutMeta(f"{OFFERED}{address_text(ended.address)}", "1"))
 
-    def last_offered_to(self, address: int) -> str:
-        """Return the removed machine that may still use an address, or ""."""
+    def offered_to_another(self, address: int, holder: str) -> Registration | None:
+        """Return the removal of a machine that may still use an address, unless `holder` is that hardware again."""
         ended = self._register.changes.get(address)
-        return ended.lease.id if ended is not None and self._offered.get(address, 0) > self._effects.now else ""
+        if ended is None or self._offered.get(address, 0) <= self._effects.now:
+            return None
+        macs = {ended.lease.mac or ended.lease.mac_withheld, self._shared.mac_of(holder)} - {""}
+        return None if ended.lease.id == holder and len(macs) < 2 else ended
 
     def forget_old(self) -> None:
         """Forget the addresses that no removed machine or unheard host can use any more."""
