@@ -8,6 +8,7 @@ from solo import ip
 
 from ringipam.api.cluster import RemovePeers
 from ringipam.api.leases import Allocate, ClaimAddress, Leased, Release
+from ringipam.errors import InUseError
 from ringipam.features.machines.requests import AddressMachine, PutMachine, RemoveMachine
 from ringipam.model.lease import Lease
 from sim.cluster import World
@@ -129,3 +130,23 @@ def test_of_machines_with_its_name_only_the_same_hardware_claims_it_at_once(mac:
     claimed = answer(world, "h1", ClaimAddress("machine:m1", lease.at, 29, 5_000))
 
     assert isinstance(claimed, Leased) == (mac == lease.mac)
+
+
+@pytest.mark.parametrize("seed", [2, 3, 5])
+def test_it_rests_with_a_host_that_has_never_heard_of_the_machine(seed: int) -> None:
+    """A claim waits for the end of a partition. The grant of the address is faster than anti-entropy."""
+    world = begin(seed).world
+    world.run_for(20_000)
+    world.network.cut_between(["h1", "h2"], ["h3", "h4"])
+    world.run_for(12_000)
+    assert answer(world, "h1", PutMachine("m1", "02:00:5e:10:00:01")) is None
+    lease = leased(answer(world, "h1", AddressMachine("m1", POOL, 8_000)))
+    world.run_for(20_000)
+    assert answer(world, "h1", RemoveMachine("m1")) is None
+
+    claim = world.ask("h3", ClaimAddress("user:bob", lease.at, 29, 30_000))
+    world.run_for(1_000)
+    world.network.mend_all()
+    world.run_for(30_000)
+
+    assert isinstance(claim.answer, InUseError)

@@ -16,6 +16,7 @@ from ringipam.core.settings import name_of
 from ringipam.core.space.search import range_fingerprint
 from ringipam.core.state import State
 from ringipam.core.wire.claims import Segment
+from ringipam.core.wire.leases import StoreLasting
 from ringipam.core.wire.members import Introduce, Introduced, Standing
 from ringipam.core.wire.space import Denial, Denied, Grant, Rest, SpaceRequest
 from ringipam.model.address import ALL_ADDRESSES, Range
@@ -106,6 +107,8 @@ class Donor(Part):
             if not self.possession.possesses(request.start, request.end):
                 self._deny(asker, request, Denial.NOT_AVAILABLE)
             else:
+                if ended := self.use.offered_to_another(wanted.start, ""):  # the asker may not know of it yet (S38)
+                    self.effects.send(asker, StoreLasting(0, (), (ended,)))
                 self.give(asker, request.number, wanted)
 
     def _is_small_share(self, block: Range) -> bool:
