@@ -405,15 +405,20 @@ def test_a_removed_host_that_is_heard_for_a_moment_has_not_agreed() -> None:
     assert in_doubt(world, "h1") == [address_text(address)]
 
 
-def test_a_user_keeps_an_address_that_a_wrong_forced_removal_has_missed() -> None:
-    world = world_of(checked=False)
+@pytest.mark.parametrize("had_a_user", [False, True], ids=["", "and that another user had before"])
+def test_a_user_keeps_an_address_that_a_wrong_forced_removal_has_missed(had_a_user: bool) -> None:
+    world, address = world_of(checked=False), ip("10.0.0.140")
+    if had_a_user:
+        leased(answer(world, "h3", ClaimAddress("user:bob", address, 24, 5_000)))
+        assert isinstance(answer(world, "h3", Release("user:bob")), LeaseList)
+        world.run_for(5_000)
     for one in "h1", "h2":
         for other in "h3", "h4":
             world.cut(one, other)
     world.run_for(12_000)
     removal = RemovePeers((world.hosts["h3"].settings.peer,), 10_000, off=True, force=True)
     assert isinstance(answer(world, "h1", removal), dict)
-    lease = leased(answer(world, "h3", Allocate("user:ann", None, 5_000)))
+    lease = leased(answer(world, "h3", ClaimAddress("user:ann", address, 24, 5_000)))
 
     world.network.mend_all()
     world.run_for(60_000)

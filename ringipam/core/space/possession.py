@@ -217,7 +217,8 @@ class Possession:
         self.end_suspension(start, end)
         if source == self._me and new.epoch > old.epoch:
             # A takeover stores lasting leases under its own claim: the former owner cannot change them any more (S29).
-            for change in self._register.within(start, end):
+            # Not those that have ended, as that would also end a later lease which the takeover has missed.
+            for change in [change for change in self._register.within(start, end) if change.held]:
                 self._register.put(change._replace(claim=new))
         if new.owner != self._me:
             if mine:
