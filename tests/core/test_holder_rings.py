@@ -396,6 +396,20 @@ def test_a_brought_user_inside_a_restored_block_is_a_conflict() -> None:
     assert any(in_doubt(world, host) for host in world.hosts), "the block and ann both have 10.0.0.10"
 
 
+def test_a_brought_user_keeps_the_address_of_a_restored_container() -> None:
+    address = ip("10.0.0.10")
+    world = second_ring(ClaimAddress("container", address, 26, 5_000), "10.0.0.10")
+    shown = str(answer(world, "h1", ShowConflicts()))
+
+    answer(world, "h1", Release("container"))
+    answer(world, "h1", Resolve(address, address + 1))
+    world.run_for(70_000)
+
+    assert "10.0.0.10" not in allocate_all(world, "h1")
+    assert leased(answer(world, "h2", Allocate(ANN, None, 5_000))).at == address
+    assert ANN in shown
+
+
 @pytest.mark.parametrize("mac", [MAC, OTHER], ids=["the same hardware", "other hardware"])
 def test_a_name_that_a_cut_off_host_gives_to_a_machine_takes_no_address_from_a_brought_one(mac: str) -> None:
     world, _ = two_rings()

@@ -117,14 +117,12 @@ class Brought(Part):
         self.use.end_reservation(lease.at)
         with suppress(RequestError):  # with too many documents, later hosts keep the lease, too
             self.shared.change({f"{KEPT}{lease.lease}": self.me})
-        rival = self.leases.at(lease.at)
-        if rival is None:
-            # An operator has to release it here, and finds this host in the list.
-            self.use.begin(lease if is_device(lease) else replace(lease, host=self.settings.name))
+        # An operator has to release it here, and finds this host in the list.
+        lease = lease if is_device(lease) else replace(lease, host=self.settings.name)
+        if (other := self.leases.at(lease.at) or self.leases.block_over(lease.at)) is not None:
+            self.possession.add_conflict(*lease.span, (self.me,), self.me, (lease.id, other.id))
+        if self.leases.at(lease.at) is None:
+            self.use.begin(lease)
             self.use.compare_with_lasting(lease)
-            if (block := self.leases.block_over(lease.at)) is not None:
-                self.possession.add_conflict(*lease.span, (self.me,), self.me, (lease.id, block.id))
-            return
-        self.possession.add_conflict(*lease.span, (self.me,), self.me, (lease.id, rival.id))
-        text = f"{lease.id} has lost {lease.address}, which {rival.id} has here: allocate another address"
-        self.effects.log("error", text)
+        else:
+            self.history.add_rival(lease)  # it gets its lease when the other one ends

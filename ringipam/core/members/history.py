@@ -58,7 +58,7 @@ class History:
         """Former peers of this host whose leases were restored from replicas (safety.md S27)."""
         rivals = (Lease.from_json(json.decode(text)) for key, text in stored.meta.items() if key.startswith(RIVAL))
         self.rivals = {lease.at: lease for lease in rivals}
-        """Leases from before the data was lost whose addresses were issued again, by address."""
+        """Leases from before the data was lost, or from another ring, whose addresses others have here, by address."""
         self.continues = stored.meta.get("continues", "")
         """The peer that this host was before it was removed and rejoined."""
         self.recovering = bool(stored.meta.get("recovering"))
