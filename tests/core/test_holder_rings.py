@@ -14,7 +14,7 @@ from ringipam.api.leases import Allocate, AllocateBlock, ClaimAddress, Leased, L
 from ringipam.api.request import Verb
 from ringipam.api.views import ShowConflicts, ShowStatus
 from ringipam.errors import RequestError
-from ringipam.features.machines.requests import AddressMachine, PutMachine, ShowMachines
+from ringipam.features.machines.requests import AddressMachine, PutMachine, RemoveMachine, ShowMachines
 from ringipam.model.address import parse_address, parse_cidr
 from ringipam.model.config import parse_init
 from ringipam.model.lease import Lease
@@ -425,3 +425,23 @@ def test_a_name_that_a_cut_off_host_gives_to_a_machine_takes_no_address_from_a_b
 
     expected = ("machine:m1", {"mac": MAC}) if mac == MAC else ("m1.02-00-5e-10-00-01", {})
     assert (holder.id, holder.labels) == expected
+
+
+@pytest.mark.parametrize("address", ["10.0.0.20", "10.0.0.21"], ids=["one address", "two addresses"])
+def test_machines_of_two_rings_that_are_given_up_stay_two_although_they_have_one_name(address: str) -> None:
+    """Each host was launched on its own. The ring that stays has no machine of that name."""
+    world = World(hosts=3, init="alone", address_range="10.0.0.0/27", copies=1, checked=False, dial=lambda _: [])
+    leased(answer(world, "h1", Allocate("first", None, 10_000)))
+    for host, mac, claimed in (("h2", MAC, "10.0.0.20"), ("h3", OTHER, address)):
+        assert answer(world, host, PutMachine("m1", mac)) is None
+        leased(answer(world, host, ClaimAddress("machine:m1", ip(claimed), 27, 8_000)))
+    for host in "h2", "h3":
+        answer(world, host, Connect("h1:6783"))
+        world.run_for(3_000)
+        assert isinstance(answer(world, host, Rejoin()), dict)
+        world.run_for(15_000)
+
+    assert answer(world, "h1", RemoveMachine("m1")) is None
+    world.run_for(35_000)
+
+    assert address not in allocate_all(world, "h1", "h2", "h3"), "the machine from h3 has it"

@@ -62,7 +62,7 @@ class Brought(Part):
 
     def _is_settled(self, brought: Lease) -> bool:
         """Take the next step for a lease. Returns whether there is none left."""
-        lease = self.shared.as_here(brought)
+        lease = self._lasting.as_here(brought)
         known = self.register.changes.get(lease.at)
         is_lasting = known is not None and (
             known.lease.lease == lease.lease or (known.held and known.lease.id == lease.id)

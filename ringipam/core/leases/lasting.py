@@ -32,6 +32,7 @@ from ringipam.model.lease import (
     VIA,
     WITHHELD,
     Lease,
+    machine_of,
 )
 from ringipam.model.plan import Pool
 
@@ -119,7 +120,12 @@ class Lasting(Part):
     def of(self, holder: str) -> list[Lease]:
         """The lasting leases that a request for `holder` on this host means. Devices of two hosts can have one id."""
         leases = self.register.of(holder)
-        return leases and [one for one in leases if self.use.is_meant(one) and self.shared.as_here(one).id == holder]
+        return leases and [one for one in leases if self.use.is_meant(one) and self.as_here(one).id == holder]
+
+    def as_here(self, lease: Lease) -> Lease:
+        """Return what a lease from another ring becomes. Machines of several rings can have one name (S36)."""
+        namesakes = self.register.of_all(machine_of(lease.id), held=True) if lease.first_mac else ()
+        return self.shared.as_here(lease, next((one.first_mac for one in namesakes if one.first_mac), ""))
 
     # ── release ──────────────────────────────────────────────────────────────────────────────────
 
@@ -234,7 +240,7 @@ class Lasting(Part):
             mac = self.shared.mac_for(lease)
             is_mine = self.possession.ring.at(lease.at).owner == self.me and lease.at not in busy
             is_possible = lease.mac_withheld == mac or not self._servers.unreached(lease)
-            if (here := self.shared.as_here(lease)) != lease:  # it is from another ring, and its name is known now
+            if (here := self.as_here(lease)) != lease:  # it is from another ring, and its name is known now
                 if is_mine and is_possible and self.possession.possesses(*lease.span):
                     self.issue(here)
                     self.confirm(here, self.effects.now + REPAIR_MS)

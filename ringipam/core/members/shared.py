@@ -223,13 +223,14 @@ class SharedDocuments:
         found = (read_machine(version.content) for version in self.documents.get(f"{MACHINE}{name}", ()))
         return {machine.mac for machine in found if machine is not None}
 
-    def as_here(self, lease: Lease) -> Lease:
+    def as_here(self, lease: Lease, brought: str = "") -> Lease:
         """Return what the lease of a machine from another ring becomes, once a machine has its name in this ring.
 
         If that is other hardware, the brought one becomes a device: it keeps the address, without DHCP (S36).
+        `brought` is the MAC address of the first machine that was brought with this name.
         """
         first = lease.first_mac
-        if not first or not (here := self.mac_of(machine_of(lease.id))):
+        if not first or (not (here := self.mac_of(machine_of(lease.id))) and brought in ("", first)):
             return lease
         if first == here:
             return lease.changed({FIRST_MAC: ""})
