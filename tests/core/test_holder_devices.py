@@ -12,6 +12,7 @@ from ringipam.api.leases import (
     AllLeased,
     Allocate,
     AllocateAll,
+    AllocateBlock,
     ClaimAddress,
     Leased,
     LeaseList,
@@ -249,3 +250,20 @@ def test_a_floating_address_is_not_released_while_it_is_being_attached() -> None
     world.run_for(35_000)
 
     assert attached is not None or str(floating.address) not in allocate_all(world, "h1")
+
+
+def test_a_block_is_restored_although_a_claim_in_it_lies_in_a_pool_that_is_not_managed() -> None:
+    """If that claim became a device, it would look as if the block had ended before."""
+    world = world_of(address_range="10.0.0.0/26", checked=False)
+    block = leased(answer(world, "h2", AllocateBlock("net", 29, None, 5_000)))
+    leased(answer(world, "h2", ClaimAddress("inside", block.at + 3, 29, 5_000)))
+    for pools in {"net": Pool(str(block.subnet), managed=False)}, {}:
+        assert isinstance(answer(world, "h1", Apply(Plan(pool=pools))), dict)
+        world.run_for(5_000)
+    former = world.hosts["h2"].settings.peer
+
+    lose_disk(world, "h2")
+    remove(world, "h1", former)
+    world.run_for(60_000)
+
+    assert not [address for address in allocate_all(world, "h1") if ip(address) in block.span]

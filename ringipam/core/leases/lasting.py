@@ -217,7 +217,8 @@ class Lasting(Part):
             self.confirm(lease, self.effects.now + SHARE_MS)
 
     def _can_share(self, lease: Lease) -> bool:
-        return self.possession.possesses(*lease.span) and self.register.at(lease.at) is None
+        """A claim inside a block stays with that block, as no lasting lease may lie in one (S33)."""
+        return self.possession.possesses(*lease.span) and len(self.use.held(*lease.span)) == 1
 
     def share_claimed(self, lease: Lease) -> Lease:
         """Return a lease that was claimed again. If it is for a device now, call `confirm` before anybody is told.
