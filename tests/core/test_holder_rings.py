@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from dataclasses import replace
 
 import pytest
 from holders import allocate_all, answer, apply, in_doubt, leased
@@ -445,3 +446,17 @@ def test_machines_of_two_rings_that_are_given_up_stay_two_although_they_have_one
     world.run_for(35_000)
 
     assert address not in allocate_all(world, "h1", "h2", "h3"), "the machine from h3 has it"
+
+
+def test_a_host_that_makes_no_copies_brings_the_users_too() -> None:
+    world, lease = two_rings()
+    world.run_for(5_000)
+    for host in GIVEN_UP:
+        world.crash(host)
+    world.hosts["h5"].settings = replace(world.hosts["h5"].settings, copies=0)
+    world.restart("h5")
+
+    give_up(world, ["h5"])
+    world.run_for(30_000)
+
+    assert str(lease.address) not in allocate_all(world, *STAYS)

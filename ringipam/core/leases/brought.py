@@ -52,8 +52,9 @@ class Brought(Part):
             self.timers.every(CHECK_MS, self._check)
 
     def _check(self) -> None:
-        is_known = (self.register.compared and self.shared.compared) or not self.members.others()
-        if not self.possession.complete() or not is_known or self.history.on_hold or self._lasting.obstacle():
+        is_known = self.shared.compared or not self.members.others()
+        must_wait = self.settings.copies and self._lasting.obstacle()  # without copies, gossip alone spreads the leases
+        if not self.possession.complete() or not is_known or self.history.on_hold or must_wait:
             return
         left = [lease for lease in self._leases if not self._is_settled(lease)]
         if left != self._leases:
