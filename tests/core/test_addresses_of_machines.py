@@ -8,6 +8,7 @@ from solo import ip
 
 from ringipam.api.cluster import RemovePeers
 from ringipam.api.leases import Allocate, ClaimAddress, Leased, Release
+from ringipam.core.wire.leases import StoreLasting
 from ringipam.errors import InUseError
 from ringipam.features.machines.requests import AddressMachine, PutMachine, RemoveMachine
 from ringipam.model.lease import Lease
@@ -150,3 +151,23 @@ def test_it_rests_with_a_host_that_has_never_heard_of_the_machine(seed: int) -> 
     world.run_for(30_000)
 
     assert isinstance(claim.answer, InUseError)
+
+
+@pytest.mark.parametrize("seed", range(4))
+def test_a_request_that_fails_does_not_end_the_lease_that_another_one_was_told(seed: int) -> None:
+    """The questions of the first request are lost, and its time ends before they are repeated."""
+    world = begin(seed).world
+    world.run_for(20_000)
+    assert answer(world, "h1", PutMachine("m1", "02:00:5e:10:00:01")) is None
+    leased(answer(world, "h1", Allocate("c", SPAN, 5_000)))  # now h1 owns a part of the pool
+    world.run_for(3_000)
+    for _ in range(3):
+        world.drop_next(StoreLasting)
+
+    world.ask("h1", AddressMachine("m1", POOL, 500))
+    world.run_for(10)
+    told = answer(world, "h1", AddressMachine("m1", POOL, 8_000))
+    world.run_for(15_000)
+
+    if isinstance(told, Leased):  # a slow DHCP server lets both fail
+        assert isinstance(answer(world, "h1", ClaimAddress("next", told.lease.at, 29, 5_000)), InUseError)

@@ -185,7 +185,8 @@ class Allocator(Part):
         if error is None:
             unreached = tuple(map(name_of, self._servers.unreached(lease)))
             self._unconfirmed.answer(request, Leased(as_claimed(lease), answer.new, unreached))
-        elif answer.new and self._servers.is_served(lease):  # the machine cannot get the address
+        elif answer.new and self._servers.is_served(lease) and not self._lasting.was_told(lease):
+            # The machine cannot get the address.
             self._lasting.end([lease], partial(self._undone, request, lease, error))
         else:
             self._unconfirmed.answer(request, error)

@@ -95,6 +95,8 @@ class Confirmations(Part):
         self._tasks: list[_Task] = []
         self._withdrawn: dict[int, int] = {}
         """Address that no DHCP server offers → the number of the change that ended that."""
+        self.told: dict[int, str] = {}
+        """Address → its lease, if a request for that has succeeded here since the start."""
         self._answered: OrderedDict[tuple[str, int], str] = OrderedDict()
         """The latest requests of other hosts that were answered, with the reason for a refusal or ""."""
         self._timer = self.timers.new(self._go_on)
@@ -151,6 +153,8 @@ class Confirmations(Part):
         self._tasks.remove(task)
         if task.withdraws and task.change is not None and error is None:
             self._withdrawn[task.lease.at] = task.change.number
+        elif error is None and not task.release:
+            self.told[task.lease.at] = task.lease.lease
         task.on_result(error)
 
     def _members(self) -> list[str]:

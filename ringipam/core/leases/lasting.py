@@ -113,6 +113,10 @@ class Lasting(Part):
         else:
             label()
 
+    def was_told(self, lease: Lease) -> bool:
+        """Whether some request for a lease that was issued here has succeeded."""
+        return self._confirmations.told.get(lease.at) == lease.lease
+
     def note(self, lease: Lease, labels: Mapping[str, str], due_ms: int, on_result: OnResult) -> None:
         """Change labels that do not concern the holder. An empty value deletes one."""
         self._confirmations.label(lease, labels, due_ms, on_result)
