@@ -460,3 +460,23 @@ def test_a_host_that_makes_no_copies_brings_the_users_too() -> None:
     world.run_for(30_000)
 
     assert str(lease.address) not in allocate_all(world, *STAYS)
+
+
+def test_a_brought_machine_is_not_taken_for_other_hardware_that_got_its_name_and_address_meanwhile() -> None:
+    world, _ = two_rings()
+    claim = ClaimAddress("machine:m1", ip("10.0.0.25"), 27, 8_000)
+    assert answer(world, "h4", PutMachine("m1", MAC)) is None
+    leased(answer(world, "h4", claim))
+    world.network.cut_between(["h2", "h3"], ["h1", *GIVEN_UP])
+    give_up(world, ["h4"])
+    assert answer(world, "h3", PutMachine("m1", OTHER)) is None
+    leased(answer(world, "h3", claim))
+    world.network.mend_all()
+    world.run_for(30_000)
+
+    assert answer(world, "h3", RemoveMachine("m1")) is None
+    for host in "h3", "h4":
+        answer(world, host, Resolve(claim.address, claim.address + 1))
+    world.run_for(90_000)
+
+    assert "10.0.0.25" not in allocate_all(world, *STAYS), "the machine from h4 has it"

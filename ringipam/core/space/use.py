@@ -296,8 +296,7 @@ class Use(Holders):
         ended = self._register.changes.get(address)
         if ended is None or self._offered.get(address, 0) <= self._effects.now:
             return None
-        macs = {ended.lease.mac or ended.lease.mac_withheld, self._shared.mac_of(holder)} - {""}
-        return None if ended.lease.id == holder and len(macs) < 2 else ended
+        return None if _is_for(ended.lease, holder, self._shared.mac_of(holder)) else ended
 
     def forget_old(self) -> None:
         """Forget the addresses that no removed machine or unheard host can use any more."""
@@ -431,7 +430,7 @@ class Use(Holders):
         if container is not None and not exclude_each_other(container, change.lease):
             container = None
         is_brought = container is not None and container.class_ in LASTING
-        if change.held and container is not None and is_brought and container.id == change.lease.id:
+        if change.held and container is not None and is_brought and _is_for(change.lease, container.id, container.mac):
             self._leases.remove(container)  # two hosts have brought it from another ring
             self._effects.change(DropLease(container.lease))
         elif change.held and container is not None:
@@ -451,3 +450,8 @@ class Use(Holders):
             self._withhold(address, address + 1)
         elif known is not None:
             self.free(address, address + 1)
+
+
+def _is_for(lease: Lease, holder: str, mac: str) -> bool:
+    """Whether a lease has this holder. Two machines can have one name, but not one MAC address."""
+    return lease.id == holder and len({lease.mac or lease.mac_withheld, mac} - {""}) < 2
