@@ -480,3 +480,21 @@ def test_a_brought_machine_is_not_taken_for_other_hardware_that_got_its_name_and
     world.run_for(90_000)
 
     assert "10.0.0.25" not in allocate_all(world, *STAYS), "the machine from h4 has it"
+
+
+@pytest.mark.parametrize("end", [RemoveMachine("m1"), Release("machine:m1")], ids=["remove", "release"])
+def test_a_brought_machine_does_not_end_with_other_hardware_that_has_just_got_its_name(end: Verb) -> None:
+    """Its owner makes a device of it only some seconds later."""
+    world, _ = two_rings()
+    assert answer(world, "h4", PutMachine("m1", MAC)) is None
+    leased(answer(world, "h4", ClaimAddress("machine:m1", ip("10.0.0.17"), 27, 8_000)))
+    world.network.cut_between(["h3"], ["h1", "h2", *GIVEN_UP])
+    give_up(world, ["h4"])
+    assert answer(world, "h3", PutMachine("m1", OTHER)) is None
+    world.network.mend_all()
+    assert world.run_until(lambda: "machine/m1" in world.hosts["h4"].disk.durable.documents, 10_000)
+
+    answer(world, "h4", end)
+    world.run_for(35_000)
+
+    assert "10.0.0.17" not in allocate_all(world, "h1", "h4")

@@ -126,6 +126,10 @@ class Lasting(Part):
         leases = self.register.of(holder)
         return leases and [one for one in leases if self.use.is_meant(one) and self.as_here(one).id == holder]
 
+    def of_all(self, holder: str) -> list[Lease]:
+        """The leases that end with a holder: for a machine also those of its interfaces, but none of other hardware."""
+        return [one for one in self.register.of_all(holder, held=True) if self.as_here(one).id == one.id]
+
     def as_here(self, lease: Lease) -> Lease:
         """Return what a lease from another ring becomes. Machines of several rings can have one name (S36)."""
         namesakes = self.register.of_all(machine_of(lease.id), held=True) if lease.first_mac else ()
@@ -138,7 +142,7 @@ class Lasting(Part):
 
         If they were released already, that is confirmed again: the answer to the first request may have been lost.
         """
-        held = [lease for lease in self.register.of_all(verb.id, held=True) if matches(lease, verb)]
+        held = [lease for lease in self.of_all(verb.id) if matches(lease, verb)]
         if verb.address is None and verb.lease is None:
             # Each host can have claimed a device under the same id, and then releases its own.
             elsewhere = [lease for lease in held if not self.use.is_meant(lease)]

@@ -176,7 +176,7 @@ class Machines(Part):
 
     def _remove(self, request: int, verb: RemoveMachine) -> None:
         """Release the addresses of a machine, and forget it."""
-        leases = self.register.of_all(machine_id(verb.name), held=True)
+        leases = self._lasting.of_all(machine_id(verb.name))
         if not leases:  # otherwise, another host may have removed it while this one was cut off
             self._known(verb.name)
         self._lasting.check_servers(leases)
