@@ -335,8 +335,8 @@ class Views(Part):
         for address, rival in self.history.rivals.items():
             if conflict.start <= address < conflict.end:
                 return (
-                    f"{rival.id} had it before the data of this host was lost, and may still use it. Restart one of"
-                    " the two, then run `ringipam conflicts resolve ADDRESS --take` here"
+                    f"{rival.id} had it before the data of this host was lost, or in another ring, and may still use"
+                    " it. Restart one of the two, then run `ringipam conflicts resolve ADDRESS --take` here"
                 )
         return (
             f"shown by {conflict.source}; nothing is issued there. If two containers use an address, `ringipam release`"
