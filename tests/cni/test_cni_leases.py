@@ -475,7 +475,7 @@ async def test_a_gateway_is_checked_again_after_an_add_that_failed(cni: Host) ->
     network = conf(ipam={"subnet": SUBNET, "gateway": "10.1.2.1"}, **BRIDGE)
     await cni.node.claim("other", "10.1.2.7/24")
     assert not (await cni("ADD", network, args="IP=10.1.2.7")).done
-    await cni.node.claim("first", "10.1.2.1/24")
+    await cni.node.claim("user:first", "10.1.2.1/24")
 
     refused = await cni("ADD", network)
 
@@ -486,7 +486,7 @@ async def test_a_gateway_is_checked_again_when_it_has_gone_with_the_last_contain
     network = conf(ipam={"subnet": SUBNET, "gateway": "10.1.2.1"}, **PTP)
     assert (await cni("ADD", network)).done
     assert (await cni("DEL", network)).done
-    await cni.node.claim("first", "10.1.2.1/24")
+    await cni.node.claim("user:first", "10.1.2.1/24")
 
     refused = await cni("ADD", network, container="c2")
 
