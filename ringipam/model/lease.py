@@ -40,6 +40,9 @@ VIA, ROLE, TICKET, NAMED = "ringipam.via", "ringipam.role", "ringipam.ticket", "
 STATE, SINCE, MARKED, FOREIGN = "state", "state since", "used", "used by MAC"
 MAC_LABEL, WITHHELD, FIRST_MAC, USED_BY, LAST_USE = "mac", "mac withheld", "first mac", "used by ", "last use"
 ENDING, MODE, PASSED = "ending", "mode", "passed"
+_OURS = {STATE, SINCE, MARKED, FOREIGN, MAC_LABEL, WITHHELD, FIRST_MAC, LAST_USE, ENDING, MODE, PASSED}
+USED_BY_MAX = 16
+"""How many machines can use one address. Each takes a label."""
 DESCRIPTION = "description"
 DESCRIPTION_LENGTH_MAX = LABEL_LENGTH_MAX - len(DESCRIPTION)
 
@@ -153,7 +156,7 @@ class Lease(Struct, frozen=True, gc=False):
     def changed(self, labels: Mapping[str, str]) -> Lease:
         """Return the lease with these changes of its labels. An empty value deletes one."""
         kept = {key: value for key, value in {**self.labels, **labels}.items() if value or key not in labels}
-        return replace(self, labels=kept)
+        return replace(self, labels=fitted(kept))
 
     def __hash__(self) -> int:
         return hash(self.lease)
@@ -441,6 +444,15 @@ def check_ids(holders: Iterable[str]) -> frozenset[str]:
 def is_listed(holder: str, ids: Set[str]) -> bool:
     """Return whether `ids` contain this holder, or the short form of its container id."""
     return holder in ids or (len(holder) == CONTAINER_ID_LENGTH and holder[:SHORT_ID_LENGTH] in ids)
+
+
+def fitted(labels: Mapping[str, str]) -> Mapping[str, str]:
+    """Return labels that a message can carry. If there is no room for ours, the last ones of the user give way."""
+    if len(labels) <= LABELS_MAX:
+        return labels
+    theirs = [key for key in labels if key not in _OURS and not key.startswith(("ringipam.", USED_BY))]
+    dropped = theirs[LABELS_MAX - len(labels) :]
+    return {key: value for key, value in labels.items() if key not in dropped}
 
 
 def check_labels(labels: object) -> dict[str, str]:

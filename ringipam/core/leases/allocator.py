@@ -43,6 +43,7 @@ from ringipam.model.lease import (
     WITHHELD,
     Lease,
     as_claimed,
+    fitted,
     lasting_class,
     network,
 )
@@ -226,7 +227,7 @@ class Allocator(Part):
             class_=class_,
             host=self.settings.name,
             since=self.effects.date(),
-            labels=labels,
+            labels=fitted(labels),
         )
         if lease.class_ in LASTING:
             self._lasting.issue(lease)

@@ -24,7 +24,7 @@ from ringipam.core.state import State
 from ringipam.core.wire.leases import ChangeLasting, LastingAnswer, Registration, StoreLasting
 from ringipam.core.wire.members import Standing
 from ringipam.errors import NotReadyError, PeerError, RingIpamError
-from ringipam.model.lease import ENDING, MAC_LABEL, NO_LABELS, WITHHELD, Lease
+from ringipam.model.lease import ENDING, MAC_LABEL, NO_LABELS, USED_BY_MAX, WITHHELD, Lease
 
 RETRY_MS = 500
 COMPARE_MS = 1_000
@@ -314,6 +314,8 @@ class Confirmations(Part):
         if ends and users:
             first = f"`ringipam machine detach {users[0]} {known.lease.address}`"
             return NotReadyError(f"{known.lease.address} is used by the machines {', '.join(users)}: first run {first}")
+        if len(known.lease.changed(task.labels).used_by) > max(len(users), USED_BY_MAX):
+            return NotReadyError(f"{known.lease.address} is used by {len(users)} machines already: detach one first")
         if ends and known.lease.mac and self._servers.of(known.lease):
             # The host that asks has just joined, and did not know that a server has to stop offering it first (S30).
             return NotReadyError(f"{known.lease.address} is still offered by DHCP: repeat the release")

@@ -9,7 +9,7 @@ from msgspec.structs import replace
 from ringipam.api.leases import Allocate, AllocateBlock, ClaimAddress
 from ringipam.core.part import Part
 from ringipam.model.attachment import ASKED_FOR, BOOT
-from ringipam.model.lease import DESCRIPTION, LABELS_MAX, NAMED, NO_LABELS, STATIC, VIA, Lease, machine_of
+from ringipam.model.lease import DESCRIPTION, LABELS_MAX, NAMED, NO_LABELS, STATIC, VIA, Lease, fitted, machine_of
 from ringipam.model.machine import MACHINE
 
 
@@ -34,14 +34,13 @@ def holder_to_end(part: Part, holder: str) -> str:
 def asked_again(lease: Lease, verb: Allocate | AllocateBlock | ClaimAddress) -> Lease:
     """Return a lease of this host as a repeated request leaves it: it ends no sooner than a new one would (S39)."""
     if not isinstance(verb, AllocateBlock) and verb.same and lease.labels != verb.labels:
-        lease = replace(lease, labels=verb.labels)
+        lease = replace(lease, labels=fitted(verb.labels))
     elif note := new_description(lease, verb.labels):
         lease = lease.changed(note)
-    if BOOT in lease.labels and VIA not in verb.labels and len(lease.labels) < LABELS_MAX:
+    if BOOT in lease.labels and VIA not in verb.labels:
         lease = lease.changed({ASKED_FOR: "1"})
     if lease.class_ == "container" and not isinstance(verb, AllocateBlock) and verb.class_ == STATIC and not lease.via:
-        mark = {NAMED: "1"} if len(lease.labels) < LABELS_MAX else NO_LABELS  # replicas are compared by their labels
-        lease = replace(lease.changed(mark), class_=STATIC)
+        lease = replace(lease.changed({NAMED: "1"}), class_=STATIC)  # replicas are compared by their labels
     return lease
 
 
