@@ -38,7 +38,7 @@ MUTANTS = (
     _mutant(
         "confirms-leases-of-a-running-peer",
         "A host confirms restored leases while the peer that owns their addresses is running.",
-        Edit(Holders.owned_by_former_peer, " and not self._members.reachable(owner)", ""),
+        Edit(Holders.is_former_peer, " and not self._members.reachable(peer)", ""),
     ),
     _mutant(
         "ended-leases-stay-copied",
