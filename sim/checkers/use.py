@@ -381,7 +381,8 @@ class EachAddressHasOneUser(Checker):
         own, twins = (hosts[one].disk.durable.register.get(address) for one in (name, doubts.copies[name]))
         if own is None or twins is None or twins.stamp <= own.stamp:
             return False
-        has_ended = not twins.held or twins.lease.lease != own.lease.lease
+        has_agreed = twins.lease.is_ending and not own.lease.is_ending  # it may hear of the release only later
+        has_ended = has_agreed or not twins.held or twins.lease.lease != own.lease.lease
         if use.kind == OFFER:
             return has_ended or twins.lease.mac != own.lease.mac
         return doubts.copies[name] in self._confirmed_twins and (has_ended or twins.lease.mode != own.lease.mode)
