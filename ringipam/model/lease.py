@@ -37,6 +37,8 @@ RESERVED, STANDBY, ACTIVE, UNMANAGED, UNALLOCATED = "reserved", "standby", "acti
 
 # The keys under which the wire, the database and JSON have the fields of the same name. See `Lease`.
 VIA, ROLE, TICKET, NAMED = "ringipam.via", "ringipam.role", "ringipam.ticket", "ringipam.named"
+SHARED_GATEWAY = "shared-gateway"
+"""The `ROLE` of a gateway that a user or the address plan has named. Other hosts may use it."""
 STATE, SINCE, MARKED, FOREIGN = "state", "state since", "used", "used by MAC"
 MAC_LABEL, WITHHELD, FIRST_MAC, USED_BY, LAST_USE = "mac", "mac withheld", "first mac", "used by ", "last use"
 ENDING, MODE, PASSED = "ending", "mode", "passed"

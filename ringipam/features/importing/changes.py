@@ -360,9 +360,9 @@ class _Decision:
         return name
 
     def _compare(self, entry: Entry, holder: str, lease: Lease) -> None:
-        is_elsewhere = entry.is_local and lease.host != self._cluster.host
+        is_elsewhere = (self._cluster.host if entry.is_local else entry.host) not in ("", lease.host)
         if lease.id != holder or is_elsewhere:
-            self._collides |= is_elsewhere and lease.class_ == "container"
+            self._collides |= is_elsewhere and entry.is_local and lease.class_ == "container"
             raise RequestError(f"{lease.address} of {holder} is in use by {lease.id} on {lease.host}")
         if lease.lease in self._cluster.copied:
             raise RequestError(
@@ -374,6 +374,8 @@ class _Decision:
                 f"{lease.address} of {holder} may be stored on no other host, and none can be reached:"
                 " import the file again when one is back"
             )
+        if entry.class_ == BLOCK and not lease.span.covers(enclosing(entry.address, entry.prefix_len or 0).range):
+            raise RequestError(f"{holder} has only {lease.interface} as a {lease.class_}: release that first")
         if entry.prefix_len != lease.prefix_len:
             self._changes.notes.append(Remark(entry.place, f"the lease stays {lease.interface}"))
         if _was_restarted(entry, lease):

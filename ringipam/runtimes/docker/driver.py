@@ -15,7 +15,7 @@ from msgspec.structs import replace
 from ringipam.api.leases import Allocate, AllocateBlock, ClaimAddress, Leased, LeaseList, Leases
 from ringipam.errors import InUseError, NoSpaceError, RequestError
 from ringipam.model.address import Cidr, address_text, parse_address
-from ringipam.model.lease import ANONYMOUS, NAMED, ROLE, VIA, Lease, is_own_gateway
+from ringipam.model.lease import ANONYMOUS, NAMED, ROLE, SHARED_GATEWAY, VIA, Lease, is_own_gateway
 from ringipam.model.plan import pool_named
 from ringipam.runtimes.docker import pools
 from ringipam.runtimes.docker.pools import DockerPool, PoolRequest, parse_pool_id
@@ -30,8 +30,8 @@ UNUSED_BLOCKS_MAX = 32
 host, Docker refuses it without releasing it, and asks again, endlessly."""
 DOCKER = "docker"
 POOL = "ringipam.pool"
-GATEWAY, SHARED_GATEWAY, ENDPOINT, BLOCK = "gateway", "shared-gateway", "endpoint", "pool"
-"""Values of the label `ROLE`. The user or the address plan has named a shared gateway, and other hosts may use it."""
+GATEWAY, ENDPOINT, BLOCK = "gateway", "endpoint", "pool"
+"""The other values of the label `ROLE`."""
 GATEWAYS = (GATEWAY, SHARED_GATEWAY)
 
 Gateway = tuple[Cidr, int]

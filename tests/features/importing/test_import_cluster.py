@@ -340,6 +340,47 @@ def test_two_hosts_with_one_subnet_of_host_local_collide(launch: Launch, run: Ru
     assert [lease.id for lease in first.leases()] == ["h1-c4"]
 
 
+def listed(path: Path, *rows: tuple[str, str, str, dict[str, str]]) -> Path:
+    """Write what `list --csv` on h1 of another cluster prints: id, ADDRESS/LEN, class and labels."""
+    with path.open("w") as file:
+        csv.writer(file).writerows(
+            [
+                ("id", "address", "prefix_len", "class", "host", "labels"),
+                *((id_, *at.split("/"), class_, "h1", json.dumps(labels)) for id_, at, class_, labels in rows),
+            ]
+        )
+    return path
+
+
+def test_a_listed_lease_is_not_there_already_if_another_host_has_its_id(
+    launch: Launch, run: Run, tmp_path: Path
+) -> None:
+    """Docker's leases are named after their address or subnet, so their ids are the same in every cluster."""
+    (_, first), (_, second) = two_hosts(launch)
+    roles = "endpoint", "gateway", "shared-gateway"
+    endpoint, own, shared = ({"ringipam.via": "docker", "ringipam.role": role} for role in roles)
+    rows = [
+        ("gateway:10.44.0.0/24", "10.44.0.1/24", "static", own),
+        ("10.44.0.2", "10.44.0.2/24", "container", endpoint),
+        ("gateway:10.44.1.0/24", "10.44.1.1/24", "static", shared),
+    ]
+    second.import_batch(
+        claims=[
+            {"id": id_ if ":" in id_ else "_", "address": at, "class": class_, "labels": labels}
+            for id_, at, class_, labels in rows
+        ]
+    )
+    first.allocate("net", "10.34.0.0/26", block=26)
+
+    done = run("import", listed(tmp_path / "file", *rows, ("net", "10.34.0.0/24", "block", {})), "--yes")
+
+    assert done.status == 1
+    assert "10.44.0.1 of gateway:10.44.0.0/24 is in use by gateway:10.44.0.0/24 on h2" in done.out
+    assert "10.44.0.2 of 10.44.0.2 is in use by 10.44.0.2 on h2" in done.out
+    assert "net has only 10.34.0.0/26 as a block" in done.out
+    assert "there already: 1; left out: 3" in done.out
+
+
 def test_a_cluster_with_two_ranges_of_one_family_takes_an_import(launch: Launch, run: Run, tmp_path: Path) -> None:
     _, client = launch()
     client.add_range("172.20.0.0/16")

@@ -23,6 +23,8 @@ from ringipam.model.lease import (
     BLOCK,
     LASTING,
     MAC_LABEL,
+    ROLE,
+    SHARED_GATEWAY,
     STATIC,
     TICKET,
     VIA,
@@ -280,6 +282,7 @@ def _read_lease(place: str, cells: dict[str, str], found: Found) -> None:
     address = parse_address(cells["address"])
     _, prefix_len = parse_interface(f"{address_text(address)}/{parse_mask(cells['prefixlen'])}")
     mac = check_mac(labels[MAC_LABEL]) if machine_of(holder) and labels.get(MAC_LABEL) else ""
-    host = cells["host"] if class_ in (BLOCK, "container") or VIA in labels else ""
+    is_bound = class_ in (BLOCK, "container") or (VIA in labels and labels.get(ROLE) != SHARED_GATEWAY)
+    host = cells["host"] if is_bound else ""
     class_ = STATIC if class_ in LASTING else class_  # the id tells that
     found.add(Entry(place, address, prefix_len, mac=mac, id=holder, class_=class_, labels=labels, host=host))
