@@ -10,7 +10,9 @@ from ringipam.api.cluster import RemovePeers
 from ringipam.api.leases import Allocate, ClaimAddress, Leased, Release
 from ringipam.core.wire.leases import StoreLasting
 from ringipam.errors import InUseError
+from ringipam.features.importing.ground import Gather
 from ringipam.features.machines.requests import AddressMachine, PutMachine, RemoveMachine
+from ringipam.model.address import Range
 from ringipam.model.lease import Lease
 from sim.cluster import World
 from sim.features.machines.daemon import POOL, SPAN, begin
@@ -171,3 +173,24 @@ def test_a_request_that_fails_does_not_end_the_lease_that_another_one_was_told(s
 
     if isinstance(told, Leased):  # a slow DHCP server lets both fail
         assert isinstance(answer(world, "h1", ClaimAddress("next", told.lease.at, 29, 5_000)), InUseError)
+
+
+@pytest.mark.feature("importing")
+@pytest.mark.parametrize("seed", [3, 7])
+def test_it_rests_also_inside_a_range_that_an_import_has_got_after_a_partition(seed: int) -> None:
+    world = begin(seed).world
+    world.run_for(20_000)
+    world.network.cut_between(["h1", "h2"], ["h3", "h4"])
+    world.run_for(12_000)
+    for number in (1, 2):
+        assert answer(world, "h1", PutMachine(f"m{number}", f"02:00:5e:10:00:0{number}")) is None
+        lease = leased(answer(world, "h1", AddressMachine(f"m{number}", POOL, 8_000)))
+    world.run_for(20_000)
+    for number in (1, 2):
+        assert answer(world, "h1", RemoveMachine(f"m{number}")) is None
+    world.network.mend_all()
+    world.run_for(1_000)
+
+    assert answer(world, "h3", Gather((Range(lease.at - 1, lease.at + 1),))) is None
+
+    assert isinstance(answer(world, "h3", ClaimAddress("user:bob", lease.at, 29, 30_000)), InUseError)

@@ -27,6 +27,8 @@ HELD_MAX = 64
 """Requests of one new member that wait for a witness."""
 SEGMENTS_TOLD_MAX = 256
 """Segments of the ring in a refusal."""
+ENDED_PAGE = 100
+"""Ended leases in one message."""
 EXACT_SHARE = 4
 """A block that is asked for by its addresses is granted only if this many times its size is free."""
 RESERVE = 32
@@ -107,8 +109,6 @@ class Donor(Part):
             if not self.possession.possesses(request.start, request.end):
                 self._deny(asker, request, Denial.NOT_AVAILABLE)
             else:
-                if ended := self.use.offered_to_another(wanted.start, ""):  # the asker may not know of it yet (S38)
-                    self.effects.send(asker, StoreLasting(0, (), (ended,)))
                 self.give(asker, request.number, wanted)
 
     def _is_small_share(self, block: Range) -> bool:
@@ -144,6 +144,9 @@ class Donor(Part):
         """
         assert self.possession.possesses(block.start, block.end)
         assert self.eligible(asker)
+        ended = self.use.still_offered(block)  # the asker may not know of these machines yet (S38)
+        for first in range(0, len(ended), ENDED_PAGE):
+            self.effects.send(asker, StoreLasting(0, (), tuple(ended[first : first + ENDED_PAGE])))
         rests = tuple(
             Rest(start, end, max(0, until - self.effects.now), strict)
             for start, end, until, strict in self.use.resting(block.start, block.end)

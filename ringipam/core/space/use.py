@@ -298,6 +298,11 @@ class Use(Holders):
             return None
         return None if _is_for(ended.lease, holder, self._shared.mac_of(holder)) else ended
 
+    def still_offered(self, span: Range) -> list[Registration]:
+        """Return the removals of the machines that may still use one of these addresses."""
+        found = (self.offered_to_another(address, "") for address in self._offered if address in span)
+        return list(filter(None, found))
+
     def forget_old(self) -> None:
         """Forget the addresses that no removed machine or unheard host can use any more."""
         self._objections.forget_old()
