@@ -11,7 +11,7 @@ from ringipam.model.address import Cidr
 class ToSearch(Struct, frozen=True):
     search: Sequence[int]
     """The addresses to search for next."""
-    named: Mapping[Cidr, str]
+    named: frozenset[tuple[Cidr, str]]
     """The networks of groups, with the interfaces to look for."""
 
 
@@ -26,7 +26,7 @@ class LookAround(Request[ToSearch], frozen=True):
     """The addresses that this host needs itself, and what for."""
     answers: Mapping[int, str] = {}
     """Each address that was searched for → who answered, or "" if nobody did. Also addresses that others claim."""
-    named: Mapping[Cidr, str] = {}
+    named: frozenset[tuple[Cidr, str]] = frozenset()
     """As in the last answer that the daemon got: networks of groups, with the interfaces that it has looked for."""
 
 

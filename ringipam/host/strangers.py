@@ -58,8 +58,8 @@ class Surroundings:
         """Interface → since when it is known to be up."""
         self._answers: dict[int, str] = {}
         """What the core has to hear next."""
-        self._named: Mapping[Cidr, str] = {}
-        """Networks of virtual addresses → the interface that the plan names. It may have no address there."""
+        self._named: frozenset[tuple[Cidr, str]] = frozenset()
+        """Networks of virtual addresses, with the interfaces that the plan names. These may have no address there."""
         self._asking = trio.CancelScope()
         self._proxies: dict[tuple[int, str], bool] = {}
         """Interface and MAC address → whether that card answers for every address."""
@@ -151,7 +151,7 @@ class Surroundings:
         since = now if self._up_s is not None else now - now_s()
         self._up_s = {number: (self._up_s or {}).get(number, since) for number in known}
         numbers = {name: number for number, name in if_nameindex()} if self._named else {}
-        named = [(network, numbers.get(name, 0)) for network, name in self._named.items()]
+        named = [(network, numbers.get(name, 0)) for network, name in self._named]
         attached = dict.fromkeys((*named, *self._on_link, *networks(self._table.read())))
         return [(network, known[device]) for network, device in attached if device in known]
 

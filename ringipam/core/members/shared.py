@@ -70,8 +70,8 @@ class SharedDocuments:
         self.needs: dict[str, dict[int, str]] = {}
         """Each peer → the addresses that it needs itself, and what for."""
         self.needs_changes = 0
-        self.named: dict[Cidr, str] = {}
-        """Networks of virtual addresses → the interface that their group names."""
+        self.named: frozenset[tuple[Cidr, str]] = frozenset()
+        """Networks of virtual addresses, with each interface that a group names for them."""
         self.plan = Plan()
         """The plan in effect. A new object after every change of a document."""
         self.group_at: dict[int, str] = {}
@@ -181,7 +181,7 @@ class SharedDocuments:
         groups, self._contested = without_contested(plan)
         self.plan = replace(plan, group=groups)
         placed = (place for group in self.plan.group.values() for place in group.placed)
-        self.named = {enclosing(address, length): device for address, length, device in placed if device}
+        self.named = frozenset((enclosing(at, length), device) for at, length, device in placed if device)
         self.group_at = {address: name for name, group in groups.items() for address, *_ in group.placed}
         self.pools.set(self.plan.pool, self.group_at)
 

@@ -124,7 +124,7 @@ class Strangers:
         """Those that the daemon searches for at the moment."""
         self.talked_to: frozenset[int] = frozenset()
         """Addresses in the ranges that this host reaches outside the cluster, such as that of an operator."""
-        self.named: Mapping[Cidr, str] = {}
+        self.named: frozenset[tuple[Cidr, str]] = frozenset()
         """The networks of `shared.named` that the daemon has looked for."""
         self.own: frozenset[int] = frozenset()
         """The addresses that this host has by itself. It tells them later, and only as many as a document holds."""
@@ -261,7 +261,7 @@ class Strangers:
         if end - start > WANTED_MAX:
             return False  # a block that would take too long
         self._catch_up()
-        unseen = self._shared.named.items() - self.named.items()
+        unseen = self._shared.named - self.named
         if unseen and self.silent_ms < SILENT_MS and any(start in network.range for network, _ in unseen):
             return True  # until the daemon has said whether it can search there
         networks = self._networks()
