@@ -102,6 +102,20 @@ def test_a_container_of_docker_gets_none_even_if_it_asks_for_it(lab: Lab) -> Non
     assert "10.99.0.44 is used by" in refused["Err"]
 
 
+@pytest.mark.feature("importing")
+def test_an_import_leaves_no_user_without_a_lease_because_a_host_has_the_address(lab: Lab) -> None:
+    """The user could move it to another machine, and somebody else would get it."""
+    host, row = lab.hosts[0], "user:bob,10.99.0.3,22,user,old,{}"
+    (file := host.directory / "leases.csv").write_text(f"id,address,prefix_len,class,host,labels\n{row}\n")
+    until("h1 knows the address of h3", lambda: "10.99.0.3" in host.view("import/obstacles")["own"])
+
+    shown = host.cli("import", str(file), "--yes", check=False)
+
+    assert "used by h3, as its own address: if that is user:bob, import the file there" in shown
+    assert "left out: 1" in shown
+    assert lab.hosts[2].cli("import", str(file), "--yes").endswith("imported\n")
+
+
 @pytest.mark.feature("virtual")
 def test_a_virtual_address_of_a_stranger_does_not_come_up_and_the_reason_is_shown(lab: Lab) -> None:
     host, taken = lab.hosts[0], "10.99.0.50"

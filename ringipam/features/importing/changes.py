@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from collections import Counter
-from collections.abc import Iterable, Mapping, Sequence, Set
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
@@ -19,6 +19,8 @@ from ringipam.model.lease import (
     DESCRIPTION,
     DESCRIPTION_LENGTH_MAX,
     GATEWAY,
+    ROLE,
+    SHARED_GATEWAY,
     STATIC,
     Lease,
     check_id,
@@ -55,10 +57,8 @@ class Cluster(NamedTuple):
     obstacles: Mapping[str, Any]
     is_whole: bool
     """Whether all hosts have answered."""
-    copied: Set[str]
-    """The numbers of the leases that are known only from a copy. They end when their host is removed."""
-    unconfirmed: Set[str]
-    """The numbers of the lasting leases that only this host may have stored, as no other one answers."""
+    doubts: Mapping[str, str]
+    """The number of a lease → why it may not last, as a host does not answer, and what to do."""
 
 
 class Step(NamedTuple):
@@ -288,7 +288,10 @@ class _Decision:
             self._compare(entry, holder, lease)
             return
         if at in self._own:
-            self._changes.notes.append(Remark(entry.place, f"{shown} needs no lease: it is used by {self._own[at]}"))
+            text = f"{shown} is used by {self._own[at]}"
+            if entry.id and entry.labels.get(ROLE) != SHARED_GATEWAY:  # it keeps what that host may give up
+                raise RequestError(f"{text}: if that is {holder}, import the file there")
+            self._changes.notes.append(Remark(entry.place, f"{text}, and gets no lease. If it may move, import there"))
             return
         pool = self._check(entry, holder, shown)
         labels = entry.labels
@@ -364,16 +367,8 @@ class _Decision:
         if lease.id != holder or is_elsewhere:
             self._collides |= is_elsewhere and entry.is_local and lease.class_ == "container"
             raise RequestError(f"{lease.address} of {holder} is in use by {lease.id} on {lease.host}")
-        if lease.lease in self._cluster.copied:
-            raise RequestError(
-                f"{lease.address} of {holder} is known only from a copy, and ends when {lease.host} is removed:"
-                f" import the file again when {lease.host} is back, or at once after its removal"
-            )
-        if lease.lease in self._cluster.unconfirmed:
-            raise RequestError(
-                f"{lease.address} of {holder} may be stored on no other host, and none can be reached:"
-                " import the file again when one is back"
-            )
+        if doubt := self._cluster.doubts.get(lease.lease):
+            raise RequestError(f"{lease.address} of {holder} {doubt}")
         if entry.class_ == BLOCK and not lease.span.covers(enclosing(entry.address, entry.prefix_len or 0).range):
             raise RequestError(f"{holder} has only {lease.interface} as a {lease.class_}: release that first")
         if entry.prefix_len != lease.prefix_len:

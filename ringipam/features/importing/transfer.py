@@ -18,14 +18,16 @@ from contextlib import contextmanager, suppress
 from typing import TYPE_CHECKING, TypeVar
 
 from msgspec import json
+from sortedcontainers import SortedDict
 from tqdm import tqdm
 
 from ringipam.api.leases import LeaseList, Leases
+from ringipam.core.settings import name_of
 from ringipam.errors import DaemonUnreachableError, RequestError, RingIpamError
 from ringipam.features.importing.changes import Changes, Cluster, Subnets, with_entries
 from ringipam.features.importing.found import Remark
 from ringipam.features.importing.requests import MadeLease
-from ringipam.model.address import parse_cidr
+from ringipam.model.address import parse_address, parse_cidr
 from ringipam.model.lease import ANONYMOUS, BLOCK, LASTING, Lease
 from ringipam.terminal.output import warn
 
@@ -61,26 +63,48 @@ def look_at(daemon: Client, notes: list[Remark]) -> Cluster:
         {one["machine"]: one["mac"] for one in machines},
         daemon.import_obstacles(),
         not silent,
-        _only_copied(daemon, listed),
-        _lasting_of(daemon, status["peer"]["name"], listed) if is_cut_off else set(),
+        _maybe_released(daemon, listed)
+        | (_lasting_of(daemon, status["peer"]["name"], listed) if is_cut_off else {})
+        | _only_copied(daemon, listed),
     )
 
 
-def _lasting_of(daemon: Client, host: str, listed: LeaseList) -> set[str]:
-    """Return the numbers of the leases that a host has made for users, machines and devices."""
+def _maybe_released(daemon: Client, listed: LeaseList) -> dict[str, str]:
+    """Return the leases that a silent owner may have released. For that, another host has marked them (S29)."""
+    silent = [*listed.unreachable, *(one.host for one in listed.copied)]
+    tokens = daemon.ring()["tokens"] if silent else []
+    owners = SortedDict((parse_address(one["first"]), one["owner"]) for one in tokens)
+    found = {}
+    for lease in listed.leases:
+        if (lease.is_ending or silent[1:]) and (after := owners.bisect_right(lease.at)):
+            owner = owners.peekitem(after - 1)[1]
+            if owner in silent or name_of(owner) in silent:
+                advice = "import the file again when that is back, or was removed"
+                found[lease.lease] = f"may have been released on {name_of(owner)}: {advice}"
+    return found
+
+
+def _lasting_of(daemon: Client, host: str, listed: LeaseList) -> dict[str, str]:
+    """Return the leases that a host has made for users, machines and devices."""
     devices = set(daemon.import_obstacles(devices_of=host)["devices"])
     its = (one for one in listed.leases if one.host == host)
-    return {one.lease for one in its if one.class_ in LASTING or str(one.address) in devices}
+    doubt = "may be stored on no other host, and none can be reached: import the file again when one is back"
+    return {one.lease: doubt for one in its if one.class_ in LASTING or str(one.address) in devices}
 
 
-def _only_copied(daemon: Client, listed: LeaseList) -> set[str]:
-    """Return the numbers of the leases that would end with a host that cannot be reached."""
+def _only_copied(daemon: Client, listed: LeaseList) -> dict[str, str]:
+    """Return the leases that would end with a host that cannot be reached."""
     if not (hosts := {one.host for one in listed.copied}):
-        return set()
+        return {}
     devices = {text for host in hosts for text in daemon.import_obstacles(devices_of=host)["devices"]}
     theirs = (one for one in listed.leases if one.host in hosts and one.class_ not in LASTING)
     restored = {one.lease for one in daemon.leases()}  # of a former peer of this host
-    return {one.lease for one in theirs if str(one.address) not in devices} - restored
+    return {
+        one.lease: f"is known only from a copy, and ends when {one.host} is removed:"
+        f" import the file again when {one.host} is back, or at once after its removal"
+        for one in theirs
+        if str(one.address) not in devices and one.lease not in restored
+    }
 
 
 def check_plan(daemon: Client, cluster: Cluster, changes: Changes) -> str:

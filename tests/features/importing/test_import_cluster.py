@@ -471,6 +471,29 @@ def test_while_a_host_is_away_its_claims_are_listed_and_no_pool_is_deleted(
     assert "net-10.43.0.0-24" in first.plan()["plan"]["pool"]
 
 
+def test_a_device_is_not_there_already_while_two_hosts_may_have_released_it(
+    launch: Launch, run: Run, tmp_path: Path
+) -> None:
+    """For h1, hosts that have stopped look like hosts behind a partition."""
+    listen, other = (f"127.0.0.1:{free_port()}" for _ in range(2))
+    seeds = "--init", "seed=h1,h2,h3"
+    owner, second = launch("--listen", listen, *seeds, name="h2")
+    third, _ = launch("--listen", other, *seeds, listen, name="h3")
+    _, first = launch(*seeds, listen, other)
+    second.prime()
+    second.apply({"pool": {"office": {"cidr": "10.42.0.0/24", "managed": False}}})
+    second.claim("printer", "10.42.0.5/24")
+    assert any(first.lookup("printer") or time.sleep(0.05) for _ in range(400))
+    (tmp_path / "file").write_text("ip,name\n10.42.0.5/24,printer\n")
+    owner.stop()
+    assert "there already: 1" in run("import", tmp_path / "file", "--dry-run").out, "h3 would know of a release"
+    third.stop()
+
+    done = run("import", tmp_path / "file", "--yes")
+
+    assert (done.status, "10.42.0.5 of printer may have been released on h2" in done.out) == (1, True)
+
+
 def test_all_that_is_taken_is_handed_back_or_nothing(launch: Launch, run: Run, tmp_path: Path) -> None:
     (daemon, first), (other, second) = two_hosts(launch, "--exclude", "10.44.0.10/31")
     (old := tmp_path / "old" / "web").mkdir(parents=True)
