@@ -6,6 +6,7 @@ from msgspec import Struct
 
 from ringipam.api.request import Request
 from ringipam.model.address import Cidr
+from ringipam.model.plan import Pool
 
 
 class ToSearch(Struct, frozen=True):
@@ -28,6 +29,12 @@ class LookAround(Request[ToSearch], frozen=True):
     """Each address that was searched for → who answered, or "" if nobody did. Also addresses that others claim."""
     named: frozenset[tuple[Cidr, str]] = frozenset()
     """As in the last answer that the daemon got: networks of groups, with the interfaces that it has looked for."""
+
+
+class FindPool(Request[Pool], frozen=True):
+    """Return a pool of the address plan. If this host may not have heard of it yet, that is NotReadyError."""
+
+    name: str
 
 
 class GatewayAllowed(Struct, frozen=True):

@@ -8,6 +8,7 @@ from typing import Any
 from msgspec import convert
 
 from ringipam.api.cluster import ShowPlan
+from ringipam.api.host import FindPool
 from ringipam.api.leases import LeaseList, Leases, Release
 from ringipam.api.request import Json, as_json
 from ringipam.api.views import ShowStatus
@@ -38,6 +39,13 @@ async def planned_pools(asker: Asker) -> Mapping[str, Pool]:
     """Return the pools of the address plan by name."""
     answer: Any = await asker.ask(ShowPlan())
     return convert(answer.plan, Plan).pool
+
+
+async def planned_pool(asker: Asker, name: str) -> Pool:
+    """Return a pool of the address plan. Raises NotFoundError, or NotReadyError while the plan is not known."""
+    answer = await asker.ask(FindPool(name))
+    assert isinstance(answer, Pool)
+    return answer
 
 
 async def status_of(asker: Asker) -> Json:

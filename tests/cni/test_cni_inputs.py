@@ -395,7 +395,14 @@ async def test_a_network_gets_its_addresses_and_its_gateway_from_a_pool(cni: Hos
 
 
 async def test_a_pool_that_is_not_there_or_stands_beside_a_subnet_is_7(cni: Host) -> None:
+    await cni.node.prime()
     for ipam in ({"pool": "pots"}, {"pool": "pods", "subnet": SUBNET}, {"pool": 7}):
         assert (await cni("ADD", conf(ipam=ipam))).number == 7
 
     assert await cni.leases() == []
+
+
+async def test_a_host_that_has_not_learned_the_plan_asks_to_try_again(tmp_path: Path) -> None:
+    async with open_host(tmp_path, init="observer") as cni:
+        assert (await cni("ADD", conf(ipam={"pool": "pods"}))).number == 11
+        assert (await cni("STATUS", conf("1.1.0", ipam={"pool": "pods"}))).number == 50

@@ -11,7 +11,7 @@ from ringipam.api.leases import Allocate, AllocateBlock, ClaimAddress, Leased, S
 from ringipam.core.leases.confirmations import NO_COPIES
 from ringipam.core.leases.lasting import Lasting
 from ringipam.core.leases.servers import Servers
-from ringipam.core.leases.wording import asked_again, holder_meant
+from ringipam.core.leases.wording import asked_again, holder_meant, may_lack_pool
 from ringipam.core.part import Part
 from ringipam.core.ring.intervals import difference
 from ringipam.core.settings import name_of
@@ -100,9 +100,8 @@ class Finder(Part):
         if not self.ranges.all:  # not known until this host has joined a ring
             return
         if not isinstance(verb, ClaimAddress) and verb.pool:
-            learned = self.shared.compared or (self.possession.complete() and not self.members.others())
-            if verb.pool not in self.pools.all and not learned:
-                return  # this host has just joined its ring
+            if may_lack_pool(self, verb.pool):
+                return
             verb = replace(verb, subnet=pool_named(self.pools.all, verb.pool).subnet)
         item.ranges = self.ranges.all
         if isinstance(verb, ClaimAddress):

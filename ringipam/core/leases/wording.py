@@ -31,6 +31,12 @@ def holder_to_end(part: Part, holder: str) -> str:
     return holder if was_added or part.register.of_all(machine, held=False) else holder_meant(part, holder)
 
 
+def may_lack_pool(part: Part, name: str) -> bool:
+    """Whether other hosts may know a pool that this one does not, as it has just started or joined its ring."""
+    is_alone = part.possession.complete() and not part.members.others()
+    return name not in part.pools.all and not (part.shared.compared or is_alone)
+
+
 def asked_again(lease: Lease, verb: Allocate | AllocateBlock | ClaimAddress) -> Lease:
     """Return a lease of this host as a repeated request leaves it: it ends no sooner than a new one would (S39)."""
     if not isinstance(verb, AllocateBlock) and verb.same and lease.labels != verb.labels:

@@ -10,7 +10,9 @@ from msgspec import DecodeError, json
 from msgspec.structs import replace
 
 from ringipam.api.cluster import Apply, ChangeReport, ChangesReport, PlanReport
+from ringipam.api.host import FindPool
 from ringipam.core.leases.explaining import Explaining
+from ringipam.core.leases.wording import may_lack_pool
 from ringipam.core.members.naming import host_meant
 from ringipam.core.part import Part, Verbs
 from ringipam.core.state import State
@@ -26,6 +28,7 @@ from ringipam.model.plan import (
     Plan,
     check_groups_elsewhere,
     description_in,
+    pool_named,
     read_documents,
 )
 
@@ -70,7 +73,12 @@ class Planner(Part):
         self._requests: Waiting[Apply] = Waiting(state)
 
     def verbs(self) -> Verbs:
-        return {Apply: self.apply}
+        return {Apply: self.apply, FindPool: self._find_pool}
+
+    def _find_pool(self, request: int, verb: FindPool) -> None:
+        if may_lack_pool(self, verb.name):
+            raise NotReadyError(f"this host has not learned the address plan, and knows no pool {verb.name[:80]!r} yet")
+        self.effects.reply(request, pool_named(self.pools.all, verb.name))
 
     def apply(self, request: int, verb: Apply) -> None:
         """Replace the plan: change what differs, and delete what the new plan lacks."""

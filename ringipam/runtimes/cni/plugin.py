@@ -7,7 +7,7 @@ from pathlib import Path
 
 import trio
 
-from ringipam.errors import NoSpaceError, RequestTimeoutError, RingIpamError
+from ringipam.errors import NoSpaceError, NotReadyError, RequestTimeoutError, RingIpamError
 from ringipam.kernel.routes import may_change_routes
 from ringipam.model.address import Cidr, to_address
 from ringipam.model.attachment import BOOT, INTERFACE, NETNS, NETNS_ID, NETWORK, SET
@@ -195,7 +195,10 @@ class Plugin:
 
     async def _status(self, call: Call, network: NetworkConfig) -> None:
         """Check whether an ADD would succeed. Raises CniError 50 or 51 if not, and 7 if the ranges are wrong."""
-        ipam = await read_ipam(network, self._leases.asker)
+        try:
+            ipam = await read_ipam(network, self._leases.asker)
+        except NotReadyError as error:
+            raise CniError(UNAVAILABLE, error.message, code=error.code) from None
         if ipam.settle_ms:
             await self._sets(network, ipam)
             if not may_change_routes():

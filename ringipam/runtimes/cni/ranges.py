@@ -10,10 +10,10 @@ from itertools import combinations
 
 from ringipam.errors import NotFoundError, RequestError
 from ringipam.model.address import SUBNET_SIZE_MIN, Cidr, Range, parse_address, parse_cidr, to_address
-from ringipam.model.plan import SETTLE_S, check_settle, pool_named
+from ringipam.model.plan import SETTLE_S, check_settle
 from ringipam.runtimes.cni.call import CONFIGS_CACHED, NetworkConfig, Section, wrong
 from ringipam.runtimes.cni.errors import about
-from ringipam.server.questions import planned_pools
+from ringipam.server.questions import planned_pool
 from ringipam.server.routes import Asker
 
 SETS_MAX = 32
@@ -77,7 +77,7 @@ async def read_ipam(network: NetworkConfig, asker: Asker) -> Ipam:
     if ipam.text("subnet"):
         raise RequestError("ipam names a subnet and a pool: remove one of them")
     try:
-        pool = pool_named(await planned_pools(asker), name)
+        pool = await planned_pool(asker, name)
     except NotFoundError as error:
         raise RequestError(f"ipam.pool: {error.message}") from None
     shared = {"subnet": pool.cidr, "uniqueBy": pool.unique_by, "settle": pool.settle, "excludeEnds": pool.exclude_ends}

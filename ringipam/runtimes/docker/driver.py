@@ -16,11 +16,10 @@ from ringipam.api.leases import Allocate, AllocateBlock, ClaimAddress, Leased, L
 from ringipam.errors import InUseError, NoSpaceError, RequestError
 from ringipam.model.address import Cidr, address_text, parse_address
 from ringipam.model.lease import ANONYMOUS, NAMED, ROLE, SHARED_GATEWAY, VIA, Lease, is_own_gateway
-from ringipam.model.plan import pool_named
 from ringipam.runtimes.docker import pools
 from ringipam.runtimes.docker.pools import DockerPool, PoolRequest, parse_pool_id
 from ringipam.runtimes.leases import RuntimeLeases
-from ringipam.server.questions import leases_of, planned_pools, ranges, release
+from ringipam.server.questions import leases_of, planned_pool, planned_pools, ranges, release
 from ringipam.server.routes import Asker
 
 TIMEOUT_MS = 30_000
@@ -81,7 +80,7 @@ class Driver:
 
     async def _subnet_of(self, name: str) -> str:
         """Return the subnet of a pool of the address plan. Containers would get addresses of a block that covers it."""
-        pool = pool_named(await planned_pools(self._asker), name)
+        pool = await planned_pool(self._asker, name)
         for lease in await leases_of(self._asker):
             if lease.span.covers(pool.subnet.range):
                 raise InUseError(f"the pool {name} lies in the block {lease.block} of {lease.id}")
