@@ -88,6 +88,25 @@ def test_a_clone_that_is_running_is_not_taken_for_a_former_self() -> None:
         assert world.hosts[host].fenced or str(lease.address) in in_doubt(world, host), host
 
 
+def test_an_old_copy_takes_no_lease_of_its_original_although_it_reaches_all_members() -> None:
+    """Both run on one kernel, for example in two containers. The copy would answer with the original's leases."""
+    world = world_of(checked=False)
+    clone = world.copy_host(world.hosts["h2"], "clone")
+    clone.settings = replace(clone.settings, boot_id="h2")
+    work(world)
+    world.run_for(SOON_MS)
+    world.cut("h2", "clone")  # neither knows the address of the other
+
+    clone.start()
+    world.run_for(40_000)
+
+    assert "last" not in leases_on(world, "clone")
+    assert world.hosts["clone"].fenced
+    world.crash("h2")  # as when a host is moved to another directory, and the old process ends late
+    world.run_for(30_000)
+    assert "last" in leases_on(world, "clone")
+
+
 @pytest.mark.parametrize("removes", [False, True], ids=["", "and the first peer was removed"])
 def test_a_disk_that_is_put_back_twice_gets_all_leases_back(removes: bool) -> None:
     """Some people restore a machine from the same snapshot again and again."""

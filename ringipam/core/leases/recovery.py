@@ -128,8 +128,11 @@ class Recovery(Part):
     def _may_run_elsewhere(self, found: Found) -> bool:
         """Whether another process of this peer may be running, from a copy of its data.
 
-        Then a member is linked with that one and not with this, and the answers of others may reach only that one.
+        Then a member has just met both, or is linked with that one and not with this. The answers of others may reach
+        only that one.
         """
+        if self.effects.now < self.history.copy_until_ms:
+            return True
         return any(self._links.link_to(member) is None for member in found.linked[self.me]) or any(
             map(self.members.reachable, found.waiting)
         )

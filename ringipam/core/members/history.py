@@ -21,6 +21,8 @@ from ringipam.model.lease import LASTING, Lease
 
 TRUST_MS = 2_000
 """How long a host waits for the others to confirm its data, without `--on-restart verify`."""
+COPY_MS = 5_000
+"""A copy that is running dials the members again within this time, and they report it again."""
 ISSUED_AFTER = "issued after"
 """The key in `meta` of `History.issued_after`."""
 RIVAL = "rival "
@@ -74,6 +76,8 @@ class History:
         old, this host has answered with later leases without knowing that (core/leases/recovery.py)."""
         self.was_current = False
         """All members have confirmed the data of this process once. So its containers have the leases that it knows."""
+        self.copy_until_ms = 0
+        """Until when another process with this peer's identity counts as running."""
         self.last_lease: Callable[[], str] = str
         """Returns the number of the latest lease."""
         self.continue_apart: Callable[[], bool] = bool
@@ -119,6 +123,7 @@ class History:
 
     def meet_copy(self, what: str) -> None:
         """Another process has this peer's identity (safety.md S13)."""
+        self.copy_until_ms = self._effects.now + COPY_MS
         if not self.continue_apart():
             self.fence(
                 f"{what}: one runs from a copy of the other's data. Stop the copy and move its data away; then"
