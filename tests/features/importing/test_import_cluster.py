@@ -431,6 +431,18 @@ def test_a_gateway_that_no_pool_names_is_claimed(launch: Launch, run: Run, tmp_p
     assert "is in use by container" in run("import", path, "--yes").out
 
 
+def test_no_gateway_of_a_table_is_issued(launch: Launch, run: Run, tmp_path: Path) -> None:
+    """One has a short IPv6 address, and the row of the other one tells no length."""
+    _, client = launch()
+    rows = "fd00:41::5/64,a,fd00:41::1", "fd00:41::6/64,b,fe80::1%eth0", "10.41.0.5,c,10.41.0.1"
+    (tmp_path / "file").write_text("\n".join(("ip,name,gateway", *rows)))
+
+    assert run("import", tmp_path / "file", "--yes", "--no-pools", "--prefix-len", "24").status == 0
+
+    issued = [client.allocate("container", subnet).interface for subnet in ("fd00:41::/64", "10.41.0.0/24")]
+    assert issued == ["fd00:41::2/64", "10.41.0.2/24"]
+
+
 def test_a_repeated_import_restores_its_pools(launch: Launch, run: Run) -> None:
     _, client = launch()
     assert run("import", SAMPLES / "office.csv", "--yes").status == 0

@@ -76,8 +76,10 @@ def _read_block(outer: Statement, found: Found) -> None:
                 found.attempt(one.place, _read_subnet, one, found)
             case "option" if one.word(1) == "routers":
                 found.attempt(one.place, _read_routers, one.place, one.words, found)
-            case "range" | "range6":
+            case "range" | "range6" | "prefix6":
                 found.note(one.place, DYNAMIC)
+            case "fixed-prefix6":
+                found.note(one.place, f"{one.word(1)} is not taken over: make it a pool with `managed = false`")
             case "include":
                 found.problem(one.place, INCLUDED.format(one.word(1)))
             case _:

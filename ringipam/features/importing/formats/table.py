@@ -18,7 +18,7 @@ from ringipam.errors import RequestError
 from ringipam.features.importing.formats.columns import Columns, is_network, key_of, recognise, role_of
 from ringipam.features.importing.formats.sheets import COLUMNS_MAX, Row, Sheet
 from ringipam.features.importing.found import Choices, Entry, Found, Subnet, parse_host, parse_mask
-from ringipam.model.address import Cidr, address_text, enclosing, parse_address, parse_interface
+from ringipam.model.address import Cidr, address_text, enclosing, parse_address, parse_interface, to_address
 from ringipam.model.lease import (
     BLOCK,
     LASTING,
@@ -36,7 +36,8 @@ from ringipam.model.lease import (
 from ringipam.terminal.output import unquoted_cell
 
 ADDRESS = re.compile(
-    r"[0-9]+\.[0-9]+\.[0-9]+|[0-9a-fA-F]*:[0-9a-fA-F]*:[0-9a-fA-F:]*[0-9a-fA-F]{3}|::|([0-9a-fA-F]{1,4}:){7}"
+    r"[0-9]+\.[0-9]+\.[0-9]+|[0-9a-fA-F]*:[0-9a-fA-F]*:[0-9a-fA-F:]*[0-9a-fA-F]{3}|[0-9a-fA-F:]{0,34}::"
+    r"|([0-9a-fA-F]{1,4}:){7}"
 )
 """Finds what may be meant as an address."""
 SPOILT = re.compile(r"[0-9][0-9.,/:E+ -]{5,}|#[A-Z/0]+[!?]|#N/A|[0-9]{1,2}[-. ]+[A-Za-z]{3}")
@@ -175,7 +176,9 @@ class _Section:
         texts = [text for cell in cells("address", row) for text in _several(cell)]
         name, note, status = " ".join(cells("name", row)), "; ".join(cells("note", row)), cells("status", row)
         prefix_len, subnet = _prefix_of(cells("prefix", row))
-        gateway = next((address_text(parse_host(one)[0]) for one in cells("gateway", row) if ADDRESS.match(one)), "")
+        routers = [parse_host(one.partition("%")[0])[0] for one in cells("gateway", row) if ADDRESS.match(one)]
+        found.routers += [(place, router) for router in routers]
+        gateway = next((address_text(router) for router in routers if not to_address(router).is_link_local), "")
         if not texts:
             self._read_without_address(place, row, Subnet(place, subnet, note or name, gateway) if subnet else None)
             return
