@@ -210,6 +210,8 @@ class AllocateBlock(Request[Leased], frozen=True):
     timeout_ms: int
     labels: Mapping[str, str] = {}
     pool: str = ""
+    is_new: bool = False
+    """Nothing uses the block yet, so it must be wholly free even if `subnet` is just as large."""
 
 
 @served("PUT /v1/leases/{id}/{address}/{len}", "claim", "allocate", method=False)

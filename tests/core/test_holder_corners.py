@@ -15,7 +15,6 @@ from ringipam.api.leases import Allocate, AllocateBlock, ClaimAddress, Leased, R
 from ringipam.core.space.needs import OWN
 from ringipam.errors import InUseError
 from ringipam.model.address import address_text, parse_cidr
-from ringipam.model.lease import VIA
 from ringipam.model.plan import Plan, Pool
 from sim.cluster import World
 
@@ -74,7 +73,7 @@ def test_a_block_that_docker_tries_does_not_cover_the_default_subnet() -> None:
     """After Docker has refused a block, the driver looks in parts of the range, which can be as small as a block."""
     world = with_default_subnet(subnet := parse_cidr("10.0.0.16/28"))
 
-    assert not isinstance(answer(world, "h1", AllocateBlock("net", 28, subnet, 5_000, {VIA: "docker"})), Leased)
+    assert not isinstance(answer(world, "h1", AllocateBlock("net", 28, subnet, 5_000, is_new=True)), Leased)
 
 
 def test_a_block_that_is_named_does_not_cover_the_own_address_of_another_host() -> None:

@@ -41,3 +41,8 @@ async def test_a_pool_that_is_leased_as_a_block_is_refused(tmp_path: Path) -> No
         await docker.node.allocate("net", pool="pods", block=24)
 
         assert "lies in the block" in (await pool(docker, pool="pods"))["Err"]
+
+
+async def test_a_block_is_wholly_free_even_if_it_is_as_large_as_the_range(tmp_path: Path) -> None:
+    async with plugin(tmp_path, "10.32.0.0/24", exclude=("10.32.0.9/32",)) as docker:
+        assert "no free block" in (await docker.pool("0.0.0.0/24"))["Err"]

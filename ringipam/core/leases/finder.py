@@ -29,7 +29,6 @@ from ringipam.model.lease import (
     DEVICE,
     GATEWAY,
     LASTING,
-    VIA,
     Lease,
     lasting_class,
     machine_of,
@@ -377,7 +376,7 @@ def claimed_by(verb: SingleRequest) -> Range | None:
     match verb:
         case ClaimAddress():
             return Range(verb.address, verb.address + 1)
-        case AllocateBlock(subnet=Cidr() as subnet) if subnet.prefix_len == verb.prefix_len and VIA not in verb.labels:
+        case AllocateBlock(subnet=Cidr() as subnet) if subnet.prefix_len == verb.prefix_len and not verb.is_new:
             return subnet.range
     return None
 

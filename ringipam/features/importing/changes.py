@@ -8,6 +8,8 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
+from sortedcontainers import SortedDict
+
 from ringipam.errors import RequestError
 from ringipam.features.importing.found import Choices, Entry, Found, FoundGroup, Remark, Subnet, as_name
 from ringipam.features.importing.requests import Claim, NewMachine
@@ -114,7 +116,7 @@ class _Decision:
         self._pools = {pool.subnet: (name, pool) for name, pool in plan.items()}
         self._in_pools = Subnets(self._pools)
         self._in_ranges = Subnets(cluster.ranges)
-        self._leases = {lease.at: lease for lease in cluster.leases}
+        self._leases = SortedDict((lease.at, lease) for lease in cluster.leases)
         self._blocks = {lease.block: lease for lease in cluster.leases if lease.class_ == BLOCK}
         self._in_blocks = Subnets(self._blocks)
         self._own = {parse_address(text): user for text, user in cluster.obstacles["own"].items()}
@@ -391,6 +393,10 @@ class _Decision:
             raise RequestError(f"{shown} is for a container of {entry.host}: import the file there")
         if at in self._virtual:
             raise RequestError(f"{shown} is a virtual address of the group {self._virtual[at]}")
+        if entry.class_ == BLOCK:
+            for inner in self._leases.irange(at, at + enclosing(at, entry.prefix_len or 0).size - 1):
+                other = self._leases[inner]
+                raise RequestError(f"{other.address} in the block of {holder} is in use by {other.id} on {other.host}")
         for block in map(self._blocks.__getitem__, self._in_blocks.of(at)):
             is_named = at not in self._guessed and (entry.prefix_len or 0) >= block.prefix_len
             where = f"{shown} lies in the block {block.subnet} of {block.id} on {block.host}"

@@ -89,7 +89,7 @@ class Driver:
     async def _block(self, holder: str, wanted: Sequence[tuple[Cidr, int]]) -> Lease:
         """Lease a block from the first of these ranges that has one. If none has, raise the error of the last."""
         verbs = [
-            AllocateBlock(holder, prefix_len, place, TIMEOUT_MS, {VIA: DOCKER, ROLE: BLOCK})
+            AllocateBlock(holder, prefix_len, place, TIMEOUT_MS, {VIA: DOCKER, ROLE: BLOCK}, is_new=True)
             for whole, prefix_len in wanted
             for place in dict.fromkeys((pools.part_of(whole, prefix_len, len(self.unused_blocks)), whole))
         ]

@@ -381,6 +381,21 @@ def test_a_listed_lease_is_not_there_already_if_another_host_has_its_id(
     assert "there already: 1; left out: 3" in done.out
 
 
+def test_a_block_of_docker_is_imported_over_its_own_devices_and_listed_if_a_lease_lies_in_it(
+    launch: Launch, run: Run, tmp_path: Path
+) -> None:
+    """An excluded address keeps a block from being chosen, like the gateway on Docker's bridge."""
+    _, client = launch("--exclude", "10.44.0.1/32")
+    client.claim("other", "10.44.1.9/24")
+    docker = {"ringipam.via": "docker", "ringipam.role": "pool"}
+    file = listed(tmp_path / "file", *((f"docker-{n}", f"10.44.{n}.0/24", "block", docker) for n in range(2)))
+
+    done = run("import", file, "--yes", "--partial")
+
+    assert "10.44.1.9 in the block of docker-1 is in use by other on h1" in done.out
+    assert {lease.id for lease in client.leases()} == {"docker-0", "other"}
+
+
 def test_a_cluster_with_two_ranges_of_one_family_takes_an_import(launch: Launch, run: Run, tmp_path: Path) -> None:
     _, client = launch()
     client.add_range("172.20.0.0/16")
