@@ -152,7 +152,8 @@ class Surroundings:
         self._up_s = {number: (self._up_s or {}).get(number, since) for number in known}
         numbers = {name: number for number, name in if_nameindex()} if self._named else {}
         named = [(network, numbers.get(name, 0)) for network, name in self._named]
-        attached = dict.fromkeys((*named, *self._on_link, *networks(self._table.read())))
+        own = (one for one in networks(self._table.read()) if _has_others(one[0]))
+        attached = dict.fromkeys((*named, *self._on_link, *own))
         return [(network, known[device]) for network, device in attached if device in known]
 
     def _read_routes(self) -> None:
@@ -175,7 +176,7 @@ class Surroundings:
         if is_new and not self._is_forwarding(link, found.values()):
             return {}
         for mac, count in Counter(found.values()).items():
-            if count >= min(DISTRUST, len(addresses)) and (device, mac) not in self._proxies:
+            if count >= min(DISTRUST, len(addresses)) and network.size > 2 and (device, mac) not in self._proxies:
                 self._proxies[device, mac] = await self._answers_for_all(device, network, mac)
         strangers = {at: mac for at, mac in found.items() if not self._proxies.get((device, mac))}
         self._announcements.watch(device, [address for address in addresses if address not in strangers])
@@ -209,6 +210,11 @@ def _answer(device: int, mac: str) -> str:
 def _own(there: Iterable[Present]) -> Iterable[int]:
     """Return the addresses that this host has by itself. Spare ones stay without their lease, virtual ones end."""
     return (one.interface.address for one in there if one.tag != VIRTUAL)
+
+
+def _has_others(network: Cidr) -> bool:
+    """Whether there is anything to search for. The port of each container has a link-local network, or the gateway."""
+    return network.size > 1 and (network.family == 4 or _is_global(network.start))
 
 
 def _on_link(table: AddressTable) -> list[tuple[Cidr, int]]:

@@ -302,3 +302,38 @@ def test_virtual_addresses_of_one_network_are_searched_for_on_each_interface_tha
 
         until("the free address is up", lambda: has(host, "10.99.0.51"), 40)
         assert not has(host, "10.99.0.50")
+
+
+def test_a_host_with_many_containers_goes_on_searching(tmp_path: Path) -> None:
+    """With `ptp`, the port of each container has the gateway. A search on all would silence the daemon for too long."""
+    with Lab(tmp_path, 1, "10.99.0.0/23") as lab:
+        (host,) = lab.hosts
+        run(*entering(lab.switch), "ip", "address", "add", "10.99.0.99/24", "dev", "br0")
+        run(*host.inside, "ip", "address", "add", "10.99.0.201/24", "dev", "br0")
+        run(*host.inside, "ip", "route", "add", "default", "via", "192.168.77.250")  # so its bridge leads out
+        host.launch("--init", "alone")
+        host.cli("prime")
+        for number in range(20):
+            host.start_container()
+            run(*host.inside, "ip", "address", "add", "10.99.1.1/32", "dev", f"veth{number}")
+        time.sleep(3)  # by then, the daemon has noticed
+
+        status, refused = cni(host, "fixed", "10.99.0.99", ipam={"type": "ringipam", "subnet": "10.99.0.0/24"})
+
+        assert (status, "10.99.0.99 is used by" in refused["msg"]) == (400, True), refused
+
+
+@pytest.mark.feature("virtual")
+def test_a_device_can_answer_for_a_virtual_address_that_is_a_network_of_its_own(tmp_path: Path) -> None:
+    """That is how keepalived writes an address without a length."""
+    with Lab(tmp_path, 1) as lab:
+        (host,) = lab.hosts
+        run(*entering(lab.switch), "ip", "address", "add", "10.99.0.50/24", "dev", "br0")
+        run(*host.inside, "ip", "route", "add", "default", "via", "192.168.77.250")  # so its bridge leads out
+        host.launch("--init", "alone")
+        host.cli("prime")
+        (plan := tmp_path / "plan").write_text('[group.db]\naddresses = ["10.99.0.50/32@br0", "10.99.0.51/32@br0"]\n')
+        host.cli("apply", str(plan), "--yes")
+
+        until("the free address is up", lambda: host.answers() and has(host, "10.99.0.51"), 40)
+        assert not has(host, "10.99.0.50")
