@@ -8,7 +8,7 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
 from random import SystemRandom
-from socket import if_indextoname, if_nameindex
+from socket import if_indextoname, if_nametoindex
 
 import trio
 
@@ -150,8 +150,10 @@ class Surroundings:
         # What is up when the daemon starts is taken to be up since the machine has booted.
         since = now if self._up_s is not None else now - now_s()
         self._up_s = {number: (self._up_s or {}).get(number, since) for number in known}
-        numbers = {name: number for number, name in if_nameindex()} if self._named else {}
-        named = [(network, numbers.get(name, 0)) for network, name in self._named]
+        named = []
+        for network, name in self._named:
+            with suppress(OSError):  # this host has no interface with that name or alternative name
+                named.append((network, if_nametoindex(name)))
         own = (one for one in networks(self._table.read()) if _has_others(one[0]))
         attached = dict.fromkeys((*named, *self._on_link, *own))
         return [(network, known[device]) for network, device in attached if device in known]

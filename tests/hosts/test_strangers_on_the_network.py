@@ -286,16 +286,18 @@ def test_only_a_host_that_can_search_for_a_new_virtual_address_begins_to_use_it(
 
 
 @pytest.mark.feature("virtual")
-def test_virtual_addresses_of_one_network_are_searched_for_on_each_interface_that_is_named(tmp_path: Path) -> None:
+@pytest.mark.parametrize("name", ["br0", "enp0s3"])
+def test_virtual_addresses_are_searched_for_on_each_interface_that_is_named(tmp_path: Path, name: str) -> None:
     """Hosts have other names for their cards, so each group can be up on some of them only."""
     with Lab(tmp_path, 1, "10.99.0.0/24") as lab:
         (host,) = lab.hosts
+        run(*host.inside, "ip", "link", "property", "add", "dev", "br0", "altname", "enp0s3")
         run(*entering(lab.switch), "ip", "address", "add", "10.99.0.50/24", "dev", "br0")
         run(*host.inside, "ip", "route", "add", "default", "via", "192.168.77.250")  # so its bridge leads out
         host.launch("--init", "alone")
         host.cli("prime")
         (plan := tmp_path / "plan").write_text(
-            '[group.db]\naddresses = ["10.99.0.50/24@br0", "10.99.0.51/24@br0"]\n'
+            f'[group.db]\naddresses = ["10.99.0.50/24@{name}", "10.99.0.51/24@{name}"]\n'
             '[group.web]\naddresses = ["10.99.0.60/24@ens3"]\n'
         )
         host.cli("apply", str(plan), "--yes")
