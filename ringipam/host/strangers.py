@@ -18,7 +18,7 @@ from ringipam.errors import RequestError
 from ringipam.host.announcements import Announcements
 from ringipam.host.upkeep import answer_to, going_on, now_s, running
 from ringipam.kernel.addresses import VIRTUAL, AddressTable, Present, networks
-from ringipam.kernel.links import Link, links
+from ringipam.kernel.links import INSIDE, Link, cut_off, links
 from ringipam.kernel.neighbours import behind, neighbours
 from ringipam.kernel.netlink import INTERFACES, Changes, Netlink
 from ringipam.kernel.routes import PROTOCOL, routes
@@ -37,8 +37,6 @@ CONTROLS = 16
 DISTRUST = 8
 """A card that answers for so many of the searched addresses is tested like that."""
 NAME_SERVER = re.compile(r"^[ \t]*nameserver[ \t]+([^\s%]+)", re.MULTILINE)
-INSIDE = "veth", "tun"
-"""The kinds of interfaces that connect containers and virtual machines to a bridge."""
 
 
 class Surroundings:
@@ -143,8 +141,7 @@ class Surroundings:
             return []
         found = links(self._table.netlink)
         self._outward = {link.number: link.bridge for link in found if link.kind not in INSIDE and link.is_running}
-        # With its card unplugged, a bridge still runs for the containers on it, but nobody else can answer.
-        cut = {link.bridge for link in found if link.kind not in INSIDE}.difference(self._outward.values())
+        cut = cut_off(found)
         known = {link.number: link for link in found if link.is_ethernet and link.is_running and link.number not in cut}
         now = trio.current_time()
         # What is up when the daemon starts is taken to be up since the machine has booted.

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import socket
 import struct
+from collections.abc import Sequence
 from pathlib import Path
 from typing import NamedTuple
 
@@ -20,6 +21,8 @@ LOOPBACK, RUNNING, NOARP = 0x8, 0x40, 0x80
 ETHERNET = 1
 HEAD = struct.Struct("=BxHiII")
 """struct ifinfomsg: family, type, index, flags, and which flags to change."""
+INSIDE = "veth", "tun"
+"""The kinds of interfaces that connect containers and virtual machines to a bridge."""
 
 
 def add_veth(netlink: Netlink, name: str, peer: str, namespace: str | Path) -> None:
@@ -75,6 +78,12 @@ class Link(NamedTuple):
 def links(netlink: Netlink) -> list[Link]:
     """Return all interfaces."""
     return [_read(entry) for entry in netlink.ask(GET_LINK, bytes(HEAD.size), DUMP)]
+
+
+def cut_off(found: Sequence[Link]) -> set[int]:
+    """Return the bridges whose cards are all down. They still run for their containers, but reach nobody else."""
+    cards = [link for link in found if link.bridge and link.kind not in INSIDE]
+    return {link.bridge for link in cards} - {link.bridge for link in cards if link.is_running}
 
 
 def _read(entry: bytes) -> Link:

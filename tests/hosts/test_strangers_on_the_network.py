@@ -339,3 +339,24 @@ def test_a_device_can_answer_for_a_virtual_address_that_is_a_network_of_its_own(
 
         until("the free address is up", lambda: host.answers() and has(host, "10.99.0.51"), 40)
         assert not has(host, "10.99.0.50")
+
+
+@pytest.mark.feature("virtual")
+def test_a_new_virtual_address_does_not_begin_on_a_bridge_whose_card_is_down(tmp_path: Path) -> None:
+    """The bridge runs for its container, but no device can answer. Another host would take the address over."""
+    with Lab(tmp_path, 2, "10.99.0.0/24") as lab:
+        cut, near = lab.hosts
+        run(*entering(lab.switch), "ip", "address", "add", "10.99.0.50/24", "dev", "br0")
+        run(*near.inside, "ip", "address", "add", "10.99.0.202/24", "dev", "br0")
+        commands = "link add br1 up type bridge\nlink add card link br0 type macvlan\nlink set card master br1\n"
+        run(*cut.inside, "ip", "-batch", "-", input_text=f"{commands}address add 10.99.0.201/24 dev br1\n")
+        cut.start_container(bridge="br1")
+        lab.launch_all()
+        cut.cli("prime")
+        (plan := tmp_path / "plan").write_text(
+            '[group.web]\nprefer = "h1"\naddresses = ["10.99.0.50/24", "10.99.0.51/24"]\n'
+        )
+        cut.cli("apply", str(plan), "--yes")
+
+        until("the free address is up", lambda: any(has(host, "10.99.0.51") for host in lab.hosts), 40)
+        assert not any(has(host, "10.99.0.50") for host in lab.hosts)

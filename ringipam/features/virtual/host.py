@@ -8,7 +8,7 @@ from __future__ import annotations
 import socket
 from collections.abc import AsyncIterator, Callable, Collection, Mapping, Sequence
 from contextlib import asynccontextmanager, suppress
-from functools import cache, partial
+from functools import cache
 
 import trio
 
@@ -29,7 +29,7 @@ from ringipam.kernel.addresses import (
     preceding,
     put_address,
 )
-from ringipam.kernel.links import is_running
+from ringipam.kernel.links import cut_off, is_running, links
 from ringipam.model.address import address_text
 from ringipam.model.config import Config
 from ringipam.model.health import Event
@@ -93,6 +93,9 @@ class GroupKeeper:
         """Group → why the kernel refused an address, and until when another host should have the group."""
         self._delay_s: dict[str, float] = {}
         """Group → how long it waits after the next refusal."""
+        self._cut: set[int] = set()
+        """The bridges that count as down, as their cards are."""
+        self._cut_for: object = None
         self._leftover_until_s = now_s() + LEFTOVER_S
         self._check_s = 0.0
         """When to look again while there are no groups."""
@@ -121,6 +124,7 @@ class GroupKeeper:
         if self._host.plan.version == self._plan_version:
             return
         self._plan_version, before, self._groups = self._host.plan.version, self._groups, plan.group
+        self._cut_for = None
         self._failed.clear()
         self._delay_s.clear()
         checks = {name: group.check for name, group in self._groups.items() if group.check is not None}
@@ -140,7 +144,9 @@ class GroupKeeper:
         self._check_s = asked_s + CHECK_S
         announcements, there = self._host.announcements, self._host.table.read()
         announcements.check_links()
-        is_up = cache(partial(is_running, self._netlink))
+        if there is not self._cut_for:
+            self._cut_for, self._cut = there, cut_off(links(self._netlink)) if self._groups else set()
+        is_up = cache(lambda device: device not in self._cut and is_running(self._netlink, device))
         up = {place.address: place.device for place in self._up}
         devices = _devices(self._groups.values(), there, up, is_up)
         announcements.devices = {*devices.values(), *up.values()} - {0}
