@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from ringipam.core.leases.allocator import Allocator
 from ringipam.core.leases.brought import Brought
 from ringipam.core.leases.confirmations import Confirmations
 from ringipam.core.leases.explaining import Explaining
@@ -15,6 +16,7 @@ from ringipam.core.members.members import Members
 from ringipam.core.members.pledges import Pledges
 from ringipam.core.members.rejoin import Rejoins
 from ringipam.core.members.spreading import Spreading
+from ringipam.core.space.donor import Donor
 from ringipam.core.space.holders import Holders
 from ringipam.core.space.objections import Objections
 from ringipam.core.space.possession import Possession
@@ -238,6 +240,30 @@ TESTED = (
         "new-gateway-is-issued",
         "The owner issues an address that another host has just taken as a gateway.",
         Edit(Explaining.asked, "if query.is_gateway:", "if False:"),
+    ),
+    caught_by_tests(
+        "S29",
+        "failed-request-ends-a-told-lease",
+        "A failed request for the address of a machine releases the lease that a repeated one was told.",
+        Edit(Allocator._confirmed, " and not self._lasting.was_told(lease)", ""),
+    ),
+    caught_by_tests(
+        "S29",
+        "takeover-renews-ended-leases",
+        "A forced removal ends the lease of a user that it has missed, as an earlier lease there had ended.",
+        Edit(Possession._apply_change, " if change.held]", "]"),
+    ),
+    caught_by_tests(
+        "S38",
+        "grant-hides-removed-machines",
+        "A host is granted the address of a removed machine before it has heard of that machine.",
+        Edit(Donor.give, "self.use.still_offered(block)", "[]"),
+    ),
+    caught_by_tests(
+        "S33",
+        "device-inside-a-block",
+        "A claim inside a block becomes a device, which keeps the block from being restored.",
+        Edit(Lasting._can_share, "len(self.use.held(*lease.span)) == 1", "self.register.at(lease.at) is None"),
     ),
     caught_by_tests(
         "S30",
