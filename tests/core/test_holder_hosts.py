@@ -6,7 +6,7 @@ from holders import allocate_all, answer, leased
 from solo import ip
 
 from ringipam.api.host import LookAround
-from ringipam.api.leases import Allocate
+from ringipam.api.leases import Allocate, ClaimAddress, Release
 from ringipam.core.space.needs import OWN
 from ringipam.model.address import address_text
 from sim.cluster import World
@@ -27,3 +27,16 @@ def test_nor_if_it_has_more_than_it_can_tell() -> None:
     world.run_for(7_000)
 
     assert not {*map(address_text, own)} & allocate_all(world, "h1").keys()
+
+
+def test_each_host_can_claim_an_address_that_several_have() -> None:
+    """Such as the gateway on the bridge of each. No host is sent to another one."""
+    world, address = World(checked=False), ip("10.0.0.9")
+    leased(answer(world, "h1", Allocate("first", None, 20_000)))
+    for host in world.hosts:
+        answer(world, host, LookAround((), (), {address: OWN}, {}))
+    world.run_for(12_000)
+
+    for host in world.hosts:
+        leased(answer(world, host, ClaimAddress("gateway", address, 24, 5_000)))
+        answer(world, host, Release("gateway"))

@@ -154,7 +154,8 @@ class Strangers:
                 and not (use == BRIDGE and members.standing(peer) is Standing.MEMBER)
                 and not (peer == self._me and use == FOUND and any(address in one.range for one in near))
             }
-            for peer in present:  # this counts more than what others say of such an address
+            # This counts more than what others say of such an address. Of several that have it, this host is named.
+            for peer in (*sorted(present - {self._me}), self._me):
                 own = {at for at, use in self._shared.needs.get(peer, {}).items() if use == OWN}
                 if peer not in self._shared.needs and (address := self._address_of(peer)):
                     own.add(address)  # it has told nothing yet
