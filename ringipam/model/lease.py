@@ -42,10 +42,10 @@ SHARED_GATEWAY = "shared-gateway"
 STATE, SINCE, MARKED, FOREIGN = "state", "state since", "used", "used by MAC"
 MAC_LABEL, WITHHELD, FIRST_MAC, USED_BY, LAST_USE = "mac", "mac withheld", "first mac", "used by ", "last use"
 ENDING, MODE, PASSED = "ending", "mode", "passed"
-_OURS = {STATE, SINCE, MARKED, FOREIGN, MAC_LABEL, WITHHELD, FIRST_MAC, LAST_USE, ENDING, MODE, PASSED}
 USED_BY_MAX = 16
 """How many machines can use one address. Each takes a label."""
 DESCRIPTION = "description"
+_OURS = {STATE, SINCE, MARKED, FOREIGN, MAC_LABEL, WITHHELD, FIRST_MAC, LAST_USE, ENDING, MODE, PASSED, DESCRIPTION}
 DESCRIPTION_LENGTH_MAX = LABEL_LENGTH_MAX - len(DESCRIPTION)
 
 STATIC = "static"
@@ -452,8 +452,8 @@ def fitted(labels: Mapping[str, str]) -> Mapping[str, str]:
     """Return labels that a message can carry. If there is no room for ours, the last ones of the user give way."""
     if len(labels) <= LABELS_MAX:
         return labels
-    theirs = [key for key in labels if key not in _OURS and not key.startswith(("ringipam.", USED_BY))]
-    dropped = theirs[LABELS_MAX - len(labels) :]
+    by_rank = sorted(labels, key=lambda key: (key not in _OURS, not key.startswith(("ringipam.", USED_BY))))
+    dropped = by_rank[LABELS_MAX:]
     return {key: value for key, value in labels.items() if key not in dropped}
 
 

@@ -8,7 +8,7 @@ from ringipam.api.leases import Allocate, ClaimAddress, LeaseList, Leases, Relea
 from ringipam.errors import NotReadyError
 from ringipam.features.machines.requests import AssociateMachine, PutMachine
 from ringipam.model.attachment import ASKED_FOR, BOOT
-from ringipam.model.lease import LABELS_MAX, USED_BY_MAX, Lease
+from ringipam.model.lease import DESCRIPTION, ENDING, LABELS_MAX, USED_BY_MAX, Lease, fitted
 from sim.cluster import World
 
 FULL = {f"label{number}": "x" for number in range(LABELS_MAX)}
@@ -52,3 +52,15 @@ def test_a_reboot_does_not_end_a_lease_that_was_asked_for_again() -> None:
 
     assert ASKED_FOR in again.labels
     assert len(again.labels) == LABELS_MAX
+
+
+def test_the_description_stays() -> None:
+    labels = {**dict(list(FULL.items())[1:]), DESCRIPTION: "the printer"}
+
+    assert fitted({**labels, ENDING: "1"}).keys() >= {DESCRIPTION, ENDING}
+
+
+def test_labels_that_look_like_ours_give_way_too() -> None:
+    found = fitted({**{f"ringipam.{key}": value for key, value in FULL.items()}, ENDING: "1"})
+
+    assert (len(found), ENDING in found) == (LABELS_MAX, True)
