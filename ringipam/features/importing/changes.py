@@ -291,7 +291,7 @@ class _Decision:
             return
         if at in self._own:
             text = f"{shown} is used by {self._own[at]}"
-            if entry.id and entry.labels.get(ROLE) != SHARED_GATEWAY:  # it keeps what that host may give up
+            if entry.id and entry.labels.get(ROLE) != SHARED_GATEWAY:  # it needs a lease, as that host may give it up
                 raise RequestError(f"{text}: if that is {holder}, import the file there")
             self._changes.notes.append(Remark(entry.place, f"{text}, and gets no lease. If it may move, import there"))
             return

@@ -96,6 +96,7 @@ class GroupKeeper:
         self._cut: set[int] = set()
         """The bridges that count as down, as their cards are."""
         self._cut_for: object = None
+        """The reading of the addresses for which `_cut` was found."""
         self._leftover_until_s = now_s() + LEFTOVER_S
         self._check_s = 0.0
         """When to look again while there are no groups."""
