@@ -120,9 +120,10 @@ class Brought(Part):
             self.shared.change({f"{KEPT}{lease.lease}": self.me})
         # An operator has to release it here, and finds this host in the list.
         lease = lease if is_device(lease) else replace(lease, host=self.settings.name)
-        if (other := self.leases.at(lease.at) or self.leases.block_over(lease.at)) is not None:
+        rival = self.leases.at(lease.at)
+        if (other := rival or self.leases.block_over(lease.at)) is not None:
             self.possession.add_conflict(*lease.span, (self.me,), self.me, (lease.id, other.id))
-        if self.leases.at(lease.at) is None:
+        if rival is None:
             self.use.begin(lease)
             self.use.compare_with_lasting(lease)
         else:

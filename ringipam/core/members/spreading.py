@@ -339,10 +339,10 @@ class Spreading(Part):
                 self.effects.send(sender, CompareRegister(compare.salt, ()))
             return
         changes = [change for piece in differing for change in self.register.within(*piece)]
-        for page in _pages(changes, CHANGES_PAGE):
+        for page in pages(changes, CHANGES_PAGE):
             self.effects.send(sender, StoreLasting(0, (), page))
         again = [short_fingerprint(self.register, piece, compare.salt) for piece in differing]
-        for prints in _pages(sorted([*finer, *again]), PRINTS_PAGE):
+        for prints in pages(sorted([*finer, *again]), PRINTS_PAGE):
             self.effects.send(sender, CompareRegister(compare.salt, prints))
 
     def compared(self, sender: str, compare: Compare) -> None:
@@ -350,7 +350,7 @@ class Spreading(Part):
         if self._has_other_teacher(sender):
             return
         finer, differing = find_differences(self._ring_parts(), compare.prints, compare.salt)
-        for page in _pages(finer, PRINTS_PAGE):
+        for page in pages(finer, PRINTS_PAGE):
             self.effects.send(sender, Compare(compare.salt, page))
         for ranges in segments_in(self.possession.ring, differing):
             self.effects.send(sender, ranges)
@@ -371,9 +371,9 @@ class Spreading(Part):
     def compared_members(self, sender: str, compare: CompareMembers) -> None:
         check_ranges(compare.prints, POSITIONS)
         finer, differing = find_differences(self.members.roster, compare.prints, compare.salt)
-        for page in _pages(finer, PRINTS_PAGE):
+        for page in pages(finer, PRINTS_PAGE):
             self.effects.send(sender, CompareMembers(compare.salt, page))
-        for spans in _pages(differing, SPANS_PAGE):
+        for spans in pages(differing, SPANS_PAGE):
             self.effects.send(sender, Members(tuple(self.members.within(spans)), spans, self.shared.within(spans)))
 
     def ranges_told(self, sender: str, ranges: Ranges) -> None:
@@ -391,11 +391,11 @@ class Spreading(Part):
         self.shared.learn(message.documents, sender)
         theirs = {member.peer: member.stamp for member in message.members}
         newer = [m for m in self.members.within(message.spans) if m.peer not in theirs or m.stamp > theirs[m.peer]]
-        for page in _pages(newer, MEMBERS_PAGE):
+        for page in pages(newer, MEMBERS_PAGE):
             self.effects.send(sender, Members(page, ()))
         self._learned_documents()
         lacking = [one for one in self.shared.within(message.spans) if one not in message.documents]
-        for versions in _pages(lacking, VERSIONS_PAGE):
+        for versions in pages(lacking, VERSIONS_PAGE):
             self.effects.send(sender, Members((), (), versions))
 
     def _learned_documents(self) -> None:
@@ -412,5 +412,5 @@ def _similar(free: Free, told: Free) -> bool:
     )
 
 
-def _pages(items: Sequence[T], size: int) -> Iterator[tuple[T, ...]]:
+def pages(items: Sequence[T], size: int) -> Iterator[tuple[T, ...]]:
     return (tuple(items[first : first + size]) for first in range(0, len(items), size))

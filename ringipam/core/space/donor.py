@@ -10,6 +10,7 @@ from itertools import islice
 
 from ringipam.core.durable import PutAnswered, Stored
 from ringipam.core.members.links import Links
+from ringipam.core.members.spreading import CHANGES_PAGE, pages
 from ringipam.core.part import Messages, Part
 from ringipam.core.ring.intervals import difference, merged
 from ringipam.core.settings import name_of
@@ -27,8 +28,6 @@ HELD_MAX = 64
 """Requests of one new member that wait for a witness."""
 SEGMENTS_TOLD_MAX = 256
 """Segments of the ring in a refusal."""
-ENDED_PAGE = 100
-"""Ended leases in one message."""
 EXACT_SHARE = 4
 """A block that is asked for by its addresses is granted only if this many times its size is free."""
 RESERVE = 32
@@ -144,9 +143,8 @@ class Donor(Part):
         """
         assert self.possession.possesses(block.start, block.end)
         assert self.eligible(asker)
-        ended = self.use.still_offered(block)  # the asker may not know of these machines yet (S38)
-        for first in range(0, len(ended), ENDED_PAGE):
-            self.effects.send(asker, StoreLasting(0, (), tuple(ended[first : first + ENDED_PAGE])))
+        for page in pages(self.use.still_offered(block), CHANGES_PAGE):  # the asker may not know of them yet (S38)
+            self.effects.send(asker, StoreLasting(0, (), page))
         rests = tuple(
             Rest(start, end, max(0, until - self.effects.now), strict)
             for start, end, until, strict in self.use.resting(block.start, block.end)

@@ -152,8 +152,8 @@ class Holders:
         brought = (lease for lease in self._reserved.values() if not self._possession.ring.at(lease.at).owner)
         for lease in chain(self._leases, self._history.rivals.values(), brought):
             if lease.class_ == BLOCK:
-                for owner in {claim.owner: None for claim in self._possession.ring.columns(*lease.span)[1]}:
-                    found.setdefault(owner, []).append(Range(*lease.span))
+                for claim in self._possession.ring.columns(*lease.span)[1]:
+                    found.setdefault(claim.owner, []).append(Range(*lease.span))
             else:
                 found.setdefault(self._possession.ring.at(lease.at).owner, []).append(lease.span)
         found.pop(self._me, None)

@@ -394,7 +394,8 @@ class _Decision:
         if at in self._virtual:
             raise RequestError(f"{shown} is a virtual address of the group {self._virtual[at]}")
         if entry.class_ == BLOCK:
-            for inner in self._leases.irange(at, at + enclosing(at, entry.prefix_len or 0).size - 1):
+            inside = self._leases.irange(at, at + enclosing(at, entry.prefix_len or 0).size - 1)
+            if (inner := next(inside, None)) is not None:
                 other = self._leases[inner]
                 raise RequestError(f"{other.address} in the block of {holder} is in use by {other.id} on {other.host}")
         for block in map(self._blocks.__getitem__, self._in_blocks.of(at)):
