@@ -13,6 +13,7 @@ from test_replicas import allocate, world_of
 
 from ringipam.api.cluster import Rejoin, RemovePeers
 from ringipam.api.leases import ClaimAddress, Leased, Release
+from ringipam.api.views import Why
 from ringipam.core.space.objections import OBJECTION
 from ringipam.model.address import Range, address_text
 from sim.cluster import World
@@ -114,3 +115,15 @@ def test_the_last_seconds_of_a_removed_machine_do_not_shorten_it() -> None:
     assert isinstance(answer(world, heir, RemovePeers((owner.settings.peer,), 20_000, off=True)), dict)
 
     assert not isinstance(answer(world, heir, ClaimAddress("next", lease.at, 24, 22_000, is_new=True)), Leased)
+
+
+def test_why_says_that_an_excluded_address_rests() -> None:
+    world, address = world_of(address_range="10.0.0.0/27", checked=False), ip("10.0.0.9")
+    for host in world.hosts.values():
+        host.settings = replace(host.settings, excluded=(Range(address, address + 1),))
+        restart(world, host.name)
+    world.run_for(10_000)
+    assert world.owner_of("10.0.0.9") == "h2"
+    remove_while_running(world, "h2")
+
+    assert "it is excluded: it rests for" in str(answer(world, "h1", Why(address)))
