@@ -2,14 +2,16 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 import pytest
 from holders import allocate_all, answer, leased
 
 from ringipam.api.cluster import Leave, RemovePeers
 from ringipam.api.host import CheckGateway, GatewayAllowed, LookAround
-from ringipam.api.leases import Allocate, Leased, Release
+from ringipam.api.leases import Allocate, ClaimAddress, Leased, Release
 from ringipam.core.space.needs import OWN
-from ringipam.model.address import parse_address
+from ringipam.model.address import Range, parse_address
 from ringipam.model.lease import ROLE, STATIC, VIA, Lease, gateway_id
 from sim.cluster import World
 
@@ -87,3 +89,34 @@ def test_a_named_gateway_is_not_issued_before_its_host_has_said_that_it_has_it(t
     assert "10.0.0.2" not in allocate_all(world, "h1")
     world.run_for(30_000)
     assert leased(answer(world, "h1", Allocate("later", None, 5_000))).at == address, "no host has taken it after all"
+
+
+def test_that_also_holds_if_the_claim_that_kept_it_for_the_gateway_is_released() -> None:
+    world, address = World(address_range="10.0.0.0/28", checked=False), parse_address("10.0.0.2")
+    leased(answer(world, "h1", ClaimAddress("router", address, 28, 20_000)))
+    world.run_for(5_000)
+    assert answer(world, "h3", CheckGateway(address)) == GatewayAllowed(is_certain=True)
+
+    answer(world, "h1", Release("router"))
+
+    assert "10.0.0.2" not in allocate_all(world, "h1")
+
+
+def test_and_if_its_owner_stops_excluding_it() -> None:
+    world, address = World(address_range="10.0.0.0/28", checked=False), parse_address("10.0.0.2")
+
+    def restart(*excluded: Range) -> None:
+        world.hosts["h1"].settings = replace(world.hosts["h1"].settings, excluded=excluded)
+        world.crash("h1")
+        world.restart("h1")
+        world.run_for(3_000)
+
+    leased(answer(world, "h1", Allocate("first", None, 20_000)))
+    restart(Range(address, address + 1))
+    assert answer(world, "h3", CheckGateway(address)) == GatewayAllowed(is_certain=True)
+
+    restart()
+
+    assert "10.0.0.2" not in allocate_all(world, "h1")
+    world.run_for(30_000)
+    assert leased(answer(world, "h1", Allocate("later", None, 5_000))).at == address

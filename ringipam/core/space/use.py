@@ -38,12 +38,8 @@ from ringipam.core.wire.limits import COUNTER_MAX
 from ringipam.core.wire.members import Free
 from ringipam.core.wire.space import Rest
 from ringipam.errors import InUseError, PeerError
-from ringipam.model.address import Cidr, Range, address_text, parse_address
-from ringipam.model.lease import (
-    LASTING,
-    STATIC,
-    Lease,
-)
+from ringipam.model.address import ALL_ADDRESSES, Cidr, Range, address_text, parse_address
+from ringipam.model.lease import LASTING, STATIC, Lease
 
 if TYPE_CHECKING:
     from ringipam.core.state import State
@@ -85,6 +81,9 @@ class Use(Holders):
         self.space.remove_all(self._leased())
         for lease in self._register.held_within():
             self.space.remove(lease.at, lease.at + 1)
+        for start, end, *_ in self._objections.within(*ALL_ADDRESSES):  # they may have been excluded before
+            for piece in [*self.space.free.within(start, end), *self.space.resting(start, end)]:
+                self._resume_rests(*piece[:2])
         self._rest_offered(self._possession.undoubted())
 
     # ── what is free ─────────────────────────────────────────────────────────────────────────────
@@ -372,7 +371,7 @@ class Use(Holders):
             return
         if self.space.count(address, address + 1):
             self._rest_strictly(address, address + 1, until)
-        elif self._ranges.of(address) is not None and not self._held_at(address, address + 1):
+        elif self._ranges.of(address) is not None:
             self._objections.keep(Resting(address, address + 1, until, strict=True))
 
     def reserve(self, lease: Lease) -> None:
