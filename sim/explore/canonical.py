@@ -5,12 +5,14 @@ It covers all objects of the core, also those that are added later, except what 
 
 from __future__ import annotations
 
+import marshal
 from collections import deque
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping
 from enum import Enum
 from functools import cache
 from hashlib import blake2b
 from ipaddress import IPv4Address, IPv4Network, IPv6Address, IPv6Network
+from itertools import chain
 from types import NoneType
 from typing import Any
 
@@ -61,53 +63,62 @@ def digest(root: object, now: int, past_ms: int = INSTANTS.stop) -> bytes:
     Times count relative to `now`, the host's own clock, as peers never compare clocks. All times that are at least
     `past_ms` ago count as one.
     """
-    return blake2b(repr(_Walk(now, past_ms).plain(root)).encode(), digest_size=16).digest()
+    walk = _Walk(now, past_ms)
+    walk.add((root,))
+    return blake2b(marshal.dumps(walk.plain, 2), digest_size=16).digest()  # later versions show what is shared
 
 
 class _Walk:
     def __init__(self, now: int, past_ms: int) -> None:
+        self.plain: list[object] = []
+        """The values in the order of the walk. Tuples among them say what the next ones are, or stand for one."""
         self._now = now
         self._past_ms = past_ms
-        self._met: dict[int, int] = {}
+        self._met: dict[int, tuple[str, int]] = {}
+        """The mutable objects so far, as two parts may share one."""
 
-    def plain(self, value: Any) -> object:
-        """`value` as nested tuples of plain values."""
-        kind: Any = type(value)
-        if kind is int:
-            return ("at", max(value - self._now, -self._past_ms)) if value in INSTANTS else value
-        if kind in _AS_IT_IS:
-            return value
-        return _way(kind)(self, value)
+    def add(self, values: Iterable[Any]) -> None:
+        append, met = self.plain.append, self._met
+        for value in values:
+            kind: Any = type(value)
+            if kind in _AS_IT_IS:
+                append(value)
+            elif kind is int:
+                append(("at", max(value - self._now, -self._past_ms)) if value in INSTANTS else value)
+            elif number := met.get(id(value)):
+                append(number)
+            else:
+                _way(kind)(self, value)
 
-    def _sequence(self, value: Iterable[object]) -> object:
-        return tuple(map(self.plain, value))
+    def _sequence(self, value: Collection[object]) -> None:
+        self.plain.append((len(value),))
+        if value:
+            self.add(value)
 
-    def _dict(self, value: Mapping[object, object]) -> object:
-        return tuple([(self.plain(key), self.plain(item)) for key, item in value.items()])
+    def _dict(self, value: Mapping[object, object]) -> None:
+        self.plain.append((len(value),))
+        if value:
+            self.add(chain.from_iterable(value.items()))
 
-    def _timers(self, value: Timers) -> object:
-        """When they are due. All parts share them, so that is said once."""
-        if id(value) in self._met:
-            return None
-        self._met[id(value)] = len(self._met)
-        return tuple(self.plain(due_ms) for due_ms, _ in value.queue)
+    def _timers(self, value: Timers) -> None:
+        """When they are due."""
+        self._met[id(value)] = "met", len(self._met)
+        self._sequence([due_ms for due_ms, _ in value.queue])
 
-    def _object(self, value: object) -> object:
-        """The attributes of an object, or its number if it is mutable and was met before, as two parts may share it."""
+    def _object(self, value: object) -> None:
         kind: type = type(value)
         if not _frozen(kind):
-            if id(value) in self._met:
-                return ("met", self._met[id(value)])
-            self._met[id(value)] = len(self._met)
-        names = _relevant(*sorted(value.__dict__)) if hasattr(value, "__dict__") else _relevant(*_slots(kind))
-        return (kind.__name__, *[self.plain(getattr(value, name)) for name in names])
+            self._met[id(value)] = "met", len(self._met)
+        names = _relevant(*getattr(value, "__dict__", None) or _slots(kind))
+        self.plain.append((kind.__name__, len(names)))
+        self.add([getattr(value, name) for name in names])
 
 
 _AS_IT_IS = frozenset((NoneType, str, bool, bytes))
 
 
 @cache
-def _way(kind: type) -> Callable[[_Walk, Any], object]:
+def _way(kind: type) -> Callable[[_Walk, Any], None]:
     """How values of a type become plain."""
     if issubclass(kind, tuple | list | deque | SortedList):
         return _Walk._sequence
@@ -116,21 +127,21 @@ def _way(kind: type) -> Callable[[_Walk, Any], object]:
     if issubclass(kind, dict):
         return _Walk._dict
     if issubclass(kind, set | frozenset):
-        return lambda _, value: tuple(sorted(value))
+        return lambda walk, value: walk.plain.append(repr(sorted(value)))
     if issubclass(kind, Enum):
-        return lambda _, value: value.name
+        return lambda walk, value: walk.plain.append(value.name)
     if issubclass(kind, IPv4Address | IPv4Network | IPv6Address | IPv6Network):
-        return lambda _, value: str(value)
+        return lambda walk, value: walk.plain.append(str(value))
     if issubclass(kind, Exception):
-        return lambda _, value: (kind.__name__, str(value))
+        return lambda walk, value: walk.plain.append((kind.__name__, str(value)))
     if any("__call__" in base.__dict__ for base in kind.__mro__):
-        return lambda _, value: None
+        return lambda walk, _: walk.plain.append(None)
     return _Walk._object
 
 
 @cache
 def _relevant(*names: str) -> tuple[str, ...]:
-    return tuple(name for name in names if name not in IRRELEVANT)
+    return tuple(name for name in sorted(names) if name not in IRRELEVANT)
 
 
 @cache

@@ -532,29 +532,48 @@ class _Shared:
 
     def dump(self, node: Node) -> bytes:
         file = io.BytesIO()
-        pickler = pickle.Pickler(file, 5)
-        pickler.persistent_id = self._number  # type: ignore[method-assign]
-        pickler.dispatch_table = _REDUCED
-        pickler.dump(node)
+        _Pickler(file, self._number).dump(node)
         return file.getvalue()
 
     def load(self, image: bytes) -> Node:
-        unpickler = pickle.Unpickler(io.BytesIO(image))
-        unpickler.persistent_load = self._values.__getitem__  # type: ignore[method-assign]
-        node = unpickler.load()
+        node = _Unpickler(io.BytesIO(image), self._values).load()
         assert isinstance(node, Node)
         node.peer.connect_parts()
         return node
 
-    def _number(self, value: object) -> int | None:
-        kind = type(value)
-        if kind not in _SHARED and not isinstance(value, type | RingIpamError):
-            return None
-        key = kind, value  # named tuples of different types can be equal
+    def _number(self, value: object) -> int:
+        key = type(value), value  # named tuples of different types can be equal
         if key not in self._numbers:
             self._numbers[key] = len(self._values)
             self._values.append(value)
         return self._numbers[key]
+
+
+class _Pickler(pickle.Pickler):
+    """Unlike `persistent_id`, `reducer_override` is not called for the many strings and numbers."""
+
+    def __init__(self, file: io.BytesIO, number: Callable[[object], int]) -> None:
+        super().__init__(file, 5)
+        self._number = number
+
+    def reducer_override(self, value: Any) -> Any:
+        kind = type(value)
+        if kind in _REDUCED:
+            return _REDUCED[kind](value)
+        if value is not _Shared and (kind in _SHARED or isinstance(value, type | RingIpamError)):
+            return _Shared, (self._number(value),)
+        return NotImplemented
+
+
+class _Unpickler(pickle.Unpickler):
+    """In a pickle, a call of `_Shared` stands for the value with that number."""
+
+    def __init__(self, file: io.BytesIO, values: list[object]) -> None:
+        super().__init__(file)
+        self._values = values
+
+    def find_class(self, module: str, name: str) -> Any:
+        return self._values.__getitem__ if name == _Shared.__name__ else super().find_class(module, name)
 
 
 def _peer(peer: Peer) -> _Recipe:
