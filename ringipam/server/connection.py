@@ -14,7 +14,7 @@ import struct
 import time
 from collections import Counter
 from collections.abc import Awaitable, Callable, Sequence
-from contextlib import suppress
+from contextlib import closing, suppress
 from contextvars import ContextVar
 from dataclasses import dataclass
 from http import HTTPStatus
@@ -87,14 +87,15 @@ class Server:
 
     async def serve(self, doors: Sequence[Endpoint]) -> None:
         """Serve all listening sockets until cancelled."""
-        async with trio.open_nursery() as nursery:
-            nursery.start_soon(self._hangups.run)
-            nursery.start_soon(self._close_slow)
-            with self._accepting:
-                async with trio.open_nursery() as accepting:
-                    for door in doors:
-                        accepting.start_soon(self._accept, door, nursery)
-            await trio.sleep_forever()
+        with closing(self._hangups):
+            async with trio.open_nursery() as nursery:
+                nursery.start_soon(self._hangups.run)
+                nursery.start_soon(self._close_slow)
+                with self._accepting:
+                    async with trio.open_nursery() as accepting:
+                        for door in doors:
+                            accepting.start_soon(self._accept, door, nursery)
+                await trio.sleep_forever()
 
     async def _close_slow(self) -> None:
         while True:

@@ -37,9 +37,12 @@ class HangupWatch:
 
     async def run(self) -> None:
         """Watch the sockets until cancelled."""
-        with self._epoll:
-            while True:
-                await trio.lowlevel.wait_readable(self._epoll.fileno())
-                for fd, _ in self._epoll.poll(0):
-                    if gone := self._gone.get(fd):
-                        gone()
+        while True:
+            await trio.lowlevel.wait_readable(self._epoll.fileno())
+            for fd, _ in self._epoll.poll(0):
+                if gone := self._gone.get(fd):
+                    gone()
+
+    def close(self) -> None:
+        """Call this after the last connection has ended: one that was just accepted begins even if it is cancelled."""
+        self._epoll.close()

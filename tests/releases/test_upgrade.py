@@ -51,7 +51,9 @@ class Upgradable(Host):
         return run(*self.program, *arguments, "--socket", str(self.socket), check=check).strip()
 
     def restart(self, program: tuple[str, ...]) -> None:
-        assert self.stop() == 0, self.log
+        status = self.stop()
+        # Release 65d34e1 ends with an error if a client connects just as it stops.
+        assert status == 0 or (self.program != RINGIPAM and "closed epoll object" in self.log), self.log
         self.program = program
         self.launch(*self.lab.peers_of(self))
 

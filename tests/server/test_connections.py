@@ -54,6 +54,19 @@ async def test_garbage_gets_400_and_the_connection_is_closed(http: Speaker) -> N
         assert (await read_all(stream)).startswith(b"HTTP/1.1 400 Bad Request")
 
 
+async def test_a_server_that_is_stopped_just_as_a_client_connects_ends_without_an_error() -> None:
+    async def answer(_: Request) -> Response:
+        raise AssertionError("nobody asks")
+
+    for steps in [*range(6)] * 30:  # trio chooses the order of its tasks at random
+        with tcp_listener("127.0.0.1:0") as listener, socket.create_connection(listener.getsockname()):
+            async with trio.open_nursery() as nursery:
+                nursery.start_soon(Server().serve, [Endpoint(listener, answer)])
+                for _ in range(steps):
+                    await trio.lowlevel.checkpoint()
+                nursery.cancel_scope.cancel()
+
+
 async def test_a_client_that_hangs_up_withdraws_its_request(http: Speaker, book: FakeNode) -> None:
     book.holding = trio.Event()
     stream = await trio.open_unix_socket(http.path)
