@@ -20,7 +20,7 @@ from ringipam.api.leases import (
     Reconcile,
     Release,
 )
-from ringipam.errors import InUseError, NotFoundError, NotReadyError
+from ringipam.errors import InUseError, NotFoundError, NotReadyError, RequestError
 from ringipam.features.machines.requests import AddressMachine, AssociateMachine, PutMachine, RemoveMachine
 from ringipam.model.address import parse_cidr
 from ringipam.model.plan import Plan, Pool
@@ -192,6 +192,27 @@ def test_attaching_an_address_does_not_decide_which_of_two_machines_has_their_na
     world.run_for(25_000)
 
     assert {at: world.hosts["h1"].disk.durable.register[at].lease.mac for at in macs} == macs
+
+
+def test_a_machine_is_not_told_the_address_of_other_hardware_that_got_its_name_at_the_same_time() -> None:
+    """The request waits until its host is back. Without DHCP, the operator would configure what it answers."""
+    world = world_of(checked=False)
+    answer(world, "h1", Apply(Plan(pool={"metal": Pool("10.0.0.0/28")})))
+    world.run_for(3_000)
+    cut_off(world, "h4")
+    world.run_for(12_000)
+    for host, mac in (("h1", MAC), ("h4", "02:00:5e:10:00:02")):
+        assert answer(world, host, PutMachine("m1", mac)) is None
+    first = leased(answer(world, "h1", AddressMachine("m1", "metal", 8_000)))
+
+    second = world.ask("h4", AddressMachine("m1", "metal", 30_000))
+    world.network.mend_all()
+    world.run_for(10_000)
+
+    assert isinstance(second.answer, RequestError), second.answer
+    assert "ringipam machine add m1" in second.answer.message
+    assert answer(world, "h4", PutMachine("m1", MAC)) is None
+    assert leased(answer(world, "h4", AddressMachine("m1", "metal", 8_000))).at == first.at
 
 
 def test_an_allocated_address_that_its_holder_has_claimed_is_kept_by_reconcile() -> None:

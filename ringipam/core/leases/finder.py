@@ -217,6 +217,8 @@ class Finder(Part):
     def _existing(self, lease: Lease, verb: SingleRequest) -> Leased | None:
         """Answer with an existing lease, with updated labels if the request names labels to match; None means wait."""
         if lease.lease not in self.leases.by_number:  # all hosts know it, and the owner of the address decides
+            if lease.id == machine_of(lease.id):
+                self._servers.check_unique(lease.id.removeprefix("machine:"))
             return Leased(lease, new=False)
         if self.ranges.of(lease.at) is not None and not self.use.may_return(lease):
             # A container may be about to start with this address, and another host may have issued it too.

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from ringipam.core.part import Part
-from ringipam.errors import InUseError
+from ringipam.errors import InUseError, RequestError
 from ringipam.model.lease import MAC, Lease, machine_id, machine_of
 
 
@@ -35,6 +35,14 @@ class Servers(Part):
             owners.add(machine_id(name))
         if others := owners - {machine}:
             raise InUseError(f"{mac} belongs to the machine {min(others).partition(':')[2]}")
+
+    def check_unique(self, name: str) -> None:
+        """Raise an error if two machines got one name at once. Nobody can tell which one a request means (S30)."""
+        if len(macs := self.shared.macs_of(name)) > 1:
+            raise RequestError(
+                f"the name {name} was given to {' and '.join(sorted(macs))} at the same time: switch one of them off,"
+                f" and run `ringipam machine add {name} --mac MAC` for the other"
+            )
 
 
 def offered_mac(lease: Lease | None) -> str:

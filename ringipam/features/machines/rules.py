@@ -138,7 +138,7 @@ class Machines(Part):
 
         The owner of the address has to know first, as it releases none that is in use.
         """
-        self._check_unique(verb.name)
+        self._servers.check_unique(verb.name)
         lease = self.register.at(verb.address)
         shown = address_text(verb.address)
         is_marked = lease is not None and verb.name in lease.used_by  # perhaps by a request that failed
@@ -158,14 +158,6 @@ class Machines(Part):
             self.effects.reply(request, error)
 
         self._mark([lease] if lease is not None else [], verb.name, "1" if verb.on else "", done)
-
-    def _check_unique(self, name: str) -> None:
-        """Raise an error if two machines got one name at once. Any change gives the addresses of both to one (S30)."""
-        if len(macs := self.shared.macs_of(name)) > 1:
-            raise RequestError(
-                f"the name {name} was given to {' and '.join(sorted(macs))} at the same time: switch one of them off,"
-                f" and run `ringipam machine add {name} --mac MAC` for the other"
-            )
 
     def _mark(self, leases: Sequence[Lease], name: str, mark: str, done: OnResult) -> None:
         """Note with the leases of floating addresses whether a machine uses them. A use stops a running release."""
