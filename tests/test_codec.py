@@ -236,7 +236,7 @@ BODIES: dict[type, st.SearchStrategy[Any]] = {
     Grant: st.builds(Grant, counts, segments, some(extents(Rest, counts))),
     Denied: st.builds(Denied, counts, st.sampled_from(Denial), st.just("") | ids, segments, widths),
     Introduce: st.builds(Introduce, members),
-    Introduced: st.builds(Introduced, peer_ids),
+    Introduced: st.builds(Introduced, peer_ids, digests),
     Ping: st.builds(Ping, counts, positions),
     Ack: st.builds(Ack, counts, positions),
     PingRequest: st.builds(PingRequest, counts, peer_ids),

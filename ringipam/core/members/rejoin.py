@@ -11,6 +11,7 @@ from ringipam.api.leases import LeaseReport
 from ringipam.core.durable import BeginAnew, Conflict, PutConflict, PutMeta
 from ringipam.core.events import Rebuild
 from ringipam.core.exchange import REPEAT_MS
+from ringipam.core.gossip.antientropy import compare_register
 from ringipam.core.members.election import Election
 from ringipam.core.members.links import Links
 from ringipam.core.part import Messages, Part, Verbs
@@ -19,6 +20,7 @@ from ringipam.core.waiting import Waiting
 from ringipam.core.wire.links import DuplicateIdentity
 from ringipam.core.wire.members import Health, Introduce, Introduced, Member, Standing
 from ringipam.errors import NotReadyError, RequestError
+from ringipam.model.address import ALL_ADDRESSES
 from ringipam.model.lease import FIRST_MAC, Lease, machine_of
 
 AFTER_REJOIN = "nothing here uses an address that `ringipam list` does not show (claim it again, or stop that)"
@@ -42,7 +44,6 @@ class Rejoins(Part):
         self._election = election
         state.history.continue_apart = self._continue_apart
         self._links = links
-        self._successor = state.history.successor
         self._rejoins: Waiting[Rejoin] = Waiting(state, lambda _: NotReadyError(NO_WITNESS))
         """They wait until a member has stored the new peer."""
         self._restored: tuple[Sequence[Lease], tuple[str, ...], Sequence[Lease]] | None = None
@@ -121,10 +122,10 @@ class Rejoins(Part):
 
     def _new_peer(self) -> str:
         """The peer id that this host gets. It is stored, so that repeated attempts introduce the same one."""
-        if not self._successor:
-            self._successor = f"{self.settings.name}.{self.rng.bits64() >> 16:012x}"
-            self.effects.change(PutMeta("successor", self._successor))
-        return self._successor
+        if not self.history.successor:
+            self.history.successor = f"{self.settings.name}.{self.rng.bits64() >> 16:012x}"
+            self.effects.change(PutMeta("successor", self.history.successor))
+        return self.history.successor
 
     def _witnesses(self) -> list[str]:
         """The neighbours that can introduce the new peer: removals ask them. That excludes departed members, unless all
@@ -133,11 +134,17 @@ class Rejoins(Part):
         return [peer for peer in self._links.neighbours() if not (others and self.members.gone(peer))]
 
     def introduced(self, witness: str, introduced: Introduced) -> None:
-        """A member has stored the new peer, so the rejoin can continue."""
+        """A member has stored the new peer, so the rejoin can continue.
+
+        The new peer forgets the lasting leases, so that member has to know them all, as for a host that leaves (S29).
+        """
         waiting = [(request, verb) for request, verb in self._rejoins.items() if not verb.dry_run]
-        if introduced.peer != self._successor:
+        if introduced.peer != self.history.successor:
             return
-        if waiting:
+        knows_all = introduced.register in (b"", self.register.fingerprint(*ALL_ADDRESSES, b""))
+        if not knows_all and not self.members.gone(self.me):
+            self.effects.send(witness, compare_register(self.register, self.rng.bits64().to_bytes(8, "big")))
+        elif waiting:
             self._finish_rejoin(*waiting[0])
         elif self._restored is not None:
             self._finish_restoring(*self._restored)
@@ -185,27 +192,27 @@ class Rejoins(Part):
             # Otherwise members of the old ring would dial the new peer, and it would join them again.
             self.effects.change(PutMeta("given up", self.possession.cluster))
             self.effects.change(PutMeta("dial", " ".join(others)))
-        self.effects.log("warning", f"{self.me} rejoins as {self._successor}")
+        self.effects.log("warning", f"{self.me} rejoins as {self.history.successor}")
         self.effects.reply(request, plan)
         self.effects.emit(Rebuild())
 
     def _begin_anew(self, *, same_ring: bool) -> None:
         """Become a new peer. If it stays in the `same_ring`, it must not join another one that greets it first."""
-        self.effects.change(BeginAnew(self._successor))
+        self.effects.change(BeginAnew(self.history.successor))
         if same_ring:
             self.effects.change(PutMeta("returns to", self.possession.cluster))
 
     def _finish_restoring(self, leases: Sequence[Lease], former: tuple[str, ...], rivals: Sequence[Lease]) -> None:
-        self._restored = None
+        self._restored, successor = None, self.history.successor
         self.use.keep_only(leases)
         self._begin_anew(same_ring=True)
         self.effects.change(PutMeta("former", " ".join(former)))
         for rival in rivals:
-            peers = tuple(sorted((self.me, self._successor)))
+            peers = tuple(sorted((self.me, successor)))
             self.effects.change(PutConflict(Conflict(*rival.span, peers, self.effects.now, self.me)))
             self.history.add_rival(rival)
         self.effects.log(
             "warning",
-            f"{self.me} lost data, and rejoins as {self._successor} with the {len(leases)} leases that are known",
+            f"{self.me} lost data, and rejoins as {successor} with the {len(leases)} leases that are known",
         )
         self.effects.emit(Rebuild())

@@ -221,14 +221,18 @@ class Donor(Part):
 
         If this peer has agreed to the removal of the sender, that removal would not ask the new member. So this peer
         refuses, unless the sender introduces itself under a new id.
+
+        Of hosts that rejoin at the same time, the one with the least id goes last. Otherwise all could forget the ring.
         """
+        if self.history.successor and sender < self.me and not self.members.gone(sender):
+            return
         renamed = self.members.gone(sender) and name_of(introduce.member.peer) == name_of(sender)
         if not self.possession.cluster:
             self._links.dialler.follow(introduce.member)
         elif renamed or not self.members.may_be_removed(sender):
             self.members.learn([introduce.member], sender)
             self.members.note_stopped(sender)
-            self.effects.send(sender, Introduced(introduce.member.peer))
+            self.effects.send(sender, Introduced(introduce.member.peer, self.register.fingerprint(*ALL_ADDRESSES, b"")))
 
     def introduced(self, witness: str, message: Introduced) -> None:
         """Answer a new member's requests, as a second member has stored it. Only witnesses that were asked count."""

@@ -5,7 +5,7 @@ from itertools import pairwise
 from typing import Annotated, NamedTuple
 
 from ringipam.core.wire import limits
-from ringipam.core.wire.fields import Added, Block, Body, Check, Count, PeerId, Span, Wide, Word, message
+from ringipam.core.wire.fields import Added, Block, Body, Check, Count, Hash, PeerId, Span, Wide, Word, message
 from ringipam.core.wire.kinds import Kind, array, prose, wide
 from ringipam.core.wire.links import Endpoint, Position
 from ringipam.model.address import Cidr
@@ -115,6 +115,8 @@ class Introduced(Body):
     """Confirms that the sender has stored the new member."""
 
     peer: PeerId
+    register: Added[Hash] = b""
+    """A fingerprint of all lasting leases that the sender knows."""
 
 
 @message(14)

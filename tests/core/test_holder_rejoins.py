@@ -1,0 +1,62 @@
+"""Users keep their addresses if all hosts of a ring become new peers, which forget all but their own leases."""
+
+from __future__ import annotations
+
+import pytest
+from holders import allocate_all, answer, leased
+from test_replicas import world_of
+
+from ringipam.api.cluster import Rejoin, RemovePeers
+from ringipam.api.leases import Allocate
+from ringipam.core.wire.leases import StoreLasting
+from sim.cluster import World
+
+HOSTS = "h1", "h2"
+
+
+def all_fenced() -> tuple[World, str]:
+    """Copies of all hosts were started, and stopped again. Also returns the address of a user."""
+    world = world_of(2, address_range="10.0.0.0/28", checked=False)
+    user = leased(answer(world, "h1", Allocate("user:ann", None, 5_000)))
+    copies = [world.copy_host(world.hosts[name], f"copy-of-{name}") for name in HOSTS]
+    for copy in copies:
+        copy.start()
+    world.run_for(6_000)
+    for copy in copies:
+        world.crash(copy.name)
+    world.run_for(8_000)
+    return world, str(user.address)
+
+
+def issued_after_the_removal_of(world: World, former: tuple[str, ...]) -> dict[str, str]:
+    world.run_for(15_000)
+    assert isinstance(answer(world, "h1", RemovePeers(former, 15_000, off=True)), dict)
+    world.run_for(40_000)
+    return allocate_all(world, *HOSTS)
+
+
+def test_the_last_host_rejoins_only_once_another_one_knows_the_users() -> None:
+    """They take longer to arrive than the ring."""
+    world, user = all_fenced()
+    former = tuple(world.hosts[name].settings.peer for name in HOSTS)
+    world.network.unsaid = frozenset({StoreLasting})
+    answer(world, "h1", Rejoin())
+    world.run_for(3_000)
+
+    last = world.ask("h2", Rejoin())
+    world.run_for(1_000)
+    world.network.unsaid = frozenset()
+
+    assert user not in issued_after_the_removal_of(world, former)
+    assert isinstance(last.answer, dict), last.answer
+
+
+@pytest.mark.parametrize("order", [HOSTS, HOSTS[::-1]])
+def test_hosts_that_rejoin_at_the_same_moment_do_not_all_forget_their_ring(order: tuple[str, ...]) -> None:
+    world, user = all_fenced()
+    former = tuple(world.hosts[name].settings.peer for name in HOSTS)
+
+    requests = [world.ask(name, Rejoin()) for name in order]
+
+    assert user not in issued_after_the_removal_of(world, former)
+    assert all(isinstance(request.answer, dict) for request in requests)
