@@ -215,6 +215,25 @@ def test_a_machine_is_not_told_the_address_of_other_hardware_that_got_its_name_a
     assert leased(answer(world, "h4", AddressMachine("m1", "metal", 8_000))).at == first.at
 
 
+def test_a_removal_whose_caller_has_gone_ends_no_lease_that_the_machine_was_told_since() -> None:
+    """It waits for the owner of a floating address, and the operator interrupts it."""
+    world = world_of(checked=False)
+    floating = leased(answer(world, "h3", Allocate("user:ann", None, 5_000)))
+    answer(world, "h1", PutMachine("m1", MAC))
+    own = leased(answer(world, "h1", Allocate("machine:m1", None, 5_000)))
+    assert answer(world, "h1", AssociateMachine("m1", floating.at)) is None
+    world.crash("h3")
+    removal = world.ask("h1", RemoveMachine("m1"))
+    world.run_for(1_000)
+
+    world.cancel(removal)
+    assert leased(answer(world, "h1", Allocate("machine:m1", None, 8_000))).at == own.at
+    world.restart("h3")
+    world.run_for(40_000)
+
+    assert str(own.address) not in allocate_all(world, "h1")
+
+
 def test_an_allocated_address_that_its_holder_has_claimed_is_kept_by_reconcile() -> None:
     world = world_of()
     [lease] = allocate(world, "h1", ["db"])

@@ -23,6 +23,7 @@ from ringipam.core.part import Part, Verbs
 from ringipam.core.peer import Peer
 from ringipam.core.settings import name_of
 from ringipam.core.state import State
+from ringipam.core.waiting import Waiting
 from ringipam.errors import InUseError, NotFoundError, NotReadyError, RequestError, RingIpamError
 from ringipam.features.machines.dhcp import Dhcp
 from ringipam.features.machines.notice import Notice
@@ -67,6 +68,7 @@ class Machines(Part):
         self._lasting = lasting
         self._changing: set[str] = set()
         """Machines whose addresses are about to get another MAC address."""
+        self._removals: Waiting[RemoveMachine] = Waiting(state)
 
     def verbs(self) -> Verbs:
         return {
@@ -180,14 +182,15 @@ class Machines(Part):
         def done(error: RingIpamError | None) -> None:
             if error is None:
                 self._store(verb.name, None)
-            self.effects.reply(request, error)
+            self._removals.answer(request, error)
 
         def unmarked(error: RingIpamError | None) -> None:
-            if error is None:
-                self._lasting.end(leases, done)
-            else:
+            if error is not None:
                 done(error)
+            elif request in self._removals.open:  # otherwise the machine may have been told its address again
+                self._lasting.end(leases, done)
 
+        self._removals.add(request, verb)
         self._mark(floating, verb.name, "", unmarked)
 
     def _note_use(self, request: int, verb: NoteUse) -> None:
