@@ -22,7 +22,7 @@ from ringipam.kernel.links import INSIDE, Link, cut_off, links
 from ringipam.kernel.neighbours import behind, neighbours
 from ringipam.kernel.netlink import INTERFACES, Changes, Netlink
 from ringipam.kernel.routes import PROTOCOL, routes
-from ringipam.model.address import Cidr, parse_address, to_address
+from ringipam.model.address import Cidr, enclosing, parse_address, to_address
 from ringipam.server.routes import Asker
 
 ROUTES_S = 60.0
@@ -34,6 +34,8 @@ BATCH_MAX = 200
 """With more addresses at a time, the kernel does not filter the answers."""
 CONTROLS = 16
 """If one network card answers for so many random addresses, too, it answers for all."""
+AROUND_BITS = 8
+"""As many are taken from the /24 or /120 around a small network, as one device can have most addresses of that."""
 DISTRUST = 8
 """A card that answers for so many of the searched addresses is tested like that."""
 NAME_SERVER = re.compile(r"^[ \t]*nameserver[ \t]+([^\s%]+)", re.MULTILINE)
@@ -59,15 +61,14 @@ class Surroundings:
         self._named: frozenset[tuple[Cidr, str]] = frozenset()
         """Networks of virtual addresses, with the interfaces that the plan names. These may have no address there."""
         self._asking = trio.CancelScope()
-        self._proxies: dict[tuple[int, str], bool] = {}
-        """Interface and MAC address → whether that card answers for every address."""
+        self._proxies: dict[tuple[int, Cidr, str], bool] = {}
+        """Interface, network and MAC address → whether that card answers for every address."""
         announcements.on_claim = self._claimed
 
     def warnings(self) -> list[str]:
         return self._announcements.warnings() + [
             f"{mac} answers for every address of its network, so other users of addresses cannot be found there"
-            for (_, mac), answers_all in self._proxies.items()
-            if answers_all
+            for mac in dict.fromkeys(mac for (*_, mac), answers_all in self._proxies.items() if answers_all)
         ]
 
     async def run(self, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
@@ -175,9 +176,10 @@ class Surroundings:
         if is_new and not self._is_forwarding(link, found.values()):
             return {}
         for mac, count in Counter(found.values()).items():
-            if count >= min(DISTRUST, len(addresses)) and network.size > 2 and (device, mac) not in self._proxies:
-                self._proxies[device, mac] = await self._answers_for_all(device, network, mac)
-        strangers = {at: mac for at, mac in found.items() if not self._proxies.get((device, mac))}
+            key = device, network, mac
+            if count >= min(DISTRUST, len(addresses)) and network.size > 2 and key not in self._proxies:
+                self._proxies[key] = await self._answers_for_all(device, network, mac)
+        strangers = {at: mac for at, mac in found.items() if not self._proxies.get((device, network, mac))}
         self._announcements.watch(device, [address for address in addresses if address not in strangers])
         return dict.fromkeys(addresses, "") | {at: _answer(device, mac) for at, mac in strangers.items()}
 
@@ -195,8 +197,8 @@ class Surroundings:
 
     async def _answers_for_all(self, device: int, network: Cidr, mac: str) -> bool:
         own = set(_own(self._table.read()))
-        random = SystemRandom()
-        chosen = {random.randrange(*network.issuable) for _ in range(CONTROLS)} - own
+        random, around = SystemRandom(), enclosing(network.start, min(network.prefix_len, network.bits - AROUND_BITS))
+        chosen = {random.randrange(*one.issuable) for one in {network, around} for _ in range(CONTROLS)} - own
         answers = await self._announcements.find_others(device, chosen)
         # Some proxies leave it to a real device to answer for its address.
         return len(answers) == len(chosen) and 2 * list(answers.values()).count(mac) > len(chosen)

@@ -326,19 +326,25 @@ def test_a_host_with_many_containers_goes_on_searching(tmp_path: Path) -> None:
 
 
 @pytest.mark.feature("virtual")
-def test_a_device_can_answer_for_a_virtual_address_that_is_a_network_of_its_own(tmp_path: Path) -> None:
-    """That is how keepalived writes an address without a length."""
+def test_a_device_can_answer_for_all_of_a_small_network_of_virtual_addresses(tmp_path: Path) -> None:
+    """keepalived takes an address without a length for a /32. A firewall often has all addresses of a /29."""
     with Lab(tmp_path, 1) as lab:
         (host,) = lab.hosts
-        run(*entering(lab.switch), "ip", "address", "add", "10.99.0.50/24", "dev", "br0")
+        commands = "".join(f"address add 10.99.0.{last}/24 dev br0\n" for last in (*range(1, 7), 50))
+        run(*entering(lab.switch), "ip", "-batch", "-", input_text=commands)
         run(*host.inside, "ip", "route", "add", "default", "via", "192.168.77.250")  # so its bridge leads out
         host.launch("--init", "alone")
         host.cli("prime")
-        (plan := tmp_path / "plan").write_text('[group.db]\naddresses = ["10.99.0.50/32@br0", "10.99.0.51/32@br0"]\n')
+        (plan := tmp_path / "plan").write_text(
+            '[group.db]\naddresses = ["10.99.0.50/32@br0", "10.99.0.51/32@br0"]\n'
+            '[group.web]\naddresses = ["10.99.0.4/29@br0"]\n'
+        )
         host.cli("apply", str(plan), "--yes")
 
         until("the free address is up", lambda: host.answers() and has(host, "10.99.0.51"), 40)
         assert not has(host, "10.99.0.50")
+        until("the reason is shown", lambda: "10.99.0.4 is used by" in host.cli("groups"))
+        assert not has(host, "10.99.0.4")
 
 
 @pytest.mark.feature("virtual")
