@@ -35,6 +35,7 @@ class Host:
         self.plan = PlanReader(node)
         self.table = table
         self.announcements = Announcements(table)
+        self.surroundings = Surroundings(node, table, self.announcements)
         self.takes_addresses = False
         """Whether features may put addresses on the interfaces, and use `announcements`."""
         self.asker: Asker = node
@@ -63,9 +64,8 @@ async def open_network(node: Node, log: Sequence[Line]) -> AsyncIterator[Host]:
         async with running() as nursery:
             if host.announcements.is_able:
                 await nursery.start(host.announcements.run)
-            surroundings = Surroundings(node, host.table, host.announcements)
-            await nursery.start(surroundings.run)  # before the first request
-            host.warn_by(surroundings.warnings)
+            await nursery.start(host.surroundings.run)  # before the first request
+            host.warn_by(host.surroundings.warnings)
             if not host.config.voter and may_change_routes():
                 host.takes_addresses = host.announcements.is_able
                 if not host.takes_addresses:

@@ -53,7 +53,7 @@ class Surroundings:
         """The networks in which this host has a /128 or /32, as from DHCPv6, with their interfaces."""
         self._outward: dict[int, int] = {}
         """The ports that lead out of this host → their bridges."""
-        self._routes_s = 0.0
+        self._routes_s = self._looked_s = 0.0
         self._up_s: dict[int, float] | None = None
         """Interface → since when it is known to be up."""
         self._answers: dict[int, str] = {}
@@ -70,6 +70,12 @@ class Surroundings:
             f"{mac} answers for every address of its network, so other users of addresses cannot be found there"
             for mac in dict.fromkeys(mac for (*_, mac), answers_all in self._proxies.items() if answers_all)
         ]
+
+    def has_looked(self, since_s: float) -> bool:
+        """Whether the core knows the interfaces as they were at this time. If not, it is told soon."""
+        if self._looked_s < since_s:
+            self._asking.cancel()
+        return self._looked_s >= since_s
 
     async def run(self, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         """Look around until cancelled. Reports when the core knows of the surroundings."""
@@ -89,6 +95,7 @@ class Surroundings:
         while True:
             near: Sequence[tuple[Cidr, Link]] = ()
             search: Collection[int] | None = None
+            self._looked_s = now_s()
             with going_on():
                 self._read_routes()
                 near = self._near()

@@ -366,3 +366,22 @@ def test_a_new_virtual_address_does_not_begin_on_a_bridge_whose_card_is_down(tmp
 
         until("the free address is up", lambda: any(has(host, "10.99.0.51") for host in lab.hosts), 40)
         assert not any(has(host, "10.99.0.50") for host in lab.hosts)
+
+
+@pytest.mark.feature("virtual")
+def test_a_group_that_waits_for_its_interface_is_searched_for_there(lab: Lab) -> None:
+    """The second change of the interface comes while the search pauses after the first."""
+    host = lab.hosts[0]
+    commands = f"link add late up type veth peer late netns {host.namespace}\naddress add 198.51.100.5/24 dev late\n"
+    run(*entering(lab.switch), "ip", "-batch", "-", input_text=commands)
+    (host.directory / "plan").write_text('[group.late]\nmode = "available"\naddresses = ["198.51.100.5/24"]\n')
+    host.cli("apply", str(host.directory / "plan"), "--yes")
+    until("no host can have it", lambda: len(host.view("groups")["groups"][0]["problems"]) == len(lab.hosts))
+    time.sleep(2)  # the addresses of former groups are gone, so nothing else wakes the search
+
+    run(*host.inside, "ip", "link", "set", "late", "up")
+    time.sleep(0.1)
+    run(*host.inside, "ip", "address", "add", "198.51.100.1/24", "dev", "late")
+
+    until("it is searched for", lambda: has(host, "198.51.100.5") or "is used by" in str(host.view("groups")))
+    assert not has(host, "198.51.100.5")

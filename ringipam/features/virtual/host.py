@@ -97,6 +97,8 @@ class GroupKeeper:
         """The bridges that count as down, as their cards are."""
         self._cut_for: object = None
         """The reading of the addresses for which `_cut` was found."""
+        self._fitting_s: dict[tuple[int, int], float] = {}
+        """Address and its interface → since when that is known to be up."""
         self._leftover_until_s = now_s() + LEFTOVER_S
         self._check_s = 0.0
         """When to look again while there are no groups."""
@@ -156,7 +158,10 @@ class GroupKeeper:
         if not keeps_tags():
             present |= {one.interface.address for one in there} & devices.keys()
         self._find_unfit(devices, is_up)
-        near = frozenset(address for address, device in devices.items() if device and is_up(device))
+        # A group that waits for an interface would be up before the core knows that it can search there.
+        fitting = ((address, device) for address, device in devices.items() if device and is_up(device))
+        self._fitting_s = {place: self._fitting_s.get(place, asked_s) for place in fitting}
+        near = frozenset(at for (at, _), up_s in self._fitting_s.items() if self._host.surroundings.has_looked(up_s))
         verb = KeepGroups(frozenset(present), tuple(sorted(self._unfit)), self._partly | self._unfit, near)
         answer = await answer_to(self._host.node, verb)
         if not {name for name, *_ in answer.up} <= self._groups.keys():
@@ -188,7 +193,7 @@ class GroupKeeper:
         self._tell("down", before - after)
         unleased = {holder.partition(":")[2] for holder, _, _ in answer.unleased}
         self._refused = {name: why for name, why in self._refused.items() if name in unleased}
-        if answer.unleased and now_s() >= self._lease_due_s:
+        if answer.unleased and now_s() >= self._lease_due_s and len(near) == len(self._fitting_s):
             self._lease_due_s = now_s() + LEASE_S
             self._nursery.start_soon(self._lease, answer.unleased, near)
         if answer.returned != self._returned:
