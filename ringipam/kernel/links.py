@@ -12,7 +12,7 @@ from ringipam.kernel.namespaces import NAMED
 from ringipam.kernel.netlink import DUMP, Netlink, attribute, attributes, number_in
 
 NEW_LINK, GET_LINK = 16, 18
-MTU, MASTER, INFO, FAMILIES = 4, 10, 18, 26
+MTU, PARENT, MASTER, INFO, FAMILIES, PARENT_NAMESPACE = 4, 5, 10, 18, 26, 37
 KIND = 1
 """An attribute in `INFO`."""
 SETTINGS, PROMOTE_SECONDARIES = 1, 20
@@ -73,6 +73,8 @@ class Link(NamedTuple):
     bridge: int
     """The number of the bridge or bond that it is a port of, or 0."""
     mtu: int
+    parent: int
+    """The number of the interface of this namespace that it is made on, as a VLAN is, or 0."""
 
 
 def links(netlink: Netlink) -> list[Link]:
@@ -81,9 +83,10 @@ def links(netlink: Netlink) -> list[Link]:
 
 
 def cut_off(found: Sequence[Link]) -> set[int]:
-    """Return the bridges whose cards are all down. They still run for their containers, but reach nobody else."""
+    """Return the bridges whose cards are all down, and their VLANs. They run for containers, but reach nobody else."""
     cards = [link for link in found if link.bridge and link.kind not in INSIDE]
-    return {link.bridge for link in cards} - {link.bridge for link in cards if link.is_running}
+    bridges = {link.bridge for link in cards} - {link.bridge for link in cards if link.is_running}
+    return bridges | {link.number for link in found if link.parent in bridges}
 
 
 def _read(entry: bytes) -> Link:
@@ -91,7 +94,8 @@ def _read(entry: bytes) -> Link:
     told = attributes(entry, HEAD.size)
     kind = attributes(told.get(INFO, b""), 0).get(KIND, b"").rstrip(b"\0").decode()
     is_ethernet = hardware == ETHERNET and not flags & (LOOPBACK | NOARP)
-    return Link(index, kind, is_ethernet, flags & RUNNING != 0, number_in(told, MASTER), number_in(told, MTU))
+    parent = 0 if PARENT_NAMESPACE in told else number_in(told, PARENT)
+    return Link(index, kind, is_ethernet, flags & RUNNING != 0, number_in(told, MASTER), number_in(told, MTU), parent)
 
 
 def keep_secondary_addresses(netlink: Netlink, device: int) -> None:

@@ -352,20 +352,24 @@ def test_a_new_virtual_address_does_not_begin_on_a_bridge_whose_card_is_down(tmp
     """The bridge runs for its container, but no device can answer. Another host would take the address over."""
     with Lab(tmp_path, 2, "10.99.0.0/24") as lab:
         cut, near = lab.hosts
-        run(*entering(lab.switch), "ip", "address", "add", "10.99.0.50/24", "dev", "br0")
-        run(*near.inside, "ip", "address", "add", "10.99.0.202/24", "dev", "br0")
+        for net in ("10.99.0", "10.99.1"):
+            run(*entering(lab.switch), "ip", "address", "add", f"{net}.50/24", "dev", "br0")
+            run(*near.inside, "ip", "address", "add", f"{net}.202/24", "dev", "br0")
         commands = "link add br1 up type bridge\nlink add card link br0 type macvlan\nlink set card master br1\n"
+        commands += "link add above link br1 up type macvlan\naddress add 10.99.1.201/24 dev above\n"  # like a VLAN
         run(*cut.inside, "ip", "-batch", "-", input_text=f"{commands}address add 10.99.0.201/24 dev br1\n")
         cut.start_container(bridge="br1")
         lab.launch_all()
         cut.cli("prime")
         (plan := tmp_path / "plan").write_text(
             '[group.web]\nprefer = "h1"\naddresses = ["10.99.0.50/24", "10.99.0.51/24"]\n'
+            '[group.db]\nprefer = "h1"\naddresses = ["10.99.1.50/24", "10.99.1.51/24"]\n'
         )
         cut.cli("apply", str(plan), "--yes")
 
-        until("the free address is up", lambda: any(has(host, "10.99.0.51") for host in lab.hosts), 40)
-        assert not any(has(host, "10.99.0.50") for host in lab.hosts)
+        free, taken = ("10.99.0.51", "10.99.1.51"), ("10.99.0.50", "10.99.1.50")
+        until("the free addresses are up", lambda: all(has(cut, one) or has(near, one) for one in free), 40)
+        assert not any(has(host, one) for host in lab.hosts for one in taken)
 
 
 @pytest.mark.feature("virtual")
