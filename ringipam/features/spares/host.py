@@ -257,23 +257,33 @@ class SpareKeeper:
         wanted = self._interfaces(place)
         if not wanted:
             return self._note(place, f"this host has no address in the network of the pool {place.pool}")
-        missing = [one for one in wanted if one not in self._there]
-        problem = ""
+        problem = owner = ""
         try:
-            if missing and (owner := await self._find_owner(missing)):
-                logger.warning("%s is also used by %s, so it is left alone", address_text(place.first), owner)
-                if place.state == RESERVED:
-                    self._foreign[place.first] = owner
-                return self._note(place, f"it is used by {owner}") or place.state == RESERVED
-            for one in missing:
-                put_address(self._host.table.netlink, *one, kernel.FOREVER, self._present, kernel.SPARE)
-            for one in wanted:
-                self._announcements.put(one)
-            if place.state == RESERVED and place.pool in self._tests:
+            owner = await self._put(wanted, [one for one in wanted if one not in self._there])
+            if not owner and place.state == RESERVED and place.pool in self._tests:
                 problem = await self._test(wanted, *self._tests[place.pool])
+                if not problem:  # only now it is certain that a search gets through: the cable may have been out
+                    for one in wanted:  # else a second card of this host would answer
+                        delete_address(self._host.table.netlink, *one)
+                    owner = await self._put(wanted, wanted)
         except OSError as error:
             problem = f"the kernel refuses it: {error.strerror}"
+        if owner:
+            logger.warning("%s is also used by %s, so it is left alone", address_text(place.first), owner)
+            if place.state == RESERVED:
+                self._foreign[place.first] = owner
+            return self._note(place, f"it is used by {owner}") or place.state == RESERVED
         return self._note(place, problem)
+
+    async def _put(self, wanted: list[Interface], missing: list[Interface]) -> str:
+        """Add the missing addresses of a place and announce all, or return who else has one."""
+        if missing and (owner := await self._find_owner(missing)):
+            return owner
+        for one in missing:
+            put_address(self._host.table.netlink, *one, kernel.FOREVER, self._present, kernel.SPARE)
+        for one in wanted:
+            self._announcements.put(one)
+        return ""
 
     async def _find_owner(self, missing: list[Interface]) -> str:
         """Return who else has one of these addresses, or ""."""

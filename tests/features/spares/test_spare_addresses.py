@@ -178,6 +178,22 @@ def test_an_address_that_gets_no_answer_is_not_ready_and_the_reason_is_shown(sit
             add_address(switch, "br0", f"{ROUTER}/24")
 
 
+def test_a_device_that_missed_the_first_search_keeps_its_address(site: Site) -> None:
+    """So it is if the cable is out, or the switch does not forward yet."""
+    host, switch = site.lab.hosts[3], entering(site.lab.switch)
+    device = site.lab.hosts[0].start_container(bridge="br0")
+    run(*switch, "ip", "address", "del", f"{ROUTER}/24", "dev", "br0")
+    try:
+        host.cli("use", min(site.states(host)))
+        address = until("a test fails", lambda: next((one["address"] for one in shown(host) if one["problem"]), ""))
+        run(*entering(device), "ip", "address", "add", f"{address}/24", "dev", "eth0")
+    finally:
+        run(*switch, "ip", "address", "add", f"{ROUTER}/24", "dev", "br0")
+
+    until("it is decided", lambda: site.states(host).get(address) != "reserved")
+    assert address not in site.states(host)
+
+
 def test_an_address_that_a_service_uses_without_a_lease_is_the_hosts_own(tmp_path: Path) -> None:
     with Lab(tmp_path, 1, "192.168.77.128/29") as lab, ExitStack() as ending:
         (host,) = lab.hosts
@@ -185,7 +201,7 @@ def test_an_address_that_a_service_uses_without_a_lease_is_the_hosts_own(tmp_pat
         host.launch()
         (host.directory / "plan").write_text(PLAN.replace("/26", "/29"))
         host.cli("apply", str(host.directory / "plan"), "--yes")
-        address = min(until("an address is configured", lambda: on_interfaces(host)))
+        address = min(until("one stands by", lambda: [at["address"] for at in shown(host) if at["state"] == "standby"]))
         command = [*host.inside, sys.executable, "-c", SERVICE, address]
         service = ending.enter_context(subprocess.Popen(command, stdout=subprocess.PIPE))
         ending.callback(service.kill)
