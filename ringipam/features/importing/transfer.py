@@ -53,6 +53,9 @@ def look_at(daemon: Client, notes: list[Remark]) -> Cluster:
     machines = daemon.machines()["machines"] if hasattr(daemon, "machines") else []  # a feature adds that method
     silent = len(listed.unreachable) + len(listed.copied)
     is_cut_off = silent > 0 and silent >= sum(status["peers"].values())
+    doubts = _maybe_released(daemon, listed) | _only_copied(daemon, listed)
+    for lease in daemon.leases() if doubts else ():  # also those that this host has restored from its former peer
+        doubts.pop(lease.lease, None)
     return Cluster(
         status["peer"]["name"],
         [parse_cidr(one["range"]) for one in status["ranges"]],
@@ -63,9 +66,7 @@ def look_at(daemon: Client, notes: list[Remark]) -> Cluster:
         {one["machine"]: one["mac"] for one in machines},
         daemon.import_obstacles(),
         not silent,
-        _maybe_released(daemon, listed)
-        | (_lasting_of(daemon, status["peer"]["name"], listed) if is_cut_off else {})
-        | _only_copied(daemon, listed),
+        (_lasting_of(daemon, status["peer"]["name"], listed) if is_cut_off else {}) | doubts,
     )
 
 
@@ -98,12 +99,11 @@ def _only_copied(daemon: Client, listed: LeaseList) -> dict[str, str]:
         return {}
     devices = {text for host in hosts for text in daemon.import_obstacles(devices_of=host)["devices"]}
     theirs = (one for one in listed.leases if one.host in hosts and one.class_ not in LASTING)
-    restored = {one.lease for one in daemon.leases()}  # of a former peer of this host
     return {
         one.lease: f"is known only from a copy, and ends when {one.host} is removed:"
         f" import the file again when {one.host} is back, or at once after its removal"
         for one in theirs
-        if str(one.address) not in devices and one.lease not in restored
+        if str(one.address) not in devices
     }
 
 

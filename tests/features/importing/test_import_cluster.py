@@ -11,8 +11,11 @@ import time
 from argparse import Namespace
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
+from datetime import UTC, datetime
+from ipaddress import ip_address, ip_network
 from pathlib import Path
 from typing import Any
+from unittest.mock import MagicMock
 
 import openpyxl
 import pytest
@@ -20,7 +23,9 @@ from ports import free_port
 from process import Daemon
 from running import Run
 
-from ringipam import Client
+from ringipam import Client, Lease
+from ringipam.api.leases import Copied, LeaseList
+from ringipam.features.importing.transfer import look_at
 from ringipam.node.boot_id import BOOT_ID, boot_id
 
 SAMPLES = Path(__file__).parent / "samples"
@@ -519,6 +524,19 @@ def test_a_device_is_not_there_already_while_two_hosts_may_have_released_it(
     done = run("import", tmp_path / "file", "--yes")
 
     assert (done.status, "10.42.0.5 of printer may have been released on h2" in done.out) == (1, True)
+
+
+def test_a_lease_that_was_restored_here_cannot_have_been_released_elsewhere() -> None:
+    """Its address belongs to the former peer, which is silent like h2."""
+    address, subnet = ip_address("10.32.0.1"), ip_network("10.32.0.0/12")
+    lease = Lease("1", "ours", address, 12, subnet, "container", "h1", datetime.now(UTC))
+    daemon = MagicMock(name="the daemon of h1")
+    daemon.status.return_value = {"peer": {"name": "h1"}, "peers": {"alive": 1, "dead": 2}, "ranges": [], "subnet": ""}
+    daemon.perform.return_value = LeaseList((lease,), ("h2",), (Copied("h1", 9),))
+    daemon.ring.return_value = {"tokens": [{"first": "10.32.0.0", "owner": "h1.0a1b2c3d4e5f"}]}
+    daemon.leases.return_value = [lease]
+
+    assert look_at(daemon, []).doubts == {}
 
 
 def test_all_that_is_taken_is_handed_back_or_nothing(launch: Launch, run: Run, tmp_path: Path) -> None:
