@@ -271,7 +271,8 @@ class _Decision:
             if at in kept or not self._in_ranges.of(at):
                 continue
             kept.add(at)
-            if (lease := self._leases.get(at)) is not None and lease.class_ == STATIC:  # claimed under any name
+            lease = self._leases.get(at)
+            if lease is not None and lease.class_ == STATIC and not lease.via:  # claimed by hand, under any name
                 claims.append(Entry(place, at, lease.prefix_len, id=lease.id))
             else:
                 length = next((one.prefix_len for one in subnets.of(at)), 32 if family_of(at) == 4 else 128)

@@ -449,6 +449,10 @@ def test_a_gateway_that_no_pool_names_is_claimed(launch: Launch, run: Run, tmp_p
     taken = client.lookup("container")[0].address
     path.write_text(f"subnet 10.41.0.0 netmask 255.255.255.0 {{ option routers {taken}; }}")
     assert "is in use by container" in run("import", path, "--yes").out
+    docker = {"id": "gateway:10.46.0.0/24", "address": "10.46.0.1/24", "labels": {"ringipam.via": "docker"}}
+    client.import_batch(claims=[docker])
+    path.write_text("subnet 10.46.0.0 netmask 255.255.255.0 { option routers 10.46.0.1; }")
+    assert "is in use by gateway:10.46.0.0/24" in run("import", path, "--yes", "--no-pools").out
 
 
 def test_no_gateway_of_a_table_is_issued(launch: Launch, run: Run, tmp_path: Path) -> None:

@@ -307,6 +307,16 @@ def test_unusual_spellings_are_understood(run: Run, tmp_path: Path, text: str, r
     assert addresses(planned(run, saved(tmp_path, text), "--prefix-len", "24")) == result
 
 
+def test_a_spare_address_that_a_service_uses_is_listed(run: Run, tmp_path: Path) -> None:
+    """The new cluster would give it to somebody else."""
+    row = 'spare:p:{0},10.41.0.{0},24,spare,h1,"{{""state"": ""{1}""}}"\n'
+    text = f"id,address,prefix_len,class,host,labels\n{row.format(1, 'standby')}{row.format(2, 'active')}"
+
+    problems = planned(run, saved(tmp_path, text))["problems"]
+
+    assert [one["text"] for one in problems] == ["a service uses the spare address 10.41.0.2: claim it on h1"]
+
+
 def _bomb(path: Path) -> None:
     with zipfile.ZipFile(path, "w", zipfile.ZIP_DEFLATED) as archive:
         archive.writestr("xl/sharedStrings.xml", bytes(8 << 20))

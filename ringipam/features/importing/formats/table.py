@@ -20,11 +20,13 @@ from ringipam.features.importing.formats.sheets import COLUMNS_MAX, Row, Sheet
 from ringipam.features.importing.found import Choices, Entry, Found, Subnet, parse_host, parse_mask
 from ringipam.model.address import Cidr, address_text, enclosing, parse_address, parse_interface, to_address
 from ringipam.model.lease import (
+    ACTIVE,
     BLOCK,
     LASTING,
     MAC_LABEL,
     ROLE,
     SHARED_GATEWAY,
+    STATE,
     STATIC,
     TICKET,
     VIA,
@@ -271,15 +273,17 @@ def _length(address: int, own: int | None, of_row: int | None, subnet: Cidr | No
 
 def _read_lease(place: str, cells: dict[str, str], found: Found) -> None:
     holder, class_ = cells["id"], cells["class"]
+    try:
+        labels = check_labels(json.decode(cells["labels"] or "{}"))
+    except (DecodeError, RecursionError):
+        raise RequestError(f"the labels are not JSON: {cells['labels'][:80]!r}") from None
+    if spare_pool(holder) and labels.get(STATE) == ACTIVE:
+        raise RequestError(f"a service uses the spare address {cells['address']}: claim it on {cells['host']}")
     if class_ == "group" or spare_pool(holder):
         found.note(place, f"{holder} gets its address from the address plan")
         return
     if not holder or class_ not in (*LASTING, STATIC, BLOCK, "container"):
         raise RequestError(f"not the id and class of a lease: {holder[:80]!r}, {class_[:80]!r}")
-    try:
-        labels = check_labels(json.decode(cells["labels"] or "{}"))
-    except (DecodeError, RecursionError):
-        raise RequestError(f"the labels are not JSON: {cells['labels'][:80]!r}") from None
     if TICKET in labels:
         raise RequestError(f"{cells['address']} is unique by routes: only its container can ask for it")
     address = parse_address(cells["address"])
