@@ -327,6 +327,7 @@ class SpareKeeper:
                     await self._host.node.ask(AllocateBlock(holder, block, None, LEASE_MS, labels, pool))
                 else:
                     await self._host.node.ask(Allocate(holder, None, LEASE_MS, "spare", labels, pool=pool))
+                self._told = None  # the core has a new place, whose time for the test is running
             except RingIpamError as error:
                 refused[pool] = error.message
         self._refused = refused
