@@ -48,6 +48,8 @@ PLAN_S = 1.5
 """How old the address plan may be. Other features read it, too."""
 TEST_S = 2.0
 """How long the test service may take to answer."""
+SEARCHED_S = 1.0
+"""A search is repeated if the test succeeds later than this: the cable may have been out."""
 LEASE_MS = 5_000
 TRIES_MAX = 64
 """How many places are tested at the same time. Each needs sockets."""
@@ -257,12 +259,13 @@ class SpareKeeper:
         wanted = self._interfaces(place)
         if not wanted:
             return self._note(place, f"this host has no address in the network of the pool {place.pool}")
-        problem = owner = ""
+        missing = [one for one in wanted if one not in self._there]
+        problem, owner, began_s = "", "", trio.current_time()
         try:
-            owner = await self._put(wanted, [one for one in wanted if one not in self._there])
+            owner = await self._put(wanted, missing)
             if not owner and place.state == RESERVED and place.pool in self._tests:
                 problem = await self._test(wanted, *self._tests[place.pool])
-                if not problem:  # only now it is certain that a search gets through: the cable may have been out
+                if not problem and (not missing or trio.current_time() > began_s + SEARCHED_S):
                     for one in wanted:  # else a second card of this host would answer
                         delete_address(self._host.table.netlink, *one)
                     owner = await self._put(wanted, wanted)
