@@ -25,7 +25,10 @@ from ringipam.model.lease import FIRST_MAC, Lease, machine_of
 
 AFTER_REJOIN = "nothing here uses an address that `ringipam list` does not show (claim it again, or stop that)"
 """The condition for removing this host's old peer, which frees addresses that only the old peer knew to be leased."""
-NO_WITNESS = "no member of the ring can be reached, and one must know the new peer first: try again when one can"
+NO_WITNESS = (
+    "no member of the ring can be reached, and one must know the new peer first: try again when one can. If the others"
+    " have to rejoin too, begin with them"
+)
 WITNESS_TIMEOUT_MS = 3_000
 """How long a rejoin waits until a member has stored the new peer."""
 BROUGHT = "brought"
