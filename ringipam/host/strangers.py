@@ -35,7 +35,7 @@ BATCH_MAX = 200
 CONTROLS = 16
 """If one network card answers for so many random addresses, too, it answers for all."""
 AROUND_BITS = 8
-"""As many are taken from the /24 or /120 around a small network, as one device can have most addresses of that."""
+"""As many are taken from the /24 or /120 around a network of `CONTROLS` addresses or fewer: a device may fill that."""
 DISTRUST = 8
 """A card that answers for so many of the searched addresses is tested like that."""
 NAME_SERVER = re.compile(r"^[ \t]*nameserver[ \t]+([^\s%]+)", re.MULTILINE)
@@ -72,7 +72,7 @@ class Surroundings:
         ]
 
     def has_looked(self, since_s: float) -> bool:
-        """Whether the core knows the interfaces as they were at this time. If not, it is told soon."""
+        """Whether the interfaces were read for the core since this time. If not, that is done soon."""
         if self._looked_s < since_s:
             self._asking.cancel()
         return self._looked_s >= since_s
@@ -204,7 +204,8 @@ class Surroundings:
 
     async def _answers_for_all(self, device: int, network: Cidr, mac: str) -> bool:
         own = set(_own(self._table.read()))
-        random, around = SystemRandom(), enclosing(network.start, min(network.prefix_len, network.bits - AROUND_BITS))
+        random = SystemRandom()
+        around = enclosing(network.start, network.bits - AROUND_BITS) if network.size <= CONTROLS else network
         chosen = {random.randrange(*one.issuable) for one in {network, around} for _ in range(CONTROLS)} - own
         answers = await self._announcements.find_others(device, chosen)
         # Some proxies leave it to a real device to answer for its address.

@@ -9,6 +9,7 @@ from test_replicas import world_of
 from ringipam.api.cluster import Rejoin, RemovePeers
 from ringipam.api.leases import Allocate
 from ringipam.core.wire.leases import StoreLasting
+from ringipam.errors import NotReadyError
 from sim.cluster import World
 
 HOSTS = "h1", "h2"
@@ -60,3 +61,13 @@ def test_hosts_that_rejoin_at_the_same_moment_do_not_all_forget_their_ring(order
 
     assert user not in issued_after_the_removal_of(world, former)
     assert all(isinstance(request.answer, dict) for request in requests)
+
+
+def test_a_host_whose_rejoin_has_failed_is_still_a_witness() -> None:
+    world, _ = all_fenced()
+    world.crash("h1")
+    assert isinstance(answer(world, "h2", Rejoin()), NotReadyError)
+    world.restart("h1")
+    world.run_for(8_000)
+
+    assert isinstance(answer(world, "h1", Rejoin()), dict)

@@ -82,6 +82,8 @@ class History:
         """Returns the number of the latest lease."""
         self.continue_apart: Callable[[], bool] = bool
         """Makes this host a new peer without data, if it has none (rejoin.py)."""
+        self.awaits_witness: Callable[[], bool] = bool
+        """Returns whether this host becomes a new peer as soon as a member has stored that (rejoin.py)."""
         self.others: Callable[[], list[str]] = list
         """Returns the other members (members.py)."""
 

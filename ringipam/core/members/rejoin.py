@@ -26,8 +26,8 @@ from ringipam.model.lease import FIRST_MAC, Lease, machine_of
 AFTER_REJOIN = "nothing here uses an address that `ringipam list` does not show (claim it again, or stop that)"
 """The condition for removing this host's old peer, which frees addresses that only the old peer knew to be leased."""
 NO_WITNESS = (
-    "no member of the ring can be reached, and one must know the new peer first: try again when one can. If the others"
-    " have to rejoin too, begin with them"
+    "no member of the ring can be reached, and one must know the new peer first: try again when one can. It must also"
+    " have learned the addresses of all users and machines, which takes a few seconds"
 )
 WITNESS_TIMEOUT_MS = 3_000
 """How long a rejoin waits until a member has stored the new peer."""
@@ -46,6 +46,7 @@ class Rejoins(Part):
         super().__init__(state)
         self._election = election
         state.history.continue_apart = self._continue_apart
+        state.history.awaits_witness = self._is_waiting
         self._links = links
         self._rejoins: Waiting[Rejoin] = Waiting(state, lambda _: NotReadyError(NO_WITNESS))
         """They wait until a member has stored the new peer."""
@@ -59,8 +60,7 @@ class Rejoins(Part):
     def verbs(self) -> Verbs:
         return {Rejoin: self.rejoin}
 
-    @property
-    def _waiting(self) -> bool:
+    def _is_waiting(self) -> bool:
         return bool(self._rejoins.open) or self._restored is not None
 
     def duplicated(self, sender: str, rival: DuplicateIdentity) -> None:
@@ -109,7 +109,7 @@ class Rejoins(Part):
 
     def _introduce_successor(self) -> None:
         """Ask members to store the new peer. This is repeated, as a lost link may be about to return."""
-        if self._waiting:
+        if self._is_waiting():
             self._timer.after(REPEAT_MS)
         witnesses = self._witnesses()
         if not witnesses:
@@ -118,7 +118,7 @@ class Rejoins(Part):
             if verb.dry_run:
                 self._rejoins.cancel(request)
                 self._finish_rejoin(request, verb)
-        if self._waiting:
+        if self._is_waiting():
             successor = Member(self._new_peer(), self.members.me.address, 0, Health.ALIVE, ())
             for witness in witnesses:
                 self.effects.send(witness, Introduce(successor))

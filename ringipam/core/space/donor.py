@@ -224,12 +224,12 @@ class Donor(Part):
 
         Of hosts that rejoin at the same time, the one with the least id goes last. Otherwise all could forget the ring.
         """
-        if self.history.successor and sender < self.me and not self.members.gone(sender):
+        is_itself, is_gone = name_of(introduce.member.peer) == name_of(sender), self.members.gone(sender)
+        if is_itself and not is_gone and sender < self.me and self.history.awaits_witness():
             return
-        renamed = self.members.gone(sender) and name_of(introduce.member.peer) == name_of(sender)
         if not self.possession.cluster:
             self._links.dialler.follow(introduce.member)
-        elif renamed or not self.members.may_be_removed(sender):
+        elif (is_itself and is_gone) or not self.members.may_be_removed(sender):
             self.members.learn([introduce.member], sender)
             self.members.note_stopped(sender)
             self.effects.send(sender, Introduced(introduce.member.peer, self.register.fingerprint(*ALL_ADDRESSES, b"")))

@@ -268,6 +268,7 @@ class SpareKeeper:
                 if not problem and (not missing or trio.current_time() > began_s + SEARCHED_S):
                     for one in wanted:  # else a second card of this host would answer
                         delete_address(self._host.table.netlink, *one)
+                        self._announcements.remove(one)
                     owner = await self._put(wanted, wanted)
         except OSError as error:
             problem = f"the kernel refuses it: {error.strerror}"

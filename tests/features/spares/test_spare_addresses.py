@@ -192,6 +192,7 @@ def test_a_device_that_missed_the_first_search_keeps_its_address(site: Site) -> 
 
     until("it is decided", lambda: site.states(host).get(address) != "reserved")
     assert address not in site.states(host)
+    assert "is up here" not in host.cli("status", check=False), "it must not be defended against its owner"
 
 
 def test_an_address_that_a_service_uses_without_a_lease_is_the_hosts_own(tmp_path: Path) -> None:
