@@ -62,7 +62,8 @@ class DaemonInterface(Interface):
         key: str | Path | None = None,
     ) -> None:
         self._door = daemon_address(socket, token_file, ca, cert, key)
-        self._idle: list[tuple[Connection, AnswerParser]] = []
+        self._idle: list[tuple[Connection, AnswerParser, int]] = []
+        """Each with the process that has opened it. After a fork, two processes would read each other's answers."""
 
     @abstractmethod
     async def _dial(self) -> Connection:
@@ -82,8 +83,8 @@ class DaemonInterface(Interface):
         route, request = encode(operation, arguments, self._door.token)
         timeout_s = float(arguments.get("timeout", TIMEOUT_S)) + GRACE_S
         while self._idle:
-            connection, answers = self._idle.pop()
-            if is_stale(connection.fileno()):
+            connection, answers, process = self._idle.pop()
+            if process != os.getpid() or is_stale(connection.fileno()):
                 await connection.aclose()
                 continue
             try:
@@ -120,7 +121,7 @@ class DaemonInterface(Interface):
                 raise unreachable(self._door.name, f"no answer within {timeout_s:.0f} s") from None
             raise
         if answers.reusable:
-            self._idle.append((connection, answers))
+            self._idle.append((connection, answers, os.getpid()))
         else:
             await connection.aclose()
         return answers.take()

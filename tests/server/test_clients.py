@@ -188,6 +188,17 @@ async def test_another_user_is_told_who_may_use_the_socket(client: Any, served: 
         os.seteuid(0)
 
 
+def test_a_forked_process_does_not_share_a_connection(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Each process could read the answer for another one, and its container would use the address of another lease."""
+    reply = b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\n{}"
+    with stranger(tmp_path / "s", [reply, None], [reply]) as received, Client(tmp_path / "s") as client:
+        client.status()
+        monkeypatch.setattr(os, "getpid", lambda: 0)
+        client.status()
+
+    assert received[1] == b""
+
+
 async def test_a_stranger_at_the_socket_is_an_error(client: Any, tmp_path: Path) -> None:
     for reply in (b"220 mail ready\r\n\r\n", b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nhi"):
         with (
