@@ -343,6 +343,23 @@ async def test_what_docker_has_forgotten_is_freed_and_what_it_has_is_kept(tmp_pa
         assert len(await host.node.leases()) == 5
 
 
+@pytest.mark.usefixtures("no_grace")
+@pytest.mark.parametrize(("iprange", "asked"), [("10.32.0.0/12", "0.0.0.0/26"), ("fd00:10::/48", "::/80")])
+async def test_a_block_stays_although_docker_shows_only_its_size(tmp_path: Path, iprange: str, asked: str) -> None:
+    """Before version 29, Docker passes such a subnet on, and shows it as it was written."""
+    async with hosting(tmp_path, iprange=iprange) as host:
+        pool = await host.driver.request_pool(PoolRequest("local", asked, "", None, ":" in asked))
+        await host.gateway(str(pool), "")
+        host.api.networks[1]["IPAM"]["Config"] = [{"Subnet": asked}]
+
+        await host.look()
+        assert len(await host.held()) == 2
+
+        host.api.networks[1] = NETWORK
+        await host.look()
+        assert await host.held() <= {"gateway:10.32.5.0/24"}
+
+
 async def test_a_gateway_that_was_given_back_is_not_claimed_again_before_the_next_look(tmp_path: Path) -> None:
     async with hosting(tmp_path) as host:
         await host.gateway()

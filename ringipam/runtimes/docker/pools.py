@@ -14,7 +14,7 @@ from msgspec import Meta, Struct
 from msgspec.structs import replace
 
 from ringipam.errors import OutOfRangeError, RequestError
-from ringipam.model.address import Cidr, Range, parse_cidr, parse_subnet
+from ringipam.model.address import Cidr, Range, address_text, parse_cidr, parse_subnet
 from ringipam.model.lease import gateway_id
 
 Text = Annotated[str, Meta(max_length=256)]
@@ -132,6 +132,11 @@ def without_subnet(request: PoolRequest) -> PoolRequest:
     if start not in ANY:
         return request
     return replace(request, pool="", options={**(request.options or {}), PREFIX_OPTIONS[ANY[start]]: prefix_len})
+
+
+def may_mean(shown: Cidr, subnet: Cidr) -> bool:
+    """Whether a network that Docker shows may have this subnet. Before version 29, it shows `0.0.0.0/24` as written."""
+    return shown == subnet or (ANY.get(address_text(shown.start)) == subnet.family and shown.size == subnet.size)
 
 
 def blocks_wanted(request: PoolRequest, ranges: Sequence[Cidr]) -> list[tuple[Cidr, int]]:
