@@ -73,6 +73,18 @@ async def test_a_late_del_keeps_the_address_of_a_container_that_was_added_again(
     assert await cni.leases() == []
 
 
+async def test_a_late_del_is_ignored_also_if_the_daemon_cannot_see_the_namespace(cni: Host) -> None:
+    """The daemon of the systemd unit sees none."""
+    await cni("ADD", netns="/nowhere/before")
+    await cni("ADD", netns="/nowhere/since")
+
+    assert (await cni("DEL", netns="/nowhere/before")).done
+    assert len(await cni.leases()) == 1
+
+    await cni("DEL", netns="/nowhere/since")
+    assert await cni.leases() == []
+
+
 @pytest.mark.root
 async def test_a_late_add_of_a_namespace_that_is_gone_changes_nothing_for_a_container_that_runs(
     cni: Host, netns: Netns

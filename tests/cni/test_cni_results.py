@@ -168,6 +168,7 @@ async def test_a_lease_tells_which_attachment_it_is_for(cni: Host) -> None:
         "ringipam.network": "front",
         "ringipam.interface": "eth7",
         "ringipam.set": "0",
+        "ringipam.netns": "/nowhere",
         "ringipam.boot": "boot-1",
         "ringipam.pod": "web-1",
         "ringipam.namespace": "shop",

@@ -34,7 +34,9 @@ class Attachments(RuntimeLeases):
 
     def labels(self, call: Call, network: str, args: Mapping[str, str], namespace: str) -> dict[str, str]:
         """Return all labels except `SET`. Those for people and the reaper are left out if they do not fit."""
-        told = {NETNS: call.netns, NETNS_ID: namespace, SEEN_FROM: self.processes} if namespace else {}
+        told = {NETNS: call.netns}  # a late DEL names another path, whether or not the daemon sees the namespace
+        if namespace:
+            told |= {NETNS_ID: namespace, SEEN_FROM: self.processes}
         if self.boot:
             told[BOOT] = self.boot
         told |= {label: args[name] for name, label in POD_LABELS.items() if args.get(name)}
