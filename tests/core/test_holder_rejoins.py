@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from itertools import permutations
+
 import pytest
 from holders import allocate_all, answer, leased
 from test_replicas import world_of
@@ -15,11 +17,11 @@ from sim.cluster import World
 HOSTS = "h1", "h2"
 
 
-def all_fenced() -> tuple[World, str]:
+def all_fenced(hosts: tuple[str, ...] = HOSTS) -> tuple[World, str]:
     """Copies of all hosts were started, and stopped again. Also returns the address of a user."""
-    world = world_of(2, address_range="10.0.0.0/28", checked=False)
+    world = world_of(len(hosts), address_range="10.0.0.0/28", checked=False)
     user = leased(answer(world, "h1", Allocate("user:ann", None, 5_000)))
-    copies = [world.copy_host(world.hosts[name], f"copy-of-{name}") for name in HOSTS]
+    copies = [world.copy_host(world.hosts[name], f"copy-of-{name}") for name in hosts]
     for copy in copies:
         copy.start()
     world.run_for(6_000)
@@ -71,3 +73,18 @@ def test_a_host_whose_rejoin_has_failed_is_still_a_witness() -> None:
     world.run_for(8_000)
 
     assert isinstance(answer(world, "h1", Rejoin()), dict)
+
+
+def test_three_hosts_do_not_each_rely_on_the_next_one() -> None:
+    """h3 confirms h1 just before its own rejoin, h2 confirms h3, and h1 confirms h2."""
+    hosts = *HOSTS, "h3"
+    world, user = all_fenced(hosts)
+    former = tuple(world.hosts[name].settings.peer for name in hosts)
+    for one, other in permutations(hosts, 2):
+        world.network.slow(one, other, 100)
+
+    for name in hosts:
+        world.ask(name, Rejoin())
+        world.run_for(70)
+
+    assert user not in issued_after_the_removal_of(world, former)

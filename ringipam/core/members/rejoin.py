@@ -120,6 +120,7 @@ class Rejoins(Part):
                 self._finish_rejoin(request, verb)
         if self._is_waiting():
             successor = Member(self._new_peer(), self.members.me.address, 0, Health.ALIVE, ())
+            self.history.was_witness = False
             for witness in witnesses:
                 self.effects.send(witness, Introduce(successor))
 
@@ -144,6 +145,8 @@ class Rejoins(Part):
         waiting = [(request, verb) for request, verb in self._rejoins.items() if not verb.dry_run]
         if introduced.peer != self.history.successor:
             return
+        if self.history.was_witness:
+            return  # it asks again: this witness may have rejoined since, relying on a host that relies on this one
         knows_all = introduced.register in (b"", self.register.fingerprint(*ALL_ADDRESSES, b""))
         if not knows_all and not self.members.gone(self.me):
             self.effects.send(witness, compare_register(self.register, self.rng.bits64().to_bytes(8, "big")))

@@ -232,6 +232,7 @@ class Donor(Part):
         elif (is_itself and is_gone) or not self.members.may_be_removed(sender):
             self.members.learn([introduce.member], sender)
             self.members.note_stopped(sender)
+            self.history.was_witness |= bool(self.history.successor) and not self.members.gone(sender)
             self.effects.send(sender, Introduced(introduce.member.peer, self.register.fingerprint(*ALL_ADDRESSES, b"")))
 
     def introduced(self, witness: str, message: Introduced) -> None:
