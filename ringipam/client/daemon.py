@@ -23,7 +23,7 @@ from ringipam.client.answers import AnswerParser, is_stale
 from ringipam.client.door import daemon_address
 from ringipam.errors import DaemonUnreachableError, NotFoundError, RequestError, RingIpamError, error_from_code
 from ringipam.model.config import OLDER_THAN_S, TIMEOUT_S
-from ringipam.model.lease import Lease, check_ids, is_listed
+from ringipam.model.lease import Lease, check_ids, not_listed
 
 REQUEST_SIZE_MAX = 128 * 1024
 """Daemons of earlier releases refuse larger bodies."""
@@ -144,7 +144,7 @@ class DaemonInterface(Interface):
         rest = frozenset(live[fit:])
         gone = await super().reconcile(live[:fit], older_than, labels, dry_run or bool(rest))
         if rest:
-            gone = [lease for lease in gone if not is_listed(lease.id, rest)]
+            gone = not_listed(gone, rest)
             for lease in () if dry_run else gone:
                 with suppress(NotFoundError):  # its holder has released it already
                     await self.release(lease.id, lease=lease.lease)

@@ -443,9 +443,14 @@ def check_ids(holders: Iterable[str]) -> frozenset[str]:
     return frozenset(map(check_id, holders))
 
 
-def is_listed(holder: str, ids: Set[str]) -> bool:
-    """Return whether `ids` contain this holder, or the short form of its container id."""
-    return holder in ids or (len(holder) == CONTAINER_ID_LENGTH and holder[:SHORT_ID_LENGTH] in ids)
+def not_listed(leases: Iterable[Lease], ids: Set[str]) -> list[Lease]:
+    """Return the leases whose holder is not among `ids`. Either can name a container by its short id."""
+    names = {*ids, *map(_short_id, ids)}
+    return [lease for lease in leases if lease.id not in names and _short_id(lease.id) not in ids]
+
+
+def _short_id(holder: str) -> str:
+    return holder[:SHORT_ID_LENGTH] if len(holder) == CONTAINER_ID_LENGTH else holder
 
 
 def fitted(labels: Mapping[str, str]) -> Mapping[str, str]:

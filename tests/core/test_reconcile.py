@@ -120,6 +120,16 @@ def test_the_short_id_of_a_container_in_the_list_stands_for_the_container() -> N
     assert reconciled(solo, CONTAINER[:12], "web-frontend") == ["web-frontend-2"]
 
 
+def test_the_full_id_of_a_container_in_the_list_keeps_the_lease_of_its_short_one() -> None:
+    """The watcher takes both as the id of a lease."""
+    solo = Solo()
+    solo.allocate(CONTAINER[:12])
+    solo.allocate("web-frontend")
+    solo.wait(61_000)
+
+    assert reconciled(solo, CONTAINER, "web-frontend-2") == ["web-frontend"]
+
+
 def test_a_dry_run_says_the_same_and_releases_nothing() -> None:
     solo = Solo()
     solo.allocate("gone")

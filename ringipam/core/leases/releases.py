@@ -15,7 +15,7 @@ from ringipam.core.part import Part, Verbs
 from ringipam.core.space.demand import Demand
 from ringipam.core.state import State
 from ringipam.errors import RequestError
-from ringipam.model.lease import ACTIVE, STANDBY, Lease, is_listed, lasting_class, spare_pool
+from ringipam.model.lease import ACTIVE, STANDBY, Lease, lasting_class, not_listed, spare_pool
 
 SINCE_MS = 999
 """`since` is in whole seconds, so a lease may be younger by this much."""
@@ -96,11 +96,10 @@ def orphaned(leases: Iterable[Lease], verb: Reconcile, now_ms: int) -> list[Leas
     made_ms = now_ms - verb.older_than_ms - (SINCE_MS if verb.older_than_ms else 0)
     return [
         lease
-        for lease in leases
+        for lease in not_listed(leases, verb.live)
         if lease.class_ == "container"
         and not lease.via
         and lease.id != str(lease.address)
         and lease.labels.items() >= verb.labels.items()
         and lease.since.timestamp() * 1000 <= made_ms
-        and not is_listed(lease.id, verb.live)
     ]
