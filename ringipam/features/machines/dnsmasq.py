@@ -139,7 +139,7 @@ def _lines(entries: Mapping[int, str]) -> Iterator[str]:
 
 
 def find_readers(directory: Path) -> list[int]:
-    """Return the numbers of the dnsmasq processes that watch a directory. Raises OSError."""
+    """Return the numbers of the dnsmasq processes that read a directory. Raises OSError."""
     wanted = _description(directory)
     found = []
     for process in Path("/proc").glob("[0-9]*"):
@@ -148,9 +148,11 @@ def find_readers(directory: Path) -> list[int]:
                 continue
             try:
                 reads = any(wanted in file.read_text() for file in (process / "fdinfo").iterdir())
+                # If the directory was deleted and made again, dnsmasq has lost its watch, and keeps all entries.
+                may_read = not reads and directory.samefile(f"{process}/root{directory.resolve()}")
             except PermissionError:  # that needs the capability CAP_SYS_PTRACE
-                reads = directory.resolve() in _configured_directories(process)
-            if reads:
+                reads, may_read = False, True
+            if reads or (may_read and directory.resolve() in _configured_directories(process)):
                 found.append(int(process.name))
     return found
 

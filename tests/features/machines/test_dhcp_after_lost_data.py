@@ -4,12 +4,15 @@ from __future__ import annotations
 
 import shutil
 import signal
+import subprocess
 from pathlib import Path
 
 import pytest
 from dhcpclients import Nic
 from lab import Lab, until
 from test_machines_by_dhcp import POOL, address_of, machine, serve
+
+from ringipam.features.machines.dnsmasq import find_readers
 
 pytestmark = [
     pytest.mark.root,
@@ -31,3 +34,20 @@ def test_it_ends_although_the_next_daemon_has_no_data_and_no_server(tmp_path: Pa
         host.launch()
 
         until("nothing is offered", lambda: not nic.boot(), 10)
+
+
+def test_a_dnsmasq_is_found_although_its_directory_was_made_again(tmp_path: Path) -> None:
+    """It goes on offering the entries of the deleted one. systemd deletes /run/ringipam whenever the daemon stops."""
+    (directory := tmp_path / "hosts").mkdir()
+    options = "--conf-file=/dev/null", "--port=0", "--leasefile-ro", "--dhcp-range=192.168.77.0,static"
+    command = "unshare", "-n", "/usr/sbin/dnsmasq", "-d", *options, f"--dhcp-hostsdir={directory}"
+    with subprocess.Popen(command, stderr=subprocess.PIPE, text=True) as server:
+        try:
+            (directory / "first").touch()
+            assert any("first" in line for line in server.stderr or ())  # it has read the directory
+            shutil.rmtree(directory)
+            directory.mkdir()
+
+            assert find_readers(directory) == [server.pid]
+        finally:
+            server.kill()
