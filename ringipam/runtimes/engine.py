@@ -28,7 +28,8 @@ CONTAINER_ID = re.compile(r"[0-9a-f]{64}")
 STOPPED = frozenset({"exited", "stopped", "dead"})
 """States of a container that has run and is stopped. In all other states it is running, or will run."""
 JOINS = "container:"
-"""The network mode of a container that uses the network of another one begins with it. The full id follows."""
+"""The network mode of a container that uses the network of another one begins with it. The full id follows, or the
+name if that container did not exist yet."""
 NEVER = "0001-01-01T00:00:00Z"
 EVENTS = "/events?filters=%7B%22type%22%3A%5B%22container%22%5D%7D"
 
@@ -95,6 +96,8 @@ class Engine:
         listed = await self._list("/containers/json?all=1")
         modes = {_get(one, "Id", str): _get(_get(one, "HostConfig", dict), "NetworkMode", str) for one in listed}
         joins = {one: mode.removeprefix(JOINS) for one, mode in modes.items() if mode.startswith(JOINS)}
+        ids = {str(name).removeprefix("/"): _get(one, "Id", str) for one in listed for name in _get(one, "Names", list)}
+        joins = {one: ids.get(other, other) for one, other in joins.items()}
         joined: set[str] = set()
         for one in listed:
             if _get(one, "State", str) not in (*STOPPED, "created"):

@@ -95,7 +95,12 @@ class FakeEngine:
             return 200, json.dumps({"ID": "A:B", "DockerRootDir": self.root}).encode()
         if path == "/containers/json":
             listed = [
-                {"Id": one, "State": state, "HostConfig": {"NetworkMode": self.network_modes.get(one, "none")}}
+                {
+                    "Id": one,
+                    "Names": [f"/name-{one[:4]}"],
+                    "State": state,
+                    "HostConfig": {"NetworkMode": self.network_modes.get(one, "none")},
+                }
                 for one, state in self.states.items()
             ]
             return 200, json.dumps(listed).encode()

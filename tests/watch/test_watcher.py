@@ -122,6 +122,20 @@ async def test_an_address_stays_while_another_container_runs_in_the_network_of_i
     assert held(book) == set()
 
 
+async def test_a_sidecar_that_was_created_first_knows_the_holder_by_its_name(
+    clock: MockClock, engine: FakeEngine, book: FakeNode
+) -> None:
+    engine.network_modes[D] = f"container:name-{C[:4]}"
+    async with watching(book, engine) as watcher:
+        await started(engine, watcher)
+        await engine.happen(D, "start", "running")
+
+        await engine.happen(C, "die", "exited")
+        await trio.sleep(LONG)
+
+    assert held(book) == {C}
+
+
 async def test_a_container_that_ran_again_unnoticed_has_the_whole_grace_since_it_stopped(
     clock: MockClock, engine: FakeEngine, book: FakeNode
 ) -> None:
