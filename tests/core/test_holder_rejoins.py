@@ -8,10 +8,12 @@ import pytest
 from holders import allocate_all, answer, leased
 from test_replicas import world_of
 
-from ringipam.api.cluster import Rejoin, RemovePeers
+from ringipam.api.cluster import Apply, Rejoin, RemovePeers
 from ringipam.api.leases import Allocate
+from ringipam.core.wire.gossip import Members
 from ringipam.core.wire.leases import StoreLasting
 from ringipam.errors import NotReadyError
+from ringipam.model.plan import Plan, Pool
 from sim.cluster import World
 
 HOSTS = "h1", "h2"
@@ -20,6 +22,7 @@ HOSTS = "h1", "h2"
 def all_fenced(hosts: tuple[str, ...] = HOSTS) -> tuple[World, str]:
     """Copies of all hosts were started, and stopped again. Also returns the address of a user."""
     world = world_of(len(hosts), address_range="10.0.0.0/28", checked=False)
+    answer(world, "h1", Apply(Plan(pool={"devices": Pool("10.0.0.12/30", managed=False)})))
     user = leased(answer(world, "h1", Allocate("user:ann", None, 5_000)))
     copies = [world.copy_host(world.hosts[name], f"copy-of-{name}") for name in hosts]
     for copy in copies:
@@ -38,11 +41,12 @@ def issued_after_the_removal_of(world: World, former: tuple[str, ...]) -> dict[s
     return allocate_all(world, *HOSTS)
 
 
-def test_the_last_host_rejoins_only_once_another_one_knows_the_users() -> None:
+@pytest.mark.parametrize("late", [StoreLasting, Members])
+def test_the_last_host_rejoins_only_once_another_one_knows_the_users_and_the_plan(late: type) -> None:
     """They take longer to arrive than the ring."""
     world, user = all_fenced()
     former = tuple(world.hosts[name].settings.peer for name in HOSTS)
-    world.network.unsaid = frozenset({StoreLasting})
+    world.network.unsaid = frozenset({late})
     answer(world, "h1", Rejoin())
     world.run_for(3_000)
 
@@ -50,7 +54,7 @@ def test_the_last_host_rejoins_only_once_another_one_knows_the_users() -> None:
     world.run_for(1_000)
     world.network.unsaid = frozenset()
 
-    assert user not in issued_after_the_removal_of(world, former)
+    assert {user, "10.0.0.13"}.isdisjoint(issued_after_the_removal_of(world, former))
     assert isinstance(last.answer, dict), last.answer
 
 
