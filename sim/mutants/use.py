@@ -15,6 +15,7 @@ from ringipam.core.members.links import Links
 from ringipam.core.members.members import Members
 from ringipam.core.members.pledges import Pledges
 from ringipam.core.members.rejoin import Rejoins
+from ringipam.core.members.scopes import Scopes
 from ringipam.core.members.spreading import Spreading
 from ringipam.core.space.donor import Donor
 from ringipam.core.space.holders import Holders
@@ -252,6 +253,12 @@ TESTED = (
         "takeover-renews-ended-leases",
         "A forced removal ends the lease of a user that it has missed, as an earlier lease there had ended.",
         Edit(Possession._apply_change, " if change.held]", "]"),
+    ),
+    caught_by_tests(
+        "S8",
+        "removal-picks-one-of-two-holders",
+        "A removal gives an address that two members lease to one of them, which does not hear of the other.",
+        Edit(Scopes.contested, "if current.range is not None:", "if True:"),
     ),
     caught_by_tests(
         "S38",

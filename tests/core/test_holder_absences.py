@@ -158,3 +158,20 @@ def test_a_removal_that_is_refused_hides_no_free_address(is_refused: bool) -> No
 
     for number in range(29):
         leased(world, "h1", Allocate(f"fill-{number}", None, 40_000))
+
+
+@pytest.mark.parametrize(("silent", "other"), [("h1", "h4"), ("h4", "h1")])
+def test_a_removal_that_finds_two_holders_of_an_address_gives_it_to_neither(silent: str, other: str) -> None:
+    """One has restored its lease, and one has brought it from another ring. One is down before it can report."""
+    world, _ = two_rings()
+    former = world.hosts["h1"].settings.peer
+    (address,) = {str(leased(world, host, Allocate(f"first-on-{host}", None, 5_000)).address) for host in ("h1", "h4")}
+    lose_disk(world, "h1")
+    give_up(world)
+
+    remove(world, "h2", former)
+    world.crash(silent)
+    answer(world, other, Release(f"first-on-{other}"))
+    world.run_for(45_000)
+
+    assert address not in allocate_all(world, other, "h2")

@@ -354,6 +354,8 @@ class Rounds(Part):
             self.ranges.learn((current.range,))
             self.ranges.propose(None)
         self.possession.join(taken, self.me)
+        for part, holders in (found for piece in ranges for found in self._scopes.contested(piece, current)):
+            self.possession.add_conflict(*part, (self.me, *holders), min({*holders} - {self.me}))
         self.pledges.mark_removed(current.targets)
         self.pledges.end(self.me)
         size = sum(found.size for found in ranges)

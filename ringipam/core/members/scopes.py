@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 from dataclasses import dataclass, field
+from itertools import combinations
 
 from ringipam.core.members.pledges import Pledges
 from ringipam.core.part import Part
-from ringipam.core.ring.intervals import Intervals, difference
+from ringipam.core.ring.intervals import Intervals, difference, merged
 from ringipam.core.state import State
 from ringipam.core.wire.claims import Segment
 from ringipam.model.address import Cidr, Range
@@ -105,14 +106,30 @@ class Scopes(Part):
         """Divide a piece between the members that lease addresses there, and this peer.
 
         Such a member was the target before it lost its disk or rejoined. Its containers keep their addresses. This peer
-        takes the addresses of lasting leases, as the member may not know them.
+        takes the addresses of lasting leases, as the member may not know them, and those that two members lease.
         """
         found: list[tuple[Range, str]] = []
         divided = Intervals()
+        contested = [part for part, _ in self.contested(piece, current)]
         for member, view in current.views.items():
             for part in filter(None, map(piece.intersect, view.leased)):
                 known = [Range(lease.at, lease.at + 1) for lease in self.register.held_within(*part)]
-                for given in difference([part], [*divided.within(*part), *known]):
+                for given in difference([part], merged(sorted((*divided.within(*part), *known, *contested)))):
                     found.append((given, member))
                     divided.add(*given)
         return sorted([*found, *((left, self.me) for left in difference([piece], divided))])
+
+    def contested(self, piece: Range, current: OpenRound) -> list[tuple[Range, tuple[str, str]]]:
+        """The parts of a piece that two members lease, with these. Each may be down before it can tell the other (S8).
+
+        Not in a new range: all hosts of a group in mode `available` report its address.
+        """
+        if current.range is not None:
+            return []
+        parts = {peer: Intervals(filter(None, map(piece.intersect, one.leased))) for peer, one in current.views.items()}
+        return [
+            (Range(*both), (one, other))
+            for one, other in combinations([peer for peer in parts if parts[peer]], 2)
+            for part in parts[one]
+            for both in parts[other].within(*part)
+        ]
