@@ -160,8 +160,10 @@ def test_a_removal_that_is_refused_hides_no_free_address(is_refused: bool) -> No
         leased(world, "h1", Allocate(f"fill-{number}", None, 40_000))
 
 
-@pytest.mark.parametrize(("silent", "other"), [("h1", "h4"), ("h4", "h1")])
-def test_a_removal_that_finds_two_holders_of_an_address_gives_it_to_neither(silent: str, other: str) -> None:
+@pytest.mark.parametrize(("remover", "silent", "other"), [("h2", "h1", "h4"), ("h2", "h4", "h1"), ("h1", "h1", "h4")])
+def test_a_removal_that_finds_two_holders_of_an_address_lets_nobody_issue_it(
+    remover: str, silent: str, other: str
+) -> None:
     """One has restored its lease, and one has brought it from another ring. One is down before it can report."""
     world, _ = two_rings()
     former = world.hosts["h1"].settings.peer
@@ -169,7 +171,7 @@ def test_a_removal_that_finds_two_holders_of_an_address_gives_it_to_neither(sile
     lose_disk(world, "h1")
     give_up(world)
 
-    remove(world, "h2", former)
+    remove(world, remover, former)
     world.crash(silent)
     answer(world, other, Release(f"first-on-{other}"))
     world.run_for(45_000)

@@ -27,7 +27,7 @@ AFTER_REJOIN = "nothing here uses an address that `ringipam list` does not show 
 """The condition for removing this host's old peer, which frees addresses that only the old peer knew to be leased."""
 NO_WITNESS = (
     "no member of the ring can be reached, and one must know the new peer first: try again when one can. It must also"
-    " have learned the addresses of all users and machines, which takes a few seconds"
+    " have learned the plan and the addresses of all users and machines, which takes a few seconds"
 )
 WITNESS_TIMEOUT_MS = 3_000
 """How long a rejoin waits until a member has stored the new peer."""

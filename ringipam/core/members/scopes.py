@@ -7,7 +7,7 @@ from itertools import combinations
 
 from ringipam.core.members.pledges import Pledges
 from ringipam.core.part import Part
-from ringipam.core.ring.intervals import Intervals, difference, merged
+from ringipam.core.ring.intervals import Intervals, difference
 from ringipam.core.state import State
 from ringipam.core.wire.claims import Segment
 from ringipam.model.address import Cidr, Range
@@ -114,19 +114,22 @@ class Scopes(Part):
         for member, view in current.views.items():
             for part in filter(None, map(piece.intersect, view.leased)):
                 known = [Range(lease.at, lease.at + 1) for lease in self.register.held_within(*part)]
-                for given in difference([part], merged(sorted((*divided.within(*part), *known, *contested)))):
+                for given in difference([part], [*divided.within(*part), *known, *contested]):
                     found.append((given, member))
                     divided.add(*given)
         return sorted([*found, *((left, self.me) for left in difference([piece], divided))])
 
     def contested(self, piece: Range, current: OpenRound) -> list[tuple[Range, tuple[str, str]]]:
-        """The parts of a piece that two members lease, with these. Each may be down before it can tell the other (S8).
+        """The parts of a piece that two hosts lease, with these. Each may be down before it can tell the other (S8).
 
         Not in a new range: all hosts of a group in mode `available` report its address.
         """
         if current.range is not None:
             return []
         parts = {peer: Intervals(filter(None, map(piece.intersect, one.leased))) for peer, one in current.views.items()}
+        if any(parts.values()):
+            rivals = (piece.intersect(lease.span) for lease in self.history.rivals.values())
+            parts[self.me] = Intervals([*self.use.leased(*piece), *filter(None, rivals)])
         return [
             (Range(*both), (one, other))
             for one, other in combinations([peer for peer in parts if parts[peer]], 2)

@@ -134,7 +134,7 @@ def without_subnet(request: PoolRequest) -> PoolRequest:
     return replace(request, pool="", options={**(request.options or {}), PREFIX_OPTIONS[ANY[start]]: prefix_len})
 
 
-def may_mean(shown: Cidr, subnet: Cidr) -> bool:
+def may_be_subnet(shown: Cidr, subnet: Cidr) -> bool:
     """Whether a network that Docker shows may have this subnet. Before version 29, it shows `0.0.0.0/24` as written."""
     return shown == subnet or (ANY.get(address_text(shown.start)) == subnet.family and shown.size == subnet.size)
 

@@ -22,7 +22,7 @@ from ringipam.model.lease import Lease
 from ringipam.node.store.files import replace_file
 from ringipam.runtimes.apiclient import ApiError
 from ringipam.runtimes.docker.driver import BLOCK, GATEWAY, GATEWAYS, POOL, Driver, Gateway
-from ringipam.runtimes.docker.pools import LOCAL, DockerPool, may_mean
+from ringipam.runtimes.docker.pools import LOCAL, DockerPool, may_be_subnet
 from ringipam.runtimes.engine import Engine, Snapshot
 from ringipam.runtimes.leases import AbandonedLeases
 from ringipam.server.questions import status_of
@@ -230,7 +230,7 @@ def _is_known(lease: Lease, snapshot: Snapshot) -> bool:
     if not lease.labels.get(POOL, f"{LOCAL}:").startswith(f"{LOCAL}:"):
         return True
     if lease.role in (*GATEWAYS, BLOCK):
-        return any(may_mean(shown, lease.block) for network in snapshot.networks for shown in network.gateways)
+        return any(may_be_subnet(shown, lease.block) for network in snapshot.networks for shown in network.gateways)
     return lease.at in snapshot.addresses
 
 
