@@ -225,14 +225,14 @@ class Donor(Part):
         Of hosts that rejoin at the same time, the one with the least id goes last. Otherwise all could forget the ring.
         """
         is_itself, is_gone = name_of(introduce.member.peer) == name_of(sender), self.members.gone(sender)
-        rejoins = is_itself and not is_gone
+        rejoins, renamed = is_itself and not is_gone, is_itself and is_gone
         if rejoins and sender < self.me and self.history.awaits_witness():
             return
         if rejoins and self.possession.cluster and self.history.rejoining and not self.shared.compared:
             return  # the sender is about to forget the address plan, which this new peer may not know yet
         if not self.possession.cluster:
             self._links.dialler.follow(introduce.member)
-        elif (is_itself and is_gone) or not self.members.may_be_removed(sender):
+        elif renamed or not self.members.may_be_removed(sender):
             self.members.learn([introduce.member], sender)
             self.members.note_stopped(sender)
             self.history.was_witness |= rejoins and bool(self.history.successor)
