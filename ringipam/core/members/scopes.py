@@ -106,7 +106,7 @@ class Scopes(Part):
         """Divide a piece between the members that lease addresses there, and this peer.
 
         Such a member was the target before it lost its disk or rejoined. Its containers keep their addresses. This peer
-        takes the addresses of lasting leases, as the member may not know them, and those that two members lease.
+        takes the addresses of lasting leases, as the member may not know them, and those that two hosts lease.
         """
         found: list[tuple[Range, str]] = []
         divided = Intervals()
