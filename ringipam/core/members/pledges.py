@@ -161,9 +161,6 @@ class Pledges(Part):
                 del changes[fitting:]
         ranges = tuple(Range(start, min(end, until)) for start, end in wanted if start < until)
         same = self.electorate_hash(ask.targets) == ask.electorate
-        # A takeover includes suspended addresses, so it has to know the leases there too.
-        suspended = (self.use.leased(*piece) for piece in self.possession.suspended)
-        leased = Intervals(chain(*self.use.leased_not_owned().values(), *suspended))
         return PromiseRemoval(
             ask.epoch,
             until,
@@ -171,10 +168,15 @@ class Pledges(Part):
             tuple(told),
             tuple(piece for within in ranges for piece in self.possession.owned_not_suspended(*within)),
             () if same else tuple(self.members.others()),
-            covering_ranges(list(leased), RANGES_PER_MESSAGE_MAX),
+            covering_ranges(list(self.leased_not_possessed()), RANGES_PER_MESSAGE_MAX),
             ask.asked_ms,
             tuple(changes),
         )
+
+    def leased_not_possessed(self) -> Intervals:
+        """The leased addresses that a takeover may include: those that others own, and suspended ones."""
+        suspended = (self.use.leased(*piece) for piece in self.possession.suspended)
+        return Intervals(chain(*self.use.leased_not_owned().values(), *suspended))
 
     def over(self, coordinator: str, message: RoundOver) -> None:
         """A round has ended: join its takeover, if there was one, and end the pledge (safety.md S9)."""

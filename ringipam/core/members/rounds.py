@@ -20,6 +20,7 @@ from ringipam.core.members.pledges import WINDOW_MAX, Pledges
 from ringipam.core.members.removalplan import RemovalPlans
 from ringipam.core.members.scopes import MemberView, OpenRound, Scopes
 from ringipam.core.part import Messages, Part, Verbs
+from ringipam.core.ring.intervals import Intervals
 from ringipam.core.settings import NEVER, name_of
 from ringipam.core.space.possession import EPOCH_JUMP_MAX, check_ranges
 from ringipam.core.state import State
@@ -339,11 +340,13 @@ class Rounds(Part):
     def _take_over(self, current: OpenRound, missing: tuple[str, ...]) -> None:
         """Store the takeover, the removals and the end of the round in one record (safety.md S8, S9)."""
         scope = self._scopes.ranges_to_ask(current)
+        pieces = {piece: one for one in self._scopes.scope(current) for piece in self._scopes.to_take(one, current)}
+        contested = self._scopes.contested(Intervals(pieces), current)
+        leased_twice = Intervals(part for part, _ in contested)
         taken = [
             Segment(*part, Claim(current.epoch, segment.claim.version + 1, owner, self.me))
-            for segment in self._scopes.scope(current)
-            for piece in self._scopes.to_take(segment, current)
-            for part, owner in self._scopes.divided(piece, current)
+            for piece, segment in pieces.items()
+            for part, owner in self._scopes.divided(piece, current, leased_twice)
         ]
         ranges = tuple(Range(start, end) for start, end, _ in taken)
         self._current = None
@@ -354,7 +357,7 @@ class Rounds(Part):
             self.ranges.learn((current.range,))
             self.ranges.propose(None)
         self.possession.join(taken, self.me)
-        for part, holders in (found for piece in ranges for found in self._scopes.contested(piece, current)):
+        for part, holders in contested:
             self.possession.add_conflict(*part, (self.me, *holders), min({*holders} - {self.me}))
         self.pledges.mark_removed(current.targets)
         self.pledges.end(self.me)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from dataclasses import dataclass, field
 from itertools import combinations
 
@@ -102,7 +103,7 @@ class Scopes(Part):
             return []  # the removal was forced, and this owner may possess the segment
         return difference([whole], kept)
 
-    def divided(self, piece: Range, current: OpenRound) -> list[tuple[Range, str]]:
+    def divided(self, piece: Range, current: OpenRound, contested: Intervals) -> list[tuple[Range, str]]:
         """Divide a piece between the members that lease addresses there, and this peer.
 
         Such a member was the target before it lost its disk or rejoined. Its containers keep their addresses. This peer
@@ -110,26 +111,24 @@ class Scopes(Part):
         """
         found: list[tuple[Range, str]] = []
         divided = Intervals()
-        contested = [part for part, _ in self.contested(piece, current)]
         for member, view in current.views.items():
             for part in filter(None, map(piece.intersect, view.leased)):
                 known = [Range(lease.at, lease.at + 1) for lease in self.register.held_within(*part)]
-                for given in difference([part], [*divided.within(*part), *known, *contested]):
+                for given in difference([part], [*divided.within(*part), *known, *contested.within(*part)]):
                     found.append((given, member))
                     divided.add(*given)
         return sorted([*found, *((left, self.me) for left in difference([piece], divided))])
 
-    def contested(self, piece: Range, current: OpenRound) -> list[tuple[Range, tuple[str, str]]]:
-        """The parts of a piece that two hosts lease, with these. Each may be down before it can tell the other (S8).
+    def contested(self, pieces: Intervals, current: OpenRound) -> list[tuple[Range, tuple[str, str]]]:
+        """The parts of `pieces` that two hosts lease, with these. Each may be down before it can tell the other (S8).
 
         Not in a new range: all hosts of a group in mode `available` report its address.
         """
         if current.range is not None:
             return []
-        parts = {peer: Intervals(filter(None, map(piece.intersect, one.leased))) for peer, one in current.views.items()}
-        if any(parts.values()):
-            rivals = (piece.intersect(lease.span) for lease in self.history.rivals.values())
-            parts[self.me] = Intervals([*self.use.leased(*piece), *filter(None, rivals)])
+        leased: dict[str, Iterable[Range]] = {peer: view.leased for peer, view in current.views.items()}
+        leased[self.me] = self.pledges.leased_not_possessed()
+        parts = {peer: Intervals(one for span in leased[peer] for one in pieces.within(*span)) for peer in leased}
         return [
             (Range(*both), (one, other))
             for one, other in combinations([peer for peer in parts if parts[peer]], 2)

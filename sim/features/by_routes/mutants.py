@@ -11,7 +11,7 @@ MUTANTS = (
         "new-range-takes-routed-addresses",
         20,
         "A member agrees to a new range without naming the addresses that its containers have there.",
-        Edit(Pledges._view, "*self.use.leased_not_owned().values(), ", ""),
+        Edit(Pledges.leased_not_possessed, "*self.use.leased_not_owned().values(), ", ""),
     ),
 )
 TESTED = (
