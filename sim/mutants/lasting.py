@@ -79,7 +79,7 @@ MUTANTS = (
     _mutant(
         "targets-introduce-newcomers",
         "A member that has agreed to the removal of a host stores a new member for it.",
-        Edit(Donor.vouch, "elif renamed or not self.members.may_be_removed(sender):", "else:"),
+        Edit(Donor.vouch, " and not self.members.may_be_removed(sender)", ""),
     ),
     _mutant(
         "late-release-ends-a-confirmed-lease",

@@ -186,7 +186,7 @@ TESTED = (
         "S8",
         "suspended-leases-are-not-told",
         "A takeover includes the address of a running container, as its grant came during the removal.",
-        Edit(Pledges._view, ", *suspended))", "))"),
+        Edit(Pledges.leased_not_possessed, ", *suspended))", "))"),
     ),
     caught_by_tests(
         "S33",
@@ -259,6 +259,12 @@ TESTED = (
         "removal-picks-one-of-two-holders",
         "A removal gives an address that two members lease to one of them, which does not hear of the other.",
         Edit(Scopes.contested, "if current.range is not None:", "if True:"),
+    ),
+    caught_by_tests(
+        "S29",
+        "rejoins-rely-on-each-other",
+        "Three hosts that rejoin at once each rely on the next one, so all forget the ring.",
+        Edit(Rejoins.vouch, "self._attempt += 1", "pass"),
     ),
     caught_by_tests(
         "S38",

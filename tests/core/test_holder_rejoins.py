@@ -79,16 +79,21 @@ def test_a_host_whose_rejoin_has_failed_is_still_a_witness() -> None:
     assert isinstance(answer(world, "h1", Rejoin()), dict)
 
 
-def test_three_hosts_do_not_each_rely_on_the_next_one() -> None:
+@pytest.mark.parametrize(("delay_ms", "apart_ms"), [(100, 70), (280, 190)], ids=["quick", "slower than a repeat"])
+def test_three_hosts_do_not_each_rely_on_the_next_one(delay_ms: int, apart_ms: int) -> None:
     """h3 confirms h1 just before its own rejoin, h2 confirms h3, and h1 confirms h2."""
     hosts = *HOSTS, "h3"
     world, user = all_fenced(hosts)
     former = tuple(world.hosts[name].settings.peer for name in hosts)
     for one, other in permutations(hosts, 2):
-        world.network.slow(one, other, 100)
+        world.network.slow(one, other, delay_ms)
 
     for name in hosts:
         world.ask(name, Rejoin())
-        world.run_for(70)
+        world.run_for(apart_ms)
+    world.network.slow("h2", "h3", 0)
+    world.run_for(15_000)
+    if world.hosts["h1"].settings.peer in former:  # it goes last, and its request may have timed out
+        assert isinstance(answer(world, "h1", Rejoin()), dict)
 
     assert user not in issued_after_the_removal_of(world, former)

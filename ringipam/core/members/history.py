@@ -52,8 +52,6 @@ class History:
         """The ring that this host was in before it became a new peer. It joins no other one, whoever dials it first."""
         self.successor = stored.meta.get("successor", "")
         """The peer id that a rejoin gives this host. It is kept between attempts, as members store it."""
-        self.was_witness = False
-        """Since this host last asked for a witness of its rejoin, it has been that of another rejoin."""
         self.fenced = stored.meta.get("fenced", "")
         """Why this peer never issues anything again, while it still serves its leases; "" if it is not fenced."""
         self.lost_data = "lost" in stored.meta
@@ -84,8 +82,6 @@ class History:
         """Returns the number of the latest lease."""
         self.continue_apart: Callable[[], bool] = bool
         """Makes this host a new peer without data, if it has none (rejoin.py)."""
-        self.awaits_witness: Callable[[], bool] = bool
-        """Returns whether this host becomes a new peer as soon as a member has stored that (rejoin.py)."""
         self.others: Callable[[], list[str]] = list
         """Returns the other members (members.py)."""
 

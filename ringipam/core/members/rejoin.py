@@ -15,6 +15,7 @@ from ringipam.core.gossip.antientropy import compare_register
 from ringipam.core.members.election import Election
 from ringipam.core.members.links import Links
 from ringipam.core.part import Messages, Part, Verbs
+from ringipam.core.settings import name_of
 from ringipam.core.state import State
 from ringipam.core.waiting import Waiting
 from ringipam.core.wire.links import DuplicateIdentity
@@ -46,16 +47,17 @@ class Rejoins(Part):
         super().__init__(state)
         self._election = election
         state.history.continue_apart = self._continue_apart
-        state.history.awaits_witness = self._is_waiting
         self._links = links
         self._rejoins: Waiting[Rejoin] = Waiting(state, lambda _: NotReadyError(NO_WITNESS))
         """They wait until a member has stored the new peer."""
         self._restored: tuple[Sequence[Lease], tuple[str, ...], Sequence[Lease]] | None = None
         """The arguments of `restore`, until a member has stored the new peer."""
+        self._attempt = 1
+        """It grows whenever this host is the witness of a rejoin. Answers to its earlier questions are then void."""
         self._timer = self.timers.new(self._introduce_successor)
 
     def messages(self) -> Messages:
-        return {Introduced: self.introduced, DuplicateIdentity: self.duplicated}
+        return {Introduce: self.vouch, Introduced: self.introduced, DuplicateIdentity: self.duplicated}
 
     def verbs(self) -> Verbs:
         return {Rejoin: self.rejoin}
@@ -120,9 +122,8 @@ class Rejoins(Part):
                 self._finish_rejoin(request, verb)
         if self._is_waiting():
             successor = Member(self._new_peer(), self.members.me.address, 0, Health.ALIVE, ())
-            self.history.was_witness = False
             for witness in witnesses:
-                self.effects.send(witness, Introduce(successor))
+                self.effects.send(witness, Introduce(successor, self._attempt))
 
     def _new_peer(self) -> str:
         """The peer id that this host gets. It is stored, so that repeated attempts introduce the same one."""
@@ -137,6 +138,26 @@ class Rejoins(Part):
         others = self.members.others()
         return [peer for peer in self._links.neighbours() if not (others and self.members.gone(peer))]
 
+    def vouch(self, sender: str, introduce: Introduce) -> None:
+        """Be the witness of a rejoin: store the new peer of the sender, then confirm it (S4).
+
+        The sender forgets the ring and relies on this host. Of hosts that rejoin at once, the least id goes last.
+        """
+        if name_of(introduce.member.peer) != name_of(sender) or not self.possession.cluster:
+            return
+        if not self.members.gone(sender):
+            if self.members.may_be_removed(sender) or (sender < self.me and self._is_waiting()):
+                return
+            if self.history.rejoining and not self.shared.compared:
+                return  # this new peer may not know the address plan yet
+            self._attempt += 1
+        self.members.learn([introduce.member], sender)
+        self.members.note_stopped(sender)
+        self.effects.send(sender, Introduced(introduce.member.peer, self._fingerprint(), introduce.attempt))
+
+    def _fingerprint(self) -> bytes:
+        return self.register.fingerprint(*ALL_ADDRESSES, b"")
+
     def introduced(self, witness: str, introduced: Introduced) -> None:
         """A member has stored the new peer, so the rejoin can continue.
 
@@ -145,9 +166,9 @@ class Rejoins(Part):
         waiting = [(request, verb) for request, verb in self._rejoins.items() if not verb.dry_run]
         if introduced.peer != self.history.successor:
             return
-        if self.history.was_witness:
+        if introduced.attempt not in (0, self._attempt):
             return  # it asks again: this witness may have rejoined since, relying on a host that relies on this one
-        knows_all = introduced.register in (b"", self.register.fingerprint(*ALL_ADDRESSES, b""))
+        knows_all = introduced.register in (b"", self._fingerprint())
         if not knows_all and not self.members.gone(self.me):
             self.effects.send(witness, compare_register(self.register, self.rng.bits64().to_bytes(8, "big")))
         elif waiting:

@@ -220,23 +220,14 @@ class Donor(Part):
         """Store a new member, then confirm it (S4).
 
         If this peer has agreed to the removal of the sender, that removal would not ask the new member. So this peer
-        refuses, unless the sender introduces itself under a new id.
-
-        Of hosts that rejoin at the same time, the one with the least id goes last. Otherwise all could forget the ring.
+        refuses. `Rejoins` answers a host that introduces itself under a new id.
         """
-        is_itself, is_gone = name_of(introduce.member.peer) == name_of(sender), self.members.gone(sender)
-        rejoins, renamed = is_itself and not is_gone, is_itself and is_gone
-        if rejoins and sender < self.me and self.history.awaits_witness():
-            return
-        if rejoins and self.possession.cluster and self.history.rejoining and not self.shared.compared:
-            return  # the sender is about to forget the address plan, which this new peer may not know yet
         if not self.possession.cluster:
             self._links.dialler.follow(introduce.member)
-        elif renamed or not self.members.may_be_removed(sender):
+        elif name_of(introduce.member.peer) != name_of(sender) and not self.members.may_be_removed(sender):
             self.members.learn([introduce.member], sender)
             self.members.note_stopped(sender)
-            self.history.was_witness |= rejoins and bool(self.history.successor)
-            self.effects.send(sender, Introduced(introduce.member.peer, self.register.fingerprint(*ALL_ADDRESSES, b"")))
+            self.effects.send(sender, Introduced(introduce.member.peer))
 
     def introduced(self, witness: str, message: Introduced) -> None:
         """Answer a new member's requests, as a second member has stored it. Only witnesses that were asked count."""

@@ -108,6 +108,8 @@ class Introduce(Body):
     """Asks the receiver to store a new member (safety.md S4). A receiver without a ring dials it instead."""
 
     member: Member
+    attempt: Added[Count] = 0
+    """From a host that introduces its own new peer: a number, which the answer repeats."""
 
 
 @message(13)
@@ -116,7 +118,9 @@ class Introduced(Body):
 
     peer: PeerId
     register: Added[Hash] = b""
-    """A fingerprint of all lasting leases that the sender knows."""
+    """For a rejoin: a fingerprint of all lasting leases that the sender knows."""
+    attempt: Added[Count] = 0
+    """Copied from the question."""
 
 
 @message(14)
