@@ -234,6 +234,24 @@ def test_a_removal_whose_caller_has_gone_ends_no_lease_that_the_machine_was_told
     assert str(own.address) not in allocate_all(world, "h1")
 
 
+def test_a_machine_whose_removal_was_interrupted_still_holds_on_to_its_floating_address() -> None:
+    """Only the note on the lease stops a release by a host that has not heard of the machine."""
+    world = world_of()
+    floating = leased(answer(world, "h3", Allocate("user:ann", None, 5_000)))
+    answer(world, "h1", PutMachine("m1", MAC))
+    assert answer(world, "h1", AssociateMachine("m1", floating.at)) is None
+    world.run_for(2_000)
+    world.network.slow("h1", "h3", 200)
+
+    removal = world.ask("h1", RemoveMachine("m1"))
+    world.run_for(100)
+    world.cancel(removal)
+    world.run_for(5_000)
+
+    [lease] = answer(world, "h3", Leases("user:ann")).leases
+    assert list(lease.used_by) == ["m1"]
+
+
 def test_an_allocated_address_that_its_holder_has_claimed_is_kept_by_reconcile() -> None:
     world = world_of()
     [lease] = allocate(world, "h1", ["db"])

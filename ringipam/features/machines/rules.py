@@ -174,24 +174,26 @@ class Machines(Part):
         if not leases:  # otherwise, another host may have removed it while this one was cut off
             self._known(verb.name)
         self._lasting.check_servers(leases)
-        machine = self.shared.machines.get(verb.name)
-        floating = [
-            lease for at in (machine.floating if machine else ()) if (lease := self.register.at(at)) is not None
-        ]
 
         def done(error: RingIpamError | None) -> None:
             if error is None:
                 self._store(verb.name, None)
+            else:  # the machine stays, and so does its use of floating addresses
+                self._mark(self._floating(verb.name), verb.name, "1", lambda _: None)
             self._removals.answer(request, error)
 
         def unmarked(error: RingIpamError | None) -> None:
-            if error is not None:
-                done(error)
-            elif request in self._removals.open:  # otherwise the machine may have been told its address again
+            if error is None and request in self._removals.open:
                 self._lasting.end(leases, done)
+            else:  # the machine may have been told its address again
+                done(error or NotReadyError("its caller has gone"))
 
         self._removals.add(request, verb)
-        self._mark(floating, verb.name, "", unmarked)
+        self._mark(self._floating(verb.name), verb.name, "", unmarked)
+
+    def _floating(self, name: str) -> list[Lease]:
+        machine = self.shared.machines.get(name)
+        return [lease for at in (machine.floating if machine else ()) if (lease := self.register.at(at)) is not None]
 
     def _note_use(self, request: int, verb: NoteUse) -> None:
         """Note the day of use with each lease, where all hosts see it."""
