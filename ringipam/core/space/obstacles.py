@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from ringipam.core.members.election import Election
 from ringipam.core.ring.intervals import difference
-from ringipam.core.settings import name_of
 from ringipam.core.space.search import TEMPORARY, Searches, Waiter
 from ringipam.core.state import State
 from ringipam.core.wire.members import Standing
@@ -82,7 +81,7 @@ class Obstacles:
                 state = self._expected_answer(peer, wanted)
             else:
                 state = REFUSALS[waiter.refused[peer].reason] if peer in waiter.refused else "has not answered"
-            holders.append({"host": name_of(peer), "owned": owned, "state": state})
+            holders.append({"host": members.title(peer), "owned": owned, "state": state})
         return holders
 
     def _own_refusal(self, wanted: Range) -> str:
