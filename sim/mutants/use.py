@@ -258,7 +258,13 @@ TESTED = (
         "S8",
         "removal-picks-one-of-two-holders",
         "A removal gives an address that two members lease to one of them, which does not hear of the other.",
-        Edit(Scopes.contested, "if current.range is not None:", "if True:"),
+        Edit(Scopes.contested, "if current.range is None or one", "if one"),
+    ),
+    caught_by_tests(
+        "S8",
+        "rough-report-gets-a-leased-address",
+        "A host with too many leases for a message gets the address of another one's container in a new range.",
+        Edit(Scopes.contested, " or one in rough or other in rough", ""),
     ),
     caught_by_tests(
         "S29",

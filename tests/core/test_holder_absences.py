@@ -12,14 +12,15 @@ from test_holder_rings import give_up, two_rings
 from test_replicas import SOON_MS, world_of
 
 from ringipam.api.cluster import AddRange, Apply, Connect, Rejoin, RemovePeers
-from ringipam.api.leases import Allocate, ClaimAddress, Release
+from ringipam.api.leases import Allocate, ClaimAddress, Leased, Release
 from ringipam.api.views import ShowStatus
 from ringipam.core.wire.gossip import Members
 from ringipam.errors import NotReadyError
+from ringipam.features.by_routes.requests import RecordLease
 from ringipam.features.machines.requests import AddressMachine, PutMachine
 from ringipam.model.address import parse_cidr
 from ringipam.model.config import parse_init
-from ringipam.model.lease import Lease
+from ringipam.model.lease import TICKET, Lease
 from ringipam.model.plan import Plan, Pool
 from sim.cluster import World
 from sim.features.machines import daemon as dhcp
@@ -177,3 +178,22 @@ def test_a_removal_that_finds_two_holders_of_an_address_lets_nobody_issue_it(
     world.run_for(45_000)
 
     assert address not in allocate_all(world, other, "h2")
+
+
+@pytest.mark.parametrize(("many", "single"), [("h2", "h3"), ("h3", "h2")])
+def test_a_host_with_too_many_leases_for_a_message_issues_no_address_of_another_one_in_a_new_range(
+    many: str, single: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """It reports the addresses between its leases too. The other host is down before it can object."""
+    monkeypatch.setattr("ringipam.core.members.pledges.RANGES_PER_MESSAGE_MAX", 1)
+    world, network = world_of(checked=False), parse_cidr("10.60.0.0/28")
+    for host, number in ((many, 2), (single, 5), (many, 9)):
+        leased(world, host, RecordLease("", f"routed-{number}", network.start + number, 28, "container", {TICKET: "1"}))
+
+    assert isinstance(answer(world, "h1", AddRange(network, 9_000)), dict)
+    world.crash(single)
+    world.run_for(45_000)
+    answers = [answer(world, many, Allocate(f"new-{number}", network, 5_000)) for number in range(network.size)]
+
+    issued = {one.lease.at - network.start for one in answers if isinstance(one, Leased)}
+    assert issued == {*range(1, 15)} - {2, 5, 9}

@@ -161,6 +161,7 @@ class Pledges(Part):
                 del changes[fitting:]
         ranges = tuple(Range(start, min(end, until)) for start, end in wanted if start < until)
         same = self.electorate_hash(ask.targets) == ask.electorate
+        leased = list(self.leased_not_possessed().within(ask.start, ask.end))
         return PromiseRemoval(
             ask.epoch,
             until,
@@ -168,9 +169,10 @@ class Pledges(Part):
             tuple(told),
             tuple(piece for within in ranges for piece in self.possession.owned_not_suspended(*within)),
             () if same else tuple(self.members.others()),
-            covering_ranges(list(self.leased_not_possessed()), RANGES_PER_MESSAGE_MAX),
+            covering_ranges(leased, RANGES_PER_MESSAGE_MAX),
             ask.asked_ms,
             tuple(changes),
+            is_rough=len(leased) > RANGES_PER_MESSAGE_MAX,
         )
 
     def leased_not_possessed(self) -> Intervals:

@@ -287,7 +287,7 @@ class Rounds(Part):
             view.possessed.discard(start, end)
         for start, end in promise.possessed:
             view.possessed.add(start, end)
-        view.leased = promise.leased
+        view.leased, view.is_rough = promise.leased, promise.is_rough
         self.possession.join(promise.segments, member)
         self.use.learn_lasting(promise.lasting)
         if self._scopes.ranges_to_ask(current) != current.asked_ranges:

@@ -23,6 +23,8 @@ class MemberView:
     possessed: Intervals = field(default_factory=Intervals)
     leased: tuple[Range, ...] = ()
     """Addresses that it leases and does not own, or that are suspended there."""
+    is_rough: bool = False
+    """`leased` has more addresses than these."""
 
 
 @dataclass(slots=True)
@@ -122,16 +124,17 @@ class Scopes(Part):
     def contested(self, pieces: Intervals, current: OpenRound) -> list[tuple[Range, tuple[str, str]]]:
         """The parts of `pieces` that two hosts lease, with these. Each may be down before it can tell the other (S8).
 
-        Not in a new range: all hosts of a group in mode `available` report its address.
+        In a new range, several hosts report one holder: a group in mode `available`, or a user of a former ring. So
+        only a rough report counts there, as its host would get an address that it takes for free.
         """
-        if current.range is not None:
-            return []
+        rough = {peer for peer, view in current.views.items() if view.is_rough}
         leased: dict[str, Iterable[Range]] = {peer: view.leased for peer, view in current.views.items()}
         leased[self.me] = self.pledges.leased_not_possessed()
         parts = {peer: Intervals(one for span in leased[peer] for one in pieces.within(*span)) for peer in leased}
         return [
             (Range(*both), (one, other))
             for one, other in combinations([peer for peer in parts if parts[peer]], 2)
+            if current.range is None or one in rough or other in rough
             for part in parts[one]
             for both in parts[other].within(*part)
         ]

@@ -140,7 +140,7 @@ class Holders:
     def leased_not_owned(self) -> dict[str, tuple[Range, ...]]:
         """Addresses that are leased here and owned by others, by owner. The owners are told, and do not issue them.
 
-        If there are too many ranges for a message, nearby ones are merged, and then include the addresses between them.
+        If an owner has too many for a message, nearby ranges are merged, and then include the addresses between them.
         The owner is "" for addresses outside the cluster's ranges. The owner of a part of a block is told of all of it,
         as it may have got more than this peer knows.
         """
@@ -158,7 +158,7 @@ class Holders:
                 found.setdefault(self._possession.ring.at(lease.at).owner, []).append(lease.span)
         found.pop(self._me, None)
         return {
-            owner: covering_ranges([Range(*one) for one in merged(sorted(spans))], RANGES_PER_MESSAGE_MAX)
+            owner: covering_ranges(list(merged(spans)), RANGES_PER_MESSAGE_MAX if owner else len(spans))
             for owner, spans in found.items()
         }
 

@@ -1,7 +1,19 @@
 """The messages of the rounds that remove hosts or add a range, and of hosts that leave."""
 
 from ringipam.core.wire.claims import Segments
-from ringipam.core.wire.fields import Body, Cidrs, Count, Hash, PeerIds, PeerOrNobody, Reason, Spans, Wide, message
+from ringipam.core.wire.fields import (
+    Added,
+    Body,
+    Cidrs,
+    Count,
+    Hash,
+    PeerIds,
+    PeerOrNobody,
+    Reason,
+    Spans,
+    Wide,
+    message,
+)
 from ringipam.core.wire.leases import Registrations
 from ringipam.core.wire.members import Member
 
@@ -50,6 +62,8 @@ class PromiseRemoval(Body):
     """Copied from the question."""
     lasting: Registrations = ()
     """The member's lasting leases in `ranges`. Empty if the coordinator knows the same."""
+    is_rough: Added[bool] = False
+    """`leased` also has addresses between the leased ones, as there were too many ranges for a message."""
 
 
 @message(32)
