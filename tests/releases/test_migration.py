@@ -15,11 +15,13 @@ from typing import Any
 import pytest
 from effort import times
 from release import Release
+from write_data import Host, ask, until
 
 from ringipam.core.durable import Stored
 from ringipam.core.wire.members import Standing
 from ringipam.errors import StoreError
 from ringipam.model.address import number_of, parse_address
+from ringipam.model.lease import is_own_gateway
 from ringipam.node.store.earlier import KEPT
 from ringipam.node.store.inspection import inspect
 from ringipam.node.store.store import Store
@@ -98,6 +100,26 @@ def test_a_released_address_is_free_again(release: Release, data: Path) -> None:
         held = {number_of(lease.address) for lease in opened(data / host).leases.values()}
         assert release.expected[host]["released"]
         assert not held & set(map(parse_address, release.expected[host]["released"]))
+
+
+def test_a_gateway_of_docker_stays_shared(release: Release, tmp_path: Path) -> None:
+    """Otherwise it would end with this host's network, and a container elsewhere could get the router's address."""
+    host = Host(release.program, tmp_path, "h1", "127.0.0.1:0", options=("--iprange", "10.32.0.0/20"))
+    host.start()
+    try:
+        until("it answers", host.answers)
+        options = {"RequestAddressType": "com.docker.network.gateway"}
+        gateway = {"PoolID": "local:10.32.5.0/24", "Address": "", "Options": options}
+        until("Docker is served", host.docker.exists)
+        ask(host.docker, "/IpamDriver.RequestAddress", gateway)
+    finally:
+        host.kill()
+
+    [lease] = opened(host.data).leases.values()
+
+    assert lease.id == "gateway:10.32.5.0/24"
+    assert not is_own_gateway(lease)
+    assert inspect(host.data).sound
 
 
 # ── interruptions ────────────────────────────────────────────────────────────────────────────────

@@ -18,6 +18,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from ringipam.core.durable import Membered, PutAcceptor, Recorded, Stored
+from ringipam.core.leases.book import LeaseBook
 from ringipam.core.members.members import NOT_UPGRADED
 from ringipam.core.ring.intervals import difference
 from ringipam.core.ring.ring import Ring
@@ -28,6 +29,7 @@ from ringipam.core.wire.members import Standing
 from ringipam.errors import StoreError
 from ringipam.model.address import ALL_ADDRESSES, Cidr, parse_subnet
 from ringipam.model.config import DATABASE
+from ringipam.model.lease import ROLE, SHARED_GATEWAY, Lease, is_own_gateway
 from ringipam.node.store import schema
 from ringipam.node.store.connection import opened, pragma
 from ringipam.node.store.directory import Directory, new_peer_advice
@@ -110,10 +112,18 @@ def _merged(rings: list[Stored]) -> Stored:
         else:
             merged.meta[NOT_ADDED] = other.meta["universe"]
     merged.tokens = dict(ring.tokens())
+    merged.leases = _with_shared_gateways(merged.leases)
     awaited = sorted(peer for peer, one in merged.members.items() if peer != me and not one.standing.gone)
     if awaited:
         merged.meta[NOT_UPGRADED] = " ".join(awaited)
     return merged
+
+
+def _with_shared_gateways(leases: dict[str, Lease]) -> dict[str, Lease]:
+    """Other hosts could use every gateway of Docker outside a block. Its role meant no more than "gateway"."""
+    book = LeaseBook(leases.values())
+    shared = (one for one in leases.values() if is_own_gateway(one) and book.block_over(one.at) is None)
+    return leases | {one.lease: one.changed({ROLE: SHARED_GATEWAY}) for one in shared}
 
 
 def _range_of(ring: Stored) -> Cidr:
