@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import msgpack
 import pytest
 from solo import Solo
 from test_removal import A, B, X, asking
@@ -9,7 +10,9 @@ from test_removal import A, B, X, asking
 from ringipam.api.cluster import RemovePeers
 from ringipam.api.views import ShowStatus
 from ringipam.core.durable import PutMember
+from ringipam.core.events import LinkUp, Received
 from ringipam.core.members.members import NOT_UPGRADED
+from ringipam.core.wire.codec import decode
 from ringipam.core.wire.gossip import Members
 from ringipam.core.wire.members import Health, Member
 from ringipam.core.wire.rounds import AskRemoval, DenyRemoval, PromiseRemoval
@@ -83,3 +86,30 @@ def test_status_says_who_is_missing() -> None:
 
     assert isinstance(status, dict)
     assert any(text.startswith("a has not been heard since this host was upgraded") for text in status["warnings"])
+
+
+def greet_as_the_first_release(solo: Solo, peer: str) -> None:
+    payload = msgpack.packb([1, 1, 1, peer, "10.0.0.0/28", "thering", ":6783", 0, False, 1, "nonce"])
+    solo.step(LinkUp(9, "", "192.0.2.9"))
+    solo.step(Received(9, decode(payload)))
+
+
+def test_a_host_with_an_empty_disk_forms_no_ring_beside_one_of_the_first_release() -> None:
+    solo = Solo("10.0.0.0/28", older_ring_ms=5_000)
+
+    greet_as_the_first_release(solo, X)
+    solo.wait(10_000)
+
+    assert not solo.peer.cluster
+    assert "upgrade ringipam on x" in str(solo.answer(ShowStatus()))
+
+
+def test_a_member_that_is_not_upgraded_yet_is_no_fault_of_this_host() -> None:
+    solo = upgraded(X)
+
+    greet_as_the_first_release(solo, X)
+
+    status = solo.answer(ShowStatus())
+    assert isinstance(status, dict)
+    assert status["state"] != "refusing"
+    assert solo.stored.meta[NOT_UPGRADED] == X

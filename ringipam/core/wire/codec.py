@@ -14,23 +14,26 @@ from typing import Annotated
 import msgpack
 
 from ringipam.core.wire import election, gossip, leases, members, rounds, space  # noqa: F401  # they register messages
-from ringipam.core.wire.fields import KINDS, MESSAGES, NUMBERS, Body, Check, Hash, Random, kind_of
+from ringipam.core.wire.fields import KINDS, MESSAGES, NUMBERS, Body, Check, Hash, Random, Word, kind_of
 from ringipam.core.wire.kinds import PeerTable, Reader, array, index_of, number, peer
 from ringipam.core.wire.limits import COUNT_MAX, FRAME_BYTES_MAX, HOPS_MAX, PEERS_MAX
-from ringipam.core.wire.links import Envelope, Message
+from ringipam.core.wire.links import Cluster, Envelope, Hello, Message
 from ringipam.errors import PeerError, RequestError
+from ringipam.model.address import parse_range
 
 HEADER_BYTES = 4
 PEER_PATTERN = re.compile(r"[A-Za-z0-9_](?:[A-Za-z0-9_.-]{0,61}[A-Za-z0-9_])?\.[0-9a-f]{1,64}")
 """`name.uid`, at most 128 characters."""
+FIRST_GREETING = b"\x9b\x01\x01\x01"
+"""How the greeting of release a8de303 begins: 11 elements, the number of `Hello`, and protocols 1 to 1."""
 
+_Peer = Annotated[str, 128, Check("a peer id", PEER_PATTERN.fullmatch)]
 _read_number = number(COUNT_MAX).read
-_read_peers = kind_of(
-    Annotated[tuple[Annotated[str, 128, Check("a peer id", PEER_PATTERN.fullmatch)], ...], PEERS_MAX]
-).read
+_read_peers = kind_of(Annotated[tuple[_Peer, ...], PEERS_MAX]).read
 _read_ring_id = kind_of(Hash).read
 _read_route = array(peer, peer, kind_of(Random), number(HOPS_MAX))
 """Reads the origin, target, serial and hops of a relayed envelope."""
+_read_first_fields = array(*[number(1)] * 3, kind_of(_Peer), kind_of(Word), kind_of(Cluster))
 
 
 class UnknownKindError(PeerError):
@@ -90,7 +93,7 @@ def decode(payload: bytes) -> Message:
         raise PeerError(f"a payload of {len(payload)} bytes; {FRAME_BYTES_MAX} are allowed")
     reader = Reader(payload)
     try:
-        message = _read(reader)
+        message = _read_first_greeting(reader) if payload.startswith(FIRST_GREETING) else _read(reader)
     except msgpack.OutOfData:
         raise PeerError("malformed message: it ends too early") from None
     except (ValueError, msgpack.UnpackException, RequestError) as error:
@@ -98,6 +101,12 @@ def decode(payload: bytes) -> Message:
     if reader.position() != len(payload):
         raise PeerError("malformed message: unexpected data after its end")
     return message
+
+
+def _read_first_greeting(reader: Reader) -> Hello:
+    """The sender is refused. But if it has a ring, a host with an empty disk must not form another (safety.md S25)."""
+    _, oldest, newest, sender, managed, cluster = _read_first_fields(reader)
+    return Hello(oldest, newest, sender, (parse_range(managed),), cluster, "", 0, observer=False, boot=0)
 
 
 def _read(reader: Reader) -> Message:
