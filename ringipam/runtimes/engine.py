@@ -51,6 +51,8 @@ class Network:
     """The gateway of each subnet, or None if the IPAM driver chose it."""
     addresses: set[int]
     """Those of containers, of endpoints without a running container (listed as `ep-…`), and the reserved ones."""
+    reserved: set[int]
+    """Those of `--aux-address`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -188,16 +190,17 @@ def _network(shown: object) -> Network:
     if not ipam:
         raise _unexpected("IPAM")
     gateways = {}
-    addresses: set[int] = set()
+    reserved: set[int] = set()
     for config in _get(ipam, "Config", list):
         if subnet := _get(config, "Subnet", str):
             whole = enclosing(*parse_interface(subnet))  # users may set host bits
             gateways[whole] = next(_addresses(config, "Gateway"), None)
-        reserved = _get(config, "AuxiliaryAddresses", dict)
-        addresses.update(_addresses(reserved, *reserved))
+        auxiliary = _get(config, "AuxiliaryAddresses", dict)
+        reserved.update(_addresses(auxiliary, *auxiliary))
+    addresses = set(reserved)
     for endpoint in _get(shown, "Containers", dict).values():
         addresses.update(_addresses(endpoint, "IPv4Address", "IPv6Address"))
-    return Network(_get(shown, "Name", str), _get(ipam, "Driver", str), gateways, addresses)
+    return Network(_get(shown, "Name", str), _get(ipam, "Driver", str), gateways, addresses, reserved)
 
 
 def _addresses(data: object, *names: str) -> Iterator[int]:

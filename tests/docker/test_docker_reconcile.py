@@ -641,6 +641,17 @@ async def test_a_hosts_own_gateway_is_kept_with_its_network_and_released_after_i
             assert await second.held() == {"gateway:10.32.5.0/24"}
 
 
+async def test_an_auxiliary_address_is_leased_again_after_the_data_was_lost(tmp_path: Path) -> None:
+    async with hosting(tmp_path) as host:
+        await host.node.claim("printer", "10.32.5.3/24")
+        host.api.networks[1]["IPAM"]["Config"][0]["AuxiliaryAddresses"] = {"nas": "10.32.5.2", "printer": "10.32.5.3"}
+
+        await host.look()
+
+        assert await host.give() == "10.32.5.4"
+        assert "10.32.5.2" in await host.held()
+
+
 async def test_gateways_are_held_for_networks_of_this_driver_alone(tmp_path: Path) -> None:
     async with hosting(tmp_path) as host:
         host.api.networks[1]["IPAM"]["Driver"] = "default"

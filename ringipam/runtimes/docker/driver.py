@@ -107,7 +107,7 @@ class Driver:
 
     # ── addresses ────────────────────────────────────────────────────────────────────────────────
 
-    async def request_address(self, pool_id: str, wanted: str = "", *, gateway: bool = False, new: bool = True) -> str:
+    async def request_address(self, pool_id: str, wanted: str = "", *, gateway: bool = False) -> str:
         """Lease an address for a container or a gateway, or an auxiliary address. Returns `ADDRESS/LEN`."""
         pool = parse_pool_id(pool_id)
         address = _inside(pool, wanted) if wanted else None
@@ -120,14 +120,18 @@ class Driver:
             self.released_gateways.discard((pool.subnet, address))
             await self.hold_gateway(pool, address, TIMEOUT_MS)
             return f"{address_text(address)}/{pool.subnet.prefix_len}"
+        if address is not None:
+            return await self.claim(pool, address, TIMEOUT_MS, is_new=True)
+        avoid = tuple(gateway for subnet, gateway in self.gateways if subnet == pool.subnet)
         labels = _labels(pool, ENDPOINT)
-        if address is None:
-            avoid = tuple(gateway for subnet, gateway in self.gateways if subnet == pool.subnet)
-            verb = Allocate(ANONYMOUS, pool.subnet, TIMEOUT_MS, labels=labels, span=pool.issuable, avoid=avoid)
-            return (await self._leased(verb)).interface
-        labels[NAMED] = "1"
+        verb = Allocate(ANONYMOUS, pool.subnet, TIMEOUT_MS, labels=labels, span=pool.issuable, avoid=avoid)
+        return (await self._leased(verb)).interface
+
+    async def claim(self, pool: DockerPool, address: int, timeout_ms: int, *, is_new: bool = False) -> str:
+        """Lease just this address for a container, or as an auxiliary one. Returns `ADDRESS/LEN`."""
+        labels = _labels(pool, ENDPOINT) | {NAMED: "1"}
         claim = ClaimAddress(
-            ANONYMOUS, address, pool.subnet.prefix_len, TIMEOUT_MS, labels=labels, class_="container", is_new=new
+            ANONYMOUS, address, pool.subnet.prefix_len, timeout_ms, labels=labels, class_="container", is_new=is_new
         )
         try:
             return (await self._leased(claim)).interface

@@ -12,16 +12,17 @@ from __future__ import annotations
 import logging
 from collections.abc import Sequence
 from contextlib import suppress
+from itertools import product
 from pathlib import Path
 
 import trio
 
-from ringipam.errors import InUseError, RingIpamError
+from ringipam.errors import InUseError, OutOfRangeError, RingIpamError
 from ringipam.model.address import Cidr, address_text
 from ringipam.model.lease import Lease
 from ringipam.node.store.files import replace_file
 from ringipam.runtimes.apiclient import ApiError
-from ringipam.runtimes.docker.driver import BLOCK, GATEWAY, GATEWAYS, POOL, Driver, Gateway
+from ringipam.runtimes.docker.driver import BLOCK, GATEWAY, GATEWAYS, POOL, TIMEOUT_MS, Driver, Gateway
 from ringipam.runtimes.docker.pools import LOCAL, DockerPool, may_be_subnet
 from ringipam.runtimes.engine import Engine, Snapshot
 from ringipam.runtimes.leases import AbandonedLeases
@@ -107,6 +108,7 @@ class Reconciler:
         await self._release_forgotten(unknown if its_own else [])
         await self._claim_forgotten(snapshot)
         await self._hold_gateways(snapshot, leases)
+        await self._hold_reserved(snapshot, leases)
 
     async def _recognise(self, snapshot: Snapshot, *, held: bool) -> bool:
         """Return whether this engine's containers have the leases. It is the first engine that had a network of this
@@ -179,10 +181,10 @@ class Reconciler:
         # Read the leases again: Docker releases such addresses when it starts, before it answers.
         leases = await self._leases.of()
         for address in sorted(snapshot.unknown_addresses - {lease.at for lease in leases}):
-            for subnet in {subnet for subnet, _ in self._subnets(snapshot) if address in subnet.range}:
+            for subnet in {subnet for subnet, _ in self._subnets(snapshot) if address in subnet.issuable}:
                 text = address_text(address)
                 try:
-                    await self._driver.request_address(str(_pool_of(subnet, leases)), text, new=False)
+                    await self._driver.claim(_pool_of(subnet, leases), address, TIMEOUT_MS)
                     _log.info("leased %s again: a running container has it, but Docker released it", text)
                 except RingIpamError as error:
                     _log.warning(
@@ -211,6 +213,19 @@ class Reconciler:
         self._disputed = disputed
         old = trio.current_time() - GRACE_S
         self._driver.gateways = {key: at for key, at in self._driver.gateways.items() if key in named or at >= old}
+
+    async def _hold_reserved(self, snapshot: Snapshot, leases: Sequence[Lease]) -> None:
+        """Claim auxiliary addresses without a lease. Docker asks for them only once, and the data may have been lost.
+
+        If their owner is the old peer of this host, this raises an error. So it is repeated soon, and succeeds while
+        the addresses rest after the removal of that peer.
+        """
+        leased = {lease.at for lease in leases}
+        for network in (one for one in snapshot.networks if one.ipam in self._names):
+            for subnet, address in product(network.gateways, sorted(network.reserved - leased)):
+                if address in subnet.issuable:
+                    with suppress(InUseError, OutOfRangeError):  # it is not issued either way
+                        await self._driver.claim(_pool_of(subnet, leases), address, HOLD_TIMEOUT_MS)
 
     async def _hold_again(self) -> None:
         """Claim the gateways of the last comparison again, except those that Docker has released since."""
