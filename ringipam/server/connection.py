@@ -136,7 +136,7 @@ class Server:
             except OSError:
                 sock.close()
                 return None
-        connection = _Connection(sock, door.handler, self._idle_s)
+        connection = _Connection(sock, door.handler, self._idle_s, self._hangups)
         self._connections.add(connection)
         return connection
 
@@ -186,13 +186,14 @@ def _reject(sock: socket.socket, door: Endpoint, why: str) -> None:
 class _Connection:
     """One client. Its requests are answered in order, one at a time."""
 
-    def __init__(self, sock: socket.socket, handler: Handler, idle_s: float) -> None:
+    def __init__(self, sock: socket.socket, handler: Handler, idle_s: float, hangups: HangupWatch) -> None:
         self.sock = sock
         self.scope = trio.CancelScope()
         """Cancelled when the client is gone, which also cancels its request (safety.md S18)."""
         self.due = trio.current_time() + idle_s
         """When the connection is closed because the client is too slow. Infinite while a request is being handled."""
         self._handler = handler
+        self._hangups = hangups
         self._idle_s = idle_s
         self._parser = RequestParser()
         self._secured = isinstance(sock, ssl.SSLSocket)
@@ -250,6 +251,9 @@ class _Connection:
         """Answer a request. Returns whether the connection stays open."""
         self.due = math.inf  # requests have their own timeout
         self._handling = True
+        if request.method != "GET":
+            # After a pause of this process, a release whose caller has given up could end a lease told since (S22).
+            self._hangups.check()
         response = await self._handler(request)
         self._handling = False
         keep_alive = request.keep_alive and not self._ending

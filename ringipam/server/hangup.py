@@ -39,9 +39,13 @@ class HangupWatch:
         """Watch the sockets until cancelled."""
         while True:
             await trio.lowlevel.wait_readable(self._epoll.fileno())
-            for fd, _ in self._epoll.poll(0):
-                if gone := self._gone.get(fd):
-                    gone()
+            self.check()
+
+    def check(self) -> None:
+        """Call `gone` now for the clients that have disconnected."""
+        for fd, _ in self._epoll.poll(0):
+            if gone := self._gone.get(fd):
+                gone()
 
     def close(self) -> None:
         """Call this after the last connection has ended: one that was just accepted begins even if it is cancelled."""

@@ -93,6 +93,28 @@ async def test_a_client_that_hangs_up_over_tcp_withdraws_its_request(book: FakeN
             await trio.testing.wait_all_tasks_blocked(0.001)
 
 
+async def test_a_release_is_not_carried_out_if_its_client_has_given_up_before_it_is_read(tmp_path: Path) -> None:
+    """The daemon was paused. Meanwhile the same id may have asked again, over a connection that is read first."""
+    path, released = tmp_path / "s", []
+
+    async def release(request: Request) -> Response:
+        await trio.lowlevel.checkpoint_if_cancelled()  # as a node does
+        released.append(request.path)
+        return Response(200)
+
+    with unix_listener(path) as listener:
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(Server().serve, [Endpoint(listener, release)])
+            for _ in range(30):  # trio chooses the order of its tasks at random
+                with socket.socket(socket.AF_UNIX) as client:
+                    client.connect(str(path))
+                    client.sendall(b"DELETE /ip/web HTTP/1.1\r\nHost: localhost\r\n\r\n")
+                await trio.testing.wait_all_tasks_blocked()
+            nursery.cancel_scope.cancel()
+
+    assert released == []
+
+
 async def test_a_client_that_only_stops_sending_still_gets_its_answer(http: Speaker) -> None:
     async with await trio.open_unix_socket(http.path) as stream:
         await stream.send_all(POST % b"c1")
