@@ -52,7 +52,7 @@ class Network:
     addresses: set[int]
     """Those of containers, of endpoints without a running container (listed as `ep-…`), and the reserved ones."""
     reserved: set[int]
-    """Those of `--aux-address`."""
+    """Those of `--aux-address`, if this engine has asked for them: not for a template or a network of a swarm."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -200,6 +200,8 @@ def _network(shown: object) -> Network:
     addresses = set(reserved)
     for endpoint in _get(shown, "Containers", dict).values():
         addresses.update(_addresses(endpoint, "IPv4Address", "IPv6Address"))
+    if _get(shown, "ConfigOnly", bool) or _get(shown, "Scope", str) != "local":
+        reserved = set()
     return Network(_get(shown, "Name", str), _get(ipam, "Driver", str), gateways, addresses, reserved)
 
 

@@ -652,6 +652,16 @@ async def test_an_auxiliary_address_is_leased_again_after_the_data_was_lost(tmp_
         assert "10.32.5.2" in await host.held()
 
 
+async def test_an_auxiliary_address_of_a_template_is_left_to_the_network_that_is_made_from_it(tmp_path: Path) -> None:
+    async with hosting(tmp_path) as host:
+        host.api.networks[1]["ConfigOnly"] = True
+        host.api.networks[1]["IPAM"]["Config"][0]["AuxiliaryAddresses"] = {"nas": "10.32.5.2"}
+
+        await host.look()
+
+        assert await host.give("10.32.5.2") == "10.32.5.2"
+
+
 async def test_gateways_are_held_for_networks_of_this_driver_alone(tmp_path: Path) -> None:
     async with hosting(tmp_path) as host:
         host.api.networks[1]["IPAM"]["Driver"] = "default"
