@@ -191,7 +191,8 @@ def test_a_range_in_conflict_is_not_taken_while_its_other_owner_is_unreachable()
     assert isinstance(resolve(solo, "10.0.0.8", "10.0.0.11", take=True), NotReadyError)
 
     solo.receive(B, Rumour(2, (), (Member(C, "c:6783", 6, Health.ALIVE, 0),)))
-    assert resolve(solo, "10.0.0.8", "10.0.0.11", take=True) == {"resolved": ["10.0.0.8", "10.0.0.11"]}
+    taken = resolve(solo, "10.0.0.8", "10.0.0.11", take=True)
+    assert taken == {"resolved": ["10.0.0.8", "10.0.0.11"], "waits_for": ["b", "c"]}
 
 
 def test_a_block_that_is_denied_leaves_the_addresses_in_it_in_doubt_over_a_restart_too() -> None:

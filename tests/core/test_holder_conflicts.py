@@ -194,6 +194,29 @@ def test_an_address_that_was_taken_over_rests_although_its_container_ends_at_onc
     assert not isinstance(refused, Leased), "h2 has the address, and could not say so yet"
 
 
+def test_free_addresses_that_were_taken_are_not_issued_before_their_former_owner_was_heard() -> None:
+    """A forced removal has missed a grant to h3. h3 takes that back just as it is cut off, so h1 goes on issuing it."""
+    world, granted = world_of(address_range="10.0.0.0/27", checked=False), parse_cidr("10.0.0.8/30")
+    world.network.cut_between(["h2", "h3"], ["h1", "h4"])
+    world.run_for(12_000)
+    for address in range(*granted.range):
+        leased(answer(world, "h3", ClaimAddress("stays" if address == granted.start else "ends", address, 27, 5_000)))
+    answer(world, "h3", Release("ends"))
+    world.crash("h2")
+    removal = RemovePeers((world.hosts["h2"].settings.peer,), 10_000, off=True, force=True)
+    assert isinstance(answer(world, "h1", removal), dict)
+    world.network.mend_all()
+    world.run_for(15_000)
+    world.network.cut_between(["h3"], ["h1", "h4"])
+
+    assert isinstance(answer(world, "h3", Resolve(*granted.range, take=True)), dict)
+    answer(world, "h3", Resolve(*granted.range, take=True))  # an operator who sees it still in doubt
+    world.run_for(35_000)
+
+    assert not allocate_all(world, "h3").keys() & allocate_all(world, "h1").keys()
+    assert leased(answer(world, "h3", Allocate("stays", None, 5_000))).at == granted.start
+
+
 def reported_by_a_removed_host() -> tuple[World, int]:
     """h2 was removed by mistake, has reported the address of its container, and is cut off before it has rejoined."""
     world = world_of(address_range="10.0.0.0/27", checked=False)

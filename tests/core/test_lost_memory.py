@@ -873,9 +873,8 @@ def test_resolving_leaves_ownership_to_the_ring_unless_this_host_takes_it(take: 
     assert solo.stored.conflicts
 
     solo.answer(Resolve(*HALF, take=take))
-    if not take:
-        solo.link(C)
-        solo.hear(B, C)
+    solo.link(C)
+    solo.hear(B, C)
 
     assert solo.peer.ring is not None
     assert solo.peer.ring.at(HALF.start).owner == owner

@@ -3,10 +3,12 @@
 An operator can be wrong, or resolve a conflict here while a host that has the address is cut off. So the addresses stay
 in conflict until everybody who reported them has been heard again, and did not repeat the report, or was removed. A
 removal counts only if the host has reported nothing since. If the host has become a new peer, that one is heard, too.
+A takeover ends the conflict at once only for addresses that are leased on the host that takes them.
 """
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from typing import NamedTuple
 
 from msgspec import UNSET
@@ -76,8 +78,13 @@ class Resolutions(Part):
         self._check_holders(doubtful)
         if verb.take:
             self._check_takeable(doubtful)
+            unsettled = dict(self._unsettled(doubtful))
+            self._resolved = {piece: one for piece, one in self._resolved.items() if not piece.intersect(within)}
             self.possession.end_conflict(*within)
             self._take(doubtful)
+            for piece, parties in unsettled.items():
+                self.possession.add_conflict(*piece, (self.me, *parties), parties[0])
+                self._resolved[piece] = _Resolution(self.effects.now, frozenset(parties))
             self._return(list(doubtful))
         else:
             for conflict in self.possession.conflicts_within(*within):
@@ -164,28 +171,41 @@ class Resolutions(Part):
             raise FencedError(f"this host cannot own anything: {self.history.on_hold or 'it is leaving'}")
         if self.members.pledges:
             raise NotReadyError("a removal is under way, to which this host is bound: take it when that is over")
-        told = {owner: Intervals(known) for owner, (_, known) in self._disputes.acknowledged_by.items()}
-        unaware = [
-            owner
-            for carried in sorted(self._disputes.strays)
-            for piece in doubtful.within(*carried)
-            for owner in self.possession.ring.owners(*piece)
-            if difference(self.possession.ring.ranges_of(owner, *piece), list(told.get(owner, ())))
-        ]
+        ring = self.possession.ring
+        carried = (piece for stray in sorted(self._disputes.strays) for piece in doubtful.within(*stray))
+        unaware = [owner for piece in carried for owner in ring.owners(*piece) if self._untold(owner, piece)]
         unaware += [
             owner
             for piece in doubtful
-            for owner in self.possession.ring.owners(*piece)
-            # A reachable owner learns of the takeover before the addresses have rested.
-            if not self.members.reachable(owner)
-            and difference(self.possession.ring.ranges_of(owner, *piece), list(told.get(owner, ())))
+            for owner in ring.owners(*piece)
+            if not self.members.reachable(owner) and self._untold(owner, piece)  # others are heard afterwards
         ]
-        for owner in unaware:
-            # This host's old peer no longer issues addresses. Any other owner may, even if it is unreachable.
-            is_mine = name_of(owner) == self.settings.name and self.settings.name not in self.shared.namesakes
-            former = is_mine and not self.members.reachable(owner)
-            if not (owner == self.me or former or self.members.gone(owner)):
-                raise NotReadyError(f"{name_of(owner)} owns it, and does not know yet that it is in doubt: try again")
+        if owner := next(filter(self._may_issue, unaware), ""):
+            raise NotReadyError(f"{name_of(owner)} owns it, and does not know yet that it is in doubt: try again")
+
+    def _untold(self, owner: str, piece: Range) -> list[Range]:
+        """The addresses of an owner that it does not know to be leased here."""
+        _, told = self._disputes.acknowledged_by.get(owner, (0, ()))
+        return difference(self.possession.ring.ranges_of(owner, *piece), told)
+
+    def _may_issue(self, peer: str) -> bool:
+        """This host's old peer no longer issues addresses. Any other member may, even if it is unreachable."""
+        is_mine = name_of(peer) == self.settings.name and self.settings.name not in self.shared.namesakes
+        is_former = is_mine and not self.members.reachable(peer)
+        return not (peer in ("", self.me) or is_former or self.members.gone(peer))
+
+    def _unsettled(self, doubtful: Intervals) -> Iterator[tuple[Range, list[str]]]:
+        """The addresses that stay in conflict after a takeover, with the peers that have to be heard.
+
+        Their owner withholds only what it knows to be leased here. It issues the rest until it learns of the takeover.
+        """
+        for piece in doubtful:
+            owners = list(filter(self._may_issue, self.possession.ring.owners(*piece)))
+            peers = {peer for one in self.possession.conflicts_within(*piece) for peer in one.peers}
+            untold = [part for owner in owners for part in self._untold(owner, piece)]
+            if parties := sorted({*owners, *filter(self._may_issue, peers)}):
+                settled = difference(self.use.leased(*piece), untold)
+                yield from ((part, parties) for part in difference([piece], settled))
 
     def _take(self, doubtful: Intervals) -> None:
         """Become the owner of these addresses. The new epoch has priority over all earlier claims."""
