@@ -7,7 +7,7 @@ from argparse import Namespace
 from typing import Any
 
 from ringipam.errors import RequestError
-from ringipam.model.address import parse_listed, parse_span
+from ringipam.model.address import address_text, parse_listed, parse_span
 from ringipam.model.lease import Lease, age_text
 from ringipam.terminal.arguments import (
     DAEMON,
@@ -72,14 +72,14 @@ def add_commands(commands: Commands) -> None:
 
 def _resolve(options: Namespace) -> None:
     try:
-        parse_span(options.first, options.last)
+        start, end = parse_span(options.first, options.last)
     except RequestError as error:
         options.wrong_usage(error.message)
     span = options.first if options.last is None else f"{options.first} to {options.last}"
     owner = "make this host the owner of" if options.take else "leave to their owner"
     question = f"{owner} {span}: no container elsewhere uses them"
-    is_one = options.last is None and not options.take
-    if not options.yes and is_one and (user := _other_user(client(options).conflicts(), options.first)):
+    is_one = end - start == 1 and not options.take
+    if not options.yes and is_one and (user := _other_user(client(options).conflicts(), address_text(start))):
         question = f"let others have {span}, although {user} answers for it"
     confirm(options, question)
     done = client(options).resolve(options.first, options.last, options.take)

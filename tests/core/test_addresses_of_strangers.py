@@ -258,6 +258,15 @@ def test_conflicts_shows_who_answered_and_an_operator_can_accept_it() -> None:
     assert network.solo.answer(ShowConflicts()) == {"conflicts": []}
 
 
+def test_taking_an_address_accepts_no_answer() -> None:
+    """The operator wants it kept for whoever has it."""
+    network = Network(Solo(), "10.0.0.1")
+
+    network.solo.answer(Resolve(ip("10.0.0.1"), ip("10.0.0.1") + 1, take=True))
+
+    assert allocate(network) == "10.0.0.2"
+
+
 @pytest.mark.feature("virtual")
 def test_a_plan_with_a_virtual_address_of_a_stranger_is_refused_while_the_stranger_is_there() -> None:
     network = Network(Solo(), "10.0.0.50")

@@ -70,7 +70,7 @@ class Resolutions(Part):
         for conflict in self._disputes.carried() if verb.take else ():
             if (piece := within.intersect(Range(*conflict[:2]))) is not None:
                 doubtful.add(*piece)
-        if not doubtful.size and within.size == 1 and self.strangers.accept(verb.start):
+        if not doubtful.size and within.size == 1 and not verb.take and self.strangers.accept(verb.start):
             self.effects.reply(request, ResolvedReport([address_text(verb.start)] * 2))
             return
         if not doubtful.size:
