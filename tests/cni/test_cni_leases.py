@@ -375,6 +375,14 @@ async def test_a_request_that_falls_in_no_set_is_7(cni: Host, args: str) -> None
     assert await cni.leases() == []
 
 
+async def test_the_gateway_of_one_range_is_not_issued_from_another(cni: Host) -> None:
+    first = {"subnet": "10.1.2.0/24", "rangeEnd": "10.1.2.9", "gateway": "10.1.2.200"}
+    network = conf(ipam={"ranges": [[first], [{"subnet": "10.1.2.0/24", "rangeStart": "10.1.2.200"}]]})
+
+    assert (await cni("ADD", network, args="IP=10.1.2.200")).number == 7
+    assert (await cni("ADD", network)).json["ips"][1]["address"] == "10.1.2.201/24"
+
+
 async def test_the_gateway_cannot_be_requested(cni: Host) -> None:
     said = await cni("ADD", args="IP=10.1.2.1")
 

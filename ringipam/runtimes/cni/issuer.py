@@ -53,7 +53,7 @@ def address_request(
             is_new=True,
             is_implied=within.is_implied,
         )
-    sources = [Source(one.subnet, one.span, (one.gateway,) if one.gateway else ()) for one in ranges]
+    sources = [Source(one.subnet, one.span, one.avoid) for one in ranges]
     if subnets := [lease.subnet for lease in held if lease.labels.get(SET) == labels[SET]]:
         sources.sort(key=lambda source: network(source.subnet) not in subnets)  # the attachment keeps its address
     first, *others = sources

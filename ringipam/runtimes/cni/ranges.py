@@ -47,6 +47,8 @@ class AddressRange:
     """Whether this host takes the gateway. If there is none, it leases one."""
     is_implied: bool = False
     """The configuration names a pool or no subnet. So it gets no address of a leased block."""
+    avoid: tuple[int, ...] = ()
+    """The gateways in the span, also those of the network's other ranges."""
 
 
 RangeSet = tuple[AddressRange, ...]
@@ -125,7 +127,10 @@ def read_sets(network: NetworkConfig, ipam: Ipam, default: tuple[Cidr, ...]) -> 
             raise RequestError(f"two ranges overlap: {to_address(both.start)} to {to_address(both.end - 1)} is in both")
     if network.version in ONE_OF_A_FAMILY and len({ranges[0].subnet.family for ranges in sets}) < len(sets):
         raise RequestError(f"cniVersion {network.version} allows one address of each family, and these sets give more")
-    return sets
+    gateways = sorted({one.gateway for ranges in sets for one in ranges if one.gateway is not None})
+    return [
+        tuple(replace(one, avoid=tuple(at for at in gateways if at in one.span)) for one in ranges) for ranges in sets
+    ]
 
 
 def range_with(ranges: RangeSet, address: int) -> AddressRange | None:

@@ -44,7 +44,7 @@ def read_args(args: str) -> dict[str, str]:
 
 
 def read_requested(network: NetworkConfig, args: Mapping[str, str], sets: Sequence[RangeSet]) -> list[int | None]:
-    """Return the requested address of each set, or None. An address must be in a set, and must not be its gateway.
+    """Return the requested address of each set, or None. An address must be in a set, and must not be a gateway.
 
     If `args` of the configuration names addresses, IP of CNI_ARGS is ignored (CONVENTIONS, "CNI_ARGS": "the plugin
     should ignore the CNI_ARGS if args carries the equivalent").
@@ -61,7 +61,7 @@ def read_requested(network: NetworkConfig, args: Mapping[str, str], sets: Sequen
         found = next((address for address in left if range_with(ranges, address)), None)
         if found is not None:
             left.remove(found)
-            if any(one.gateway == found for one in ranges):
+            if any(found in one.avoid for one in ranges):
                 raise RequestError(f"the requested {address_text(found)} is the gateway")
         chosen.append(found)
     if left:
