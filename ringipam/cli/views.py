@@ -75,6 +75,7 @@ def _resolve(options: Namespace) -> None:
         start, end = parse_span(options.first, options.last)
     except RequestError as error:
         options.wrong_usage(error.message)
+        raise
     span = options.first if options.last is None else f"{options.first} to {options.last}"
     owner = "make this host the owner of" if options.take else "leave to their owner"
     question = f"{owner} {span}: no container elsewhere uses them"

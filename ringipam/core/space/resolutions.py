@@ -82,9 +82,9 @@ class Resolutions(Part):
             self._resolved = {piece: one for piece, one in self._resolved.items() if not piece.intersect(within)}
             self.possession.end_conflict(*within)
             self._take(doubtful)
-            for piece, parties in unsettled.items():
-                self.possession.add_conflict(*piece, (self.me, *parties), parties[0])
-                self._resolved[piece] = _Resolution(self.effects.now, frozenset(parties))
+            for part, unheard in unsettled.items():
+                self.possession.add_conflict(*part, (self.me, *unheard), unheard[0])
+                self._resolved[part] = _Resolution(self.effects.now, frozenset(unheard))
             self._return(list(doubtful))
         else:
             for conflict in self.possession.conflicts_within(*within):
