@@ -88,6 +88,13 @@ def test_status_says_who_is_missing() -> None:
     assert any(text.startswith("a has not been heard since this host was upgraded") for text in status["warnings"])
 
 
+def test_status_does_not_take_one_peer_of_a_host_with_two_rings_for_the_successor_of_the_other() -> None:
+    """It would propose to remove a host that is running."""
+    solo = upgraded(A, "a.0000000000ff")
+
+    assert "came back" not in str(solo.answer(ShowStatus()))
+
+
 def greet_as_the_first_release(solo: Solo, peer: str) -> None:
     payload = msgpack.packb([1, 1, 1, peer, "10.0.0.0/28", "thering", ":6783", 0, False, 1, "nonce"])
     solo.step(LinkUp(9, "", "192.0.2.9"))

@@ -253,7 +253,8 @@ class SharedDocuments:
         if f"{NAMESAKES}{name}" in self.contents:
             return ""
         alive = (self._me, *filter(self._members.reachable, self._members.others()))
-        return next((one for one in alive if name_of(one) == name), "")
+        unheard = self._members.not_upgraded  # a host of the first release has a peer for each address family
+        return next((one for one in alive if name_of(one) == name and one not in unheard), "")
 
     def warnings(self) -> list[str]:
         """What an operator has to look at, for `status`."""
