@@ -53,6 +53,8 @@ class Network:
     """Those of containers, of endpoints without a running container (listed as `ep-…`), and the reserved ones."""
     reserved: set[int]
     """Those of `--aux-address`, if this engine has asked for them: not for a template or a network of a swarm."""
+    parts: dict[Cidr, Cidr]
+    """The `--ip-range` of each subnet that has one."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -189,12 +191,14 @@ def _network(shown: object) -> Network:
     ipam = _get(shown, "IPAM", dict)
     if not ipam:
         raise _unexpected("IPAM")
-    gateways = {}
+    gateways, parts = {}, {}
     reserved: set[int] = set()
     for config in _get(ipam, "Config", list):
         if subnet := _get(config, "Subnet", str):
             whole = enclosing(*parse_interface(subnet))  # users may set host bits
             gateways[whole] = next(_addresses(config, "Gateway"), None)
+            if part := _get(config, "IPRange", str):
+                parts[whole] = enclosing(*parse_interface(part))
         auxiliary = _get(config, "AuxiliaryAddresses", dict)
         reserved.update(_addresses(auxiliary, *auxiliary))
     addresses = set(reserved)
@@ -202,7 +206,7 @@ def _network(shown: object) -> Network:
         addresses.update(_addresses(endpoint, "IPv4Address", "IPv6Address"))
     if _get(shown, "ConfigOnly", bool) or _get(shown, "Scope", str) != "local":
         reserved = set()
-    return Network(_get(shown, "Name", str), _get(ipam, "Driver", str), gateways, addresses, reserved)
+    return Network(_get(shown, "Name", str), _get(ipam, "Driver", str), gateways, addresses, reserved, parts)
 
 
 def _addresses(data: object, *names: str) -> Iterator[int]:

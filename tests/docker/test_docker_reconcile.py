@@ -20,7 +20,7 @@ import trio
 from calls import config
 
 from ringipam import Node, open_node
-from ringipam.errors import NoSpaceError
+from ringipam.errors import NoSpaceError, NotReadyError
 from ringipam.model.address import address_text, parse_address
 from ringipam.runtimes import engine as engine_module
 from ringipam.runtimes.apiclient import ApiError
@@ -650,6 +650,39 @@ async def test_an_auxiliary_address_is_leased_again_after_the_data_was_lost(tmp_
 
         assert await host.give() == "10.32.5.4"
         assert "10.32.5.2" in await host.held()
+
+
+async def test_docker_can_release_an_auxiliary_address_that_was_leased_again_with_ip_range(
+    tmp_path: Path,
+) -> None:
+    async with hosting(tmp_path) as host:
+        config = {"IPRange": "10.32.5.128/25", "AuxiliaryAddresses": {"nas": "10.32.5.2"}}
+        host.api.networks[1]["IPAM"]["Config"][0] |= config
+        await host.look()
+
+        await host.driver.release_address("local:10.32.5.0/24,10.32.5.128/25", "10.32.5.2")
+
+        assert "10.32.5.2" not in await host.held()
+
+
+async def test_an_auxiliary_address_whose_owner_is_silent_does_not_hold_up_the_others(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async with hosting(tmp_path) as host:
+        host.api.networks[1]["IPAM"]["Config"][0]["AuxiliaryAddresses"] = {"nas": "10.32.5.2", "printer": "10.32.5.200"}
+        claim = host.driver.claim
+
+        async def claim_unless_silent(pool, address, timeout_ms):
+            if address_text(address) == "10.32.5.2":
+                raise NotReadyError("its owner cannot be reached")
+            return await claim(pool, address, timeout_ms)
+
+        monkeypatch.setattr(host.driver, "claim", claim_unless_silent)
+
+        with pytest.raises(NotReadyError):
+            await host.reconciler.compare()
+
+        assert "10.32.5.200" in await host.held()
 
 
 async def test_an_auxiliary_address_of_a_template_is_left_to_the_network_that_is_made_from_it(tmp_path: Path) -> None:

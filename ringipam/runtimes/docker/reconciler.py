@@ -220,12 +220,20 @@ class Reconciler:
         If their owner is the old peer of this host, this raises an error. So it is repeated soon, and succeeds while
         the addresses rest after the removal of that peer.
         """
-        leased = {lease.at for lease in leases}
+        leased, errors = {lease.at for lease in leases}, []
         for network in (one for one in snapshot.networks if one.ipam in self._names):
             for subnet, address in product(network.gateways, sorted(network.reserved - leased)):
-                if address in subnet.issuable:
-                    with suppress(InUseError, OutOfRangeError):  # it is not issued either way
-                        await self._driver.claim(_pool_of(subnet, leases), address, HOLD_TIMEOUT_MS)
+                if address not in subnet.issuable:
+                    continue
+                try:
+                    pool = _pool_of(subnet, leases, network.parts.get(subnet))
+                    await self._driver.claim(pool, address, HOLD_TIMEOUT_MS)
+                except (InUseError, OutOfRangeError):
+                    pass  # it is not issued either way
+                except RingIpamError as error:
+                    errors.append(error)
+        if errors:
+            raise errors[0]
 
     async def _hold_again(self) -> None:
         """Claim the gateways of the last comparison again, except those that Docker has released since."""
@@ -249,7 +257,7 @@ def _is_known(lease: Lease, snapshot: Snapshot) -> bool:
     return lease.at in snapshot.addresses
 
 
-def _pool_of(subnet: Cidr, leases: Sequence[Lease]) -> DockerPool:
+def _pool_of(subnet: Cidr, leases: Sequence[Lease], part: Cidr | None = None) -> DockerPool:
     """Return the pool of a network on this host, with the lease of its block if there is one."""
     blocks = ((lease.id, lease.lease) for lease in leases if lease.role == BLOCK and lease.block == subnet)
-    return DockerPool(LOCAL, subnet, block=next(blocks, None))
+    return DockerPool(LOCAL, subnet, part, next(blocks, None))
