@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import pytest
 from holders import allocate_all, answer, leased
 from solo import ip
 from test_holder_absences import cut_off, lose_disk, remove
@@ -234,7 +235,10 @@ def test_a_removal_whose_caller_has_gone_ends_no_lease_that_the_machine_was_told
     assert str(own.address) not in allocate_all(world, "h1")
 
 
-def test_a_machine_whose_removal_was_interrupted_still_holds_on_to_its_floating_address() -> None:
+@pytest.mark.parametrize("is_repeated", [False, True])
+def test_a_machine_whose_removal_was_interrupted_keeps_its_floating_address_until_it_is_repeated(
+    is_repeated: bool,
+) -> None:
     """Only the note on the lease stops a release by a host that has not heard of the machine."""
     world = world_of()
     floating = leased(answer(world, "h3", Allocate("user:ann", None, 5_000)))
@@ -246,10 +250,12 @@ def test_a_machine_whose_removal_was_interrupted_still_holds_on_to_its_floating_
     removal = world.ask("h1", RemoveMachine("m1"))
     world.run_for(100)
     world.cancel(removal)
+    if is_repeated:
+        assert answer(world, "h1", RemoveMachine("m1")) is None
     world.run_for(5_000)
 
     [lease] = answer(world, "h3", Leases("user:ann")).leases
-    assert list(lease.used_by) == ["m1"]
+    assert list(lease.used_by) == ([] if is_repeated else ["m1"])
 
 
 def test_an_allocated_address_that_its_holder_has_claimed_is_kept_by_reconcile() -> None:

@@ -178,9 +178,9 @@ class Machines(Part):
         def done(error: RingIpamError | None) -> None:
             if error is None:
                 self._store(verb.name, None)
-            else:  # the machine stays, and so does its use of floating addresses
-                self._mark(self._floating(verb.name), verb.name, "1", lambda _: None)
             self._removals.answer(request, error)
+            if error is not None and all(other.name != verb.name for _, other in self._removals.items()):
+                self._mark(self._floating(verb.name), verb.name, "1", lambda _: None)  # the machine still has them
 
         def unmarked(error: RingIpamError | None) -> None:
             if error is None and request in self._removals.open:
