@@ -111,10 +111,11 @@ def test_a_host_with_an_empty_disk_forms_no_ring_beside_one_of_the_first_release
     assert "upgrade ringipam on x" in str(solo.answer(ShowStatus()))
 
 
-def test_a_member_that_is_not_upgraded_yet_is_no_fault_of_this_host() -> None:
+@pytest.mark.parametrize("caller", [X, "z.0123"], ids=["known", "unknown"])
+def test_a_member_that_is_not_upgraded_yet_is_no_fault_of_this_host(caller: str) -> None:
     solo = upgraded(X)
 
-    greet_as_the_first_release(solo, X)
+    greet_as_the_first_release(solo, caller)
 
     status = solo.answer(ShowStatus())
     assert isinstance(status, dict)

@@ -243,10 +243,10 @@ class Links(Part):
         reason = self._greetings.objection(hello)
         if reason is not None:
             here, there = bool(self.possession.cluster), bool(hello.cluster)
-            # A host of the ring that this one has given up has to change, not this one.
+            # A host of the ring that this one has given up has to change, not this one. So has an older release.
             is_left = there and hello.cluster == self.history.given_up
-            is_awaited = hello.peer in self.members.not_upgraded and hello.cluster == self.possession.cluster
-            alone = is_left or is_awaited or (here and not there and not self._greetings.manages(hello.ranges))
+            is_older = here and hello.cluster == self.possession.cluster and hello.protocol_max < PROTOCOL_MIN
+            alone = is_left or is_older or (here and not there and not self._greetings.manages(hello.ranges))
             refusal = _Refusal(reason, alone, self.effects.now, there and not here, self._greetings.foreign(hello))
             self._refuse(link, hello.peer, refusal)
             return False
