@@ -119,7 +119,7 @@ class EachAddressHasOneUser(Checker):
         self._reported: dict[str, dict[tuple[str, int], str]] = {}
         """Owner's host → number of a lease elsewhere and one of its addresses → the peer that has reported it."""
         self._taken = Intervals()
-        """The addresses of `conflicts resolve --take`, which waits for nobody."""
+        """The addresses of `conflicts resolve --take`, which waits for nobody if its host leases them."""
         self._excused: set[frozenset[tuple[int, str]]] = set()
         """The pairs of holders whose common address was excused."""
         self._confirmed_twins: set[str] = set()

@@ -142,6 +142,12 @@ TESTED = (
     ),
     caught_by_tests(
         "S34",
+        "take-waits-for-nobody",
+        "A host issues the free addresses that it has taken by hand, before their former owner has heard of that.",
+        Edit(Resolutions.resolve, "dict(self._unsettled(doubtful))", "{}"),
+    ),
+    caught_by_tests(
+        "S34",
         "new-peer-is-not-heard",
         "A conflict ends with the removal of a former peer, whose host has the leases now.",
         Edit(Resolutions._successors, "if is_unique and", "if False and"),

@@ -16,7 +16,7 @@ from ringipam.api.request import Verb
 from ringipam.api.views import ShowConflicts
 from ringipam.core.wire.space import Dispute
 from ringipam.errors import RequestTimeoutError
-from ringipam.model.address import address_text, parse_cidr
+from ringipam.model.address import Cidr, address_text, parse_cidr
 from ringipam.model.config import parse_init
 from sim.cluster import World
 
@@ -194,8 +194,8 @@ def test_an_address_that_was_taken_over_rests_although_its_container_ends_at_onc
     assert not isinstance(refused, Leased), "h2 has the address, and could not say so yet"
 
 
-def test_free_addresses_that_were_taken_are_not_issued_before_their_former_owner_was_heard() -> None:
-    """A forced removal has missed a grant to h3. h3 takes that back just as it is cut off, so h1 goes on issuing it."""
+def missed_grant() -> tuple[World, Cidr]:
+    """A forced removal by h1 has missed a grant to h3, which has a container at the first address."""
     world, granted = world_of(address_range="10.0.0.0/27", checked=False), parse_cidr("10.0.0.8/30")
     world.network.cut_between(["h2", "h3"], ["h1", "h4"])
     world.run_for(12_000)
@@ -207,6 +207,22 @@ def test_free_addresses_that_were_taken_are_not_issued_before_their_former_owner
     assert isinstance(answer(world, "h1", removal), dict)
     world.network.mend_all()
     world.run_for(15_000)
+    return world, granted
+
+
+def test_taking_one_address_again_does_not_keep_the_others_in_conflict() -> None:
+    world, granted = missed_grant()
+
+    answer(world, "h3", Resolve(*granted.range, take=True))
+    answer(world, "h3", Resolve(granted.start + 1, granted.start + 2, take=True))
+    world.run_for(30_000)
+
+    assert in_doubt(world, "h3") == []
+
+
+def test_free_addresses_that_were_taken_are_not_issued_before_their_former_owner_was_heard() -> None:
+    """h3 takes them back just as it is cut off, so h1 goes on issuing them."""
+    world, granted = missed_grant()
     world.network.cut_between(["h3"], ["h1", "h4"])
 
     assert isinstance(answer(world, "h3", Resolve(*granted.range, take=True)), dict)
@@ -234,10 +250,16 @@ def remove(world: World, host: str) -> None:
     assert isinstance(answer(world, "h1", RemovePeers((world.hosts[host].settings.peer,), 10_000, off=True)), dict)
 
 
-def is_issued_after_resolve(world: World, address: int, *hosts: str) -> bool:
-    answer(world, "h1", Resolve(address, address + 1))
+def is_issued_after_resolve(world: World, address: int, *hosts: str, take: bool = False) -> bool:
+    answer(world, "h1", Resolve(address, address + 1, take=take))
     world.run_for(65_000)
     return address_text(address) in allocate_all(world, *hosts)
+
+
+def test_a_host_that_takes_an_address_without_a_lease_waits_for_a_removed_host_that_has_reported_it() -> None:
+    world, address = reported_by_a_removed_host()
+
+    assert not is_issued_after_resolve(world, address, "h1", take=True)
 
 
 @pytest.mark.parametrize("restarts", [False, True])

@@ -122,7 +122,7 @@ class Brought(Part):
         lease = lease if is_device(lease) else replace(lease, host=self.settings.name)
         rival = self.leases.at(lease.at)
         if (other := rival or self.leases.block_over(lease.at)) is not None:
-            self.possession.add_conflict(*lease.span, (self.me,), self.me, (lease.id, other.id))
+            self.possession.add_conflict(*lease.span, (self.me,), self.me, f"{lease.id} has the address of {other.id}")
         if rival is None:
             self.use.begin(lease)
             self.use.compare_with_lasting(lease)

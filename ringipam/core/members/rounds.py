@@ -358,7 +358,8 @@ class Rounds(Part):
             self.ranges.propose(None)
         self.possession.join(taken, self.me)
         for part, holders in contested:
-            self.possession.add_conflict(*part, (self.me, *holders), min({*holders} - {self.me}))
+            why = f"{' and '.join(map(name_of, holders))} both report a lease there"
+            self.possession.add_conflict(*part, (self.me, *holders), min({*holders} - {self.me}), why)
         self.pledges.mark_removed(current.targets)
         self.pledges.end(self.me)
         size = sum(found.size for found in ranges)

@@ -298,10 +298,8 @@ class Possession:
         for piece in self.follower.leased(start, end):
             self.add_conflict(*piece, peers, source)
 
-    def add_conflict(
-        self, start: int, end: int, peers: tuple[str, ...], source: str, holders: tuple[str, ...] = ()
-    ) -> None:
-        """Record a conflict.
+    def add_conflict(self, start: int, end: int, peers: tuple[str, ...], source: str, why: str = "") -> None:
+        """Record a conflict. `why` is for the log.
 
         Nothing is issued there until an operator resolves it, or the peer that reported it claims the address.
         """
@@ -319,13 +317,8 @@ class Possession:
             conflict = Conflict(*piece, tuple(sorted({*peers})), self._effects.now, source)
             self.conflicts[piece] = conflict
             self._effects.change(PutConflict(conflict))
-            where = self._ranges.describe(*piece)
-            if holders:
-                text = f"conflict over {where}: {holders[0]} has the address of {holders[1]}"
-            else:
-                told = f"{source} ({self._effects.whence()})"
-                text = f"conflict over {where}: {told} says {peers[1]} owns it"
-            self._effects.log("error", text, source, "conflict")
+            text = why or f"{source} ({self._effects.whence()}) says {peers[1]} owns it"
+            self._effects.log("error", f"conflict over {self._ranges.describe(*piece)}: {text}", source, "conflict")
 
     def conflicts_within(self, start: int, end: int) -> list[Conflict]:
         if self.in_conflict.first(start, end) is None:

@@ -79,11 +79,14 @@ class Resolutions(Part):
         if verb.take:
             self._check_takeable(doubtful)
             unsettled = dict(self._unsettled(doubtful))
-            self._resolved = {piece: one for piece, one in self._resolved.items() if not piece.intersect(within)}
+            self._resolved = {
+                left: one for piece, one in self._resolved.items() for left in difference([piece], [within])
+            }
             self.possession.end_conflict(*within)
             self._take(doubtful)
             for part, unheard in unsettled.items():
-                self.possession.add_conflict(*part, (self.me, *unheard), unheard[0])
+                why = f"it was taken by hand, and {', '.join(map(name_of, unheard))} must be heard first"
+                self.possession.add_conflict(*part, (self.me, *unheard), unheard[0], why)
                 self._resolved[part] = _Resolution(self.effects.now, frozenset(unheard))
             self._return(list(doubtful))
         else:
@@ -198,12 +201,14 @@ class Resolutions(Part):
         """The addresses that stay in conflict after a takeover, with the peers that have to be heard.
 
         Their owner withholds only what it knows to be leased here. It issues the rest until it learns of the takeover.
+        A removed peer issues nothing, but its host may still use them.
         """
         for piece in doubtful:
             owners = list(filter(self._may_issue, self.possession.ring.owners(*piece)))
             peers = {peer for one in self.possession.conflicts_within(*piece) for peer in one.peers}
             untold = [part for owner in owners for part in self._untold(owner, piece)]
-            if parties := sorted({*owners, *filter(self._may_issue, peers)}):
+            running = (one for one in peers if self.members.gone(one) and not self._agrees(one, self.effects.now))
+            if parties := sorted({*owners, *filter(self._may_issue, peers), *running}):
                 settled = difference(self.use.leased(*piece), untold)
                 yield from ((part, parties) for part in difference([piece], settled))
 

@@ -419,8 +419,8 @@ class Use(Holders):
                 self._add_conflict(change, lease)
 
     def _add_conflict(self, change: Registration, lease: Lease) -> None:
-        owner, holders = change.claim.owner, (change.lease.id, lease.id)
-        self._possession.add_conflict(change.address, change.address + 1, (self._me, owner), owner, holders)
+        owner, why = change.claim.owner, f"{change.lease.id} has the address of {lease.id}"
+        self._possession.add_conflict(change.address, change.address + 1, (self._me, owner), owner, why)
 
     def _learned(self, change: Registration, known: Lease | None) -> None:
         address, claim = change.address, self._possession.ring.at(change.address)
