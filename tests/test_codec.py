@@ -235,8 +235,8 @@ BODIES: dict[type, st.SearchStrategy[Any]] = {
     ),
     Grant: st.builds(Grant, counts, segments, some(extents(Rest, counts))),
     Denied: st.builds(Denied, counts, st.sampled_from(Denial), st.just("") | ids, segments, widths),
-    Introduce: st.builds(Introduce, members),
-    Introduced: st.builds(Introduced, peer_ids, digests),
+    Introduce: st.builds(Introduce, members, counts),
+    Introduced: st.builds(Introduced, peer_ids, digests, counts),
     Ping: st.builds(Ping, counts, positions),
     Ack: st.builds(Ack, counts, positions),
     PingRequest: st.builds(PingRequest, counts, peer_ids),
@@ -289,7 +289,7 @@ BODIES: dict[type, st.SearchStrategy[Any]] = {
         AskRemoval, counts, some(peer_ids), st.booleans(), widths, widths, spans, digests, counts, digests
     ),
     PromiseRemoval: st.builds(
-        PromiseRemoval, counts, widths, spans, segments, spans, some(peer_ids), spans, counts, changes
+        PromiseRemoval, counts, widths, spans, segments, spans, some(peer_ids), spans, counts, changes, st.booleans()
     ),
     DenyRemoval: st.builds(DenyRemoval, counts, counts, st.just("") | peer_ids, prose, some(peer_ids)),
     QueryRound: st.builds(QueryRound, counts),

@@ -368,8 +368,8 @@ MUTANTS = (
         "A removed host tells the new owners of its first 50 leases only.",
         Edit(
             Holders.leased_not_owned,
-            "covering_ranges(list(merged(spans)), RANGES_PER_MESSAGE_MAX if owner else len(spans))",
-            "tuple(merged(spans))[:50]",
+            "covering_ranges(exact[owner], RANGES_PER_MESSAGE_MAX)",
+            "exact[owner][:50]",
         ),
     ),
     # ── quarantine ───────────────────────────────────────────────────────────────────────────────

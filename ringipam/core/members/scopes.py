@@ -24,7 +24,7 @@ class MemberView:
     leased: tuple[Range, ...] = ()
     """Addresses that it leases and does not own, or that are suspended there."""
     is_rough: bool = False
-    """`leased` has more addresses than these."""
+    """`leased` also covers addresses between the leases."""
 
 
 @dataclass(slots=True)

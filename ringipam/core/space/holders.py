@@ -157,10 +157,8 @@ class Holders:
             else:
                 found.setdefault(self._possession.ring.at(lease.at).owner, []).append(lease.span)
         found.pop(self._me, None)
-        return {
-            owner: covering_ranges(list(merged(spans)), RANGES_PER_MESSAGE_MAX if owner else len(spans))
-            for owner, spans in found.items()
-        }
+        exact = {owner: tuple(merged(spans)) for owner, spans in found.items()}
+        return exact | {owner: covering_ranges(exact[owner], RANGES_PER_MESSAGE_MAX) for owner in exact if owner}
 
     def reserved(self, start: int = ALL_ADDRESSES.start, end: int = ALL_ADDRESSES.end) -> list[Lease]:
         """The leases from another ring whose addresses this host still asks for."""
