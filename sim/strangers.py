@@ -1,7 +1,7 @@
 """Other devices in the network of the simulated hosts, which take, keep and give up addresses (safety.md S37).
 
-Each host's daemon searches for them as the core asks, and hears when one takes an address. Devices ask the network
-first, too, so they take none that is in use.
+Each host's daemon searches for them as the core asks, and hears when one takes an address. It also reports the spare
+addresses on its own interfaces. Devices ask the network first, too, so they take none that is in use.
 """
 
 from __future__ import annotations
@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any
 
 from ringipam.api.host import LookAround, ToSearch
 from ringipam.api.leases import AllocateBlock, ClaimAddress
+from ringipam.core.space.needs import OWN
 from ringipam.model.address import Range, address_text, parse_cidr
 from sim.checkers.base import Checker, answers
 
@@ -67,7 +68,8 @@ class NobodyGetsTheAddressOfADevice(Checker):
 
     def _tell(self, name: str, found: dict[int, str]) -> None:
         if self.world.hosts[name].up:
-            self.world.ask(name, LookAround((NETWORK,), (), {}, found))
+            own = dict.fromkeys(sorted(self._uses.on_interfaces.get(name, ())), OWN)
+            self.world.ask(name, LookAround((NETWORK,), (), own, found))
 
     def _searched(self, name: str, life: int, addresses: list[int]) -> None:
         if self.world.hosts[name].life == life:

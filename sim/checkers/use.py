@@ -104,6 +104,8 @@ class EachAddressHasOneUser(Checker):
         """Kind of use → whether its holder may have an address on two hosts now."""
         self.promises: list[Callable[[Host], dict[int, str]]] = []
         """Each returns the addresses that a host gives to nothing new, whatever is excused, and who uses them."""
+        self.on_interfaces: dict[str, set[int]] = {}
+        """Host → the spare addresses that its kernel has. Its daemon sees them there, with or without a lease."""
         self.lapses: list[Lapse] = []
         self._told: dict[str, Use] = {}
         """Number of the lease → its use."""

@@ -28,6 +28,7 @@ class SpareKernels(Interfaces):
         self._lease_ms: dict[str, int] = {}
         uses.sources.append(self.users)
         uses.stoppers.append(self.stop)
+        uses.on_interfaces = self.on
 
     def lease(self, name: str, wanted: Sequence[tuple[str, str, int]]) -> None:
         """Ask for one address after the other, as the daemon does."""
