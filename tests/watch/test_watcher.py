@@ -328,6 +328,21 @@ async def test_what_no_engine_has_ever_shown_is_never_released(
     assert held(book) == {C, C[:12], "web", D}
 
 
+@pytest.mark.parametrize("actions", [("create", "start"), ("died",)], ids=["running", "stopped"])
+async def test_events_of_a_container_that_the_engine_does_not_have_release_nothing(
+    clock: MockClock, engine: FakeEngine, book: FakeNode, actions: tuple[str, ...]
+) -> None:
+    """Podman also sends the events of containers with another `--root`, as all have one log."""
+    async with watching(book, engine) as watcher:
+        for action in actions:
+            await engine.say(event(C, action))
+            await trio.sleep(AT_ONCE)
+            await allocate(watcher, C)
+        await trio.sleep(LONG)
+
+    assert held(book) == {C}
+
+
 async def test_a_container_is_known_by_its_full_and_its_short_id_not_by_its_name(
     clock: MockClock, engine: FakeEngine, book: FakeNode
 ) -> None:

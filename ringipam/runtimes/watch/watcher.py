@@ -5,7 +5,7 @@ container is gone. Each engine has a watch. It follows the engine's events and, 
 list of containers. The rules:
 
 * While an engine does not answer, no lease of its containers is released.
-* A container counts as gone only if this engine has reported it before.
+* A container counts as gone only if this engine has shown it before, or reports its removal.
 * A container keeps its leases while another one is running in its network namespace.
 * Just before a release, the engine is asked about the container once more.
 * A lease is released by its number (safety.md S22), and only if it has no label `ringipam.via`.
@@ -198,17 +198,22 @@ class _Watch:
         container, action = read_event(event)
         if action in ("create", "start"):
             self._ends_s.pop(container, None)
-            self._present |= _names(container)
-            if await self._leases_of(container):
+            if await self._is_present(container) and await self._leases_of(container):
                 self._sightings.add(self._identity, [container])
         elif action in ("die", "died"):  # Docker's term, and that of Podman's own API
-            self._present |= _names(container)
-            self._begin_grace(container)
+            if container in self._present:  # otherwise the next list shows whether it is this engine's
+                self._begin_grace(container)
         elif action in ("destroy", "remove"):  # Docker's term, and Podman's
             self._ends_s.pop(container, None)
             for name in _names(container):
                 self._present.pop(name, None)
             await self._release_all(container)
+
+    async def _is_present(self, container: str) -> bool:
+        """Return whether this engine has a container. Podman also sends the events of those with another `--root`."""
+        if container not in self._present and await self._state(container) is not None:
+            self._present |= _names(container)
+        return container in self._present
 
     async def _look(self) -> None:
         """Catch up with missed events."""
