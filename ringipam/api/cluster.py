@@ -126,7 +126,7 @@ class ResolvedReport(Report):
 
 @served("POST /v1/conflicts/resolve", "resolve", "admin", once=True)
 class Resolve(Request[ResolvedReport], frozen=True):
-    """Resolve a conflict, once only the owner uses these addresses. With `take`, this host becomes the owner."""
+    """Resolve a conflict, once only the owner uses these addresses. With `take`, this host gets its leased ones."""
 
     start: int
     end: int
@@ -138,7 +138,7 @@ class Resolve(Request[ResolvedReport], frozen=True):
         cls,
         first: Annotated[str, Outer("The first address, or a CIDR.")],
         last: Annotated[str | None, Outer("The last address. Default: the first.", str, str)] = None,
-        take: Annotated[bool, Outer("Make this host the owner.")] = False,
+        take: Annotated[bool, Outer("Make this host the owner of those that it leases.")] = False,
     ) -> Self:
         return cls(*parse_span(first, last), take)
 

@@ -62,7 +62,7 @@ def add_commands(commands: Commands) -> None:
         _resolve,
         argument("first", "ADDRESS|CIDR", "the addresses, or the first of them"),
         argument("last", "LAST", "the last of them", nargs="?"),
-        flag("--take", "make this host the owner"),
+        flag("--take", "make this host the owner of those that it leases"),
         YES,
         # Without a default of their own, these options keep the values given before `resolve`.
         argument("--socket", "PATH", "where the daemon listens", default=argparse.SUPPRESS),
@@ -77,7 +77,7 @@ def _resolve(options: Namespace) -> None:
         options.wrong_usage(error.message)
         raise
     span = options.first if options.last is None else f"{options.first} to {options.last}"
-    owner = "make this host the owner of" if options.take else "leave to their owner"
+    owner = "make this host the owner of its leases in" if options.take else "leave to their owner"
     question = f"{owner} {span}: no container elsewhere uses them"
     is_one = end - start == 1 and not options.take
     if not options.yes and is_one and (user := _other_user(client(options).conflicts(), address_text(start))):

@@ -248,10 +248,13 @@ def test_only_a_claim_ends_the_doubt_about_a_carried_lease() -> None:
     assert [entry["leases"] for entry in conflicts(solo)] == [[lease.as_json()]]
 
 
-def test_taking_over_takes_what_is_in_doubt_and_nothing_in_between() -> None:
+def test_taking_over_takes_what_is_in_doubt_and_leased_here() -> None:
     solo = Solo("10.0.0.0/28")
     solo.link(B)
+    assert str(solo.allocate("web").address) == "10.0.0.1"
     solo.receive(B, Rumour(1, (segment("10.0.0.1", 1, 9, B, B), segment("10.0.0.9", 1, 9, B, B)), ()))
+    solo.wait(1_000)
+    solo.receive(B, Disputed([body for body in solo.sent_to(B) if isinstance(body, Dispute)][-1].number))
     granted = solo.receive(B, request(1, solo, exact="10.0.0.5"))
     assert granted
 
@@ -261,7 +264,7 @@ def test_taking_over_takes_what_is_in_doubt_and_nothing_in_between() -> None:
     owners = {
         address - ip("10.0.0.0"): solo.peer.ring.at(address).owner for address in range(*solo.settings.ranges[0].range)
     }
-    assert [number for number, owner in owners.items() if owner == B] == [5], "B was granted it, nobody doubts that"
+    assert [number for number, owner in owners.items() if owner == B] == [5, 9], "one was granted, one is free"
 
 
 def test_s23_a_fenced_peer_takes_nothing_over() -> None:

@@ -194,8 +194,9 @@ def test_an_address_that_was_taken_over_rests_although_its_container_ends_at_onc
     assert not isinstance(refused, Leased), "h2 has the address, and could not say so yet"
 
 
-def missed_grant() -> tuple[World, Cidr]:
-    """A forced removal by h1 has missed a grant to h3, which has a container at the first address."""
+@pytest.mark.parametrize("issuer", ["h1", "h4"], ids=["by their owner", "by a host that got them and is down"])
+def test_a_takeover_issues_no_addresses_that_were_issued_meanwhile(issuer: str) -> None:
+    """A forced removal has missed a grant to h3. h3 takes that back just as it is cut off, so h1 goes on issuing it."""
     world, granted = world_of(address_range="10.0.0.0/27", checked=False), parse_cidr("10.0.0.8/30")
     world.network.cut_between(["h2", "h3"], ["h1", "h4"])
     world.run_for(12_000)
@@ -228,8 +229,13 @@ def test_free_addresses_that_were_taken_are_not_issued_before_their_former_owner
     assert isinstance(answer(world, "h3", Resolve(*granted.range, take=True)), dict)
     answer(world, "h3", Resolve(*granted.range, take=True))  # an operator who sees it still in doubt
     world.run_for(35_000)
+    issued = allocate_all(world, issuer)
+    if issuer == "h4":
+        world.crash("h4")
+        world.network.mend_all()
+        world.run_for(65_000)
 
-    assert not allocate_all(world, "h3").keys() & allocate_all(world, "h1").keys()
+    assert not allocate_all(world, "h3").keys() & issued.keys()
     assert leased(answer(world, "h3", Allocate("stays", None, 5_000))).at == granted.start
 
 

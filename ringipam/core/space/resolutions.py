@@ -200,8 +200,7 @@ class Resolutions(Part):
     def _unsettled(self, doubtful: Intervals) -> Iterator[tuple[Range, list[str]]]:
         """The addresses that stay in conflict after a takeover, with the peers that have to be heard.
 
-        Their owner withholds only what it knows to be leased here. It issues the rest until it learns of the takeover.
-        A removed peer issues nothing, but its host may still use them.
+        Their owner withholds only what it knows to be leased here, and may be issuing the rest.
         """
         for piece in doubtful:
             owners = list(filter(self._may_issue, self.possession.ring.owners(*piece)))
@@ -213,11 +212,17 @@ class Resolutions(Part):
                 yield from ((part, parties) for part in difference([piece], settled))
 
     def _take(self, doubtful: Intervals) -> None:
-        """Become the owner of these addresses. The new epoch has priority over all earlier claims."""
+        """Become the owner of the addresses that are in use here. The new epoch has priority over all earlier claims.
+
+        Free ones stay with their owner, as it may have granted them to a host that nobody here would wait for.
+        """
+        spans = [lease.span for piece in doubtful for lease in self.use.held(*piece)]
+        used = Intervals([*spans, *((address, address + 1) for address in self.use.contested)])
         self.possession.raise_epoch(self.possession.epoch + 1)
         taken = [
             Segment(lo, hi, Claim(self.possession.epoch, claim.version + 1, self.me, self.me))
-            for start, end in doubtful
+            for piece in doubtful
+            for start, end in used.within(*piece)
             for lo, hi, claim in self.possession.ring.segments(start, end)
             if claim.owner != self.me
         ]
