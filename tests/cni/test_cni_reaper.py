@@ -79,6 +79,17 @@ async def test_where_the_boot_cannot_be_told_nothing_is_released(tmp_path: Path)
         assert len(await cni.leases()) == 2
 
 
+@pytest.mark.root
+async def test_another_boot_id_is_no_reboot_while_the_namespace_is_still_there(tmp_path: Path, netns: Netns) -> None:
+    """LXC mounts a boot id of its own, which a process with another /proc does not see, such as a daemon in a pod."""
+    async with open_host(tmp_path) as cni:
+        await cni("ADD", netns=netns.path)
+    async with open_host(tmp_path, boot="boot-2") as cni:
+        assert await cni.reaper().check() == []
+        netns.remove()
+        assert len(await cni.reaper().check()) == 1
+
+
 class AddsBefore:
     """A node on which the attachment is added again between the reaper's decision and the release."""
 

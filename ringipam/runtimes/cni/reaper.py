@@ -6,6 +6,8 @@ recorded the boot id, and the network namespace if it could identify that for su
 (a) A lease of an earlier boot. No process outlives its kernel, so a container that is running now got its network from
     an ADD in this boot, which writes the current boot id into the lease. After a start, runtimes have `after_s` seconds
     for that, so restarted containers keep their addresses. Those restarted later get others.
+    A lease stays while its path leads to its namespace. On a host in LXC, whoever has mounted another /proc reads
+    another boot id: the daemon in a pod, for example, and `import` outside it.
 (b) A lease of this boot. The container runs in the namespace that its ADD was given. The lease is released if no thread
     in all of /proc is in that namespace, and its path leads nowhere or to another namespace. Two checks some time apart
     must find this, so that a runtime that moves or recreates something has finished by then.
@@ -80,12 +82,19 @@ class Reaper:
         known = labels.get(NETNS_ID) not in (None, "", self._leases.host_netns) and bool(labels.get(NETNS))
         return labels[BOOT] == self._leases.boot and known and labels.get(SEEN_FROM) == self._leases.processes != ""
 
+    async def _is_still_there(self, lease: Lease) -> bool:
+        path, namespace = lease.labels.get(NETNS, ""), lease.labels.get(NETNS_ID, "")
+        is_known = namespace not in ("", self._leases.host_netns)
+        return is_known and await trio.to_thread.run_sync(self._leases.machine.at, path) == namespace
+
     async def _release(self, lease: Lease) -> bool:
         """Release a lease. Returns False if it is in use again, or gone."""
         old = self._is_of_earlier_boot(lease)
         async with self._leases.locks.of(lease.id):
             is_unchanged = lease in await self._leases.of(lease.id)
-            is_due = is_unchanged and (old or await self._leases.without_container([lease]))
+            is_due = is_unchanged and (
+                not await self._is_still_there(lease) if old else await self._leases.without_container([lease])
+            )
             if not is_due or not await self._leases.release(lease):
                 return False
         why = "its host has rebooted" if old else "its network namespace is gone, without a DEL"
