@@ -49,6 +49,8 @@ class Cluster(NamedTuple):
     """The cluster before the import."""
 
     host: str
+    hosts: set[str]
+    """The names of all members."""
     ranges: Sequence[Cidr]
     default_subnets: tuple[Cidr, ...]
     plan: dict[str, Any]
@@ -287,6 +289,8 @@ class _Decision:
             self._check_repeated(first, entry)
             return
         holder, machine = self._holder(entry, shown)
+        if entry.claimed_on in self._cluster.hosts and not self._is_device(entry):
+            entry.host = entry.claimed_on
         if (lease := self._leases.get(at)) is not None:
             self._compare(entry, holder, lease)
             return
@@ -296,7 +300,7 @@ class _Decision:
                 raise RequestError(f"{text}: if that is {holder}, import the file there")
             self._changes.notes.append(Remark(entry.place, f"{text}, and gets no lease. If it may move, import there"))
             return
-        pool = self._check(entry, holder, shown)
+        self._check(entry, holder, shown)
         labels = entry.labels
         description = self._description(entry.place, entry.description)
         if description:
@@ -312,9 +316,12 @@ class _Decision:
             if machine not in self._macs and holder == machine_id(machine):
                 self._macs[machine], self._names[machine.lower()] = entry.mac, machine
                 self._changes.machines.append(NewMachine(machine, entry.mac, description))
-        is_device = entry.class_ == STATIC and pool and not pool.managed and self._cluster.obstacles["keeps_copies"]
-        kind = lasting_class(holder) or ("device" if is_device and not entry.is_local else entry.class_)
+        kind = lasting_class(holder) or ("device" if self._is_device(entry) else entry.class_)
         self._changes.steps.append(Step(entry.place, kind, claim))
+
+    def _is_device(self, entry: Entry) -> bool:
+        may_last = entry.class_ == STATIC and not entry.is_local and self._cluster.obstacles["keeps_copies"]
+        return may_last and any(not self._pools[one][1].managed for one in self._in_pools.of(entry.address)[:1])
 
     def _check_repeated(self, first: Entry, entry: Entry) -> None:
         shown, holder = address_text(entry.address), (entry.id, entry.name, entry.mac)
@@ -387,11 +394,11 @@ class _Decision:
         else:
             self._changes.unchanged += 1
 
-    def _check(self, entry: Entry, holder: str, shown: str) -> Pool | None:
-        """Raise RequestError if this host must not or cannot claim an address without a lease. Returns its pool."""
+    def _check(self, entry: Entry, holder: str, shown: str) -> None:
+        """Raise RequestError if this host must not or cannot claim an address without a lease."""
         at, obstacles = entry.address, self._cluster.obstacles
         if entry.host not in ("", self._cluster.host):
-            raise RequestError(f"{shown} is for a container of {entry.host}: import the file there")
+            raise RequestError(f"{shown} is in use on {entry.host}: import the file there")
         if at in self._virtual:
             raise RequestError(f"{shown} is a virtual address of the group {self._virtual[at]}")
         if entry.class_ == BLOCK:
@@ -408,13 +415,11 @@ class _Decision:
                 raise RequestError(f"{where}: only for a container of that block, write {shown}/{block.prefix_len}")
         if lasting_class(holder) and obstacles["lasting"]:
             raise RequestError(f"{holder} can get no address: {obstacles['lasting']}")
-        for name, pool in map(self._pools.__getitem__, self._in_pools.of(at)):
+        for name, pool in map(self._pools.__getitem__, self._in_pools.of(at)[:1]):
             if pool.unique_by == "routes":
                 raise RequestError(f"{shown} lies in the pool {name}, whose addresses are unique by routes")
             if name in obstacles["pools"]:
                 raise RequestError(obstacles["pools"][name])
-            return pool
-        return None
 
     def _description(self, place: str, text: str) -> str:
         line = " ".join(text.split())
@@ -454,7 +459,8 @@ class _Decision:
                 if is_ours and not self._is_unmanaged(cidr):
                     text = f"ringipam issues addresses of {cidr}, and does not learn which ones {other} issues"
                     notes.append(Remark("", f"{text}: stop {other}, or exclude its addresses in a pool"))
-        if kinds[STATIC] and self._found.wants_pools:
+        are_moved = any(one.claimed_on not in ("", self._cluster.host) for one in self._found.entries)
+        if kinds[STATIC] and (self._found.wants_pools or are_moved):
             text = f"static addresses end when {self._cluster.host} is removed"
             notes.append(Remark("", f"{text}. In a pool with `managed = false` they outlive it"))
         if kinds["machine"] and self._changes.pools:

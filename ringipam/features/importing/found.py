@@ -39,6 +39,8 @@ class Entry(Struct, gc=False):
     """It runs on this host, so the same id on another host is somebody else."""
     host: str = ""
     """Only this host can take it over."""
+    claimed_on: str = ""
+    """The host of a static lease. Its holder may run there, so the lease must not end with another host."""
 
 
 class Subnet(NamedTuple):

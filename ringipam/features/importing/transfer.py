@@ -56,8 +56,10 @@ def look_at(daemon: Client, notes: list[Remark]) -> Cluster:
     doubts = _maybe_released(daemon, listed) | _only_copied(daemon, listed)
     for lease in daemon.leases() if doubts else ():  # also those that this host has restored from its former peer
         doubts.pop(lease.lease, None)
+    peers = daemon.peers()["peers"]
     return Cluster(
         status["peer"]["name"],
+        {status["peer"]["name"], *(one["name"] for one in peers if one["state"] not in ("left", "removed"))},
         [parse_cidr(one["range"]) for one in status["ranges"]],
         tuple(map(parse_cidr, status["subnet"].split())),
         plan["plan"],

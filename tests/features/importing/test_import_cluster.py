@@ -25,6 +25,9 @@ from running import Run
 
 from ringipam import Client, Lease
 from ringipam.api.leases import Copied, LeaseList
+from ringipam.features.importing.changes import decide
+from ringipam.features.importing.formats import read
+from ringipam.features.importing.found import Choices
 from ringipam.features.importing.transfer import look_at
 from ringipam.node.boot_id import BOOT_ID, boot_id
 
@@ -384,6 +387,23 @@ def test_a_listed_lease_is_not_there_already_if_another_host_has_its_id(
     assert "10.44.0.2 of 10.44.0.2 is in use by 10.44.0.2 on h2" in done.out
     assert "net has only 10.34.0.0/26 as a block" in done.out
     assert "there already: 1; left out: 3" in done.out
+
+
+def test_a_listed_claim_is_left_to_its_host_as_it_would_end_with_another(tmp_path: Path) -> None:
+    rows = "web,10.34.0.1,24,static,h2,", "printer,10.35.0.1,24,static,h2,", "db,10.34.0.2,24,static,replaced,"
+    (tmp_path / "file").write_text("\n".join(("id,address,prefix_len,class,host,labels", *rows)))
+    daemon, choices = MagicMock(name="the daemon of h1"), Choices(MagicMock())
+    ranges = [{"range": "10.32.0.0/12"}]
+    daemon.status.return_value = {"peer": {"name": "h1"}, "peers": {"alive": 1}, "ranges": ranges, "subnet": ""}
+    daemon.peers.return_value = {"peers": [{"name": "h2", "state": "alive"}, {"name": "replaced", "state": "left"}]}
+    daemon.plan.return_value = {"plan": {"pool": {"office": {"cidr": "10.35.0.0/24", "managed": False}}}, "version": ""}
+    daemon.perform.return_value = LeaseList(())
+
+    changes = decide(read(str(tmp_path / "file"), None, choices), look_at(daemon, []), choices)
+
+    assert [one.text for one in changes.problems] == ["10.34.0.1 is in use on h2: import the file there"]
+    assert [(one.kind, one.claim.id) for one in changes.steps] == [("static", "db"), ("device", "printer")]
+    assert "static addresses end when h1 is removed" in changes.notes[-1].text
 
 
 def test_a_block_of_docker_is_imported_over_its_own_devices_and_listed_if_a_lease_lies_in_it(

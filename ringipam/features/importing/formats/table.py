@@ -291,5 +291,8 @@ def _read_lease(place: str, cells: dict[str, str], found: Found) -> None:
     mac = check_mac(labels[MAC_LABEL]) if machine_of(holder) and labels.get(MAC_LABEL) else ""
     is_bound = class_ in (BLOCK, "container") or (VIA in labels and labels.get(ROLE) != SHARED_GATEWAY)
     host = cells["host"] if is_bound else ""
+    claimed_on = cells["host"] if class_ == STATIC and VIA not in labels else ""
     class_ = STATIC if class_ in LASTING else class_  # the id tells that
-    found.add(Entry(place, address, prefix_len, mac=mac, id=holder, class_=class_, labels=labels, host=host))
+    entry = Entry(place, address, prefix_len, mac=mac, id=holder, class_=class_, labels=labels)
+    entry.host, entry.claimed_on = host, claimed_on
+    found.add(entry)
