@@ -194,14 +194,13 @@ def test_an_address_that_was_taken_over_rests_although_its_container_ends_at_onc
     assert not isinstance(refused, Leased), "h2 has the address, and could not say so yet"
 
 
-@pytest.mark.parametrize("issuer", ["h1", "h4"], ids=["by their owner", "by a host that got them and is down"])
-def test_a_takeover_issues_no_addresses_that_were_issued_meanwhile(issuer: str) -> None:
-    """A forced removal has missed a grant to h3. h3 takes that back just as it is cut off, so h1 goes on issuing it."""
+def missed_grant(holder: str) -> tuple[World, Cidr]:
+    """A forced removal has missed a grant to h3, in which `holder` has the first address. h3 was cut off just now."""
     world, granted = world_of(address_range="10.0.0.0/27", checked=False), parse_cidr("10.0.0.8/30")
     world.network.cut_between(["h2", "h3"], ["h1", "h4"])
     world.run_for(12_000)
     for address in range(*granted.range):
-        leased(answer(world, "h3", ClaimAddress("stays" if address == granted.start else "ends", address, 27, 5_000)))
+        leased(answer(world, "h3", ClaimAddress(holder if address == granted.start else "ends", address, 27, 5_000)))
     answer(world, "h3", Release("ends"))
     world.crash("h2")
     removal = RemovePeers((world.hosts["h2"].settings.peer,), 10_000, off=True, force=True)
@@ -225,6 +224,12 @@ def test_free_addresses_that_were_taken_are_not_issued_before_their_former_owner
     """h3 takes them back just as it is cut off, so h1 goes on issuing them."""
     world, granted = missed_grant()
     world.network.cut_between(["h3"], ["h1", "h4"])
+    return world, granted
+
+
+@pytest.mark.parametrize("issuer", ["h1", "h4"], ids=["by their owner", "by a host that got them and is down"])
+def test_a_takeover_issues_no_addresses_that_were_issued_meanwhile(issuer: str) -> None:
+    world, granted = missed_grant("stays")
 
     assert isinstance(answer(world, "h3", Resolve(*granted.range, take=True)), dict)
     answer(world, "h3", Resolve(*granted.range, take=True))  # an operator who sees it still in doubt
@@ -237,6 +242,19 @@ def test_free_addresses_that_were_taken_are_not_issued_before_their_former_owner
 
     assert not allocate_all(world, "h3").keys() & issued.keys()
     assert leased(answer(world, "h3", Allocate("stays", None, 5_000))).at == granted.start
+
+
+def test_a_takeover_does_not_bring_back_a_user_whose_address_another_has_got_meanwhile() -> None:
+    world, granted = missed_grant("user:ann")
+
+    assert isinstance(answer(world, "h3", Resolve(*granted.range, take=True)), dict)
+    world.run_for(15_000)
+    answer(world, "h1", Release("user:ann"))
+    lease = leased(answer(world, "h1", ClaimAddress("user:bob", granted.start, 27, 5_000)))
+    world.network.mend_all()
+    world.run_for(30_000)
+
+    assert answer(world, "h3", Leases("user:bob")) == LeaseList((lease,))
 
 
 def reported_by_a_removed_host() -> tuple[World, int]:

@@ -246,7 +246,8 @@ def test_who_takes_a_conflict_over_knows_the_leases_there() -> None:
 
     answer(world, "h2", Release("c1"))
     taken = answer(world, "h2", Resolve(lease.at, lease.at + 1, take=True))
-    world.run_for(25_000)  # until the former owner was heard
+    answer(world, "h1", Resolve(lease.at, lease.at + 1))  # and then on the other hosts that list it
+    world.run_for(25_000)  # until both were heard
 
     assert isinstance(taken, dict), taken
     assert {address_of(world, host) for host in world.hosts} == {lease}

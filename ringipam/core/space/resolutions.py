@@ -3,7 +3,7 @@
 An operator can be wrong, or resolve a conflict here while a host that has the address is cut off. So the addresses stay
 in conflict until everybody who reported them has been heard again, and did not repeat the report, or was removed. A
 removal counts only if the host has reported nothing since. If the host has become a new peer, that one is heard, too.
-A takeover ends the conflict at once only for addresses that are leased on the host that takes them.
+A takeover is only for addresses that are leased on the host that takes them. It ends their conflict at once.
 """
 
 from __future__ import annotations
@@ -214,9 +214,10 @@ class Resolutions(Part):
     def _take(self, doubtful: Intervals) -> None:
         """Become the owner of the addresses that are in use here. The new epoch has priority over all earlier claims.
 
-        Free ones stay with their owner, as it may have granted them to a host that nobody here would wait for.
+        The others stay with their owner, which withholds only what it was told. It may have granted a free address to a
+        host that nobody here would wait for, or given that of a user to another one.
         """
-        spans = [lease.span for piece in doubtful for lease in self.use.held(*piece)]
+        spans = [span for piece in doubtful for span in self.use.leased(*piece)]
         used = Intervals([*spans, *((address, address + 1) for address in self.use.contested)])
         self.possession.raise_epoch(self.possession.epoch + 1)
         taken = [
