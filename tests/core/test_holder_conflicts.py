@@ -207,22 +207,6 @@ def missed_grant(holder: str) -> tuple[World, Cidr]:
     assert isinstance(answer(world, "h1", removal), dict)
     world.network.mend_all()
     world.run_for(15_000)
-    return world, granted
-
-
-def test_taking_one_address_again_does_not_keep_the_others_in_conflict() -> None:
-    world, granted = missed_grant()
-
-    answer(world, "h3", Resolve(*granted.range, take=True))
-    answer(world, "h3", Resolve(granted.start + 1, granted.start + 2, take=True))
-    world.run_for(30_000)
-
-    assert in_doubt(world, "h3") == []
-
-
-def test_free_addresses_that_were_taken_are_not_issued_before_their_former_owner_was_heard() -> None:
-    """h3 takes them back just as it is cut off, so h1 goes on issuing them."""
-    world, granted = missed_grant()
     world.network.cut_between(["h3"], ["h1", "h4"])
     return world, granted
 
@@ -242,6 +226,17 @@ def test_a_takeover_issues_no_addresses_that_were_issued_meanwhile(issuer: str) 
 
     assert not allocate_all(world, "h3").keys() & issued.keys()
     assert leased(answer(world, "h3", Allocate("stays", None, 5_000))).at == granted.start
+
+
+def test_taking_one_address_again_does_not_keep_the_others_in_conflict() -> None:
+    world, granted = missed_grant("stays")
+    world.network.mend_all()
+
+    answer(world, "h3", Resolve(*granted.range, take=True))
+    answer(world, "h3", Resolve(granted.start + 1, granted.start + 2, take=True))
+    world.run_for(30_000)
+
+    assert in_doubt(world, "h3") == []
 
 
 def test_a_takeover_does_not_bring_back_a_user_whose_address_another_has_got_meanwhile() -> None:

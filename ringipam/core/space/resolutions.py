@@ -85,7 +85,7 @@ class Resolutions(Part):
             self.possession.end_conflict(*within)
             self._take(doubtful)
             for part, unheard in unsettled.items():
-                why = f"it was taken by hand, and {', '.join(map(name_of, unheard))} must be heard first"
+                why = f"it was resolved by hand, and {', '.join(map(name_of, unheard))} must be heard first"
                 self.possession.add_conflict(*part, (self.me, *unheard), unheard[0], why)
                 self._resolved[part] = _Resolution(self.effects.now, frozenset(unheard))
             self._return(list(doubtful))
@@ -200,7 +200,8 @@ class Resolutions(Part):
     def _unsettled(self, doubtful: Intervals) -> Iterator[tuple[Range, list[str]]]:
         """The addresses that stay in conflict after a takeover, with the peers that have to be heard.
 
-        Their owner withholds only what it knows to be leased here, and may be issuing the rest.
+        Their owner withholds only what it knows to be leased here, and may be issuing the rest. A removed peer issues
+        nothing, but its host may still use them.
         """
         for piece in doubtful:
             owners = list(filter(self._may_issue, self.possession.ring.owners(*piece)))
