@@ -866,9 +866,11 @@ def test_resolving_where_nothing_is_in_doubt_is_an_error() -> None:
     assert isinstance(doubted().answer(Resolve(ip("10.0.0.9"), ip("10.0.0.10"))), NotFoundError)
 
 
-@pytest.mark.parametrize(("take", "owner", "size"), [(False, B, 8), (True, ME, 16)])
+@pytest.mark.parametrize(("take", "owner", "size"), [(False, B, 8), (True, ME, 9)])
 def test_resolving_leaves_ownership_to_the_ring_unless_this_host_takes_it(take: bool, owner: str, size: int) -> None:
+    """It takes only the address that it leases."""
     solo = owner_of_all()
+    assert isinstance(solo.answer(claim("web", "10.0.0.8", 28)), Leased)
     solo.receive(B, Rumour(1, (entry(HALF, B, C, 9),), ()))
     assert solo.stored.conflicts
 
