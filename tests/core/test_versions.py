@@ -103,8 +103,8 @@ def test_hosts_with_no_protocol_in_common_are_told_which_of_them_to_upgrade(
     assert any(isinstance(effect, Close) for effect in effects)
     status = solo.answer(ShowStatus())
     assert isinstance(status, dict)
-    assert status["state"] == "refusing"
-    assert said.reason in str(status["reason"])
+    assert status["state"] == ("refusing" if older == "me" else "ready"), "only the older one has to change"
+    assert said.reason in str(status["reason"] if older == "me" else status["warnings"])
     assert status["serving"] is True, "its own containers are served all the same"
 
 
