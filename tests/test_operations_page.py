@@ -88,7 +88,7 @@ def test_warnings_are_found_wherever_they_begin() -> None:
 
     for known in (
         "cannot reach {}: {}",  # a warning of the core, logged and shown in `status`
-        "conflict over {}: {} says {} owns it",  # assigned to a variable first
+        "{} stays in doubt, as {} still uses it",  # assigned to a variable first
         "the disk works again",  # a call of a logger
         "{} is gone and still owns addresses: `ringipam remove-peer {} --off` again",  # shown only in `status`
         "{} expires at {}Z: replace the file, no restart is needed",  # returned by a function
