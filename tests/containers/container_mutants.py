@@ -47,7 +47,7 @@ MUTANTS = (
         "An ADD does not wait until the releases that were left as files are carried out.",
         RULE,
         (Edit(Plugin._add, "if not self.tombstones.empty:", "if False:"),),
-        Shown(190),
+        Shown(1277),
     ),
     Mutant(
         "add-of-a-running-container",
@@ -63,7 +63,7 @@ MUTANTS = (
         "A namespace that is not at its path counts as gone, whoever is in it.",
         RULE,
         (Edit(Attachments._without_container, "if namespace not in in_use - {own}", ""),),
-        Shown(7),
+        Shown(10),
     ),
     Mutant(
         "restart-taken-for-a-reboot",
@@ -90,7 +90,7 @@ MUTANTS = (
             Edit(Reconciler.compare, "[] if self.other_engine_notice else unknown", "unknown"),
             Edit(Reconciler.compare, "unknown if its_own else []", "unknown"),
         ),
-        Shown(18),
+        Shown(7),
     ),
     Mutant(
         "watcher-trusts-one-look",
@@ -98,7 +98,7 @@ MUTANTS = (
         "A container that is missing in one list counts as removed.",
         RULE,
         (Edit(_Watch._look, "if await self._state(container) is None:", "if True:"),),
-        Shown(4),
+        Shown(25),
     ),
     Mutant(
         "watcher-without-grace",
@@ -117,7 +117,7 @@ MUTANTS = (
         "The grace of a stopped container goes on after it was allocated for again.",
         RULE,
         (Edit(Watcher._mark, "watch.asked(holder)", "pass"),),
-        Shown(49),
+        Shown(59),
     ),
     Mutant(
         "watcher-misses-a-restart",
@@ -125,7 +125,7 @@ MUTANTS = (
         "A container that ran again unnoticed is taken for one that was stopped all the time.",
         RULE,
         (Edit(_Watch._end_grace, "time.time() - state.ended_s < GRACE_S - CLOCKS_DIFFER_S", "False"),),
-        Shown(76),
+        Shown(70),
     ),
     Mutant(
         "reconcile-frees-the-young",
@@ -133,7 +133,7 @@ MUTANTS = (
         "`reconcile` frees what was leased after its list was made.",
         RULE,
         (Edit(releases.orphaned, "lease.since.timestamp() * 1000 <= made_ms", "True"),),
-        Shown(1),
+        Shown(14),
     ),
     Mutant(
         "reconcile-frees-what-others-look-after",
