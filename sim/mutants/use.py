@@ -143,7 +143,7 @@ TESTED = (
     caught_by_tests(
         "S34",
         "take-waits-for-nobody",
-        "A host issues the free addresses that it has taken by hand, before their former owner has heard of that.",
+        "`--take` ends the conflict over an address without a lease here, before its reporter was heard.",
         Edit(Resolutions.resolve, "dict(self._unsettled(doubtful))", "{}"),
     ),
     caught_by_tests(

@@ -192,7 +192,7 @@ class Resolutions(Part):
         return difference(self.possession.ring.ranges_of(owner, *piece), told)
 
     def _may_issue(self, peer: str) -> bool:
-        """This host's old peer no longer issues addresses. Any other member may, even if it is unreachable."""
+        """This host's former peer issues nothing. Any other member may, even if it is unreachable."""
         is_mine = name_of(peer) == self.settings.name and self.settings.name not in self.shared.namesakes
         is_former = is_mine and not self.members.reachable(peer)
         return not (peer in ("", self.me) or is_former or self.members.gone(peer))
