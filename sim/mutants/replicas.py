@@ -23,7 +23,17 @@ MUTANTS = (
     _mutant(
         "restores-from-anywhere",
         "A host takes over the leases of a host with its name on another machine.",
-        Edit(Recovery._found, " or replica.machine != self.settings.boot_id", ""),
+        Edit(Recovery._is_of_this_boot, " and replica.machine == self.settings.boot_id", ""),
+    ),
+    _mutant(
+        "late-replicas-are-not-fetched",
+        "A member that was out of reach after a loss of data is never asked for its replica.",
+        Edit(Recovery._seek, "*known]), silent)", "*known]), ())"),
+    ),
+    _mutant(
+        "removed-before-the-last-replica",
+        "A host agrees to the removal of its former peer before it has asked all members for its leases.",
+        Edit(History.unasked, "if peer in silent and", "if False and"),
     ),
     _mutant(
         "restores-what-others-own",

@@ -1,11 +1,12 @@
 """Gets the leases of a lost or old disk back from replicas, before this host issues anything (safety.md S27).
 
-Its containers may still be running. What no replica contains stays with the former peer until that is removed.
+Its containers may still be running. Members that cannot be reached are asked when they are back, and the removal of the
+former peer waits for that. What no replica contains stays with the former peer until that is removed.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from functools import partial
 
 from ringipam.core.leases.book import exclude_each_other
@@ -16,9 +17,10 @@ from ringipam.core.part import Part
 from ringipam.core.ring.ring import Ring
 from ringipam.core.settings import name_of
 from ringipam.core.state import State
+from ringipam.core.wire.leases import ReplicaInfo
 from ringipam.core.wire.members import Health, Standing
 from ringipam.model.address import ALL_ADDRESSES
-from ringipam.model.lease import BLOCK, Lease
+from ringipam.model.lease import BLOCK, STATIC, Lease, spare_pool
 
 INTERVAL_MS = 1_000
 HOLD_MS = 5_000
@@ -66,6 +68,7 @@ class Recovery(Part):
     def _look(self) -> None:
         self._report_former_peers()
         if not self._is_needed():
+            self._ask_returned()
             return
         if self._hold_until_ms is None:
             self._hold_until_ms = self.effects.now + HOLD_MS
@@ -112,7 +115,9 @@ class Recovery(Part):
                 if self.effects.now < (self._hold_until_ms or 0):
                     return  # the links of its former process may be about to end
                 continue
-            elsewhere = replica is not None and (not replica.machine or replica.machine != self.settings.boot_id)
+            elsewhere = replica is not None and not self._is_of_this_boot(replica)
+            if elsewhere or replica is None:
+                self._seek(peer, (), found.waiting)
             if elsewhere or (replica is None and peer != self.me and not found.waiting):
                 self._settled.add(peer)
                 self._timer.within()
@@ -123,7 +128,10 @@ class Recovery(Part):
         for _, peer, source in usable:
             self._searching = True
             is_newer = peer != self.me or found.replicas[peer][0].commit > self._commit
-            self._listings.fetch(peer, source, partial(self._restore, peer, is_newer))
+            self._listings.fetch(peer, source, partial(self._fetched, peer, is_newer, found.waiting))
+
+    def _is_of_this_boot(self, replica: ReplicaInfo) -> bool:
+        return bool(replica.machine) and replica.machine == self.settings.boot_id
 
     def _may_run_elsewhere(self, found: Found) -> bool:
         """Whether another process of this peer may be running, from a copy of its data.
@@ -137,12 +145,15 @@ class Recovery(Part):
             map(self.members.reachable, found.waiting)
         )
 
-    def _restore(self, peer: str, is_newer: bool, leases: list[Lease] | None) -> None:
+    def _fetched(self, peer: str, is_newer: bool, silent: Sequence[str], leases: list[Lease] | None) -> None:
         self._searching = False
         self._timer.after(INTERVAL_MS if leases is None else 0)
-        if leases is None:
-            return
-        restored, lost = self._restorable(peer, leases, replaces=is_newer and bool(self.history.fenced))
+        if leases is not None:
+            self._seek(peer, leases, silent)
+            self._restore(peer, leases, replaces=is_newer and bool(self.history.fenced))
+
+    def _restore(self, peer: str, leases: list[Lease], *, replaces: bool) -> None:
+        restored, lost = self._restorable(peer, leases, replaces=replaces)
         owners = (self.possession.ring.at(lease.at).owner for lease in restored)
         earlier = (owner for owner in owners if name_of(owner) == self.settings.name)
         mine = [self.me] if self.history.fenced else []
@@ -199,3 +210,53 @@ class Recovery(Part):
         rivals = [lease for lease in known if is_rival(lease) or last[lease.at] is not lease]
         left_out = {lease.lease for lease in rivals}
         return [*(lease for lease in known if lease.lease not in left_out), *own], rivals
+
+    # ── members that answer late ─────────────────────────────────────────────────────────────────
+
+    def _seek(self, peer: str, leases: Iterable[Lease], silent: Sequence[str]) -> None:
+        """Note that the `silent` members may have later leases of a former peer than these.
+
+        What this host has made with an old disk may be in a replica too, and is younger than what it has forgotten.
+        """
+        known = [lease.lease for lease in leases if lease.lease not in self.leases.by_number]
+        if peer in self.history.sought:
+            known.append(self.history.sought[peer].after)
+        self.history.seek(peer, max([self.history.issued_after if peer == self.me else "", *known]), silent)
+
+    def _ask_returned(self) -> None:
+        """Ask the members that were out of reach, and are back."""
+        for peer, sought in list(self.history.sought.items()):
+            silent = [] if self.members.gone(peer) else [one for one in sought.members if not self.members.gone(one)]
+            self._seek(peer, (), silent)
+            if not (self._searching or self.history.fenced) and (back := set(filter(self.members.reachable, silent))):
+                self._searching = True
+                without = [one for one in self.members.others() if one not in back]
+                self._listings.find(partial(self._found_late, peer, back), without=without)
+
+    def _found_late(self, peer: str, asked: set[str], found: Found) -> None:
+        answered = asked.difference(found.waiting)
+        replica, source = found.replicas.get(peer, (None, ""))
+        if replica is None or not self._is_of_this_boot(replica):
+            self._fetched_late(peer, answered, [])
+        elif peer in found.linked or self.members.reachable(peer):
+            self._searching = False  # it may be running (S35)
+        else:
+            self._listings.fetch(peer, source, partial(self._fetched_late, peer, answered))
+
+    def _fetched_late(self, peer: str, answered: set[str], leases: list[Lease] | None) -> None:
+        self._searching = False
+        sought = self.history.sought.get(peer)
+        if leases is None or sought is None or self.history.fenced:
+            return
+        self._seek(peer, leases, [one for one in sought.members if one not in answered])
+        # This host has had the earlier ones, and may have released them since.
+        if missing := [lease for lease in leases if lease.lease > sought.after and self._is_missing(lease)]:
+            self._restore(peer, missing, replaces=False)
+
+    def _is_missing(self, lease: Lease) -> bool:
+        """Whether a lease is still needed, after this host has worked without it.
+
+        It is not if its container has got another address since. Spare addresses and those by routes were taken down.
+        """
+        younger = (one for one in self.leases.of(lease.id) if one.subnet == lease.subnet and one.lease >= lease.lease)
+        return not (lease.ticket or spare_pool(lease.id)) and (lease.class_ == STATIC or not any(younger))

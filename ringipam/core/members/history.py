@@ -9,6 +9,7 @@ that remembers more has to answer, too.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
+from typing import NamedTuple
 
 from msgspec import json
 
@@ -27,8 +28,19 @@ ISSUED_AFTER = "issued after"
 """The key in `meta` of `History.issued_after`."""
 RIVAL = "rival "
 """A key in `meta` begins with it for each of `History.rivals`."""
+SOUGHT = "sought"
+"""The key in `meta` of `History.sought`."""
 NAMES_MAX = 5
 """How many of the hosts that have not answered are named."""
+
+
+class Sought(NamedTuple):
+    """Where more leases of a former peer may be found."""
+
+    after: str
+    """The latest of its leases that is known here."""
+    members: tuple[str, ...]
+    """Those that have not said whether they have a replica."""
 
 
 class History:
@@ -61,6 +73,8 @@ class History:
         rivals = (Lease.from_json(json.decode(text)) for key, text in stored.meta.items() if key.startswith(RIVAL))
         self.rivals = {lease.at: lease for lease in rivals}
         """Leases from before the data was lost, or from another ring, whose addresses others have here, by address."""
+        self.sought = json.decode(stored.meta.get(SOUGHT, "{}"), type=dict[str, Sought])
+        """Former peers of this host for whose replicas not all members could be asked."""
         self.continues = stored.meta.get("continues", "")
         """The peer that this host was before it was removed and rejoined."""
         self.recovering = bool(stored.meta.get("recovering"))
@@ -197,6 +211,22 @@ class History:
             return
         self.former = former
         self._effects.change(PutMeta("former", " ".join(self.former)))
+
+    def seek(self, peer: str, after: str, members: Sequence[str]) -> None:
+        """Note who still has to be asked for the leases of a former peer."""
+        before = self.sought.pop(peer, None)
+        if members:
+            self.sought[peer] = Sought(after, tuple(members))
+        if self.sought.get(peer) != before:
+            self.store_sought()
+
+    def store_sought(self) -> None:
+        self._effects.change(PutMeta(SOUGHT, json.encode(self.sought).decode()) if self.sought else DropMeta(SOUGHT))
+
+    def unasked(self, removed: Sequence[str]) -> list[str]:
+        """The members that may know leases which this host needs before these peers are removed (safety.md S27)."""
+        silent = {member for peer in removed if peer in self.sought for member in self.sought[peer].members}
+        return [peer for peer in self.others() if peer in silent and peer not in removed]
 
     def recover(self, *, needed: bool) -> None:
         """Begin or end the search for leases of a former peer."""

@@ -210,6 +210,7 @@ class Rejoins(Part):
         same_ring, shared = bool(self.history.fenced and self._witnesses()), self._shared_leases()
         if verb.drop_leases:
             self.use.keep_only(list(self.leases.lasting.values()) if same_ring else ())  # users are no containers
+            self.history.sought.clear()
         self._begin_anew(same_ring=same_ring)
         if self.members.me.standing is Standing.REMOVED:
             self.effects.change(PutMeta("continues", self.me))
@@ -228,6 +229,8 @@ class Rejoins(Part):
         self.effects.change(BeginAnew(self.history.successor))
         if same_ring:
             self.effects.change(PutMeta("returns to", self.possession.cluster))
+        if same_ring and self.history.sought:
+            self.history.store_sought()
 
     def _finish_restoring(self, leases: Sequence[Lease], former: tuple[str, ...], rivals: Sequence[Lease]) -> None:
         self._restored, successor = None, self.history.successor

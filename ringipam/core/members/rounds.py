@@ -319,6 +319,8 @@ class Rounds(Part):
         if alive := self._alive(current):
             self._refuse(current.targets, self.me, alive)
             return
+        if not current.force and self.history.unasked(current.targets):
+            return
         electorate = self.pledges.electorate(current.targets)
         missing = [peer for peer in electorate if peer not in current.views]
         if missing:

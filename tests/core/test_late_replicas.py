@@ -1,0 +1,102 @@
+"""A host that has lost data also gets the leases of a replica that was out of reach at first (S27)."""
+
+from __future__ import annotations
+
+import pytest
+from holders import allocate_all, answer, leased
+from test_holder_recovery import restart
+from test_replicas import SOON_MS, allocate, copies_of, leases_on, world_of
+
+from ringipam.api.cluster import Rejoin, RemovePeers
+from ringipam.api.leases import Allocate, Release
+from ringipam.model.config import parse_init
+from ringipam.model.lease import Lease
+from sim.cluster import World
+
+DISKS = pytest.mark.parametrize("disk", ["empty", "old"])
+
+
+def lost_while_parted(disk: str, *, copied_early: bool = True) -> tuple[World, str, Lease]:
+    """h2 has lost data and does not reach h3, which alone knows its latest lease. Also returns its former peer."""
+    world = world_of(copies=3, address_range="10.0.0.0/27", checked=False)
+    host = world.hosts["h2"]
+    former, earlier = host.settings.peer, host.disk.read()
+    allocate(world, "h2", ["early"])
+    world.run_for(SOON_MS)
+    world.network.cut_between(["h1", "h4"], ["h2", "h3"])
+    [late] = allocate(world, "h2", ["late"])
+    world.run_for(SOON_MS)
+    assert copies_of(world, "h2") == {"h1": {"early"}, "h3": {"early", "late"}, "h4": {"early"}}
+    world.crash("h2")
+    for name in () if copied_early else ("h1", "h4"):
+        world.crash(name)
+        world.hosts[name].disk.durable.replicas.clear()
+        world.restart(name)
+    world.network.mend_all()
+    world.network.cut_between(["h3"], ["h1", "h2", "h4"])
+    world.run_for(12_000)
+    if disk == "old":
+        world.went_back(host, earlier, "its disk was put back")
+    else:
+        world.lose_disk(host, parse_init("observer", host.settings.dial))
+    world.restart("h2")
+    world.run_for(20_000)
+    assert leases_on(world, "h2") == ({"early"} if copied_early else set())
+    return world, former, late
+
+
+@DISKS
+@pytest.mark.parametrize("remover", ["h1", "h2", "h3"])
+def test_a_removal_that_waits_for_the_end_of_a_partition_frees_no_address_of_a_late_replica(
+    disk: str, remover: str
+) -> None:
+    world, former, late = lost_while_parted(disk)
+    removal = world.ask(remover, RemovePeers((former,), 30_000, off=True))
+    world.run_for(2_000)
+
+    world.network.mend_all()
+    world.run_for(65_000)
+
+    assert isinstance(removal.answer, dict)
+    assert str(late.address) not in allocate_all(world, "h1", "h2", "h3", "h4")
+    assert leased(answer(world, "h2", Allocate("late", None, 5_000))) == late
+
+
+@DISKS
+def test_the_search_goes_on_after_a_restart_and_if_no_replica_was_found_at_first(disk: str) -> None:
+    world, _, _ = lost_while_parted(disk, copied_early=False)
+    if disk == "old":
+        assert isinstance(answer(world, "h2", Rejoin()), dict)
+        world.run_for(5_000)
+    restart(world, "h2")
+
+    world.network.mend_all()
+    world.run_for(15_000)
+
+    assert leases_on(world, "h2") == {"early", "late"}
+
+
+@DISKS
+def test_a_late_replica_brings_back_nothing_that_was_released_or_replaced(disk: str) -> None:
+    world, _, _ = lost_while_parted(disk)
+    answer(world, "h2", Release("early"))
+    new = allocate(world, "h2", ["late"])
+
+    world.network.mend_all()
+    world.run_for(15_000)
+
+    assert list(world.hosts["h2"].disk.durable.leases.values()) == new
+
+
+@pytest.mark.parametrize("force", [False, True], ids=["it is removed too", "--force"])
+def test_a_member_that_never_returns_does_not_prevent_the_removal(force: bool) -> None:
+    world, former, _ = lost_while_parted("empty")
+    early = leased(answer(world, "h2", Allocate("early", None, 5_000)))
+    targets = (former,) if force else (former, world.hosts["h3"].settings.peer)
+    world.crash("h3")
+
+    assert isinstance(answer(world, "h1", RemovePeers(targets, 10_000, off=True, force=force)), dict)
+
+    world.run_for(5_000)
+    assert world.owner_of(str(early.address)) == "h2"
+    assert "sought" not in world.hosts["h2"].disk.durable.meta
