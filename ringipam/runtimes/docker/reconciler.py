@@ -24,7 +24,7 @@ from ringipam.node.store.files import replace_file
 from ringipam.runtimes.apiclient import ApiError
 from ringipam.runtimes.docker.driver import BLOCK, GATEWAY, GATEWAYS, POOL, TIMEOUT_MS, Driver, Gateway
 from ringipam.runtimes.docker.pools import LOCAL, DockerPool, may_be_subnet
-from ringipam.runtimes.engine import Engine, Snapshot
+from ringipam.runtimes.engine import Engine, Network, Snapshot
 from ringipam.runtimes.leases import AbandonedLeases
 from ringipam.server.questions import status_of
 
@@ -221,7 +221,7 @@ class Reconciler:
         the addresses rest after the removal of that peer.
         """
         leased, errors = {lease.at for lease in leases}, []
-        for network in (one for one in snapshot.networks if one.ipam in self._names):
+        for network in self._ours(snapshot):
             for subnet, address in product(network.gateways, sorted(network.reserved - leased)):
                 if address not in subnet.issuable:
                     continue
@@ -244,8 +244,10 @@ class Reconciler:
 
     def _subnets(self, snapshot: Snapshot) -> set[tuple[Cidr, int | None]]:
         """Return the subnets of this driver's networks, each with its gateway if Docker names one."""
-        ours = [network for network in snapshot.networks if network.ipam in self._names]
-        return {pair for network in ours for pair in network.gateways.items()}
+        return {pair for network in self._ours(snapshot) for pair in network.gateways.items()}
+
+    def _ours(self, snapshot: Snapshot) -> list[Network]:
+        return [network for network in snapshot.networks if network.ipam in self._names]
 
 
 def _is_known(lease: Lease, snapshot: Snapshot) -> bool:
