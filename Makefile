@@ -53,10 +53,10 @@ image: $(VENV)/.installed-packages   ## build the container image into dist/; ne
 
 # Three workers a core, as many tests mostly wait.
 PYTEST := $(PY) -m pytest --numprocesses $$(($$(nproc) * 3)) --dist loadfile --no-loadscope-reorder --durations=20
-SHORT := not long
+SELECT := not long
 
 test: lint       ## run the checks and the tests, apart from those of tests/long.toml
-	$(PYTEST) -m '$(SHORT)'
+	$(PYTEST) -m '$(SELECT)'
 
 test-long: env   ## run the long tests, and with all seeds and kills those that `make test` shortens
 	RINGIPAM_LONG=1 $(PYTEST) -m 'long or effort'

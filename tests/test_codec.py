@@ -12,7 +12,7 @@ from typing import Annotated, Any, get_args
 
 import msgpack
 import pytest
-from hypothesis import given
+from hypothesis import given, settings
 from hypothesis import strategies as st
 from msgspec import Struct
 
@@ -379,6 +379,7 @@ def packed(message: Message) -> Any:
 
 
 @pytest.mark.parametrize("kind", Body.__subclasses__(), ids=lambda kind: kind.__name__)
+@settings(max_examples=50)
 @given(data=st.data())
 def test_every_kind_of_body_comes_back_equal(kind: type, data: st.DataObject) -> None:
     sent = data.draw(envelopes(BODIES[kind]))

@@ -85,6 +85,8 @@ class Result:
     violation: str | None = None
     trace: tuple[str, ...] = ()
     """A shortest path to the violation."""
+    turns: str = ""
+    """The hosts at which the steps of that path happen, as digits from 1."""
 
 
 class _Found(Exception):  # noqa: N818  it is what one looks for
@@ -99,9 +101,13 @@ def explore(
     depth: int | None = None,
     states_max: int | None = None,
     progress: Callable[[str], None] = lambda _: None,
+    turns: str = "",
 ) -> Result:
-    """Check all states up to `depth` steps away, but at most `states_max`."""
-    return Search(world, progress).run(world.depth if depth is None else depth, states_max)
+    """Check all states up to `depth` steps away, but at most `states_max`.
+
+    With the `turns` of an earlier result, each step is tried at one host only. That finds a violation again quickly.
+    """
+    return Search(world, progress).run(len(turns) or (world.depth if depth is None else depth), states_max, turns)
 
 
 class Search:
@@ -126,10 +132,10 @@ class Search:
         self._steps: list[Step | None] = []
         self._transitions = 0
 
-    def run(self, depth: int, states_max: int | None) -> Result:
+    def run(self, depth: int, states_max: int | None, turns: str = "") -> Result:
         begin = told = time.perf_counter()
         violation: str | None = None
-        trace: tuple[str, ...] = ()
+        path: list[Step] = []
         reached = 0
         frontier: Sequence[int] = ()
         index = -1
@@ -140,10 +146,11 @@ class Search:
             frontier = range(1)
             while reached < depth and frontier:
                 first = len(self._states)
+                places = (int(turns[reached]) - 1,) if turns else self._places
                 for index in frontier:
                     if states_max is not None and len(self._states) >= states_max:
                         break
-                    for step, state in self._successors(self._states[index]):
+                    for step, state in self._successors(self._states[index], places):
                         self._transitions += 1
                         if state not in self._numbers:
                             self._judge(state, step)
@@ -158,7 +165,7 @@ class Search:
                 break
         except _Found as found:
             violation = found.text
-            trace = self._trace(index, found.step)
+            path = self._path(index, found.step)
         return Result(
             self._world,
             len(self._states),
@@ -168,7 +175,8 @@ class Search:
             violation is None and not frontier,
             time.perf_counter() - begin,
             violation,
-            trace,
+            tuple(describe(self._world, step) for step in path),
+            "".join(str(step.place + 1) for step in path),
         )
 
     # ── the beginning ────────────────────────────────────────────────────────────────────────────
@@ -269,33 +277,33 @@ class Search:
 
     # ── what can happen next ─────────────────────────────────────────────────────────────────────
 
-    def _successors(self, state: State) -> Iterator[tuple[Step, State]]:
+    def _successors(self, state: State, places: Sequence[int]) -> Iterator[tuple[Step, State]]:
         flight, left = state[-2:]
-        yield from self._deliveries(state, flight, left)
-        for place in self._places:
+        yield from self._deliveries(state, places, flight, left)
+        for place in places:
             if self.hosts.locals[state[place]].writing:
                 yield from self._outcomes(state, place, Commit(), flight, left)
-        yield from self._spending(state, flight, self._left_of[left])
+        yield from self._spending(state, places, flight, self._left_of[left])
 
-    def _deliveries(self, state: State, flight: int, left: int) -> Iterator[tuple[Step, State]]:
+    def _deliveries(self, state: State, places: Sequence[int], flight: int, left: int) -> Iterator[tuple[Step, State]]:
         packets = self._packets_of[flight]
         used = self._left_of[left]
         before = -1
         for packet in packets:
-            if packet == before:
-                continue
-            before = packet
             deliver = self._deliver(packet)
             place = deliver.packet.receiver
+            if packet == before or place not in places:
+                continue
+            before = packet
             yield from self._outcomes(state, place, deliver, self._moved(flight, packet, ()), left)
             if used.copies < self._world.copies:
                 copied = self._left(used._replace(copies=used.copies + 1))
                 yield from self._outcomes(state, place, deliver, flight, copied, "and a copy is on its way")
 
-    def _spending(self, state: State, flight: int, used: Left) -> Iterator[tuple[Step, State]]:
+    def _spending(self, state: State, places: Sequence[int], flight: int, used: Left) -> Iterator[tuple[Step, State]]:
         """Events whose number on a path is limited."""
         world = self._world
-        for place in self._places:
+        for place in places:
             part = world.parts[place]
             if place in used.dead:
                 continue
@@ -314,7 +322,7 @@ class Search:
                 yield self._crashed(state, place, Crash(finished=False), left)
                 if self.hosts.locals[state[place]].writing:
                     yield self._crashed(state, place, Crash(finished=True), left)
-        if used.links < len(world.late_links):
+        if used.links < len(world.late_links) and world.late_links[used.links][0] in places:
             yield self._linked(state, *world.late_links[used.links], self._left(used._replace(links=used.links + 1)))
 
     def _outcomes(
@@ -537,14 +545,14 @@ class Search:
             self._left_of.append(left)
         return number
 
-    def _trace(self, index: int, last: Step | None) -> tuple[str, ...]:
+    def _path(self, index: int, last: Step | None) -> list[Step]:
         steps = [last] if last is not None else []
         while index > 0:
             step = self._steps[index]
             assert step is not None
             steps.append(step)
             index = self._before[index]
-        return tuple(describe(self._world, step) for step in reversed(steps))
+        return steps[::-1]
 
 
 def _views(facts: Facts) -> tuple[tuple[str, View], tuple[str, View]]:

@@ -95,7 +95,7 @@ def hunt(mutant: Mutant, plans: Iterable[Plan]) -> Found:
     return Found(mutant.name, mutant.rule, mutant.does, mutant.caught_by, caught_by, caught_at, tried, events)
 
 
-def explored(mutant: Mutant) -> Result:
+def explored(mutant: Mutant, turns: str = "") -> Result:
     """Explore the world in which the mutant must be found."""
     assert mutant.explored is not None
     name = mutant.explored.world
@@ -103,7 +103,7 @@ def explored(mutant: Mutant) -> Result:
         if search := explorations().get(name):
             return search(states_max=STATES_MAX)
         world = replace(BY_NAME[name], ends_well=mutant.explored.ends_well)
-        return explore(world, states_max=STATES_MAX)
+        return explore(world, states_max=STATES_MAX, turns=turns)
 
 
 def searched(mutant: Mutant) -> Found:

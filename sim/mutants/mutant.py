@@ -42,6 +42,8 @@ class Explored(NamedTuple):
     """A part of the violation's text."""
     ends_well: bool = False
     """Whether quiet states must be checked (`World.ends_well`)."""
+    turns: str = ""
+    """`Result.turns`, with which the tests find it again if the whole search takes long."""
 
 
 FIRST = Shown(0)

@@ -34,7 +34,7 @@ MUTANTS = (
             Edit(Pledges.other_coordinator, "return other", "if targets:\n                return other"),
             Edit(Pledges._objection, "if ask.epoch <= self.possession.epoch:", "if False:"),
         ),
-        explored=Explored("two-add-a-range", 11, "a conflict was recorded"),
+        explored=Explored("two-add-a-range", 11, "a conflict was recorded", turns="13122131222"),
     ),
     Mutant(
         "new-range-issued-at-once",

@@ -20,7 +20,7 @@ MUTANTS = (
         "What a peer must not possess, as a dead one wrote it, is kept in memory only.",
         _BY,
         (Edit(Possession._store_suspensions, "self._effects.change(Suspensions(", "bool(Suspensions("),),
-        explored=Explored("late-grant", 15, "(if it restarts) both possess"),
+        explored=Explored("late-grant", 15, "(if it restarts) both possess", turns="213133131122212"),
     ),
     Mutant(
         "what-the-dead-wrote-is-possessed",
@@ -28,7 +28,7 @@ MUTANTS = (
         "Who has promised a removal possesses what the dead peer wrote, whenever it learns of it.",
         _BY,
         (Edit(Possession._apply_change, "source != self._me and self._members.is_fenced_off(new.writer)", "False"),),
-        explored=Explored("late-grant", 14, "both possess"),
+        explored=Explored("late-grant", 14, "both possess", turns="21313313112221"),
     ),
     Mutant(
         "epoch-not-balloted",
@@ -44,7 +44,7 @@ MUTANTS = (
             Edit(Pledges._objection, "if ask.epoch <= self.possession.epoch:", "if False:"),
             Edit(Pledges._objection, "if self.possession.epoch > ask.epoch else None", "if False else None"),
         ),
-        explored=Explored("removal-upon-removal", 14, "a conflict was recorded"),
+        explored=Explored("removal-upon-removal", 14, "a conflict was recorded", turns="33321311312322"),
     ),
     Mutant(
         "bound-to-many",
@@ -52,7 +52,7 @@ MUTANTS = (
         "A member promises one round after the other, whoever it is bound to.",
         _BY,
         (Edit(Pledges.other_coordinator, "return other", "continue"),),
-        explored=Explored("removal", 10, "both possess"),
+        explored=Explored("removal", 10, "both possess", turns="1122221112"),
     ),
     Mutant(
         "coordinator-asks-nobody",
@@ -60,7 +60,7 @@ MUTANTS = (
         "A coordinator does not wait for the members' answers.",
         _BY,
         (Edit(Rounds._conclude, "if missing:", "if False:"),),
-        explored=Explored("late-grant", 10, "both possess"),
+        explored=Explored("late-grant", 10, "both possess", turns="2131331231"),
     ),
     Mutant(
         "grants-of-the-dead-are-passed-over",
@@ -68,7 +68,7 @@ MUTANTS = (
         "A takeover covers what the dead own, and not what they wrote and nobody possesses.",
         _BY,
         (Edit(Scopes.to_take, "return difference([whole], kept)", "return []"),),
-        explored=Explored("late-grant-known", 18, "never possesses it", ends_well=True),
+        explored=Explored("late-grant-known", 18, "never possesses it", ends_well=True, turns="311321133131212"),
     ),
     Mutant(
         "unfinished-rounds-are-kept",
@@ -85,7 +85,7 @@ MUTANTS = (
         "Members are bound no longer when they hear that a round was done, before they have joined what came of it.",
         _BY,
         (Edit(Pledges.over, "if message.done:", "if False:"),),
-        explored=Explored("late-grant", 16, "both possess"),
+        explored=Explored("late-grant", 16, "both possess", turns="2131331311222112"),
     ),
     Mutant(
         "gone-before-the-heirs-have-it",

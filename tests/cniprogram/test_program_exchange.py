@@ -87,9 +87,8 @@ def test_an_add_tells_the_daemon_which_addresses_the_container_has(program: Prog
 def test_a_container_with_thousands_of_addresses_leaves_room_for_its_configuration(
     program: Program, netns: str
 ) -> None:
-    with inside(netns, Netlink) as netlink:
-        for number in range(3_000):
-            add_address(netlink, "eth0", f"10.33.{number // 250}.{number % 250}/32")
+    commands = "".join(f"address add 10.33.{number // 250}.{number % 250}/32 dev eth0\n" for number in range(3_000))
+    subprocess.run(["ip", "-netns", netns, "-batch", "-"], input=commands, text=True, check=True)
     config = b"x" * (ROOM // 2)
 
     with daemon(program.socket, says(answer(200, b"{}"))) as asked:

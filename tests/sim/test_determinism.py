@@ -67,9 +67,9 @@ def test_a_seed_gives_the_same_digest_in_every_process_whatever_its_hash_seed(se
 
 @pytest.mark.parametrize("version", sorted(PYTHONS))
 def test_a_seed_gives_the_same_digest_on_every_supported_python(version: str, tmp_path: Path) -> None:
-    subprocess.run([PYTHONS[version], "-m", "venv", tmp_path], check=True, capture_output=True)
+    subprocess.run([PYTHONS[version], "-m", "venv", "--without-pip", tmp_path], check=True, capture_output=True)
     python = str(tmp_path / "bin" / "python")
-    subprocess.run([python, "-m", "pip", "install", "--quiet", *NEEDS], check=True, capture_output=True)
+    subprocess.run([sys.executable, "-m", "uv", "pip", "install", "--quiet", "--python", python, *NEEDS], check=True)
 
     for seed in SEEDS:
         assert digest_in_a_process(seed, python=python) == f"digest: {run(Plan(seed, seconds=20, copies=2)).digest}"

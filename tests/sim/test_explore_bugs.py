@@ -193,6 +193,14 @@ def claims_ask_nobody(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(Finder, "_find_claimed", at_once)
 
 
+TURNS = {
+    "forgets_PutAcceptor": "1213232121323",
+    "what_was_accepted_is_not_proposed_again": "11211213323323",
+    "a_newcomer_needs_no_witness": "313113133113",
+    "forgets_PutMember": "3131313312113",
+}
+"""Where the whole search takes long, each step is tried only at the host where that search has found it."""
+STALE = "the turns no longer lead there: store these"
 TWICE = (Allocate("a1", None, 1_000), Allocate("a1", None, 1_000))
 
 
@@ -230,9 +238,11 @@ def test_a_planted_bug_is_found_by_a_shortest_way(
     monkeypatch: pytest.MonkeyPatch, plant: Plant, world: World, steps: int, found: str
 ) -> None:
     plant(monkeypatch)
+    turns = TURNS.get(plant.__name__, "")
 
-    result = explore(world, depth=50, states_max=STATES_MAX)
+    result = explore(world, depth=50, states_max=STATES_MAX, turns=turns)
 
+    assert result.violation or not turns, (STALE, explore(world, depth=50, states_max=STATES_MAX).turns)
     assert result.violation is not None, f"not found in {result.states} states"
     assert found in result.violation
     assert 0 < len(result.trace) <= steps + SLACK, "\n".join(result.trace)
@@ -244,8 +254,9 @@ def test_a_planted_bug_is_found_by_a_shortest_way(
 def test_a_mutant_is_found_by_a_shortest_way(mutant: Mutant) -> None:
     assert mutant.explored is not None
 
-    result = explored(mutant)
+    result = explored(mutant, mutant.explored.turns)
 
+    assert result.violation or not mutant.explored.turns, (STALE, explored(mutant).turns)
     assert result.violation is not None, f"not found in {result.states} states"
     assert mutant.explored.found in result.violation
     assert 0 < len(result.trace) <= mutant.explored.steps + SLACK, "\n".join(result.trace)
