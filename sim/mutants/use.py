@@ -285,6 +285,12 @@ TESTED = (
         Edit(Donor.give, "self.use.still_offered(block)", "[]"),
     ),
     caught_by_tests(
+        "S38",
+        "removal-after-the-grant-rests-nothing",
+        "A host that hears of a removed machine only after it has got its address lets that not rest.",
+        Edit(Use._learned, "self._rest_offered([Range(address, address + 1)])", "pass"),
+    ),
+    caught_by_tests(
         "S33",
         "device-inside-a-block",
         "A claim inside a block becomes a device, which keeps the block from being restored.",

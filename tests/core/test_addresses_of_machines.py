@@ -9,6 +9,7 @@ from solo import ip
 from ringipam.api.cluster import RemovePeers
 from ringipam.api.leases import Allocate, ClaimAddress, Leased, Release
 from ringipam.core.wire.leases import StoreLasting
+from ringipam.core.wire.space import Grant
 from ringipam.errors import InUseError
 from ringipam.features.importing.ground import Gather
 from ringipam.features.machines.requests import AddressMachine, PutMachine, RemoveMachine
@@ -194,3 +195,36 @@ def test_it_rests_also_inside_a_range_that_an_import_has_got_after_a_partition(s
     assert answer(world, "h3", Gather((Range(lease.at - 1, lease.at + 1),))) is None
 
     assert isinstance(answer(world, "h3", ClaimAddress("user:bob", lease.at, 29, 30_000)), InUseError)
+
+
+def test_a_machine_without_a_known_mac_address_does_not_claim_it_at_once() -> None:
+    """`machine add` could then give it to other hardware."""
+    world, lease = removed()
+
+    claimed = answer(world, "h1", ClaimAddress("machine:m1", lease.at, 29, 5_000))
+
+    assert isinstance(claimed, InUseError)
+
+
+def test_it_rests_with_a_host_that_learns_of_the_removal_after_it_has_got_the_address() -> None:
+    """The grant is lost with the link, and gossip brings the ring before the leases."""
+    world = begin(1).world
+    world.run_for(20_000)
+    world.network.cut_between(["h1", "h2"], ["h3", "h4"])
+    world.run_for(12_000)
+    assert answer(world, "h1", PutMachine("m1", "02:00:5e:10:00:01")) is None
+    lease = leased(answer(world, "h1", AddressMachine("m1", POOL, 8_000)))
+    assert answer(world, "h1", RemoveMachine("m1")) is None
+    world.run_for(10_000)
+    world.network.unsaid = frozenset([StoreLasting, Grant])
+    world.network.mend_all()
+    claim = world.ask("h3", ClaimAddress("user:bob", lease.at, 29, 30_000))
+    assert world.run_until(lambda: world.owner_of(str(lease.address)) == "h3", 20_000)
+    world.cancel(claim)
+    world.run_for(1_000)
+    world.network.unsaid = frozenset()
+    world.run_for(60_000)
+
+    claimed = [answer(world, "h3", Allocate(f"c{number}", SPAN, 2_000)) for number in range(6)]
+
+    assert lease.at not in [found.lease.at for found in claimed if isinstance(found, Leased)]

@@ -295,7 +295,8 @@ class Use(Holders):
         ended = self._register.changes.get(address)
         if ended is None or self._offered.get(address, 0) <= self._effects.now:
             return None
-        return None if _is_for(ended.lease, holder, self._shared.mac_of(holder)) else ended
+        had = ended.lease.mac or ended.lease.mac_withheld
+        return None if ended.lease.id == holder and had in ("", self._shared.mac_of(holder)) else ended
 
     def still_offered(self, span: Range) -> list[Registration]:
         """Return the removals of the machines that may still use one of these addresses."""
@@ -454,6 +455,8 @@ class Use(Holders):
             self._withhold(address, address + 1)
         elif known is not None:
             self.free(address, address + 1)
+        else:  # the address may have arrived before the removal of its machine (S38)
+            self._rest_offered([Range(address, address + 1)])
 
 
 def _is_for(lease: Lease, holder: str, mac: str) -> bool:
