@@ -300,7 +300,13 @@ TESTED = (
         "S30",
         "owner-trusts-the-newcomer",
         "The owner ends a lease that is still offered, as the host that asks knows no DHCP server.",
-        Edit(Confirmations._objection_to, "and known.lease.mac and self._servers", "and False and self._servers"),
+        Edit(Confirmations._objection_to, "if ends and not have_stopped", "if False"),
+    ),
+    caught_by_tests(
+        "S30",
+        "late-second-step",
+        "The owner carries out a second step although the lease was changed after the first one.",
+        Edit(Confirmations._objection_to, "self._withdrawn.get(known.address) == known.number", "not known.lease.mac"),
     ),
 )
 """Rules for histories that seeds seldom reach."""

@@ -16,7 +16,7 @@ from ringipam.features.machines.requests import AddressMachine, PutMachine, Remo
 from ringipam.model.address import Range
 from ringipam.model.lease import Lease
 from sim.cluster import World
-from sim.features.machines.daemon import POOL, SPAN, begin
+from sim.features.machines.daemon import POOL, SLOWEST_MS, SPAN, begin
 
 OFFERED_MS = 630_000
 """`Settings.offered_ms`."""
@@ -228,3 +228,25 @@ def test_it_rests_with_a_host_that_learns_of_the_removal_after_it_has_got_the_ad
     claimed = [answer(world, "h3", Allocate(f"c{number}", SPAN, 2_000)) for number in range(6)]
 
     assert lease.at not in [found.lease.at for found in claimed if isinstance(found, Leased)]
+
+
+def test_a_late_removal_ends_no_lease_that_a_silent_server_offers_again() -> None:
+    """h4 misses the answer to its first step. Meanwhile the machine is told its address, and another removal begins."""
+    servers = begin(1)
+    world = servers.world
+    world.run_for(20_000)
+    assert answer(world, "h1", PutMachine("m1", "02:00:5e:10:00:01")) is None
+    lease = leased(answer(world, "h1", AddressMachine("m1", POOL, 8_000)))
+    world.run_for(3_000)
+    world.ask("h4", RemoveMachine("m1"))
+    assert world.run_until(lambda: not world.hosts["h1"].disk.durable.register[lease.at].lease.mac, 1_000)
+    world.network.cut_between(["h4"], ["h1", "h2", "h3"])
+    world.run_for(SLOWEST_MS + 50)
+    leased(answer(world, "h3", AddressMachine("m1", POOL, 8_000)))
+    world.network.mend_all()
+    world.network.cut_between(["h2"], ["h1", "h3", "h4"])
+    world.ask("h3", RemoveMachine("m1"))
+    world.run_for(10_000)
+
+    assert servers.offers["h2"] == {lease.at: lease.mac}
+    assert isinstance(answer(world, "h1", ClaimAddress("next", lease.at, 29, 5_000)), InUseError)

@@ -94,7 +94,9 @@ class Confirmations(Part):
         self._counter = self.history.boot << 32
         self._tasks: list[_Task] = []
         self._withdrawn: dict[int, int] = {}
-        """Address that no DHCP server offers → the number of the change that ended that."""
+        """Address → the number of the change with which all DHCP servers, or all hosts of a group, have stopped.
+
+        A second step needs that to be the latest change. Its sender cannot know that: its request may be late."""
         self.told: dict[int, str] = {}
         """Address → its lease, if a request for that has succeeded here since the start."""
         self._answered: OrderedDict[tuple[str, int], str] = OrderedDict()
@@ -151,8 +153,9 @@ class Confirmations(Part):
 
     def _finish(self, task: _Task, error: RingIpamError | None = None) -> None:
         self._tasks.remove(task)
-        if task.withdraws and task.change is not None and error is None:
-            self._withdrawn[task.lease.at] = task.change.number
+        change = task.change if error is None and not task.release else None
+        if change is not None and (task.withdraws or self._must_stop([change])):
+            self._withdrawn[task.lease.at] = change.number
         elif error is None and not task.release:
             self.told[task.lease.at] = task.lease.lease
         task.on_result(error)
@@ -223,7 +226,8 @@ class Confirmations(Part):
         again = task.change is None and not task.release and all(other.change != known for other in self._tasks)
         if again or known.claim != claim or known.lease != self.register.changes[address].lease:
             self.register.put(known._replace(claim=claim, number=known.number + 1))
-            self._withdrawn.pop(address, None)
+            if self._withdrawn.pop(address, None) == known.number and task.release:
+                self._withdrawn[address] = known.number + 1  # a second release may join this one
             known = self.register.changes[address]
         if task.change != known:
             task.change, task.number, task.ask_ms = known, 0, self.effects.now
@@ -316,14 +320,16 @@ class Confirmations(Part):
             return NotReadyError(f"{known.lease.address} is used by the machines {', '.join(users)}: first run {first}")
         if len(known.lease.changed(task.labels).used_by) > max(len(users), USED_BY_MAX):
             return NotReadyError(f"{known.lease.address} is used by {len(users)} machines already: detach one first")
-        if ends and known.lease.mac and self._servers.of(known.lease):
-            # The host that asks has just joined, and did not know that a server has to stop offering it first (S30).
+        have_stopped = self._withdrawn.get(known.address) == known.number
+        if ends and not have_stopped and self._servers.of(known.lease):
+            # The request is late, or its host has just joined and did not know that a server has to stop first (S30).
             return NotReadyError(f"{known.lease.address} is still offered by DHCP: repeat the release")
+        if not have_stopped and self.users_of(known.lease).is_second_step(known.lease, task.labels):
+            return _changed_meanwhile(task)
         mac = task.labels.get(MAC_LABEL)
         if mac and mac != known.lease.mac and self._servers.of(known.lease):
             # Only an address that no server offers to anybody else may get another MAC address (S30).
-            is_free = self._withdrawn.get(known.address) == known.number or known.lease.mac_withheld == mac
-            return None if is_free else _changed_meanwhile(task)
+            return None if have_stopped or known.lease.mac_withheld == mac else _changed_meanwhile(task)
         return None
 
     # ── other hosts ──────────────────────────────────────────────────────────────────────────────

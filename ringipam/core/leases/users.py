@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 
 from ringipam.core.part import Part
 from ringipam.model.lease import Lease
@@ -27,6 +27,10 @@ class Users(Part):
     def first_labels(self, lease: Lease) -> dict[str, str]:
         """Those that have to be confirmed before."""
         return {}
+
+    def is_second_step(self, lease: Lease, labels: Mapping[str, str]) -> bool:
+        """Whether a lease may get these labels only after all members have confirmed its `first_labels`."""
+        return False
 
     def note_changes(self, addresses: set[int]) -> None:
         """Called after each step in which lasting leases of any class changed."""

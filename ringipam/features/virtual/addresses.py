@@ -15,7 +15,7 @@ Outside the ranges nobody leases addresses, so only this host's own leases and t
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import partial
 
@@ -112,9 +112,13 @@ class VirtualAddresses(Users):
     def first_labels(self, lease: Lease) -> dict[str, str]:
         """Like `labels`, but a change is announced first if it ends a mode in which others may have the address up."""
         labels = self.labels(lease)
-        is_change = labels.get(MODE) == MAJORITY and lease.mode in (AVAILABLE, CHANGING)
-        is_change |= labels.get(MODE) == AVAILABLE and lease.is_passed  # only voters keep the former group away
-        return {**labels, MODE: CHANGING} if is_change else labels
+        return {**labels, MODE: CHANGING} if self.is_second_step(lease, labels) else labels
+
+    def is_second_step(self, lease: Lease, labels: Mapping[str, str]) -> bool:
+        if labels.get(MODE) == MAJORITY:
+            return lease.mode in (AVAILABLE, CHANGING)
+        # Only voters keep the former group away.
+        return labels.get(MODE) == AVAILABLE != lease.mode and lease.is_passed
 
     def is_changing(self, group: Group) -> bool:
         """Whether some member may still take a group for one in mode `available`."""

@@ -13,11 +13,13 @@ from solo import ip
 from ringipam.api.cluster import AddRange, Apply, RemovePeers
 from ringipam.api.leases import Allocate, AllocateBlock, ClaimAddress, Leased
 from ringipam.api.views import ShowStatus
+from ringipam.core.wire.leases import ChangeLasting
+from ringipam.core.wire.links import Envelope
 from ringipam.errors import InUseError
 from ringipam.features.virtual.requests import MoveGroup, ShowGroups
 from ringipam.model.address import parse_cidr
 from ringipam.model.config import parse_init
-from ringipam.model.lease import spare_id
+from ringipam.model.lease import MODE, spare_id
 from ringipam.model.plan import Group, Plan
 from sim.cluster import World
 
@@ -356,3 +358,36 @@ def test_addresses_are_outside_the_ranges_again_once_it_is_known_that_their_rang
     world.crash("h2")
 
     leased(answer(world, "h1", ClaimAddress("c1", ip("10.1.0.1"), 24, 5_000, outside=True)))
+
+
+def test_a_late_change_to_majority_does_not_count_once_the_group_was_available_again() -> None:
+    """All have confirmed the first step for h2. Its links fail before the second one, and are back for a moment."""
+    world, daemons = ring_with_daemons(5, "10.0.0.0/26")
+    daemons.shared.add(WEB)
+    available = Group(("10.0.0.20/26",), prefer="h1", mode="available")
+    majority = Group(available.addresses, prefer="h1", mode="majority")
+    apply(world, "h1", web=available)
+    world.run_for(15_000)
+    assert answer(world, "h1", MoveGroup("web", "h2")) is None
+    world.run_for(5_000)
+    steps: list[str] = []
+
+    def note(source: str, _: str, message: object, *__: object) -> None:
+        if source == "h2" and isinstance(message, Envelope) and isinstance(message.body, ChangeLasting):
+            steps.append(message.body.labels.get(MODE, ""))
+
+    world.network.on_send = note
+    apply(world, "h1", web=majority)
+    assert world.run_until(lambda: "majority" in steps, 9_000)
+    others = ["h1", "h4", "h5"]
+    world.network.cut_between(["h2"], [*others, "h3"])
+    apply(world, "h1", web=Group(available.addresses, prefer="h3", mode="available"))
+    assert world.run_until(lambda: "h3" in daemons.up(WEB), 9_000)
+    world.network.mend_all()
+    world.network.cut_between(["h3"], [*others, "h2"])
+    apply(world, "h1", db=majority)
+    world.run_until(lambda: world.hosts["h1"].disk.durable.register[WEB].lease.mode == "majority", 5_000)
+    world.network.cut_between(["h2"], others)
+    world.run_for(30_000)
+
+    assert [daemons.group_of[host, WEB] for host in daemons.up(WEB)] == ["web"], "h3 still has the former group"
