@@ -10,7 +10,7 @@ from ringipam.api.cluster import RemovePeers
 from ringipam.api.leases import Allocate, ClaimAddress, Leased, Release
 from ringipam.core.wire.leases import StoreLasting
 from ringipam.core.wire.space import Grant
-from ringipam.errors import InUseError
+from ringipam.errors import InUseError, NotReadyError
 from ringipam.features.importing.ground import Gather
 from ringipam.features.machines.requests import AddressMachine, PutMachine, RemoveMachine
 from ringipam.model.address import Range
@@ -250,3 +250,29 @@ def test_a_late_removal_ends_no_lease_that_a_silent_server_offers_again() -> Non
 
     assert servers.offers["h2"] == {lease.at: lease.mac}
     assert isinstance(answer(world, "h1", ClaimAddress("next", lease.at, 29, 5_000)), InUseError)
+
+
+def test_a_failed_choice_between_two_machines_with_one_name_does_not_choose_the_other_one() -> None:
+    """The operator has switched the second one off. The owner of the first one's address is down."""
+    servers = begin(1)
+    world = servers.world
+    first, second = "02:00:5e:10:00:01", "02:00:5e:10:00:02"
+    for host, address in (("h3", "10.0.0.2"), ("h4", "10.0.0.5")):
+        leased(answer(world, host, ClaimAddress("c", ip(address), 29, 8_000)))
+        answer(world, host, Release("c"))
+    world.run_for(20_000)
+    world.network.cut_between(["h1", "h3"], ["h2", "h4"])
+    world.run_for(15_000)
+    for host, mac in (("h3", first), ("h4", second)):
+        assert answer(world, host, PutMachine("m1", mac)) is None
+        leased(answer(world, host, AddressMachine("m1", POOL, 8_000)))
+    world.network.mend_all()
+    world.run_for(20_000)
+    world.crash("h3")
+    world.run_for(8_000)
+
+    assert isinstance(answer(world, "h1", PutMachine("m1", first)), NotReadyError)
+    world.restart("h3")
+    world.run_for(60_000)
+
+    assert [offers.get(ip("10.0.0.2")) for offers in servers.offers.values()] == [first, first], "it is running"

@@ -114,11 +114,12 @@ class Machines(Part):
         if verb.description is not None:
             machine = replace(machine, description=verb.description)
         _check_size(verb.name, machine)
+        is_choice = len(self.shared.macs_of(verb.name)) > 1  # to undo it would choose the hardware that is off (S30)
         self._store(verb.name, machine)
 
         def done(error: RingIpamError | None) -> None:
             self._changing.discard(verb.name)
-            if error is not None:
+            if error is not None and not is_choice:
                 self._store(verb.name, former)
                 for lease in leases:
                     self._lasting.confirm(lease, self.effects.now + CHANGE_MS)
