@@ -105,6 +105,7 @@ def test_only_the_removed_machine_itself_can_claim_its_address_at_once() -> None
     world.run_for(2_000)
 
     assert isinstance(answer(world, "h1", ClaimAddress("machine:m2", lease.at, lease.prefix_len, 5_000)), InUseError)
+    answer(world, "h1", PutMachine("m1", lease.mac))
     leased(world, "h1", ClaimAddress(lease.id, lease.at, lease.prefix_len, 5_000))
 
 
