@@ -28,12 +28,17 @@ MUTANTS = (
     _mutant(
         "late-replicas-are-not-fetched",
         "A member that was out of reach after a loss of data is never asked for its replica.",
-        Edit(Recovery._seek, "*known]), silent)", "*known]), ())"),
+        Edit(Recovery._seek, "tuple(silent)", "()"),
+    ),
+    _mutant(
+        "older-replica-comes-late",
+        "A late replica adds its leases although a newer one was fetched before.",
+        Edit(Recovery._found_late, " or replica.commit <= commit", ""),
     ),
     _mutant(
         "removed-before-the-last-replica",
         "A host agrees to the removal of its former peer before it has asked all members for its leases.",
-        Edit(History.unasked, "if peer in silent and", "if False and"),
+        Edit(History.unanswered, "if peer in silent and", "if False and"),
     ),
     _mutant(
         "restores-what-others-own",

@@ -162,7 +162,7 @@ TESTED = (
         "S27",
         "older-replica-replaces-the-disk",
         "A host with an old disk drops its leases that an even older replica lacks.",
-        Edit(Recovery._found, "peer != self.me or found.replicas[peer][0].commit > self._commit", "True"),
+        Edit(Recovery._fetched, "peer != self.me or replica.commit > self._commit", "True"),
     ),
     caught_by_tests(
         "S36",
@@ -306,7 +306,7 @@ TESTED = (
         "S30",
         "late-second-step",
         "The owner carries out a second step although the lease was changed after the first one.",
-        Edit(Confirmations._objection_to, "self._withdrawn.get(known.address) == known.number", "not known.lease.mac"),
+        Edit(Confirmations._objection_to, "self._stopped.get(known.address) == known.number", "not known.lease.mac"),
     ),
 )
 """Rules for histories that seeds seldom reach."""

@@ -9,11 +9,22 @@ from test_replicas import SOON_MS, allocate, copies_of, leases_on, world_of
 
 from ringipam.api.cluster import Rejoin, RemovePeers
 from ringipam.api.leases import Allocate, Release
+from ringipam.core.durable import Stored
 from ringipam.model.config import parse_init
 from ringipam.model.lease import Lease
 from sim.cluster import World
 
 DISKS = pytest.mark.parametrize("disk", ["empty", "old"])
+
+
+def lose(world: World, disk: str, earlier: Stored) -> None:
+    host = world.hosts["h2"]
+    if disk == "old":
+        world.went_back(host, earlier, "its disk was put back")
+    else:
+        world.lose_disk(host, parse_init("observer", host.settings.dial))
+    world.restart("h2")
+    world.run_for(20_000)
 
 
 def lost_while_parted(disk: str, *, copied_early: bool = True) -> tuple[World, str, Lease]:
@@ -35,12 +46,7 @@ def lost_while_parted(disk: str, *, copied_early: bool = True) -> tuple[World, s
     world.network.mend_all()
     world.network.cut_between(["h3"], ["h1", "h2", "h4"])
     world.run_for(12_000)
-    if disk == "old":
-        world.went_back(host, earlier, "its disk was put back")
-    else:
-        world.lose_disk(host, parse_init("observer", host.settings.dial))
-    world.restart("h2")
-    world.run_for(20_000)
+    lose(world, disk, earlier)
     assert leases_on(world, "h2") == ({"early"} if copied_early else set())
     return world, former, late
 
@@ -77,7 +83,7 @@ def test_the_search_goes_on_after_a_restart_and_if_no_replica_was_found_at_first
 
 
 @DISKS
-def test_a_late_replica_brings_back_nothing_that_was_released_or_replaced(disk: str) -> None:
+def test_a_late_replica_adds_no_lease_that_was_restored_before_or_has_been_replaced(disk: str) -> None:
     world, _, _ = lost_while_parted(disk)
     answer(world, "h2", Release("early"))
     new = allocate(world, "h2", ["late"])
@@ -86,6 +92,24 @@ def test_a_late_replica_brings_back_nothing_that_was_released_or_replaced(disk: 
     world.run_for(15_000)
 
     assert list(world.hosts["h2"].disk.durable.leases.values()) == new
+
+
+@DISKS
+def test_an_older_replica_that_comes_late_brings_back_no_lease_that_has_ended(disk: str) -> None:
+    world = world_of(copies=3, checked=False)
+    earlier = world.hosts["h2"].disk.read()
+    allocate(world, "h2", ["stays", "ends"])
+    world.run_for(SOON_MS)
+    world.network.cut_between(["h3"], ["h1", "h2", "h4"])
+    answer(world, "h2", Release("ends"))
+    world.run_for(12_000)
+    world.crash("h2")
+    lose(world, disk, earlier)
+
+    world.network.mend_all()
+    world.run_for(15_000)
+
+    assert leases_on(world, "h2") == {"stays"}
 
 
 @pytest.mark.parametrize("force", [False, True], ids=["it is removed too", "--force"])

@@ -93,10 +93,11 @@ class Confirmations(Part):
         self._nobody = Users(state)
         self._counter = self.history.boot << 32
         self._tasks: list[_Task] = []
-        self._withdrawn: dict[int, int] = {}
+        self._stopped: dict[int, int] = {}
         """Address → the number of the change with which all DHCP servers, or all hosts of a group, have stopped.
 
-        A second step needs that to be the latest change. Its sender cannot know that: its request may be late."""
+        Only then may a *second step* end the lease, or give it another MAC address or mode. That must still be the
+        latest change, as a request can be late. After a restart, the first step has to be repeated."""
         self.told: dict[int, str] = {}
         """Address → its lease, if a request for that has succeeded here since the start."""
         self._answered: OrderedDict[tuple[str, int], str] = OrderedDict()
@@ -155,7 +156,7 @@ class Confirmations(Part):
         self._tasks.remove(task)
         change = task.change if error is None and not task.release else None
         if change is not None and (task.withdraws or self._must_stop([change])):
-            self._withdrawn[task.lease.at] = change.number
+            self._stopped[task.lease.at] = change.number
         elif error is None and not task.release:
             self.told[task.lease.at] = task.lease.lease
         task.on_result(error)
@@ -226,8 +227,8 @@ class Confirmations(Part):
         again = task.change is None and not task.release and all(other.change != known for other in self._tasks)
         if again or known.claim != claim or known.lease != self.register.changes[address].lease:
             self.register.put(known._replace(claim=claim, number=known.number + 1))
-            if self._withdrawn.pop(address, None) == known.number and task.release:
-                self._withdrawn[address] = known.number + 1  # a second release may join this one
+            if self._stopped.pop(address, None) == known.number and task.release:
+                self._stopped[address] = known.number + 1  # a second release may join this one
             known = self.register.changes[address]
         if task.change != known:
             task.change, task.number, task.ask_ms = known, 0, self.effects.now
@@ -320,10 +321,10 @@ class Confirmations(Part):
             return NotReadyError(f"{known.lease.address} is used by the machines {', '.join(users)}: first run {first}")
         if len(known.lease.changed(task.labels).used_by) > max(len(users), USED_BY_MAX):
             return NotReadyError(f"{known.lease.address} is used by {len(users)} machines already: detach one first")
-        have_stopped = self._withdrawn.get(known.address) == known.number
+        have_stopped = self._stopped.get(known.address) == known.number
         if ends and not have_stopped and self._servers.of(known.lease):
             # The request is late, or its host has just joined and did not know that a server has to stop first (S30).
-            return NotReadyError(f"{known.lease.address} is still offered by DHCP: repeat the release")
+            return NotReadyError(f"{known.lease.address} may still be offered by DHCP: repeat the release")
         if not have_stopped and self.users_of(known.lease).is_second_step(known.lease, task.labels):
             return _changed_meanwhile(task)
         mac = task.labels.get(MAC_LABEL)

@@ -11,6 +11,7 @@ from functools import partial
 
 from ringipam.core.leases.book import exclude_each_other
 from ringipam.core.leases.listing import Found, Listings
+from ringipam.core.members.history import Sought
 from ringipam.core.members.links import Links
 from ringipam.core.members.rejoin import Rejoins
 from ringipam.core.part import Part
@@ -117,7 +118,7 @@ class Recovery(Part):
                 continue
             elsewhere = replica is not None and not self._is_of_this_boot(replica)
             if elsewhere or replica is None:
-                self._seek(peer, (), found.waiting)
+                self._seek(peer, found.waiting)
             if elsewhere or (replica is None and peer != self.me and not found.waiting):
                 self._settled.add(peer)
                 self._timer.within()
@@ -127,8 +128,8 @@ class Recovery(Part):
         usable = sorted(usable, key=lambda one: (one[1] == self.me, one[0]))[:1]
         for _, peer, source in usable:
             self._searching = True
-            is_newer = peer != self.me or found.replicas[peer][0].commit > self._commit
-            self._listings.fetch(peer, source, partial(self._fetched, peer, is_newer, found.waiting))
+            self._seek(peer, [*found.waiting, source])  # in case the fetch fails
+            self._listings.fetch(peer, source, partial(self._fetched, peer, found))
 
     def _is_of_this_boot(self, replica: ReplicaInfo) -> bool:
         return bool(replica.machine) and replica.machine == self.settings.boot_id
@@ -145,12 +146,17 @@ class Recovery(Part):
             map(self.members.reachable, found.waiting)
         )
 
-    def _fetched(self, peer: str, is_newer: bool, silent: Sequence[str], leases: list[Lease] | None) -> None:
+    def _fetched(self, peer: str, found: Found, leases: list[Lease] | None) -> None:
         self._searching = False
         self._timer.after(INTERVAL_MS if leases is None else 0)
-        if leases is not None:
-            self._seek(peer, leases, silent)
-            self._restore(peer, leases, replaces=is_newer and bool(self.history.fenced))
+        if leases is None:
+            return
+        replica, source = found.replicas[peer]
+        # A member that has confirmed an old disk has the commits made since, which are not those that were lost.
+        is_own = peer == self.me and source in self.history.heard
+        self._seek(peer, found.waiting, 0 if is_own else replica.commit, leases)
+        is_newer = peer != self.me or replica.commit > self._commit
+        self._restore(peer, leases, replaces=is_newer and bool(self.history.fenced))
 
     def _restore(self, peer: str, leases: list[Lease], *, replaces: bool) -> None:
         restored, lost = self._restorable(peer, leases, replaces=replaces)
@@ -213,43 +219,41 @@ class Recovery(Part):
 
     # ── members that answer late ─────────────────────────────────────────────────────────────────
 
-    def _seek(self, peer: str, leases: Iterable[Lease], silent: Sequence[str]) -> None:
-        """Note that the `silent` members may have later leases of a former peer than these.
+    def _seek(self, peer: str, silent: Sequence[str], commit: int = 0, leases: Iterable[Lease] = ()) -> None:
+        """Note that the `silent` members may have a newer replica of a former peer than the one with these leases.
 
-        What this host has made with an old disk may be in a replica too, and is younger than what it has forgotten.
+        Leases that this host has already do not count: those made with an old disk are later than the forgotten ones.
         """
-        known = [lease.lease for lease in leases if lease.lease not in self.leases.by_number]
-        if peer in self.history.sought:
-            known.append(self.history.sought[peer].after)
-        self.history.seek(peer, max([self.history.issued_after if peer == self.me else "", *known]), silent)
+        before = self.history.sought.get(peer) or Sought(0, self.history.issued_after if peer == self.me else "", ())
+        after = max([before.after, *(lease.lease for lease in leases if lease.lease not in self.leases.by_number)])
+        self.history.seek(peer, Sought(max(commit, before.commit), after, tuple(silent)))
 
     def _ask_returned(self) -> None:
         """Ask the members that were out of reach, and are back."""
         for peer, sought in list(self.history.sought.items()):
             silent = [] if self.members.gone(peer) else [one for one in sought.members if not self.members.gone(one)]
-            self._seek(peer, (), silent)
+            self._seek(peer, silent)
             if not (self._searching or self.history.fenced) and (back := set(filter(self.members.reachable, silent))):
                 self._searching = True
                 without = [one for one in self.members.others() if one not in back]
-                self._listings.find(partial(self._found_late, peer, back), without=without)
+                self._listings.find(partial(self._found_late, peer, sought.commit, back), without=without)
 
-    def _found_late(self, peer: str, asked: set[str], found: Found) -> None:
+    def _found_late(self, peer: str, commit: int, asked: set[str], found: Found) -> None:
         answered = asked.difference(found.waiting)
         replica, source = found.replicas.get(peer, (None, ""))
-        if replica is None or not self._is_of_this_boot(replica):
-            self._fetched_late(peer, answered, [])
+        if replica is None or replica.commit <= commit or not self._is_of_this_boot(replica):
+            self._fetched_late(peer, answered, 0, [])
         elif peer in found.linked or self.members.reachable(peer):
             self._searching = False  # it may be running (S35)
         else:
-            self._listings.fetch(peer, source, partial(self._fetched_late, peer, answered))
+            self._listings.fetch(peer, source, partial(self._fetched_late, peer, answered, replica.commit))
 
-    def _fetched_late(self, peer: str, answered: set[str], leases: list[Lease] | None) -> None:
+    def _fetched_late(self, peer: str, answered: set[str], commit: int, leases: list[Lease] | None) -> None:
         self._searching = False
         sought = self.history.sought.get(peer)
         if leases is None or sought is None or self.history.fenced:
             return
-        self._seek(peer, leases, [one for one in sought.members if one not in answered])
-        # This host has had the earlier ones, and may have released them since.
+        self._seek(peer, [one for one in sought.members if one not in answered], commit, leases)
         if missing := [lease for lease in leases if lease.lease > sought.after and self._is_missing(lease)]:
             self._restore(peer, missing, replaces=False)
 

@@ -37,8 +37,10 @@ NAMES_MAX = 5
 class Sought(NamedTuple):
     """Where more leases of a former peer may be found."""
 
+    commit: int
+    """That of the newest replica which was fetched. An older one has only leases that have ended since."""
     after: str
-    """The latest of its leases that is known here."""
+    """This host has had the leases up to this one, and may have released them."""
     members: tuple[str, ...]
     """Those that have not said whether they have a replica."""
 
@@ -212,18 +214,18 @@ class History:
         self.former = former
         self._effects.change(PutMeta("former", " ".join(self.former)))
 
-    def seek(self, peer: str, after: str, members: Sequence[str]) -> None:
+    def seek(self, peer: str, sought: Sought) -> None:
         """Note who still has to be asked for the leases of a former peer."""
         before = self.sought.pop(peer, None)
-        if members:
-            self.sought[peer] = Sought(after, tuple(members))
+        if sought.members:
+            self.sought[peer] = sought
         if self.sought.get(peer) != before:
             self.store_sought()
 
     def store_sought(self) -> None:
         self._effects.change(PutMeta(SOUGHT, json.encode(self.sought).decode()) if self.sought else DropMeta(SOUGHT))
 
-    def unasked(self, removed: Sequence[str]) -> list[str]:
+    def unanswered(self, removed: Sequence[str]) -> list[str]:
         """The members that may know leases which this host needs before these peers are removed (safety.md S27)."""
         silent = {member for peer in removed if peer in self.sought for member in self.sought[peer].members}
         return [peer for peer in self.others() if peer in silent and peer not in removed]

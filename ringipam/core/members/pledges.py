@@ -110,8 +110,8 @@ class Pledges(Part):
             return DenyRemoval(ask.epoch, 0, "", f"takes no part: {hold}")
         if not ask.force and (heard := self.linked(ask.targets)):
             return DenyRemoval(ask.epoch, 0, "", "", heard)
-        if not ask.force and (unasked := self.history.unasked(ask.targets)):
-            return DenyRemoval(ask.epoch, 0, "", f"still asks {name_of(unasked[0])} for the leases that it has lost")
+        if not ask.force and (silent := self.history.unanswered(ask.targets)):
+            return DenyRemoval(ask.epoch, 0, "", f"still asks {name_of(silent[0])} for the leases that it has lost")
         try:
             if ask.targets:
                 self.members.check_upgraded(ask.targets, force=ask.force)

@@ -319,7 +319,7 @@ class Rounds(Part):
         if alive := self._alive(current):
             self._refuse(current.targets, self.me, alive)
             return
-        if not current.force and self.history.unasked(current.targets):
+        if not current.force and self.history.unanswered(current.targets):
             return
         electorate = self.pledges.electorate(current.targets)
         missing = [peer for peer in electorate if peer not in current.views]
@@ -418,6 +418,8 @@ class Rounds(Part):
                 else:
                     away_s = self.members.unreachable_s(peer, self.effects.now)
                     found.append(f"{shown(self.members, peer)} has been unreachable for {away_s} s")
+            if silent := [peer for peer in self.history.unanswered(request.targets) if peer in current.views]:
+                found.append(f"this host still asks {name_of(silent[0])} for the leases that it has lost")
             found.append(
                 "bring missing members back, or name those that are switched off for good in the same command"
                 if request.range is None

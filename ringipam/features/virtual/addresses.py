@@ -118,7 +118,7 @@ class VirtualAddresses(Users):
         if labels.get(MODE) == MAJORITY:
             return lease.mode in (AVAILABLE, CHANGING)
         # Only voters keep the former group away.
-        return labels.get(MODE) == AVAILABLE != lease.mode and lease.is_passed
+        return labels.get(MODE) == AVAILABLE and lease.mode != AVAILABLE and lease.is_passed
 
     def is_changing(self, group: Group) -> bool:
         """Whether some member may still take a group for one in mode `available`."""
