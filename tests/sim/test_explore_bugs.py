@@ -200,7 +200,7 @@ TURNS = {
     "forgets_PutMember": "3131313312113",
 }
 """Where the whole search takes long, each step is tried only at the host where that search has found it."""
-STALE = "the turns no longer lead there: store these"
+STALE = "the stored turns do not lead to the violation: store these"
 TWICE = (Allocate("a1", None, 1_000), Allocate("a1", None, 1_000))
 
 
