@@ -3,6 +3,8 @@
 NETWORK = "ringipam.network"
 INTERFACE = "ringipam.interface"
 SET = "ringipam.set"
+SAME = (NETWORK, INTERFACE, SET)
+"""A repeated ADD finds its lease by these labels and the container."""
 NETNS = "ringipam.netns"
 NETNS_ID = "ringipam.netns-id"
 SEEN_FROM = "ringipam.seen-from"

@@ -2,16 +2,19 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
+
 import pytest
 from holders import allocate_all, answer, leased
 from test_holder_recovery import restart
 from test_replicas import SOON_MS, allocate, copies_of, leases_on, world_of
 
 from ringipam.api.cluster import Rejoin, RemovePeers
-from ringipam.api.leases import Allocate, Release
+from ringipam.api.leases import Allocate, ClaimAddress, Release
 from ringipam.core.durable import Stored
+from ringipam.model.attachment import INTERFACE
 from ringipam.model.config import parse_init
-from ringipam.model.lease import Lease
+from ringipam.model.lease import NO_LABELS, TICKET, Lease
 from sim.cluster import World
 
 DISKS = pytest.mark.parametrize("disk", ["empty", "old"])
@@ -27,7 +30,9 @@ def lose(world: World, disk: str, earlier: Stored) -> None:
     world.run_for(20_000)
 
 
-def lost_while_parted(disk: str, *, copied_early: bool = True) -> tuple[World, str, Lease]:
+def lost_while_parted(
+    disk: str, *, copied_early: bool = True, labels: Mapping[str, str] = NO_LABELS
+) -> tuple[World, str, Lease]:
     """h2 has lost data and does not reach h3, which alone knows its latest lease. Also returns its former peer."""
     world = world_of(copies=3, address_range="10.0.0.0/27", checked=False)
     host = world.hosts["h2"]
@@ -35,7 +40,7 @@ def lost_while_parted(disk: str, *, copied_early: bool = True) -> tuple[World, s
     allocate(world, "h2", ["early"])
     world.run_for(SOON_MS)
     world.network.cut_between(["h1", "h4"], ["h2", "h3"])
-    [late] = allocate(world, "h2", ["late"])
+    late = leased(answer(world, "h2", Allocate("late", None, 5_000, labels=labels)))
     world.run_for(SOON_MS)
     assert copies_of(world, "h2") == {"h1": {"early"}, "h3": {"early", "late"}, "h4": {"early"}}
     world.crash("h2")
@@ -110,6 +115,24 @@ def test_an_older_replica_that_comes_late_brings_back_no_lease_that_has_ended(di
     world.run_for(15_000)
 
     assert leases_on(world, "h2") == {"stays"}
+
+
+@pytest.mark.parametrize("case", ["another interface", "a claim", "by routes"])
+def test_a_late_replica_brings_back_an_address_that_nothing_has_replaced(case: str) -> None:
+    """The container has got a second address since, or had its own by routes before a range was added there."""
+    labels = {TICKET: "1 boot 3"} if case == "by routes" else {INTERFACE: "eth0"}
+    world, former, late = lost_while_parted("empty", labels=labels)
+    if case == "another interface":
+        leased(answer(world, "h2", Allocate("late", None, 5_000, labels={INTERFACE: "net1"}, same=(INTERFACE,))))
+    elif case == "a claim":
+        leased(answer(world, "h2", ClaimAddress("late", late.block.start + 30, 27, 5_000)))
+    removal = world.ask("h1", RemovePeers((former,), 30_000, off=True))
+
+    world.network.mend_all()
+    world.run_for(65_000)
+
+    assert isinstance(removal.answer, dict)
+    assert str(late.address) not in allocate_all(world, "h1", "h2", "h3", "h4")
 
 
 @pytest.mark.parametrize("force", [False, True], ids=["it is removed too", "--force"])

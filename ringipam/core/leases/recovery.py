@@ -21,6 +21,7 @@ from ringipam.core.state import State
 from ringipam.core.wire.leases import ReplicaInfo
 from ringipam.core.wire.members import Health, Standing
 from ringipam.model.address import ALL_ADDRESSES
+from ringipam.model.attachment import SAME
 from ringipam.model.lease import BLOCK, STATIC, Lease, spare_pool
 
 INTERVAL_MS = 1_000
@@ -260,7 +261,15 @@ class Recovery(Part):
     def _is_missing(self, lease: Lease) -> bool:
         """Whether a lease is still needed, after this host has worked without it.
 
-        It is not if its container has got another address since. Spare addresses and those by routes were taken down.
+        It is not if its container has got another address in its place; a claim or another interface only adds one.
+        Spare addresses were taken down, and outside the ranges the routes decide.
         """
-        younger = (one for one in self.leases.of(lease.id) if one.subnet == lease.subnet and one.lease >= lease.lease)
-        return not (lease.ticket or spare_pool(lease.id)) and (lease.class_ == STATIC or not any(younger))
+        if spare_pool(lease.id) or (lease.ticket and self.ranges.of(lease.at) is None):
+            return False
+        return lease.class_ == STATIC or not any(
+            one.lease >= lease.lease
+            and one.subnet == lease.subnet
+            and one.class_ != STATIC
+            and all(one.labels.get(key) == lease.labels.get(key) for key in SAME)
+            for one in self.leases.of(lease.id)
+        )

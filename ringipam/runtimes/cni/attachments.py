@@ -8,16 +8,13 @@ import trio
 
 from ringipam.errors import RingIpamError
 from ringipam.host.keyedlock import KeyedLock
-from ringipam.model.attachment import BOOT, INTERFACE, NETNS, NETNS_ID, NETWORK, SEEN_FROM, SET
+from ringipam.model.attachment import BOOT, INTERFACE, NETNS, NETNS_ID, NETWORK, SEEN_FROM
 from ringipam.model.lease import LABEL_LENGTH_MAX, VIA, Lease
 from ringipam.runtimes.cni.call import Call
 from ringipam.runtimes.cni.netns import Kernel
 from ringipam.runtimes.cni.requested import POD_LABELS
 from ringipam.runtimes.leases import RuntimeLeases
 from ringipam.server.routes import Asker
-
-SAME = (NETWORK, INTERFACE, SET)
-"""A repeated ADD finds its lease by these labels and the container."""
 
 
 class Attachments(RuntimeLeases):

@@ -15,9 +15,9 @@ from ringipam.errors import InUseError, RequestError
 from ringipam.kernel.netlink import Netlink
 from ringipam.kernel.routes import way_to
 from ringipam.model.address import Cidr
-from ringipam.model.attachment import SET
+from ringipam.model.attachment import SAME, SET
 from ringipam.model.lease import NAMED, VIA, Lease, gateway_id, network
-from ringipam.runtimes.cni.attachments import SAME, Attachments
+from ringipam.runtimes.cni.attachments import Attachments
 from ringipam.runtimes.cni.ranges import AddressRange, Ipam, RangeSet, range_with
 from ringipam.runtimes.cni.results import Issued
 
