@@ -72,7 +72,8 @@ def leftovers(
     replaced = held.keys() | set(map(encoded, returning))
     unused, unexplained = [], []
     for left in filter(None, (read_ticket(at) for at in there if at not in own)):
-        address = addresses.get(left.address) if left.address not in held else None
+        has_won = left != left.held and left.held.route in there
+        address = None if has_won or left.address in held else addresses.get(left.address)
         if left.held not in ended and left.address not in replaced:
             if may_learn:
                 continue

@@ -50,6 +50,8 @@ class Holdings:
         self._asker = asker
         self._boot = boot
         self._needed, self._ready, self._closing = trio.Event(), trio.Event(), trio.Event()
+        self._replaced: dict[int, tuple[Ticket, float]] = {}
+        """Address → the ticket with which this host has won it, and until when that stays beside the new one."""
         self._returning: set[int] = set()
         """Addresses that this host is taking again after its restart."""
         self._ended: set[Ticket] = set()
@@ -118,7 +120,7 @@ class Holdings:
             answer = await answer_to(self._asker, replace(wanted, labels=labels))
             assert isinstance(answer, Leased)
             self.leased[address] = answer.lease
-            self._publish_decision(ticket)
+            self._publish_decision(address, ticket, settle_s)
             return answer
         except BaseException as error:
             if isinstance(error, StoreError | OSError):
@@ -154,7 +156,12 @@ class Holdings:
         if ticket := self.held.pop(encoded(address), None):
             self._ended.add(ticket.held)
             with going_on():
+                self._delete_replaced(address)
                 self.table.delete(address, ticket.route)
+
+    def _delete_replaced(self, address: int) -> None:
+        if replaced := self._replaced.pop(address, None):
+            self.table.delete(replaced[0].route)
 
     def _has_stayed(self, record: Record) -> bool:
         """Whether neither a restart of the host nor this daemon has removed the routes of a lease."""
@@ -186,7 +193,10 @@ class Holdings:
                 while True:
                     with going_on():
                         self.table.numbers()  # notices deleted routes
-                        if trio.current_time() >= self._compare_s:
+                        now = trio.current_time()
+                        for address in [at for at, (_, until_s) in self._replaced.items() if until_s <= now]:
+                            self._delete_replaced(address)
+                        if now >= self._compare_s:
                             await self._compare(nursery, learn_until_s)
                         self._look_for_conflicts()
                     await trio.sleep(CHECK_S)
@@ -214,7 +224,7 @@ class Holdings:
         leases, is_recovering = await self._known_leases()
         there = {
             one.destination.start for one in routes(self.table.netlink) if one.destination.size == 1 and not one.device
-        }
+        } - {ticket.route for ticket, _ in self._replaced.values()}
         tickets = set(filter(None, map(read_ticket, there)))
         published = {ticket.held for ticket in tickets}
         now = trio.current_time()
@@ -257,11 +267,15 @@ class Holdings:
         finally:
             self._returning.discard(lease.at)
 
-    def _publish_decision(self, ticket: Ticket) -> None:
-        """Replace the ticket of a candidate that has won. Once it is told, its routes must stay without the lease."""
+    def _publish_decision(self, address: int, ticket: Ticket, settle_s: float) -> None:
+        """Replace the ticket of a candidate that has won. Once it is told, its routes must stay without the lease.
+
+        The old ticket stays until the new one has arrived everywhere. Its deletion could arrive first, and a host that
+        decides just then would see neither.
+        """
         put_route(self.table.netlink, route_to(ticket.held.route))
         self.held[ticket.address] = ticket.held
-        self.table.delete(ticket.route)
+        self._replaced[address] = ticket, trio.current_time() + settle_s
 
     def _look_for_conflicts(self) -> None:
         """Notice that a host that could not be reached has the same address, and had it first."""

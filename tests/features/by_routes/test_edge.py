@@ -322,13 +322,13 @@ def test_r1_containers_get_such_addresses_by_cni_without_any_ring(tmp_path: Path
 
         assert 100 <= last < 156
         assert addresses[1].startswith("fd61::")
-        assert len(run(*host.inside, "ip", "-6", "route", "show", "proto", "201").splitlines()) == 3, "and two tickets"
+        until("the address and two tickets are left", lambda: len(own_routes(host)) == 3)
         assert cni(host, "ADD", ipam)["ips"] == added["ips"]
         first = addresses[0].partition("/")[0]
         full = [{"subnet": "10.61.0.0/24", "rangeStart": first, "rangeEnd": first}]
         refused = cni(host, "ADD", {**ipam, "ranges": [full, ranges[1]]}, container="c2")
         assert "no free address in 10.61.0.0/24" in refused["msg"]
-        assert len(run(*host.inside, "ip", "-6", "route", "show", "proto", "201").splitlines()) == 3, "all or none"
+        assert len(own_routes(host)) == 3, "all or none"
         cni(host, "DEL", ipam)
         assert run(*host.inside, "ip", "route", "show", "proto", "201") == ""
         wrong = cni(host, "ADD", {**ipam, "uniqueBy": "rings"})
@@ -344,8 +344,7 @@ def test_an_address_is_free_again_although_the_kernel_did_not_tell(tmp_path: Pat
         one = [{"subnet": "10.61.0.0/24", "rangeStart": "10.61.0.9", "rangeEnd": "10.61.0.9"}]
         ipam = {"type": "ringipam", "uniqueBy": "routes", "settle": 0.1, "ranges": [one]}
         cni(host, "ADD", ipam)
-        (line,) = run(*host.inside, "ip", "-6", "route", "show", "proto", "201").splitlines()
-        ticket = line.split()[1]
+        ticket = own_routes(host)[0].split()[1]
         cni(host, "DEL", ipam)
 
         # another host has the address now
@@ -357,6 +356,11 @@ def test_an_address_is_free_again_although_the_kernel_did_not_tell(tmp_path: Pat
         run(*host.inside, "ip", "link", "set", "gone", "down")
 
         assert cni(host, "ADD", ipam)["ips"][0]["address"] == "10.61.0.9/24"
+
+
+def own_routes(host: Host) -> list[str]:
+    """The IPv6 routes that a host has published."""
+    return run(*host.inside, "ip", "-6", "route", "show", "proto", "201").splitlines()
 
 
 def cni(host: Host, command: str, ipam: object, container: str = "c1") -> dict[str, list[dict[str, str]]]:

@@ -1,0 +1,98 @@
+"""Other hosts always see a ticket of the host that has won an address (docs/edge.md, "How two hosts decide")."""
+
+from __future__ import annotations
+
+import ctypes
+import subprocess
+from contextlib import suppress
+
+import pytest
+import trio
+from test_holder_routes import BIRD, CLONE_NEWNET, LOOPBACK, daemon, in_own_network, lease, pass_time, routed, site
+
+from ringipam.api.leases import ClaimAddress, Release
+from ringipam.errors import InUseError
+from ringipam.features.by_routes.holdings import Holdings
+from ringipam.features.by_routes.host import ByRoutesAsker
+from ringipam.features.by_routes.tickets import read_ticket
+from ringipam.kernel.routes import Route, delete_route, put_route, routes
+from ringipam.model.address import Cidr, parse_address
+
+pytestmark = pytest.mark.root
+
+SETTLE_MS, DELAY_S = 6_000, 2.5
+
+
+async def carry(source: Holdings, target: Holdings) -> None:
+    """Act as BIRD can: a new ticket is late, and its deletion is not. Routes to an address of both hide each other."""
+    due_s: dict[Cidr, float] = {}
+    while True:
+        there = {one.destination for one in routes(source.table.netlink) if read_ticket(one.destination.start)}
+        for ticket in there | due_s.keys():
+            route = Route(ticket, LOOPBACK, protocol=BIRD, metric=32)
+            if ticket not in there:
+                del due_s[ticket]
+                delete_route(target.table.netlink, route)
+            elif due_s.setdefault(ticket, trio.current_time() + DELAY_S) <= trio.current_time():
+                put_route(target.table.netlink, route)
+        await trio.sleep(0.1)
+
+
+def test_one_host_keeps_an_address_although_a_deletion_overtakes_a_new_ticket() -> None:
+    addresses = [parse_address(f"10.61.0.{last}") for last in range(1, 17)]  # chance decides who has the lower number
+    won: list[int] = []
+
+    async def claim(asker: ByRoutesAsker, address: int, after_s: float) -> None:
+        await trio.sleep(after_s)
+        with suppress(InUseError):
+            await asker.ask(ClaimAddress(f"c{address}", address, 24, 20_000, settle_ms=SETTLE_MS))
+            won.append(address)
+
+    async def play() -> None:
+        world = site()
+        async with daemon(world, "h1") as first:
+            await trio.sleep(0.1)
+            assert ctypes.CDLL(None).unshare(CLONE_NEWNET) == 0  # the sockets of the first host stay where they are
+            for command in ("link set lo up", "address add 10.99.0.2/24 dev lo"):
+                subprocess.run(["ip", *command.split()], check=True)
+            async with daemon(world, "h2") as second, trio.open_nursery() as nursery:
+                await trio.sleep(0.1)
+                nursery.start_soon(carry, first.holdings, second.holdings)
+                nursery.start_soon(carry, second.holdings, first.holdings)
+                for address in addresses:
+                    nursery.start_soon(claim, first, address, 0)
+                    nursery.start_soon(claim, second, address, 1)
+                await trio.sleep(10)
+                nursery.cancel_scope.cancel()
+
+    in_own_network(play)
+
+    assert sorted(won) == addresses
+
+
+def test_the_first_ticket_of_a_winner_goes_after_the_wait_or_with_the_lease() -> None:
+    async def play() -> None:
+        world = site()
+        async with daemon(world, "h2") as asker:
+            await lease(asker, "short")
+            await asker.ask(Release("short"))
+            assert not routed()
+
+            await lease(asker, "web")
+            await pass_time(world, 2)
+            assert len(routed()) == 2
+
+    in_own_network(play)
+
+
+def test_a_host_that_loses_its_data_while_it_has_both_tickets_keeps_the_address() -> None:
+    async def play() -> None:
+        async with daemon(site(), "h2") as asker:
+            web = await lease(asker, "web")
+
+        async with daemon(world := site(), "h2") as asker:
+            await pass_time(world, 30)
+            assert web.at in routed()
+            assert len(routed()) == 2
+
+    in_own_network(play)
