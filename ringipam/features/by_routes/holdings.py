@@ -30,6 +30,7 @@ from ringipam.kernel.netlink import Netlink
 from ringipam.kernel.routes import METRIC, RouteChanges, add_route, leads_elsewhere, put_route, routes
 from ringipam.model.address import Cidr, address_text
 from ringipam.model.lease import TICKET, Lease
+from ringipam.server.questions import ranges
 from ringipam.server.routes import Asker
 
 CHECK_S = 1.0
@@ -255,10 +256,17 @@ class Holdings:
         self._ended.clear()
 
     async def _take_again(self, lease: Lease, settle_s: float) -> None:
-        """Take an address again after a restart of the host, or release it if another host has it now."""
+        """Take an address again after a restart of the host, or release it if another host has it now.
+
+        If a range contains it by now, the ring has kept it for this host, whatever routes lead there.
+        """
         wanted = recorded_again(lease, {key: value for key, value in lease.labels.items() if key != TICKET})
         try:
             with going_on():
+                if any(lease.at in one.range for one in await ranges(self._asker)):
+                    self._keep(lease, _record(lease))
+                    self.compare_soon()  # which publishes its routes, unless it was released meanwhile
+                    return
                 table = self.table
                 is_taken = encoded(lease.at) in table.numbers() or not table.leads_only_here(lease.at, lease.prefix_len)
                 if is_taken or not await self.take(wanted, settle_s):

@@ -249,7 +249,9 @@ class RouteKeeper:
                     put_route(self._netlink, route)
                 except OSError as error:
                     self._refused[prefix] = f"the kernel refuses it: {error.strerror}"
-        for prefix in there.keys() - {entry.prefix for entry in needed} if remove else ():
+        # A range may have been added over addresses that are unique by routes.
+        published = {prefix for shown in self._host.published_routes for prefix, _ in shown()}
+        for prefix in there.keys() - {entry.prefix for entry in needed} - published if remove else ():
             delete_route(self._netlink, there[prefix])
 
     def _direct(self) -> Iterator[Entry]:

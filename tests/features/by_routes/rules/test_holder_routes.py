@@ -15,7 +15,7 @@ from holders import answer
 from test_replicas import leases_on, world_of
 from trio.testing import MockClock
 
-from ringipam.api.cluster import Apply, PlanReport, ShowPlan
+from ringipam.api.cluster import AddRange, Apply, PlanReport, ShowPlan
 from ringipam.api.host import LookAround
 from ringipam.api.leases import Allocate, ClaimAddress, Leased, Reconcile, Release
 from ringipam.api.request import Answer, Verb
@@ -495,5 +495,27 @@ def test_a_lease_that_is_asked_for_again_ends_no_sooner_than_a_new_one() -> None
 
             left = {one.id: ASKED_FOR in one.labels for one in await leases_of(asker)}
             assert left == {"claimed": False, "again": False, "pod": True}
+
+    in_own_network(play)
+
+
+@pytest.mark.root
+def test_a_claim_outlives_a_reboot_after_a_range_was_added_there() -> None:
+    """The ring decides by then, and the host has a route to the address as to each of its ranges."""
+
+    async def play() -> None:
+        world, address = world_of(checked=False), parse_address("10.61.0.5")
+        async with daemon(world, "h2") as asker:
+            await asker.ask(ClaimAddress("service", address, 28, 5_000, settle_ms=100))
+        assert isinstance(answer(world, "h1", AddRange(parse_cidr("10.61.0.0/28"), 5_000)), dict)
+        world.run_for(2_000)
+        flush()
+        with Netlink() as netlink:
+            put_route(netlink, Route(Cidr(address, 32)))
+
+        async with daemon(world, "h2", boot="other"):
+            await pass_time(world, 15)
+
+        assert isinstance(answer(world, "h1", ClaimAddress("other", address, 28, 5_000)), InUseError)
 
     in_own_network(play)
