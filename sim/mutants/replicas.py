@@ -28,7 +28,7 @@ MUTANTS = (
     _mutant(
         "late-replicas-are-not-fetched",
         "A member that was out of reach after a loss of data is never asked for its replica.",
-        Edit(Recovery._seek, "tuple(silent)", "()"),
+        Edit(Recovery._seek, "tuple(heard)", "tuple(self.members.others())"),
     ),
     _mutant(
         "older-replica-comes-late",
@@ -38,7 +38,7 @@ MUTANTS = (
     _mutant(
         "removed-before-the-last-replica",
         "A host agrees to the removal of its former peer before it has asked all members for its leases.",
-        Edit(History.unanswered, "if peer in silent and", "if False and"),
+        Edit(History.unanswered, "if any(peer not in one for one in heard) and", "if False and"),
     ),
     _mutant(
         "restores-what-others-own",

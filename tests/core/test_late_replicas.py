@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from copy import deepcopy
+from dataclasses import replace
 
 import pytest
 from holders import allocate_all, answer, leased
@@ -31,7 +33,7 @@ def lose(world: World, disk: str, earlier: Stored) -> None:
 
 
 def lost_while_parted(
-    disk: str, *, copied_early: bool = True, labels: Mapping[str, str] = NO_LABELS
+    disk: str, *, copied_early: bool = True, labels: Mapping[str, str] = NO_LABELS, times: int = 1
 ) -> tuple[World, str, Lease]:
     """h2 has lost data and does not reach h3, which alone knows its latest lease. Also returns its former peer."""
     world = world_of(copies=3, address_range="10.0.0.0/27", checked=False)
@@ -51,7 +53,12 @@ def lost_while_parted(
     world.network.mend_all()
     world.network.cut_between(["h3"], ["h1", "h2", "h4"])
     world.run_for(12_000)
-    lose(world, disk, earlier)
+    for again in range(times):
+        if again:
+            world.lost_peers.add(host.settings.peer)
+            world.crash("h2")
+            host.settings = replace(host.settings, peer=former)
+        lose(world, disk, deepcopy(earlier))
     assert leases_on(world, "h2") == ({"early"} if copied_early else set())
     return world, former, late
 
@@ -127,6 +134,18 @@ def test_a_late_replica_brings_back_an_address_that_nothing_has_replaced(case: s
     elif case == "a claim":
         leased(answer(world, "h2", ClaimAddress("late", late.block.start + 30, 27, 5_000)))
     removal = world.ask("h1", RemovePeers((former,), 30_000, off=True))
+
+    world.network.mend_all()
+    world.run_for(65_000)
+
+    assert isinstance(removal.answer, dict)
+    assert str(late.address) not in allocate_all(world, "h1", "h2", "h3", "h4")
+
+
+@DISKS
+def test_the_search_goes_on_if_the_data_is_lost_a_second_time(disk: str) -> None:
+    world, _, late = lost_while_parted(disk, times=2)
+    removal = world.ask("h1", RemovePeers(tuple(sorted(world.lost_peers)), 30_000, off=True))
 
     world.network.mend_all()
     world.run_for(65_000)

@@ -35,6 +35,7 @@ class Found:
 
     waiting: list[str]
     """The members that have not answered, including those that cannot be reached."""
+    answered: set[str]
     replicas: dict[str, tuple[ReplicaInfo, str]] = field(default_factory=dict)
     """Peer → its newest replica, and the host that has it."""
     linked: dict[str, set[str]] = field(default_factory=dict)
@@ -217,7 +218,7 @@ class Listings(Part):
         self._searches.ask(asked, FindReplicas, SILENT_MS, partial(self._found, done))
 
     def _found(self, done: Callable[[Found], None], search: Exchange[ReplicasFound]) -> None:
-        found = Found(search.silent)
+        found = Found(search.silent, set(search.answers))
         found.add(self.me, self._replicas.infos(), ())
         # If this host's disk is old, the members that have confirmed it have only what it knows itself (S27).
         holders = {

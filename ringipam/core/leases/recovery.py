@@ -6,7 +6,7 @@ former peer waits for that. What no replica contains stays with the former peer 
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable
 from functools import partial
 
 from ringipam.core.leases.book import exclude_each_other
@@ -119,7 +119,7 @@ class Recovery(Part):
                 continue
             elsewhere = replica is not None and not self._is_of_this_boot(replica)
             if elsewhere or replica is None:
-                self._seek(peer, found.waiting)
+                self._seek(peer, found.answered)
             if elsewhere or (replica is None and peer != self.me and not found.waiting):
                 self._settled.add(peer)
                 self._timer.within()
@@ -129,7 +129,7 @@ class Recovery(Part):
         usable = sorted(usable, key=lambda one: (one[1] == self.me, one[0]))[:1]
         for _, peer, source in usable:
             self._searching = True
-            self._seek(peer, [*found.waiting, source])  # in case the fetch fails
+            self._seek(peer)  # in case the fetch fails
             self._listings.fetch(peer, source, partial(self._fetched, peer, found))
 
     def _is_of_this_boot(self, replica: ReplicaInfo) -> bool:
@@ -155,7 +155,12 @@ class Recovery(Part):
         replica, source = found.replicas[peer]
         # A member that has confirmed an old disk has the commits made since, which are not those that were lost.
         is_own = peer == self.me and source in self.history.heard
-        self._seek(peer, found.waiting, 0 if is_own else replica.commit, leases)
+        self._seek(peer, found.answered, 0 if is_own else replica.commit, leases)
+        # That peer may itself have been waiting for replicas of earlier ones.
+        for earlier in self._former_peers(self.members.others()):
+            if earlier != peer and (earlier == self.me or not self.members.reachable(earlier)):
+                its = (lease for lease in leases if self.possession.ring.at(lease.at).owner == earlier)
+                self._seek(earlier, found.answered, 0, its)
         is_newer = peer != self.me or replica.commit > self._commit
         self._restore(peer, leases, replaces=is_newer and bool(self.history.fenced))
 
@@ -220,41 +225,42 @@ class Recovery(Part):
 
     # ── members that answer late ─────────────────────────────────────────────────────────────────
 
-    def _seek(self, peer: str, silent: Sequence[str], commit: int = 0, leases: Iterable[Lease] = ()) -> None:
-        """Note that the `silent` members may have a newer replica of a former peer than the one with these leases.
+    def _seek(self, peer: str, answered: Iterable[str] = (), commit: int = 0, leases: Iterable[Lease] = ()) -> None:
+        """Note that these members have no newer replica of a former peer than the one with these leases.
 
         Leases that this host has already do not count: those made with an old disk are later than the forgotten ones.
         """
         before = self.history.sought.get(peer) or Sought(0, self.history.issued_after if peer == self.me else "", ())
         after = max([before.after, *(lease.lease for lease in leases if lease.lease not in self.leases.by_number)])
-        self.history.seek(peer, Sought(max(commit, before.commit), after, tuple(silent)))
+        heard = sorted(one for one in {*before.answered, *answered} if not self.members.gone(one))
+        self.history.seek(peer, Sought(max(commit, before.commit), after, tuple(heard)))
 
     def _ask_returned(self) -> None:
-        """Ask the members that were out of reach, and are back."""
+        """Ask the members that have not answered, once they can be reached. Some may have joined during a partition."""
         for peer, sought in list(self.history.sought.items()):
-            silent = [] if self.members.gone(peer) else [one for one in sought.members if not self.members.gone(one)]
-            self._seek(peer, silent)
-            if not (self._searching or self.history.fenced) and (back := set(filter(self.members.reachable, silent))):
+            back = set(filter(self.members.reachable, self.history.unanswered([peer])))
+            if self.members.gone(peer):
+                self.history.seek(peer, None)
+            elif back and not (self._searching or self.history.fenced):
                 self._searching = True
                 without = [one for one in self.members.others() if one not in back]
-                self._listings.find(partial(self._found_late, peer, sought.commit, back), without=without)
+                self._listings.find(partial(self._found_late, peer, sought.commit), without=without)
 
-    def _found_late(self, peer: str, commit: int, asked: set[str], found: Found) -> None:
-        answered = asked.difference(found.waiting)
+    def _found_late(self, peer: str, commit: int, found: Found) -> None:
         replica, source = found.replicas.get(peer, (None, ""))
         if replica is None or replica.commit <= commit or not self._is_of_this_boot(replica):
-            self._fetched_late(peer, answered, 0, [])
+            self._fetched_late(peer, found.answered, 0, [])
         elif peer in found.linked or self.members.reachable(peer):
             self._searching = False  # it may be running (S35)
         else:
-            self._listings.fetch(peer, source, partial(self._fetched_late, peer, answered, replica.commit))
+            self._listings.fetch(peer, source, partial(self._fetched_late, peer, found.answered, replica.commit))
 
     def _fetched_late(self, peer: str, answered: set[str], commit: int, leases: list[Lease] | None) -> None:
         self._searching = False
         sought = self.history.sought.get(peer)
         if leases is None or sought is None or self.history.fenced:
             return
-        self._seek(peer, [one for one in sought.members if one not in answered], commit, leases)
+        self._seek(peer, answered, commit, leases)
         if missing := [lease for lease in leases if lease.lease > sought.after and self._is_missing(lease)]:
             self._restore(peer, missing, replaces=False)
 

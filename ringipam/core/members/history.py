@@ -41,8 +41,8 @@ class Sought(NamedTuple):
     """That of the newest replica which was fetched. An older one has only leases that have ended since."""
     after: str
     """This host has had the leases up to this one, and may have released them."""
-    members: tuple[str, ...]
-    """Those that have not said whether they have a replica."""
+    answered: tuple[str, ...]
+    """The members that have no newer replica."""
 
 
 class History:
@@ -214,12 +214,12 @@ class History:
         self.former = former
         self._effects.change(PutMeta("former", " ".join(self.former)))
 
-    def seek(self, peer: str, sought: Sought) -> None:
-        """Note who still has to be asked for the leases of a former peer."""
+    def seek(self, peer: str, sought: Sought | None) -> None:
+        """Note how far the search for the leases of a former peer has come, or that it has ended."""
         before = self.sought.pop(peer, None)
-        if sought.members:
+        if sought is not None:
             self.sought[peer] = sought
-        if self.sought.get(peer) != before:
+        if sought != before:
             self.store_sought()
 
     def store_sought(self) -> None:
@@ -227,8 +227,8 @@ class History:
 
     def unanswered(self, removed: Sequence[str]) -> list[str]:
         """The members that may know leases which this host needs before these peers are removed (safety.md S27)."""
-        silent = {member for peer in removed if peer in self.sought for member in self.sought[peer].members}
-        return [peer for peer in self.others() if peer in silent and peer not in removed]
+        heard = [set(self.sought[peer].answered) for peer in removed if peer in self.sought]
+        return [peer for peer in self.others() if any(peer not in one for one in heard) and peer not in removed]
 
     def recover(self, *, needed: bool) -> None:
         """Begin or end the search for leases of a former peer."""
