@@ -166,3 +166,25 @@ def test_a_member_that_never_returns_does_not_prevent_the_removal(force: bool) -
     world.run_for(5_000)
     assert world.owner_of(str(early.address)) == "h2"
     assert "sought" not in world.hosts["h2"].disk.durable.meta
+
+
+def test_a_host_that_has_joined_on_the_other_side_of_a_partition_is_asked_too() -> None:
+    world = world_of(hosts=3, copies=2, address_range="10.0.0.0/27", checked=False)
+    earlier, former = world.hosts["h2"].disk.read(), world.hosts["h2"].settings.peer
+    newcomer = world.add_host("h5", "observer", ["h2"])
+    world.network.cut_between(["h2", "h5"], ["h1", "h3"])
+    world.run_for(12_000)
+    newcomer.start()
+    world.run_for(15_000)
+    allocate(world, "h2", ["late"])
+    world.run_for(SOON_MS)
+    world.crash("h2")
+    world.network.mend_all()
+    world.network.cut_between(["h5"], ["h1", "h2", "h3"])
+    lose(world, "empty", earlier)
+
+    world.network.mend_all()
+    world.run_for(20_000)
+
+    assert leases_on(world, "h2") == {"late"}
+    assert isinstance(answer(world, "h1", RemovePeers((former,), 15_000, off=True)), dict)
