@@ -100,6 +100,15 @@ def test_a_machine_returns_the_addresses_of_its_interfaces_with_its_own() -> Non
     assert address_of(world, "h2", "machine:m12") == other
 
 
+def test_the_address_of_one_interface_is_released_by_the_id_that_is_listed() -> None:
+    world = world_of()
+    first, second = (address_of(world, "h1", holder) for holder in ("machine:m1", "machine:m1@02:00:00:00:00:01"))
+
+    assert answer(world, "h2", Release(second.id, second.at)) == LeaseList((second,))
+    assert answer(world, "h1", Leases(second.id)) == LeaseList(())
+    assert address_of(world, "h1", first.id) == first
+
+
 def test_one_host_that_can_be_reached_is_enough_to_promise_an_address() -> None:
     world = world_of(hosts=3)
     world.crash("h3")

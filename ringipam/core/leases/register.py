@@ -69,7 +69,7 @@ class Register:
 
     def of_all(self, holder: str, *, held: bool) -> list[Lease]:
         """Like `of`, but for a machine also the leases of all its interfaces."""
-        return self._leases((self._by_machine if machine_of(holder) else self._addresses).get(holder, ()), held)
+        return self._leases(self._by_machine.get(holder) or self._addresses.get(holder, ()), held)
 
     @property
     def machines(self) -> int:
