@@ -23,6 +23,7 @@ PLAN = """
 cidr = "10.60.0.0/25"
 unique_by = "routes"
 exclude_ends = 4
+settle = 3
 
 [pool.hasty]
 cidr = "10.60.1.0/25"
