@@ -80,6 +80,14 @@ def test_a_removal_that_waits_for_the_end_of_a_partition_frees_no_address_of_a_l
     assert leased(answer(world, "h2", Allocate("late", None, 5_000))) == late
 
 
+def test_a_removal_that_runs_out_of_time_says_whom_the_host_still_asks() -> None:
+    world, former, _ = lost_while_parted("empty")
+
+    refusal = answer(world, "h1", RemovePeers((former,), 5_000, off=True))
+
+    assert "still asks h3 for the leases that it has lost" in str(refusal)
+
+
 @DISKS
 def test_the_search_goes_on_after_a_restart_and_if_no_replica_was_found_at_first(disk: str) -> None:
     world, _, _ = lost_while_parted(disk, copied_early=False)

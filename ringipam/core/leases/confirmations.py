@@ -154,11 +154,11 @@ class Confirmations(Part):
 
     def _finish(self, task: _Task, error: RingIpamError | None = None) -> None:
         self._tasks.remove(task)
-        change = task.change if error is None and not task.release else None
-        if change is not None and (task.withdraws or self._must_stop([change])):
-            self._stopped[task.lease.at] = change.number
-        elif error is None and not task.release:
-            self.told[task.lease.at] = task.lease.lease
+        if error is None and not task.release:
+            if task.change is not None and (task.withdraws or self._must_stop([task.change])):
+                self._stopped[task.lease.at] = task.change.number
+            else:
+                self.told[task.lease.at] = task.lease.lease
         task.on_result(error)
 
     def _members(self) -> list[str]:

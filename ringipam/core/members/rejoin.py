@@ -229,8 +229,8 @@ class Rejoins(Part):
         self.effects.change(BeginAnew(self.history.successor))
         if same_ring:
             self.effects.change(PutMeta("returns to", self.possession.cluster))
-        if same_ring and self.history.sought:
-            self.history.store_sought()
+            if self.history.sought:
+                self.history.store_sought()
 
     def _finish_restoring(self, leases: Sequence[Lease], former: tuple[str, ...], rivals: Sequence[Lease]) -> None:
         self._restored, successor = None, self.history.successor
