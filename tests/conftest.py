@@ -6,6 +6,7 @@ import gc
 import os
 import shutil
 import tomllib
+from collections import Counter
 from collections.abc import Generator
 from pathlib import Path
 
@@ -29,6 +30,8 @@ NO_SKIPS = bool(os.environ.get("RINGIPAM_NO_SKIPS"))
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
     """Run files with slow tests first, so that no worker starts one when the others have finished. Skip tests that need
     root or missing programs, and leave out those that need a feature which was deleted."""
+    if twice := [name for name, count in Counter(item.nodeid for item in items).items() if count > 1]:
+        raise pytest.UsageError(f"several tests have the id {twice[0]}, and workers would run only one of them")
     if without := [item for item in items if _lacks_a_feature(item)]:
         config.hook.pytest_deselected(items=without)
         items[:] = [item for item in items if not _lacks_a_feature(item)]
