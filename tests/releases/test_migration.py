@@ -136,7 +136,8 @@ def test_a_kill_at_any_moment_of_the_migration_loses_nothing(data: Path, tmp_pat
     undisturbed = shutil.copytree(data / "h1", tmp_path / "undisturbed")
     assert traced(undisturbed, "-e", f"trace={FILE_CALLS}") == 0
     calls = Counter(re.findall(r"^\d+ +(\w+)\(", Path(f"{undisturbed}.trace").read_text(), re.MULTILINE))
-    assert calls.keys() >= {"fdatasync", "pwrite64", "rename", "unlink"}
+    assert calls.keys() >= {"pwrite64", "rename", "unlink"}
+    assert calls["fsync"] + calls["fdatasync"] > 2  # builds of SQLite differ in which one they use
     whole = opened(undisturbed)
 
     for call, count in calls.items():
