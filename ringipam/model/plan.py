@@ -9,7 +9,7 @@ from functools import cached_property
 from json import dumps
 from typing import Literal, TypeVar
 
-from msgspec import DecodeError, Struct, ValidationError, convert, json
+from msgspec import DecodeError, Struct, ValidationError, convert, json, to_builtins
 from msgspec.structs import replace
 
 from ringipam.errors import NotFoundError, RequestError
@@ -165,7 +165,7 @@ class Plan(Struct, frozen=True, forbid_unknown_fields=True, omit_defaults=True):
 
     def documents(self) -> dict[str, str]:
         """The plan as documents, by name. Hosts agree on each of them separately."""
-        return {name: json.encode(entry).decode() for name, entry in sorted(self.bare()._named().items())}
+        return {name: _document(entry) for name, entry in sorted(self.bare()._named().items())}
 
     def descriptions(self) -> dict[str, str]:
         """The further documents with the descriptions. Like all documents, they are ASCII."""
@@ -189,6 +189,14 @@ class Plan(Struct, frozen=True, forbid_unknown_fields=True, omit_defaults=True):
 
 Entry = TypeVar("Entry", Pool, Group)
 S = TypeVar("S", bound=Struct)
+
+
+def _document(entry: Pool | Group) -> str:
+    """Return a pool or group as JSON. It names even the default of `settle`, as release 65d34e1 has a shorter one."""
+    fields = to_builtins(entry)
+    if fields.get("unique_by") == "routes":
+        fields.setdefault("settle", SETTLE_S)
+    return json.encode(fields).decode()
 
 
 def _described(entry: Entry, contents: Mapping[str, str], name: str) -> Entry:

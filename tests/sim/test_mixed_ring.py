@@ -138,7 +138,7 @@ class NewerPlan(Plan, frozen=True, forbid_unknown_fields=True, omit_defaults=Tru
         return {**super().descriptions(), "shelf/pods": '{"shelf":3}'}
 
 
-def fields(kind: type) -> object:
+def fields(kind: type) -> Any:
     """The fields of a document with their types and defaults."""
     schema = msgspec.json.schema(kind)
     return _plain(schema, schema["$defs"])
@@ -157,9 +157,19 @@ def _plain(node: Any, named: dict[str, Any]) -> Any:
 
 def test_documents_of_the_address_plan_have_exactly_the_fields_of_the_release() -> None:
     """A new setting needs a document of another kind, as the release ignores a pool or group with an unknown field."""
-    assert fields(Pool) == fields(theirs("plan").Pool)
+    expected = fields(theirs("plan").Pool)
+    expected["properties"]["settle"]["default"] = plan.SETTLE_S  # documents never rely on it
+    assert fields(Pool) == expected
     assert fields(Group) == fields(theirs("plan").Group)
     assert fields(NewerPool) != fields(Pool)
+
+
+def test_the_release_waits_as_long_for_routes_although_its_default_is_shorter() -> None:
+    world = mixed_world("rt")
+    world.ask("h2", Apply(Plan({"edge": Pool("10.60.0.0/24", unique_by="routes")})))
+    world.run_for(5_000)
+
+    assert [host.peer.shared.plan.pool["edge"].settle for host in world.hosts.values()] == [plan.SETTLE_S] * 2
 
 
 @pytest.mark.parametrize("shelf", [0, 3])
