@@ -284,7 +284,11 @@ def _check_group(group: Group) -> None:
 def _check_entry(entry: Pool | Group) -> None:
     for tag in entry.hosts:
         check_name("a tag in hosts", tag)
-    if (length := len(json.encode(replace(entry, description="")))) > DOCUMENT_LENGTH_MAX:
+    _check_length(len(json.encode(replace(entry, description=""))))
+
+
+def _check_length(length: int) -> None:
+    if length > DOCUMENT_LENGTH_MAX:
         raise RequestError(f"it takes {length} characters, at most {DOCUMENT_LENGTH_MAX} are allowed: split it")
 
 
@@ -320,6 +324,7 @@ def _new_pool(pool: Pool) -> Pool:
         test=_without_length(pool.test),
     )
     _check_pool(pool)
+    _check_length(len(_document(replace(pool, description=""))))  # a stored one may be without `settle`
     subnet = pool.subnet
     if pool.gateway and subnet.family == 4 and parse_address(pool.gateway) not in subnet.issuable:
         raise RequestError(f"the gateway {pool.gateway} is the first or last address of {pool.cidr}, which no host has")

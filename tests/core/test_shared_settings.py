@@ -26,7 +26,7 @@ from ringipam.core.wire.limits import COUNTER_MAX
 from ringipam.core.wire.links import Envelope
 from ringipam.errors import OutOfRangeError, RequestError
 from ringipam.model.address import parse_address
-from ringipam.model.plan import DOCUMENT_LENGTH_MAX, Plan, Pool
+from ringipam.model.plan import DOCUMENT_LENGTH_MAX, Plan, Pool, read_plan
 from sim.cluster import World
 
 B = "b.00000000000b"
@@ -233,3 +233,14 @@ def test_a_malformed_document_is_shown_and_can_be_replaced() -> None:
 
     assert isinstance(done, dict)
     assert done["changes"] == [{"name": "pool/x", "before": {"invalid": "{not json"}, "after": {"cidr": "10.0.0.0/26"}}]
+
+
+def test_the_longest_pool_by_routes_fits_into_a_document_together_with_its_settle() -> None:
+    def pool(excluded: int) -> dict[str, object]:
+        exclude = [f"10.60.{100 + number // 100}.{100 + number % 100}" for number in range(excluded)]
+        return {"pool": {"edge": {"cidr": "10.60.0.0/16", "unique_by": "routes", "exclude": exclude}}}
+
+    (document,) = read_plan(pool(120)).documents().values()
+    assert len(document) <= DOCUMENT_LENGTH_MAX
+    with pytest.raises(RequestError, match="split it"):
+        read_plan(pool(121))  # it would fit without `settle`

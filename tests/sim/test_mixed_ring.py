@@ -158,7 +158,7 @@ def _plain(node: Any, named: dict[str, Any]) -> Any:
 def test_documents_of_the_address_plan_have_exactly_the_fields_of_the_release() -> None:
     """A new setting needs a document of another kind, as the release ignores a pool or group with an unknown field."""
     expected = fields(theirs("plan").Pool)
-    expected["properties"]["settle"]["default"] = plan.SETTLE_S  # documents never rely on it
+    expected["properties"]["settle"]["default"] = plan.SETTLE_S  # new documents name it
     assert fields(Pool) == expected
     assert fields(Group) == fields(theirs("plan").Group)
     assert fields(NewerPool) != fields(Pool)
