@@ -134,10 +134,11 @@ def traced(directory: Path, *options: str) -> int:
 @pytest.mark.effort
 def test_a_kill_at_any_moment_of_the_migration_loses_nothing(data: Path, tmp_path: Path) -> None:
     undisturbed = shutil.copytree(data / "h1", tmp_path / "undisturbed")
-    assert traced(undisturbed, "-e", f"trace={FILE_CALLS}") == 0
-    calls = Counter(re.findall(r"^\d+ +(\w+)\(", Path(f"{undisturbed}.trace").read_text(), re.MULTILINE))
+    assert traced(undisturbed, "--decode-fds=path", "-e", f"trace={FILE_CALLS}") == 0
+    trace = Path(f"{undisturbed}.trace").read_text()
+    calls = Counter(re.findall(r"^\d+ +(\w+)\(", trace, re.MULTILINE))
     assert calls.keys() >= {"pwrite64", "rename", "unlink"}
-    assert calls["fsync"] + calls["fdatasync"] > 2  # builds of SQLite differ in which one they use
+    assert re.search(r"sync\(\d+<.*-wal>", trace), "SQLite syncs its log, by fsync or fdatasync as it was built"
     whole = opened(undisturbed)
 
     for call, count in calls.items():
