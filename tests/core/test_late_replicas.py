@@ -162,6 +162,27 @@ def test_the_search_goes_on_if_the_data_is_lost_a_second_time(disk: str) -> None
     assert str(late.address) not in allocate_all(world, "h1", "h2", "h3", "h4")
 
 
+def assert_kept(world: World, late: Lease) -> None:
+    """The partition ends while the removal of all former peers waits. That does not free the address of a lease."""
+    removal = world.ask("h3", RemovePeers(tuple(sorted(world.lost_peers)), 30_000, off=True))
+    world.network.mend_all()
+    world.run_for(65_000)
+
+    assert isinstance(removal.answer, dict)
+    assert str(late.address) not in allocate_all(world, *world.hosts)
+
+
+@DISKS
+def test_a_replica_that_was_missed_is_fetched_if_the_partition_has_ended_by_a_second_loss(disk: str) -> None:
+    world, _, late = lost_while_parted(disk)
+    world.crash("h2")
+    world.network.mend_all()
+    world.run_for(10_000)
+    lose(world, "empty", Stored())
+
+    assert_kept(world, late)
+
+
 @pytest.mark.parametrize("force", [False, True], ids=["it is removed too", "--force"])
 def test_a_member_that_never_returns_does_not_prevent_the_removal(force: bool) -> None:
     world, former, _ = lost_while_parted("empty")

@@ -156,11 +156,11 @@ class Recovery(Part):
         # A member that has confirmed an old disk has the commits made since, which are not those that were lost.
         is_own = peer == self.me and source in self.history.heard
         self._seek(peer, found.answered, 0 if is_own else replica.commit, leases)
-        # That peer may itself have been waiting for replicas of earlier ones.
+        # That peer may itself have been waiting for replicas of earlier ones, which any member can have.
         for earlier in self._former_peers(self.members.others()):
             if earlier != peer and (earlier == self.me or not self.members.reachable(earlier)):
                 its = (lease for lease in leases if self.possession.ring.at(lease.at).owner == earlier)
-                self._seek(earlier, found.answered, 0, its)
+                self._seek(earlier, leases=its)
         is_newer = peer != self.me or replica.commit > self._commit
         self._restore(peer, leases, replaces=is_newer and bool(self.history.fenced))
 
