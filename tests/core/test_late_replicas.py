@@ -217,3 +217,21 @@ def test_a_host_that_has_joined_on_the_other_side_of_a_partition_is_asked_too() 
 
     assert leases_on(world, "h2") == {"late"}
     assert isinstance(answer(world, "h1", RemovePeers((former,), 15_000, off=True)), dict)
+
+
+def test_a_former_peer_is_sought_although_no_member_in_reach_knew_it() -> None:
+    world = world_of(hosts=3, address_range="10.0.0.0/27", checked=False)
+    world.crash("h1")
+    host = world.add_host("h5", "observer", ["h1", "h2", "h3"])
+    host.start()
+    world.run_for(15_000)
+    (late,) = allocate(world, "h5", ["late"])
+    world.run_for(SOON_MS)
+    world.network.cut_between(["h2", "h3"], ["h1", "h5"])
+    world.crash("h5")
+    world.lose_disk(host, host.settings.init)
+    world.restart("h1")
+    world.restart("h5")
+    world.run_for(20_000)
+
+    assert_kept(world, late)

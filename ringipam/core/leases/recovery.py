@@ -47,6 +47,7 @@ class Recovery(Part):
         self._settled: set[str] = set()
         """Former peers whose leases cannot be restored."""
         self._reported: set[str] = set()
+        self.history.is_unsought = self._is_unsought
 
     def start(self) -> None:
         self.rng.continue_after(self.leases.last)
@@ -235,8 +236,18 @@ class Recovery(Part):
         heard = sorted(one for one in {*before.answered, *answered} if not self.members.gone(one))
         self.history.seek(peer, Sought(max(commit, before.commit), after, tuple(heard)))
 
+    def _is_unsought(self, peer: str) -> bool:
+        """Whether a peer may be a former one that the first search has missed. The members in reach may not know it."""
+        history = self.history
+        if name_of(peer) != self.settings.name or not self.settings.copies or self.members.gone(peer):
+            return False
+        return peer not in {self.me, history.formerly, *history.former, *history.sought, *history.accounted}
+
     def _ask_returned(self) -> None:
         """Ask the members that have not answered, once they can be reached. Some may have joined during a partition."""
+        for peer in filter(self._is_unsought, self.members.others()):
+            if not self.members.reachable(peer):
+                self._seek(peer)
         for peer, sought in list(self.history.sought.items()):
             back = set(filter(self.members.reachable, self.history.unanswered([peer])))
             if self.members.gone(peer):

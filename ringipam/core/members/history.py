@@ -30,6 +30,8 @@ RIVAL = "rival "
 """A key in `meta` begins with it for each of `History.rivals`."""
 SOUGHT = "sought"
 """The key in `meta` of `History.sought`."""
+ACCOUNTED = "accounted"
+"""The key in `meta` of `History.accounted`."""
 NAMES_MAX = 5
 """How many of the hosts that have not answered are named."""
 
@@ -77,6 +79,8 @@ class History:
         """Leases from before the data was lost, or from another ring, whose addresses others have here, by address."""
         self.sought = json.decode(stored.meta.get(SOUGHT, "{}"), type=dict[str, Sought])
         """Former peers of this host for whose replicas not all members could be asked."""
+        self.accounted = set(stored.meta.get(ACCOUNTED, "").split())
+        """Peers with this host's name whose replicas it does not need: it has heard them run, or kept their leases."""
         self.continues = stored.meta.get("continues", "")
         """The peer that this host was before it was removed and rejoined."""
         self.recovering = bool(stored.meta.get("recovering"))
@@ -100,6 +104,8 @@ class History:
         """Makes this host a new peer without data, if it has none (rejoin.py)."""
         self.others: Callable[[], list[str]] = list
         """Returns the other members (members.py)."""
+        self.is_unsought: Callable[[str], bool] = lambda _: False
+        """Returns whether a peer may be a former one of this host, for which no search has begun (recovery.py)."""
 
     @property
     def on_hold(self) -> str:
@@ -225,9 +231,19 @@ class History:
     def store_sought(self) -> None:
         self._effects.change(PutMeta(SOUGHT, json.encode(self.sought).decode()) if self.sought else DropMeta(SOUGHT))
 
+    def account_for(self, peer: str) -> None:
+        """A peer with this host's name is running, so it is no former peer of this host."""
+        if peer not in self.accounted:
+            self.accounted.add(peer)
+            self.store_accounted()
+
+    def store_accounted(self) -> None:
+        self._effects.change(PutMeta(ACCOUNTED, " ".join(sorted(self.accounted))))
+
     def unanswered(self, removed: Sequence[str]) -> list[str]:
         """The members that may know leases which this host needs before these peers are removed (safety.md S27)."""
         heard = [set(self.sought[peer].answered) for peer in removed if peer in self.sought]
+        heard += [set() for peer in removed if self.is_unsought(peer)]
         return [peer for peer in self.others() if any(peer not in one for one in heard) and peer not in removed]
 
     def recover(self, *, needed: bool) -> None:

@@ -211,6 +211,7 @@ class Rejoins(Part):
         if verb.drop_leases:
             self.use.keep_only(list(self.leases.lasting.values()) if same_ring else ())  # users are no containers
             self.history.sought.clear()
+            self.history.accounted.update(peer for peer in self.members.others() if name_of(peer) == self.settings.name)
         self._begin_anew(same_ring=same_ring)
         if self.members.me.standing is Standing.REMOVED:
             self.effects.change(PutMeta("continues", self.me))
@@ -229,6 +230,8 @@ class Rejoins(Part):
         self.effects.change(BeginAnew(self.history.successor))
         if same_ring:
             self.effects.change(PutMeta("returns to", self.possession.cluster))
+            self.history.accounted.update((self.me, *self.history.former))
+            self.history.store_accounted()
             if self.history.sought:
                 self.history.store_sought()
 

@@ -225,6 +225,8 @@ class Spreading(Part):
     def _note_namesakes(self, sender: str) -> None:
         """Tell all hosts if two have one name. They speak in turns, unlike a host that came back as another peer."""
         name, now = name_of(sender), self.effects.now
+        if name == self.settings.name:
+            self.history.account_for(sender)
         speaker, since_ms, turns = self._speakers.get(name, (sender, now, 0))
         if speaker != sender or name == self.settings.name:  # this host speaks all the time, too
             turns = turns + 1 if now < since_ms + TURN_MS else 1
