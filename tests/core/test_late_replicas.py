@@ -183,6 +183,34 @@ def test_a_replica_that_was_missed_is_fetched_if_the_partition_has_ended_by_a_se
     assert_kept(world, late)
 
 
+@pytest.mark.parametrize("between", ["a restart", "a loss of data"])
+def test_a_late_replica_brings_back_a_lease_that_was_made_after_the_clock_was_set_back(between: str) -> None:
+    world = world_of(copies=3, address_range="10.0.0.0/27", checked=False)
+    clock = world.hosts["h2"].clock
+    clock.set(world.loop.now, step_ms=7_200_000)
+    world.run_for(20_000)
+    allocate(world, "h2", ["early"])
+    world.run_for(SOON_MS)
+    world.crash("h2")
+    clock.set(world.loop.now, step_ms=-7_200_000)
+    if between == "a restart":
+        world.network.cut_between(["h1", "h4"], ["h2", "h3"])
+        restart(world, "h2")
+        answer(world, "h2", Release("early"))
+        restart(world, "h2")
+    else:
+        lose(world, "empty", Stored())
+        world.network.cut_between(["h1", "h4"], ["h2", "h3"])
+    (late,) = allocate(world, "h2", ["late"])
+    world.run_for(5_000)
+    world.crash("h2")
+    world.network.mend_all()
+    world.network.cut_between(["h3"], ["h1", "h2", "h4"])
+    lose(world, "empty", Stored())
+
+    assert_kept(world, late)
+
+
 @pytest.mark.parametrize("force", [False, True], ids=["it is removed too", "--force"])
 def test_a_member_that_never_returns_does_not_prevent_the_removal(force: bool) -> None:
     world, former, _ = lost_while_parted("empty")

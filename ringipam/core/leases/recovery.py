@@ -179,6 +179,7 @@ class Recovery(Part):
         for lease in new:
             self.use.begin(lease)
             self.use.compare_with_lasting(lease)
+        self.rng.continue_after(self.leases.last)
         for rival in lost:
             self.possession.add_conflict(*rival.span, (self.me, peer), peer)
             self.history.add_rival(rival)
@@ -272,7 +273,10 @@ class Recovery(Part):
         if leases is None or sought is None or self.history.fenced:
             return
         self._seek(peer, answered, commit, leases)
-        if missing := [lease for lease in leases if lease.lease > sought.after and self._is_missing(lease)]:
+        # After a clock was set back, new numbers are only greater than those of the leases that have not ended.
+        had = (one.lease for one in leases if one.lease == sought.after or one.lease in self.leases.by_number)
+        after = min(sought.after, max(had, default=""))
+        if missing := [lease for lease in leases if lease.lease > after and self._is_missing(lease)]:
             self._restore(peer, missing, replaces=False)
 
     def _is_missing(self, lease: Lease) -> bool:
