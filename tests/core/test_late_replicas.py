@@ -211,6 +211,31 @@ def test_a_late_replica_brings_back_a_lease_that_was_made_after_the_clock_was_se
     assert_kept(world, late)
 
 
+@pytest.mark.parametrize("after_ms", range(0, 2_000, 400))
+def test_a_replica_that_was_changed_before_it_was_compared_is_the_newest_after_a_restart(after_ms: int) -> None:
+    world = world_of(hosts=3, checked=False)
+    allocate(world, "h2", ["early"])
+    world.run_for(3_000)
+    world.network.cut_between(["h3"], ["h1", "h2"])
+    allocate(world, "h2", ["brief"])
+    world.run_for(10_000)
+    answer(world, "h2", Release("brief"))
+    world.run_for(10_000)
+    world.network.mend_all()
+    world.network.cut_between(["h1"], ["h2", "h3"])
+    world.run_for(after_ms)  # h3 is about to become a holder again
+    allocate(world, "h2", ["late"])
+    world.run_for(15_000)
+    world.crash("h2")
+    restart(world, "h3")
+    world.network.mend_all()
+    world.run_for(10_000)
+
+    lose(world, "empty", Stored())
+
+    assert leases_on(world, "h2") == {"early", "late"}
+
+
 @pytest.mark.parametrize("force", [False, True], ids=["it is removed too", "--force"])
 def test_a_member_that_never_returns_does_not_prevent_the_removal(force: bool) -> None:
     world, former, _ = lost_while_parted("empty")

@@ -23,6 +23,8 @@ class Replicas:
         """Peer → its replica."""
         self._leases: dict[str, SortedDict] = {}
         """Peer → its leases by number, for all replicas and those that are being deleted."""
+        self._undated: set[str] = set()
+        """Peers whose replica is stored with a commit from before its last change."""
         for (peer, number), lease in stored.copies.items():
             self._leases.setdefault(peer, SortedDict())[number] = lease
 
@@ -39,13 +41,21 @@ class Replicas:
             if replica.commit
         )
 
-    def update(self, peer: str, replica: Replica, leases: tuple[Lease, ...], ended: Sequence[str]) -> None:
-        """Store a change. If no lease has changed, only memory knows how current the replica is."""
+    def update(
+        self, peer: str, replica: Replica, leases: tuple[Lease, ...], ended: Sequence[str], *, is_current: bool
+    ) -> None:
+        """Store a change. If no lease has changed, only memory knows how current the replica is.
+
+        The first commit after a change is stored, or an older replica could look as new after a restart.
+        """
         held = self._leases.setdefault(peer, SortedDict())
         gone = tuple(number for number in ended if held.pop(number, None) is not None)
         held.update((lease.lease, lease) for lease in leases)
-        if leases or gone or peer not in self.known:
+        if leases or gone or peer not in self.known or (is_current and peer in self._undated):
             self._effects.change(PutReplica(peer, replica, leases, gone))
+            self._undated.add(peer)
+        if is_current:
+            self._undated.discard(peer)
         self.known[peer] = replica
 
     def drop(self, peer: str) -> None:

@@ -322,7 +322,7 @@ class Replication(Part):
             if message.current:
                 commit, current_ms = message.commit, self.effects.now
             replica = Replica(message.number, commit, message.machine, current_ms)
-            self._replicas.update(owner, replica, message.leases, message.ended)
+            self._replicas.update(owner, replica, message.leases, message.ended, is_current=message.current)
             self._checking.within(CHECK_INTERVAL_MS)  # with --copies 0, too
         self.effects.send(owner, ReplicaStored(message.number))
 
