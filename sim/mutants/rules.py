@@ -300,7 +300,7 @@ MUTANTS = (
         "S13",
         "twins-confirmed",
         "A member confirms the data of a new process while an older one is linked.",
-        Edit(Links.recall, "len(processes) > 1 or ", ""),
+        Edit(Links.recall, "self.has_twins(peer) or ", ""),
     ),
     _mutant(
         "S13",

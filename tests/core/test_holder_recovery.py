@@ -88,13 +88,14 @@ def test_a_clone_that_is_running_is_not_taken_for_a_former_self() -> None:
         assert world.hosts[host].fenced or str(lease.address) in in_doubt(world, host), host
 
 
-def test_an_old_copy_takes_no_lease_of_its_original_although_it_reaches_all_members() -> None:
+@pytest.mark.parametrize("after_ms", [0, 300, 900])  # the replicas can be found before the original has answered a ping
+def test_an_old_copy_takes_no_lease_of_its_original_although_it_reaches_all_members(after_ms: int) -> None:
     """Both run on one kernel, for example in two containers. The copy would answer with the original's leases."""
     world = world_of(checked=False)
     clone = world.copy_host(world.hosts["h2"], "clone")
     clone.settings = replace(clone.settings, boot_id="h2")
     work(world)
-    world.run_for(SOON_MS)
+    world.run_for(SOON_MS + after_ms)
     world.cut("h2", "clone")  # neither knows the address of the other
 
     clone.start()

@@ -363,6 +363,7 @@ def test_a_host_with_an_old_disk_has_its_leases_again_and_nobody_else_gets_them(
     world.went_back(host, earlier, "its disk was put back")
     world.restart("h2")
     filled(world, "h1", "h3", "h4")
+    world.run_for(5_000)  # members answer only when the link of its former process has ended
 
     now = {lease.address: lease.id for lease in host.disk.durable.leases.values()}
     assert now.items() >= before.items()

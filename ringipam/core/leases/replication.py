@@ -350,4 +350,6 @@ class Replication(Part):
             self._checking.within(1)
 
     def find(self, asker: str, message: FindReplicas) -> None:
+        if self._links.has_twins(asker):
+            return  # it asks again. An old copy must first hear that its original is running (safety.md S35)
         self.effects.send(asker, ReplicasFound(message.number, self._replicas.infos(), tuple(self._links.neighbours())))

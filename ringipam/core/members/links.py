@@ -259,12 +259,15 @@ class Links(Part):
             self._send(link, self.recall(hello.peer))
         return self._admit(link, hello)
 
+    def has_twins(self, peer: str) -> bool:
+        """Whether two processes of a peer are linked. Soon one link ends, or both are told of each other (S13)."""
+        hellos = [link.hello for link in self._links.values() if link.hello and link.peer == peer]
+        return len({(hello.boot, hello.nonce) for hello in hellos}) > 1
+
     def recall(self, peer: str) -> Recall:
         """What this peer remembers of the history of `peer`."""
-        hellos = [link.hello for link in self._links.values() if link.hello and link.peer == peer]
-        processes = {(hello.boot, hello.nonce) for hello in hellos}
         # A removed peer would issue what others own by now, until gossip tells it of its removal (safety.md S12).
-        contested = len(processes) > 1 or self.owes_report(peer) or self.members.gone(peer)
+        contested = self.has_twins(peer) or self.owes_report(peer) or self.members.gone(peer)
         return Recall(self.history.positions.get(peer), contested, len(self.members))
 
     def _send(self, link: int, body: Body) -> None:
