@@ -236,6 +236,23 @@ def test_a_replica_that_was_changed_before_it_was_compared_is_the_newest_after_a
     assert leases_on(world, "h2") == {"early", "late"}
 
 
+def test_the_search_goes_on_if_a_host_with_an_old_disk_rejoins_while_it_waits_for_a_member() -> None:
+    world = world_of(copies=3, address_range="10.0.0.0/27", checked=False)
+    host = world.hosts["h2"]
+    earlier = host.disk.read()
+    (late,) = allocate(world, "h2", ["late"])
+    world.run_for(3_000)
+    world.crash("h2")
+    world.network.cut_between(["h3"], ["h1", "h2", "h4"])
+    world.went_back(host, earlier, "its disk was put back")
+    world.restart("h2")
+    assert world.run_until(lambda: bool(host.fenced), 5_000)
+
+    assert isinstance(answer(world, "h2", Rejoin()), dict)
+
+    assert_kept(world, late)
+
+
 @pytest.mark.parametrize("force", [False, True], ids=["it is removed too", "--force"])
 def test_a_member_that_never_returns_does_not_prevent_the_removal(force: bool) -> None:
     world, former, _ = lost_while_parted("empty")

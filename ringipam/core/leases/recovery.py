@@ -77,6 +77,7 @@ class Recovery(Part):
             self._hold_until_ms = self.effects.now + HOLD_MS
             if self.history.lost_data:
                 self._old_ring = Ring.from_tokens(ALL_ADDRESSES, list(self.possession.ring.tokens()))
+                self._seek(self.me)  # an operator may rejoin before the search has ended
         if former := self._former_peers(self.members.others()):
             self._searching = True
             self._listings.find(self._found, without=former)
