@@ -253,6 +253,24 @@ def test_the_search_goes_on_if_a_host_with_an_old_disk_rejoins_while_it_waits_fo
     assert_kept(world, late)
 
 
+def test_a_host_with_an_old_disk_does_not_delete_the_newest_replica_as_one_too_many() -> None:
+    world = world_of(address_range="10.0.0.0/27", checked=False)
+    world.network.cut_between(["h1", "h3"], ["h2", "h4"])
+    world.run_for(12_000)
+    earlier = world.hosts["h2"].disk.read()
+    (late,) = allocate(world, "h2", ["late"])
+    world.run_for(3_000)
+    assert copies_of(world, "h2") == {"h1": set(), "h3": set(), "h4": {"late"}}
+    world.crash("h2")
+    world.went_back(world.hosts["h2"], earlier, "its disk was put back")
+    world.restart("h2")
+    world.run_for(3_000)  # it waits for h1 and h3
+    world.network.mend_all()
+    world.run_for(20_000)
+
+    assert_kept(world, late)
+
+
 @pytest.mark.parametrize("force", [False, True], ids=["it is removed too", "--force"])
 def test_a_member_that_never_returns_does_not_prevent_the_removal(force: bool) -> None:
     world, former, _ = lost_while_parted("empty")

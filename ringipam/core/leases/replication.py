@@ -196,7 +196,9 @@ class Replication(Part):
             self._copies.setdefault(peer, _Copy())
         for peer in [peer for peer in self._copies if self.members.gone(peer)]:
             del self._copies[peer]
-        for peer in kept[self.settings.copies :]:
+        # A further replica can be the newest one, until the holders have all leases of current data (safety.md S27).
+        is_copied = not self.history.on_hold and self.holders == self._holders
+        for peer in kept[self.settings.copies :] if is_copied else ():
             self._ask(peer, DropReplica)
         self._save(known)
 
