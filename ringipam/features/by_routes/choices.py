@@ -54,6 +54,13 @@ def nth(parts: Sequence[Range], number: int) -> int:
     raise IndexError(number)
 
 
+def replaced_tickets(there: Collection[int]) -> dict[int, Ticket]:
+    """Return the tickets with which addresses were won, if the routes `there` have both these and their successors."""
+    tickets = filter(None, map(read_ticket, there))
+    won = {one.address: one for one in tickets if one != one.held and one.held.route in there}
+    return {at: won[encoded(at)] for at in there if at not in TICKETS.range and encoded(at) in won}
+
+
 def leftovers(
     there: Collection[int],
     held: Mapping[int, Ticket],

@@ -21,7 +21,7 @@ from msgspec.structs import replace
 
 from ringipam.api.leases import Leased, Leases, Release
 from ringipam.errors import NotReadyError, RequestTimeoutError, StoreError
-from ringipam.features.by_routes.choices import leftovers
+from ringipam.features.by_routes.choices import leftovers, replaced_tickets
 from ringipam.features.by_routes.requests import RecordLease
 from ringipam.features.by_routes.table import Table, route_to
 from ringipam.features.by_routes.tickets import Record, Ticket, encoded, may_keep, new_ticket, read_record, read_ticket
@@ -30,6 +30,7 @@ from ringipam.kernel.netlink import Netlink
 from ringipam.kernel.routes import METRIC, RouteChanges, add_route, leads_elsewhere, put_route, routes
 from ringipam.model.address import Cidr, address_text
 from ringipam.model.lease import TICKET, Lease
+from ringipam.model.plan import SETTLE_S
 from ringipam.server.questions import ranges
 from ringipam.server.routes import Asker
 
@@ -225,10 +226,15 @@ class Holdings:
         leases, is_recovering = await self._known_leases()
         there = {
             one.destination.start for one in routes(self.table.netlink) if one.destination.size == 1 and not one.device
-        } - {ticket.route for ticket, _ in self._replaced.values()}
+        }
+        now = trio.current_time()
+        if not self._ready.is_set():  # the process before may have decided a moment ago
+            for address, ticket in replaced_tickets(there).items():
+                settle_s = leases[address][1].settle_s if address in leases else SETTLE_S
+                self._replaced[address] = ticket, now + settle_s
+        there -= {ticket.route for ticket, _ in self._replaced.values()}
         tickets = set(filter(None, map(read_ticket, there)))
         published = {ticket.held for ticket in tickets}
-        now = trio.current_time()
         may_learn = is_recovering and now < learn_until_s
         if may_learn and not self._ready.is_set():
             recorded = {record.ticket for _, record in leases.values()}

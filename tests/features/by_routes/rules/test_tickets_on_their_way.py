@@ -96,3 +96,18 @@ def test_a_host_that_loses_its_data_while_it_has_both_tickets_keeps_the_address(
             assert len(routed()) == 2
 
     in_own_network(play)
+
+
+@pytest.mark.parametrize("data", ["kept", "lost"])
+def test_the_first_ticket_of_a_winner_stays_over_a_restart_of_its_daemon(data: str) -> None:
+    async def play() -> None:
+        async with daemon(world := site(), "h2") as asker:
+            await asker.ask(ClaimAddress("web", parse_address("10.61.0.1"), 24, 20_000, settle_ms=SETTLE_MS))
+
+        async with daemon(world := world if data == "kept" else site(), "h2"):
+            await pass_time(world, 3)
+            assert len(routed()) == 3
+            await pass_time(world, 30)
+            assert len(routed()) == 2
+
+    in_own_network(play)
