@@ -12,7 +12,7 @@ from test_holder_recovery import restart
 from test_replicas import SOON_MS, allocate, copies_of, leases_on, world_of
 
 from ringipam.api.cluster import Rejoin, RemovePeers
-from ringipam.api.leases import Allocate, ClaimAddress, Release
+from ringipam.api.leases import Allocate, ClaimAddress, Reconcile, Release
 from ringipam.core.durable import Stored
 from ringipam.model.attachment import INTERFACE
 from ringipam.model.config import parse_init
@@ -269,6 +269,25 @@ def test_a_host_with_an_old_disk_does_not_delete_the_newest_replica_as_one_too_m
     world.run_for(20_000)
 
     assert_kept(world, late)
+
+
+def test_a_lease_that_was_claimed_according_to_a_late_replica_outlasts_a_reconcile() -> None:
+    world = world_of(copies=3, address_range="10.0.0.0/27", checked=False)
+    (lease,) = allocate(world, "h2", ["service"])
+    world.run_for(SOON_MS)
+    world.network.cut_between(["h1", "h4"], ["h2", "h3"])
+    leased(answer(world, "h2", ClaimAddress("service", lease.at, 27, 5_000)))
+    world.run_for(SOON_MS)
+    world.crash("h2")
+    world.network.mend_all()
+    world.network.cut_between(["h3"], ["h1", "h2", "h4"])
+    lose(world, "empty", Stored())
+    world.network.mend_all()
+    world.run_for(15_000)
+
+    answer(world, "h2", Reconcile(("other",), 0))
+
+    assert_kept(world, lease)
 
 
 @pytest.mark.parametrize("force", [False, True], ids=["it is removed too", "--force"])

@@ -274,6 +274,10 @@ class Recovery(Part):
         if leases is None or sought is None or self.history.fenced:
             return
         self._seek(peer, answered, commit, leases)
+        for lease in leases:  # it was claimed since, so `reconcile` must not release it (S39)
+            own = self.leases.by_number.get(lease.lease)
+            if own is not None and (own.class_, lease.class_) == ("container", STATIC):
+                self.use.relabel(lease)
         # After a clock was set back, new numbers are only greater than those of the leases that have not ended.
         had = (one.lease for one in leases if one.lease == sought.after or one.lease in self.leases.by_number)
         after = min(sought.after, max(had, default=""))
