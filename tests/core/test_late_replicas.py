@@ -14,6 +14,7 @@ from test_replicas import SOON_MS, allocate, copies_of, leases_on, world_of
 from ringipam.api.cluster import Rejoin, RemovePeers
 from ringipam.api.leases import Allocate, ClaimAddress, Reconcile, Release
 from ringipam.core.durable import Stored
+from ringipam.core.wire.members import Introduce
 from ringipam.model.attachment import INTERFACE
 from ringipam.model.config import parse_init
 from ringipam.model.lease import NO_LABELS, TICKET, Lease
@@ -288,6 +289,23 @@ def test_a_lease_that_was_claimed_according_to_a_late_replica_outlasts_a_reconci
     answer(world, "h2", Reconcile(("other",), 0))
 
     assert_kept(world, lease)
+
+
+def test_leases_that_were_fetched_but_not_stored_are_sought_after_a_rejoin() -> None:
+    world = world_of(copies=3, address_range="10.0.0.0/27", checked=False)
+    host = world.hosts["h2"]
+    earlier = host.disk.read()
+    (late,) = allocate(world, "h2", ["late"])
+    world.run_for(3_000)
+    world.crash("h2")
+    world.network.unsaid = frozenset({Introduce})  # so no member stores the new peer
+    lose(world, "old", earlier)
+    assert host.fenced
+
+    world.network.unsaid = frozenset()
+    assert isinstance(answer(world, "h2", Rejoin()), dict)
+
+    assert_kept(world, late)
 
 
 @pytest.mark.parametrize("force", [False, True], ids=["it is removed too", "--force"])

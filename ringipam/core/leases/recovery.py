@@ -6,7 +6,7 @@ former peer waits for that. What no replica contains stays with the former peer 
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from functools import partial
 
 from ringipam.core.leases.book import exclude_each_other
@@ -154,6 +154,12 @@ class Recovery(Part):
         self._timer.after(INTERVAL_MS if leases is None else 0)
         if leases is None:
             return
+        replica, _ = found.replicas[peer]
+        is_newer = peer != self.me or replica.commit > self._commit
+        note = partial(self._note_fetched, peer, found, leases)
+        self._restore(peer, leases, note, replaces=is_newer and bool(self.history.fenced))
+
+    def _note_fetched(self, peer: str, found: Found, leases: list[Lease]) -> None:
         replica, source = found.replicas[peer]
         # A member that has confirmed an old disk has the commits made since, which are not those that were lost.
         is_own = peer == self.me and source in self.history.heard
@@ -163,10 +169,9 @@ class Recovery(Part):
             if earlier != peer and (earlier == self.me or not self.members.reachable(earlier)):
                 its = (lease for lease in leases if self.possession.ring.at(lease.at).owner == earlier)
                 self._seek(earlier, leases=its)
-        is_newer = peer != self.me or replica.commit > self._commit
-        self._restore(peer, leases, replaces=is_newer and bool(self.history.fenced))
 
-    def _restore(self, peer: str, leases: list[Lease], *, replaces: bool) -> None:
+    def _restore(self, peer: str, leases: list[Lease], note: Callable[[], None], *, replaces: bool) -> None:
+        """Take leases of a former peer. `note` is called in the same record: a fenced host may never get that far."""
         restored, lost = self._restorable(peer, leases, replaces=replaces)
         owners = (self.possession.ring.at(lease.at).owner for lease in restored)
         earlier = (owner for owner in owners if name_of(owner) == self.settings.name)
@@ -174,8 +179,9 @@ class Recovery(Part):
         former = tuple(dict.fromkeys([*self.history.former, *mine, peer, *earlier]))
         if self.history.fenced:
             self._searching = True  # until this host is the new peer
-            self._rejoins.restore(restored, former, lost)
+            self._rejoins.restore(restored, former, lost, note)
             return
+        note()
         new = [lease for lease in restored if self.leases.at(lease.at) is None]
         for lease in new:
             self.use.begin(lease)
@@ -282,7 +288,7 @@ class Recovery(Part):
         had = (one.lease for one in leases if one.lease == sought.after or one.lease in self.leases.by_number)
         after = min(sought.after, max(had, default=""))
         if missing := [lease for lease in leases if lease.lease > after and self._is_missing(lease)]:
-            self._restore(peer, missing, replaces=False)
+            self._restore(peer, missing, lambda: None, replaces=False)
 
     def _is_missing(self, lease: Lease) -> bool:
         """Whether a lease is still needed, after this host has worked without it.

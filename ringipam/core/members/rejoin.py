@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 
 from msgspec import json
 
@@ -50,7 +50,7 @@ class Rejoins(Part):
         self._links = links
         self._rejoins: Waiting[Rejoin] = Waiting(state, lambda _: NotReadyError(NO_WITNESS))
         """They wait until a member has stored the new peer."""
-        self._restored: tuple[Sequence[Lease], tuple[str, ...], Sequence[Lease]] | None = None
+        self._restored: tuple[Sequence[Lease], tuple[str, ...], Sequence[Lease], Callable[[], None]] | None = None
         """The arguments of `restore`, until a member has stored the new peer."""
         self._attempt = 1
         """It grows whenever this host is the witness of a rejoin. Answers to its earlier questions are then void."""
@@ -82,13 +82,15 @@ class Rejoins(Part):
         self.effects.emit(Rebuild())
         return True
 
-    def restore(self, leases: Sequence[Lease], former: tuple[str, ...], rivals: Sequence[Lease]) -> None:
+    def restore(
+        self, leases: Sequence[Lease], former: tuple[str, ...], rivals: Sequence[Lease], note: Callable[[], None]
+    ) -> None:
         """Become a new peer with exactly these leases, as this host's disk has lost data (safety.md S27).
 
         `former` are the peers of this host that own their addresses. `rivals` are leases that were forgotten, and whose
-        addresses this host has issued again: containers may use them twice.
+        addresses this host has issued again: containers may use them twice. `note` is called just before the change.
         """
-        self._restored = leases, former, rivals
+        self._restored = leases, former, rivals, note
         self._introduce_successor()
 
     def rejoin(self, request: int, verb: Rejoin) -> None:
@@ -235,7 +237,10 @@ class Rejoins(Part):
             if self.history.sought:
                 self.history.store_sought()
 
-    def _finish_restoring(self, leases: Sequence[Lease], former: tuple[str, ...], rivals: Sequence[Lease]) -> None:
+    def _finish_restoring(
+        self, leases: Sequence[Lease], former: tuple[str, ...], rivals: Sequence[Lease], note: Callable[[], None]
+    ) -> None:
+        note()
         self._restored, successor = None, self.history.successor
         self.use.keep_only(leases)
         self._begin_anew(same_ring=True)
