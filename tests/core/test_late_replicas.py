@@ -5,15 +5,17 @@ from __future__ import annotations
 from collections.abc import Mapping
 from copy import deepcopy
 from dataclasses import replace
+from types import SimpleNamespace
 
 import pytest
 from holders import allocate_all, answer, leased
 from test_holder_recovery import restart
-from test_replicas import SOON_MS, allocate, copies_of, leases_on, world_of
+from test_replicas import SOON_MS, allocate, copies_of, lease_of, leases_on, world_of
 
 from ringipam.api.cluster import Rejoin, RemovePeers
 from ringipam.api.leases import Allocate, ClaimAddress, Reconcile, Release
-from ringipam.core.durable import Stored
+from ringipam.core.durable import Replica, Stored
+from ringipam.core.leases.replicas import Replicas
 from ringipam.core.wire.members import Introduce
 from ringipam.model.attachment import INTERFACE
 from ringipam.model.config import parse_init
@@ -171,6 +173,7 @@ def assert_kept(world: World, late: Lease) -> None:
 
     assert isinstance(removal.answer, dict)
     assert str(late.address) not in allocate_all(world, *world.hosts)
+    assert any(late.lease in host.disk.durable.leases for host in world.hosts.values())
 
 
 @DISKS
@@ -235,6 +238,61 @@ def test_a_replica_that_was_changed_before_it_was_compared_is_the_newest_after_a
     lose(world, "empty", Stored())
 
     assert leases_on(world, "h2") == {"early", "late"}
+
+
+def test_a_holder_that_restarts_between_a_change_and_the_comparison_stores_the_commit() -> None:
+    stored = Stored()
+    effects = SimpleNamespace(change=stored.apply)
+    Replicas(stored, effects).update("p", Replica(1, 5, "b", 0), (lease_of("late", "10.0.0.1"),), (), is_current=False)
+
+    Replicas(stored, effects).update("p", Replica(2, 9, "b", 0), (), (), is_current=True)
+
+    assert stored.replicas["p"].commit == 9
+
+
+@pytest.mark.parametrize("first", ["h4", "h1 h4"], ids=["it comes late", "it is fetched first"])
+def test_a_replica_that_the_old_disk_has_written_hides_no_other_one(first: str) -> None:
+    """That of h1 has the greatest commit. Only h3 knows the latest lease, and only h4 shows that the disk is old."""
+    world = world_of(copies=3, address_range="10.0.0.0/27", checked=False)
+    host = world.hosts["h2"]
+    world.network.cut_between(["h1"], ["h2", "h3", "h4"])
+    earlier = host.disk.read()
+    allocate(world, "h2", ["early"])
+    world.run_for(8_000)
+    world.network.cut_between(["h4"], ["h2", "h3"])
+    (late,) = allocate(world, "h2", ["late"])
+    world.run_for(3_000)
+    world.crash("h2")
+    world.network.mend_all()
+    world.network.cut_between(["h1", "h2"], ["h3", "h4"])
+    world.network.cut_between(["h3"], ["h4"])
+    lose(world, "old", earlier)
+    for name in [*["brief"] * 30, "new"]:
+        answer(world, "h2", Release("brief"))
+        leased(answer(world, "h2", ClaimAddress(name, late.at + 2, 27, 5_000)))
+    world.run_for(6_000)
+    world.crash("h2")
+    world.network.mend_all()
+    for name in sorted({"h1", "h3"} - {*first.split()}):
+        world.network.cut_between([name], [other for other in world.hosts if other != name])
+    if "h1" in first:
+        world.network.cut_between(["h1"], ["h2"])  # or else it would confirm the disk once more
+    world.restart("h2")
+    assert world.run_until(lambda: bool(host.fenced), 20_000)
+    if "h1" in first:
+        world.network.mend_all()
+        world.network.cut_between(["h3"], ["h1", "h2", "h4"])
+    world.run_for(30_000)
+
+    assert_kept(world, late)
+
+
+def test_the_search_ends_although_the_host_makes_no_copies_any_more() -> None:
+    world, _, late = lost_while_parted("empty")
+    world.hosts["h2"].settings = replace(world.hosts["h2"].settings, copies=0)
+    restart(world, "h2")
+
+    assert_kept(world, late)
 
 
 def test_the_search_goes_on_if_a_host_with_an_old_disk_rejoins_while_it_waits_for_a_member() -> None:

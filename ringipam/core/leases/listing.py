@@ -214,7 +214,8 @@ class Listings(Part):
 
         Members in `without` are not asked.
         """
-        asked = [peer for peer in self.members.others() if peer not in without] if self.settings.copies else []
+        may_exist = self.settings.copies or self.history.sought
+        asked = [peer for peer in self.members.others() if peer not in without] if may_exist else []
         self._searches.ask(asked, FindReplicas, SILENT_MS, partial(self._found, done))
 
     def _found(self, done: Callable[[Found], None], search: Exchange[ReplicasFound]) -> None:

@@ -161,9 +161,10 @@ class Recovery(Part):
 
     def _note_fetched(self, peer: str, found: Found, leases: list[Lease]) -> None:
         replica, source = found.replicas[peer]
-        # A member that has confirmed an old disk has the commits made since, which are not those that were lost.
-        is_own = peer == self.me and source in self.history.heard
-        self._seek(peer, found.answered, 0 if is_own else replica.commit, leases)
+        if peer == self.me and (source in self.history.heard or replica.commit <= self._commit):
+            self._seek(peer, [source])  # the old disk may have written it, so its commit says nothing about the others
+        else:
+            self._seek(peer, found.answered, replica.commit, leases)
         # That peer may itself have been waiting for replicas of earlier ones, which any member can have.
         for earlier in self._former_peers(self.members.others()):
             if earlier != peer and (earlier == self.me or not self.members.reachable(earlier)):
@@ -268,18 +269,18 @@ class Recovery(Part):
     def _found_late(self, peer: str, commit: int, found: Found) -> None:
         replica, source = found.replicas.get(peer, (None, ""))
         if replica is None or replica.commit <= commit or not self._is_of_this_boot(replica):
-            self._fetched_late(peer, found.answered, 0, [])
+            self._fetched_late(peer, found.answered, [])
         elif peer in found.linked or self.members.reachable(peer):
             self._searching = False  # it may be running (S35)
-        else:
-            self._listings.fetch(peer, source, partial(self._fetched_late, peer, found.answered, replica.commit))
+        else:  # an old disk may have written this replica, so the other members are asked again
+            self._listings.fetch(peer, source, partial(self._fetched_late, peer, {source}))
 
-    def _fetched_late(self, peer: str, answered: set[str], commit: int, leases: list[Lease] | None) -> None:
+    def _fetched_late(self, peer: str, answered: set[str], leases: list[Lease] | None) -> None:
         self._searching = False
         sought = self.history.sought.get(peer)
         if leases is None or sought is None or self.history.fenced:
             return
-        self._seek(peer, answered, commit, leases)
+        self._seek(peer, answered, leases=leases)
         for lease in leases:  # it was claimed since, so `reconcile` must not release it (S39)
             own = self.leases.by_number.get(lease.lease)
             if own is not None and (own.class_, lease.class_) == ("container", STATIC):

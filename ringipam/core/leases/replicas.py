@@ -23,8 +23,8 @@ class Replicas:
         """Peer → its replica."""
         self._leases: dict[str, SortedDict] = {}
         """Peer → its leases by number, for all replicas and those that are being deleted."""
-        self._undated: set[str] = set()
-        """Peers whose replica is stored with a commit from before its last change."""
+        self._undated: set[str] = set(self.known)
+        """Peers whose replica may be stored with a commit from before its last change."""
         for (peer, number), lease in stored.copies.items():
             self._leases.setdefault(peer, SortedDict())[number] = lease
 
@@ -60,6 +60,7 @@ class Replicas:
 
     def drop(self, peer: str) -> None:
         """Stop keeping a replica. `delete_dropped` deletes its leases."""
+        self._undated.discard(peer)
         if self.known.pop(peer, None) is not None:
             self._effects.change(PutReplica(peer, None))
 

@@ -40,7 +40,7 @@ class Sought(NamedTuple):
     """Where more leases of a former peer may be found."""
 
     commit: int
-    """That of the newest replica which was fetched. An older one has only leases that have ended since."""
+    """That of the replica which was fetched first. An older one has only leases that have ended since."""
     after: str
     """This host has had the leases up to this one, and may have released them."""
     answered: tuple[str, ...]
@@ -78,7 +78,7 @@ class History:
         self.rivals = {lease.at: lease for lease in rivals}
         """Leases from before the data was lost, or from another ring, whose addresses others have here, by address."""
         self.sought = json.decode(stored.meta.get(SOUGHT, "{}"), type=dict[str, Sought])
-        """Former peers of this host for whose replicas not all members could be asked."""
+        """Former peers of this host that are not removed yet, and who was asked for their replicas."""
         self.accounted = set(stored.meta.get(ACCOUNTED, "").split())
         """Peers with this host's name whose replicas it does not need: it has heard them run, or kept their leases."""
         self.continues = stored.meta.get("continues", "")
