@@ -27,8 +27,8 @@ from ringipam.model.lease import Lease, check_ids, not_listed
 
 REQUEST_SIZE_MAX = 128 * 1024
 """Daemons of earlier releases refuse larger bodies."""
-GRACE_S = 10.0
-"""How long a client waits beyond the daemon's own timeout."""
+GRACE_S = 20.0
+"""How long a client waits beyond the daemon's own timeout. An address by routes takes up to 15 s by default."""
 
 
 class Connection(Protocol):

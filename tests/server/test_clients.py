@@ -22,6 +22,7 @@ from ringipam.api.cluster import Connect, Forget, Prime
 from ringipam.api.interface import Interface
 from ringipam.api.leases import Allocate, AllocateAll, Release
 from ringipam.errors import DaemonUnreachableError, InUseError, RequestError, RingIpamError
+from ringipam.model.plan import SETTLE_S
 from ringipam.server.surface import serve_api
 
 Verb = Callable[..., Awaitable[Any]]
@@ -285,8 +286,19 @@ async def test_a_daemon_that_never_answers_is_given_up(
 ) -> None:
     served.holding = trio.Event()
     async with AsyncClient(tmp_path / "s") as client:
-        with pytest.raises(DaemonUnreachableError, match="no answer within 15 s"):
+        with pytest.raises(DaemonUnreachableError, match="no answer within 25 s"):
             await client.allocate("c1", timeout=5)
+
+
+async def test_a_short_timeout_does_not_give_up_on_a_daemon_that_waits_for_routes(
+    served: FakeNode, tmp_path: Path, autojump_clock: trio.testing.MockClock
+) -> None:
+    served.holding = trio.Event()
+    async with AsyncClient(tmp_path / "s") as client:
+        with trio.move_on_after(SETTLE_S + 3) as waiting:
+            await client.allocate("c1", timeout=1)
+
+    assert waiting.cancelled_caught
 
 
 def test_the_clients_have_the_verbs_of_a_node() -> None:
