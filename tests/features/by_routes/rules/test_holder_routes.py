@@ -237,8 +237,8 @@ def test_a_host_whose_disk_was_put_back_keeps_the_routes_of_newer_leases() -> No
             ended = await lease(asker, "ended")
             await pass_time(world, 5)
             earlier = world.hosts["h2"].disk.read()
+            newer = await lease(asker, "newer")  # before the release, or it might draw the same address
             await asker.ask(Release("ended"))
-            newer = await lease(asker, "newer")
             await pass_time(world, 5)
 
         world.crash("h2")
