@@ -86,7 +86,7 @@ class Result:
     trace: tuple[str, ...] = ()
     """A shortest path to the violation."""
     turns: str = ""
-    """The hosts at which the steps of that path happen, as digits from 1."""
+    """The hosts at which the steps of that path happen, a character each."""
 
 
 class _Found(Exception):  # noqa: N818  it is what one looks for

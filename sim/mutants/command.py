@@ -101,7 +101,7 @@ def explored(mutant: Mutant, turns: str = "") -> Result:
     name = mutant.explored.world
     with applied(mutant.name):
         if search := explorations().get(name):
-            return search(states_max=STATES_MAX)
+            return search(states_max=STATES_MAX, turns=turns)
         world = replace(BY_NAME[name], ends_well=mutant.explored.ends_well)
         return explore(world, states_max=STATES_MAX, turns=turns)
 

@@ -161,13 +161,23 @@ class Search:
         return number
 
 
+def _turn(step: str) -> str:
+    """The last character of the name of the host that acts; 0 if time passes."""
+    return "0" if step[0].isdigit() else step.partition(" ")[0][-1]
+
+
 def explore(
     world: LeaseWorld,
     depth: int | None = None,
     states_max: int | None = None,
     progress: Callable[[str], None] = lambda _: None,
+    turns: str = "",
 ) -> Result:
-    """Check all states up to `depth` steps away, but at most about `states_max`."""
+    """Check all states up to `depth` steps away, but at most about `states_max`.
+
+    With the `turns` of an earlier result, each step is tried at one host only.
+    """
+    depth = len(turns) or depth
     begin = told = time.perf_counter()
     search = Search(world)
     before: dict[State, Step] = {search.root: ("", ())}
@@ -180,7 +190,8 @@ def explore(
             trace.append(text)
         seconds, exhausted = time.perf_counter() - begin, violation is None and not frontier
         counts = len(before), transitions, len(search.hosts), reached
-        return Result(world, *counts, exhausted, seconds, violation, tuple(reversed(trace)))
+        trace.reverse()
+        return Result(world, *counts, exhausted, seconds, violation, tuple(trace), "".join(map(_turn, trace)))
 
     while frontier and (depth is None or reached < depth):
         following = []
@@ -188,6 +199,8 @@ def explore(
             if states_max is not None and len(before) >= states_max:
                 return result()
             for text, after in search.successors(state):
+                if turns and _turn(text) != turns[reached]:
+                    continue
                 transitions += 1
                 if after not in before:
                     before[after] = text, state

@@ -11,9 +11,21 @@ from ringipam.features.virtual.support import Supporter
 from ringipam.features.virtual.voters import Voters
 from sim.mutants.mutant import Edit, Explored, Mutant, caught_by_tests, one_user
 
+TURNS = {
+    "votes-while-silent": "abb00b11ccc22",
+    "counts-late-answers": "111211122",
+    "answers-for-replaced-voters": "abbc00bc1122",
+    "numbers-beats-anew": "12212212",
+    "forgets-what-it-allowed": "12111122",
+    "gives-up-what-is-up": "12111122",
+    "votes-on-a-new-set-at-once": "abbb11cc22",
+}
+"""`Explored.turns` of those for which the whole search takes long."""
+
 
 def _explored(rule: str, name: str, does: str, world: str, steps: int, *edits: Edit, found: str = "is up on") -> Mutant:
-    return Mutant(name, rule, does, ("explore",), edits, explored=Explored(world, steps, found))
+    explored = Explored(world, steps, found, turns=TURNS.get(name, ""))
+    return Mutant(name, rule, does, ("explore",), edits, explored=explored)
 
 
 MUTANTS = (

@@ -38,7 +38,7 @@ def test_a_voter_that_was_told_of_a_set_may_forget_it() -> None:
 
     votes_for_what_it_may_forget = Edit(Voters._asked, "ready = ready and self._is_stored(message.voters)", "pass")
     with edited([votes_for_what_it_may_forget]):
-        result = explore(LEASES["voters-told"])
+        result = explore(LEASES["voters-told"], turns="abb00bbc00c1122")  # `Result.turns` of the whole search
     assert result.violation == "the address is up on h1 and h2"
     assert len(result.trace) == 15, "\n".join(result.trace)
 
