@@ -418,3 +418,26 @@ def test_a_former_peer_is_sought_although_no_member_in_reach_knew_it() -> None:
     world.run_for(20_000)
 
     assert_kept(world, late)
+
+
+def test_a_replica_that_has_missed_a_claim_and_a_new_lease_learns_both() -> None:
+    world = world_of(hosts=3, address_range="10.0.0.0/27", checked=False)
+    (lease,) = allocate(world, "h2", ["service"])
+    world.run_for(3_000)
+    world.crash("h3")
+    world.run_for(15_000)
+    leased(answer(world, "h2", ClaimAddress("service", lease.at, 27, 5_000)))
+    allocate(world, "h2", ["other"])
+    world.run_for(5_000)
+    world.restart("h3")
+    world.run_for(10_000)
+    world.network.cut_between(["h1"], ["h2", "h3"])
+    allocate(world, "h2", ["more"])
+    world.run_for(10_000)  # now h3 has the newest replica
+    world.crash("h2")
+    world.network.mend_all()
+    lose(world, "empty", Stored())
+
+    answer(world, "h2", Reconcile(("other", "more"), 0))
+
+    assert_kept(world, lease)

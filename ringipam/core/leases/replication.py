@@ -67,6 +67,8 @@ class _Copy:
     """The last lease that was compared since the start or the last cut; None once all were."""
     comparing: str = ""
     """The last lease of the comparison under way; "" if it includes all further leases."""
+    compares_again: bool = False
+    """Whether these spans are compared a second time, as other leases in them can have hidden changed labels."""
     dated: bool = False
     """Whether a message was sent since then that says how current the replica is."""
     asked: Exchange[ReplicaStored | ReplicaDiffers] | None = None
@@ -281,14 +283,22 @@ class Replication(Part):
             self._end_farewell()
 
     def _note_differences(self, copy: _Copy, message: ReplicaDiffers) -> None:
-        """Note which leases a holder lacks, and which it still has."""
+        """Note which leases a holder lacks, and which it still has.
+
+        Whether it also has old labels shows only once the numbers are equal, so such a span is compared once more.
+        """
         if copy.compared is None:
             return
+        is_last, copy.compares_again = copy.compares_again, False
         for span, held in zip(message.spans, message.held, strict=True):
-            mine = [lease.lease for lease in leases_within(self.leases.by_number, span)]
-            differing = set(mine).symmetric_difference(held) or mine  # if the numbers are equal, some labels are not
+            mine = {lease.lease for lease in leases_within(self.leases.by_number, span)}
+            differing = mine.symmetric_difference(held)
+            if is_last or not differing:
+                differing |= mine
+            copy.compares_again |= not mine <= differing
             copy.changed.update(dict.fromkeys(sorted(differing)))
-        if all(len(held) < HELD_MAX for held in message.held):  # otherwise the holder has more: compare again
+        has_more = any(len(held) >= HELD_MAX for held in message.held)
+        if not has_more and not copy.compares_again:
             copy.compared = copy.comparing or None
 
     def _warn_if_lacking(self) -> None:
