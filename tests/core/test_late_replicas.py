@@ -17,9 +17,9 @@ from ringipam.api.leases import Allocate, ClaimAddress, Reconcile, Release
 from ringipam.core.durable import Replica, Stored
 from ringipam.core.leases.replicas import Replicas
 from ringipam.core.wire.members import Introduce
-from ringipam.model.attachment import INTERFACE
+from ringipam.model.attachment import ASKED_FOR, BOOT, INTERFACE, NETNS
 from ringipam.model.config import parse_init
-from ringipam.model.lease import NO_LABELS, TICKET, Lease
+from ringipam.model.lease import NO_LABELS, TICKET, VIA, Lease
 from sim.cluster import World
 
 DISKS = pytest.mark.parametrize("disk", ["empty", "old"])
@@ -441,3 +441,41 @@ def test_a_replica_that_has_missed_a_claim_and_a_new_lease_learns_both() -> None
     answer(world, "h2", Reconcile(("other", "more"), 0))
 
     assert_kept(world, lease)
+
+
+@pytest.mark.parametrize("since", ["nothing", "an ADD", "an ADD and a restart"])
+@pytest.mark.parametrize("missed", ["an ADD", "allocate"])
+def test_cni_does_not_reap_a_lease_that_was_asked_for_again_according_to_a_late_replica(
+    missed: str, since: str
+) -> None:
+    """The reaper releases a lease whose namespace is gone, unless it has the label `ASKED_FOR` (S39)."""
+
+    def add(netns: str) -> None:
+        labels = {VIA: "cni", BOOT: "boot", NETNS: netns}
+        leased(answer(world, "h2", Allocate("pod", None, 5_000, labels=labels, same=(VIA,))))
+
+    world = world_of(copies=3, checked=False)
+    add("/first")
+    world.run_for(SOON_MS)
+    world.network.cut_between(["h1", "h4"], ["h2", "h3"])
+    if missed == "an ADD":
+        add("/second")
+    else:
+        allocate(world, "h2", ["pod"])
+    world.run_for(SOON_MS)
+    world.crash("h2")
+    world.network.mend_all()
+    world.network.cut_between(["h3"], ["h1", "h2", "h4"])
+    lose(world, "empty", Stored())
+    if since != "nothing":
+        add("/third")
+    if since == "an ADD and a restart":
+        restart(world, "h2")
+
+    world.network.mend_all()
+    world.run_for(15_000)
+
+    (lease,) = world.hosts["h2"].disk.durable.leases.values()
+    assert (ASKED_FOR in lease.labels) == (since != "an ADD")
+    if since == "nothing":  # a DEL that names another namespace would count as late
+        assert lease.labels[NETNS] == ("/second" if missed == "an ADD" else "/first")

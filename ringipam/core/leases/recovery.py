@@ -21,7 +21,7 @@ from ringipam.core.state import State
 from ringipam.core.wire.leases import ReplicaInfo
 from ringipam.core.wire.members import Health, Standing
 from ringipam.model.address import ALL_ADDRESSES
-from ringipam.model.attachment import SAME
+from ringipam.model.attachment import ASKED_FOR, BOOT, NETNS, SAME
 from ringipam.model.lease import BLOCK, STATIC, Lease, spare_pool
 
 INTERVAL_MS = 1_000
@@ -281,15 +281,24 @@ class Recovery(Part):
         if leases is None or sought is None or self.history.fenced:
             return
         self._seek(peer, answered, leases=leases)
-        for lease in leases:  # it was claimed since, so `reconcile` must not release it (S39)
-            own = self.leases.by_number.get(lease.lease)
-            if own is not None and (own.class_, lease.class_) == ("container", STATIC):
-                self.use.relabel(lease)
+        for lease in leases:
+            if (own := self.leases.by_number.get(lease.lease)) is not None:
+                self._note_asked_again(own, lease)
         # After a clock was set back, new numbers are only greater than those of the leases that have not ended.
         had = (one.lease for one in leases if one.lease == sought.after or one.lease in self.leases.by_number)
         after = min(sought.after, max(had, default=""))
         if missing := [lease for lease in leases if lease.lease > after and self._is_missing(lease)]:
             self._restore(peer, missing, lambda: None, replaces=False)
+
+    def _note_asked_again(self, own: Lease, late: Lease) -> None:
+        """If a late replica shows that a lease was asked for again, it must not end by what an older one says (S39).
+
+        After a restart, nothing tells which of two ADDs was the later one. So CNI's reaper is to go by neither.
+        """
+        if (own.class_, late.class_) == ("container", STATIC):
+            self.use.relabel(late)
+        elif BOOT in own.labels and own.labels != late.labels and own.lease not in self.leases.asked:
+            self.use.relabel(own.changed({NETNS: late.labels.get(NETNS, ""), ASKED_FOR: "1"}))
 
     def _is_missing(self, lease: Lease) -> bool:
         """Whether a lease is still needed, after this host has worked without it.
