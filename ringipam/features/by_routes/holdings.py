@@ -59,7 +59,7 @@ class Holdings:
         self._ended: set[Ticket] = set()
         """Tickets whose leases were released, or which were given up, since the last comparison."""
         self._failed: set[Ticket] = set()
-        """Tickets that were withdrawn as the disk or the kernel failed. The disk may have their leases all the same."""
+        """Tickets that were withdrawn after a failure or before a loss of data. Leases may name them all the same."""
         self._unexplained: list[int] = []
         """Addresses whose routes are published here, although no lease is known."""
         self._conflicts: dict[int, str] = {}
@@ -235,6 +235,7 @@ class Holdings:
         there -= {ticket.route for ticket, _ in self._replaced.values()}
         tickets = set(filter(None, map(read_ticket, there)))
         published = {ticket.held for ticket in tickets}
+        won = {ticket.address for ticket in tickets & published}
         may_learn = is_recovering and now < learn_until_s
         if may_learn and not self._ready.is_set():
             recorded = {record.ticket for _, record in leases.values()}
@@ -250,7 +251,11 @@ class Holdings:
             is_taking = address in self._returning or encoded(address) in self.held
             if record.ticket in self._ended or (known is None and is_taking):
                 continue  # it was released meanwhile, or is being stored
-            if known is None and not self._has_stayed(record) and record.ticket not in published:  # others may have it
+            is_withdrawn = known is None and record.ticket not in published
+            if is_withdrawn and encoded(address) in won:
+                # The lease is from an old copy. The routes are those of a later decision, and must outlive it.
+                self._failed.add(record.ticket)
+            elif is_withdrawn and not self._has_stayed(record):  # others may have it
                 self._returning.add(address)
                 nursery.start_soon(self._take_again, lease, record.settle_s)
             elif known is None or known.lease != lease.lease:

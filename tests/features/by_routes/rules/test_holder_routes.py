@@ -256,6 +256,40 @@ def test_a_host_whose_disk_was_put_back_keeps_the_routes_of_newer_leases() -> No
 
 
 @pytest.mark.root
+@pytest.mark.parametrize("boot", ["boot", "earlier"])
+def test_the_lease_of_an_old_replica_does_not_end_routes_that_were_won_later(boot: str) -> None:
+    """The host was cut off from its ring before it lost its data."""
+
+    async def play() -> None:
+        world = site()
+        async with daemon(world, "h2", boot) as asker:
+            web = await lease(asker, "web")
+            await pass_time(world, 5)
+        world.network.cut_between(["h2"], ["h1", "h3", "h4"])
+        if boot == "earlier":
+            flush()
+        async with daemon(world, "h2") as asker:
+            await pass_time(world, 5)
+            await asker.ask(Release("web"))
+            await asker.ask(ClaimAddress("next", web.at, 25, 20_000, settle_ms=100))
+            await pass_time(world, 2)
+        won = routed()
+
+        lose_data(world, "h2")
+        world.network.mend_all()
+        async with daemon(world, "h2") as asker:
+            await pass_time(world, 30)
+            await asker.ask(Release("web"))  # its container is gone
+            await pass_time(world, 15)
+
+            assert web.at in routed(), "other hosts would take the address"
+            assert routed() == won
+            assert f"has lost the lease of {web.address}" in asker.holdings.warnings()[0]
+
+    in_own_network(play)
+
+
+@pytest.mark.root
 def test_a_container_keeps_its_address_if_only_the_boot_id_has_changed() -> None:
     async def play() -> None:
         world = site()
