@@ -12,7 +12,7 @@ from holders import allocate_all, answer, leased
 from test_holder_recovery import restart
 from test_replicas import SOON_MS, allocate, copies_of, lease_of, leases_on, world_of
 
-from ringipam.api.cluster import Rejoin, RemovePeers
+from ringipam.api.cluster import Leave, Rejoin, RemovePeers
 from ringipam.api.leases import Allocate, ClaimAddress, Reconcile, Release
 from ringipam.core.durable import Replica, Stored
 from ringipam.core.leases.replicas import Replicas
@@ -479,3 +479,21 @@ def test_cni_does_not_reap_a_lease_that_was_asked_for_again_according_to_a_late_
     assert (ASKED_FOR in lease.labels) == (since != "an ADD")
     if since == "nothing":  # a DEL that names another namespace would count as late
         assert lease.labels[NETNS] == ("/second" if missed == "an ADD" else "/first")
+
+
+@DISKS
+def test_a_host_does_not_begin_to_leave_while_a_late_replica_may_show_a_container(disk: str) -> None:
+    world, former, late = lost_while_parted(disk)
+    answer(world, "h2", Release("early"))
+    refusal = answer(world, "h2", Leave(3_000))
+    world.network.mend_all()
+    world.run_for(15_000)
+    assert leases_on(world, "h2") == {"late"}
+
+    assert isinstance(answer(world, "h1", RemovePeers((former,), 30_000, off=True)), dict)
+    if world.run_until(lambda: bool(world.hosts["h2"].fenced), 10_000):
+        world.crash("h2")  # it has left, and says to stop its daemon
+    world.run_for(35_000)
+
+    assert str(late.address) not in allocate_all(world, "h1", "h3", "h4")
+    assert "still asks h3" in str(refusal)

@@ -111,6 +111,8 @@ class Leaving(Part):
             raise RequestError("no other host could take over: this one is alone in its ring")
         if self.history.recovering:
             raise NotReadyError("this host is looking for its former leases: try again in a few seconds")
+        if self._departure is None and not verb.drop_leases:
+            self._check_recovered()
         if self._rounds.coordinating:
             raise RequestError("a removal is under way here: wait until it is over")
         if self.possession.conflicts:
@@ -123,6 +125,14 @@ class Leaving(Part):
             raise RequestError(
                 f"{len(leases)} leases are held here: {named}{more}; stop those containers and release them, or"
                 " --drop-leases if they are gone already"
+            )
+
+    def _check_recovered(self) -> None:
+        """Raise an error if leases may still come back (S27). Their addresses would go to heirs."""
+        if silent := self.history.unanswered(list(self.history.sought)):
+            raise NotReadyError(
+                f"this host still asks {name_of(silent[0])} for the leases that it has lost: bring that back, or"
+                " --drop-leases if nothing runs here any more"
             )
 
     def _check_lasting(self, verb: Leave) -> None:
