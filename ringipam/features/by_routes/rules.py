@@ -14,7 +14,7 @@ from ringipam.core.state import State
 from ringipam.errors import InUseError, NotFoundError, NotReadyError, OutOfRangeError, RequestError
 from ringipam.features.by_routes.requests import LeaseChecked, RecordLease
 from ringipam.model.address import enclosing, to_address
-from ringipam.model.lease import fitted, lasting_class
+from ringipam.model.lease import STATIC, fitted, lasting_class
 
 
 def parts(peer: Peer, stored: Stored) -> list[Part]:
@@ -57,7 +57,8 @@ class Records(Part):
             leased = self._allocator.issue(claim, Vacancy(verb.address, enclosing(verb.address, verb.prefix_len)))
         elif verb.lease and lease is not None:
             self.leases.asked[lease.lease] = self.effects.now  # it may be for a new container with the same id
-            wanted = replace(lease, class_=verb.class_, labels=fitted(verb.labels))
+            class_ = STATIC if lease.class_ == STATIC else verb.class_  # a late replica can have brought a claim (S39)
+            wanted = replace(lease, class_=class_, labels=fitted(verb.labels))
             leased = self._allocator.save_labels(Leased(lease if wanted == lease else wanted, new=False))
         else:
             raise in_use(verb.address, holder.id, holder.host)

@@ -290,6 +290,33 @@ def test_the_lease_of_an_old_replica_does_not_end_routes_that_were_won_later(boo
 
 
 @pytest.mark.root
+def test_a_repeated_request_does_not_undo_the_claim_of_a_late_replica() -> None:
+    async def play() -> None:
+        world = world_of(copies=3, checked=False)
+        async with daemon(world, "h2") as asker:
+            web = await lease(asker, "web")
+            await pass_time(world, 5)
+            world.network.cut_between(["h1", "h4"], ["h2", "h3"])
+            await asker.ask(ClaimAddress("web", web.at, 25, 20_000, settle_ms=100))
+            await pass_time(world, 3)
+
+        lose_data(world, "h2")
+        world.network.mend_all()
+        world.network.cut_between(["h3"], ["h1", "h2", "h4"])
+        async with daemon(world, "h2") as asker:
+            await pass_time(world, 25)
+            world.network.mend_all()
+            await pass_time(world, 15)
+            await lease(asker, "web")
+            await pass_time(world, 1)
+            await asker.ask(Reconcile(frozenset({"other"}), 0))
+
+            assert web.at in routed(), "other hosts would take the address"
+
+    in_own_network(play)
+
+
+@pytest.mark.root
 def test_a_container_keeps_its_address_if_only_the_boot_id_has_changed() -> None:
     async def play() -> None:
         world = site()
