@@ -14,9 +14,11 @@ from test_replicas import SOON_MS, allocate, copies_of, lease_of, leases_on, wor
 
 from ringipam.api.cluster import Leave, Rejoin, RemovePeers
 from ringipam.api.leases import Allocate, ClaimAddress, Reconcile, Release
+from ringipam.api.request import Verb
 from ringipam.core.durable import Replica, Stored
 from ringipam.core.leases.replicas import Replicas
 from ringipam.core.wire.members import Introduce
+from ringipam.model.address import parse_address
 from ringipam.model.attachment import ASKED_FOR, BOOT, INTERFACE, NETNS
 from ringipam.model.config import parse_init
 from ringipam.model.lease import NO_LABELS, TICKET, VIA, Lease
@@ -497,3 +499,61 @@ def test_a_host_does_not_begin_to_leave_while_a_late_replica_may_show_a_containe
 
     assert str(late.address) not in allocate_all(world, "h1", "h3", "h4")
     assert "still asks h3" in str(refusal)
+
+
+BUSY = pytest.mark.parametrize("busy", [20, 1], ids=["the replica has the later commit", "the disk has overtaken it"])
+
+
+def asked_around_a_rollback(first: Verb, lost: Verb, since: Verb | None, busy: int, *, restarts: bool) -> World:
+    """h2 answers `since` from its old disk while it is cut off, and then finds a replica that knows of `lost`."""
+    world = world_of(address_range="10.0.0.0/27", checked=False)
+    leased(answer(world, "h2", first))
+    world.run_for(3_000)
+    earlier = world.hosts["h2"].disk.read()
+    leased(answer(world, "h2", lost))
+    for _ in range(busy):
+        allocate(world, "h2", ["brief"])
+        answer(world, "h2", Release("brief"))
+    world.run_for(3_000)
+    world.crash("h2")
+    world.network.cut_between(["h2"], ["h1", "h3", "h4"])
+    lose(world, "old", earlier)
+    if since is not None:
+        leased(answer(world, "h2", since))
+    for _ in range(5 if busy == 1 else 0):
+        allocate(world, "h2", ["brief"])
+        answer(world, "h2", Release("brief"))
+    if restarts:
+        restart(world, "h2")
+    world.network.mend_all()
+    world.run_for(20_000)
+    return world
+
+
+@BUSY
+@pytest.mark.parametrize("claimed", ["before the disk went back", "since, and then the daemon restarts"])
+def test_a_claim_outlasts_a_reconcile_whether_the_old_disk_or_the_replica_knows_it(claimed: str, busy: int) -> None:
+    address = parse_address("10.0.0.8")
+    again, claim = Allocate("service", None, 5_000), ClaimAddress("service", address, 27, 5_000)
+    lost, since = (claim, again) if claimed.startswith("before") else (again, claim)
+    world = asked_around_a_rollback(again, lost, since, busy, restarts=since is claim or busy == 1)
+    (lease,) = (one for one in world.hosts["h2"].disk.durable.leases.values() if one.id == "service")
+    assert lease.at == address
+
+    answer(world, "h2", Reconcile(("other",), 0))
+
+    assert_kept(world, lease)
+
+
+@BUSY
+@pytest.mark.parametrize("last", ["/second", "/third"])
+def test_cni_reaps_no_container_whether_the_old_disk_or_the_replica_knows_its_last_add(last: str, busy: int) -> None:
+    first, lost, since = (
+        Allocate("pod", None, 5_000, labels={VIA: "cni", BOOT: "boot", NETNS: netns}, same=(VIA,))
+        for netns in ("/first", "/second", "/third")
+    )
+
+    world = asked_around_a_rollback(first, lost, since if last == "/third" else None, busy, restarts=True)
+
+    (lease,) = (one for one in world.hosts["h2"].disk.durable.leases.values() if one.id == "pod")
+    assert ASKED_FOR in lease.labels or lease.labels[NETNS] == last

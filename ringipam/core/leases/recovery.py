@@ -21,7 +21,7 @@ from ringipam.core.state import State
 from ringipam.core.wire.leases import ReplicaInfo
 from ringipam.core.wire.members import Health, Standing
 from ringipam.model.address import ALL_ADDRESSES
-from ringipam.model.attachment import ASKED_FOR, BOOT, NETNS, SAME
+from ringipam.model.attachment import ASKED_FOR, BOOT, SAME
 from ringipam.model.lease import BLOCK, STATIC, Lease, spare_pool
 
 INTERVAL_MS = 1_000
@@ -206,9 +206,8 @@ class Recovery(Part):
         """
         latest = self.history.issued_after or max((lease.lease for lease in leases), default="")
         own = [lease for lease in self.leases if lease.lease > latest or not replaces or self.history.was_current]
-        if replaces:  # it has the later labels, such as the boot of a container, unless that has asked since the start
-            newer = {lease.lease: lease for lease in leases if lease.lease not in self.leases.asked}
-            own = [newer.get(lease.lease, lease) for lease in own]
+        copied = {lease.lease: lease for lease in leases}
+        own = [self._merged(lease, copied.get(lease.lease, lease), is_newer=replaces) for lease in own]
         # Of a block that was made again, the first lease stays: the containers of both are younger than that.
         blocks = {(lease.id, lease.span): lease for lease in leases if lease.class_ == BLOCK}
         own = [blocks.get((lease.id, lease.span), lease) for lease in own]
@@ -232,6 +231,20 @@ class Recovery(Part):
         rivals = [lease for lease in known if is_rival(lease) or last[lease.at] is not lease]
         left_out = {lease.lease for lease in rivals}
         return [*(lease for lease in known if lease.lease not in left_out), *own], rivals
+
+    def _merged(self, own: Lease, copied: Lease, *, is_newer: bool) -> Lease:
+        """A lease that a replica has too. It ends no sooner than either of the two would (S39).
+
+        A newer replica has the later labels, such as the boot of a container, unless that has asked since. But a
+        restart forgets who has asked, and an old disk can overtake the commit of a replica. So where the labels of CNI
+        differ, its reaper leaves the lease alone.
+        """
+        if own.class_ != copied.class_:
+            return copied if copied.class_ == STATIC else own
+        if own.lease in self.leases.asked or own.labels == copied.labels:
+            return own
+        later = copied if is_newer else own
+        return later.changed({ASKED_FOR: "1"}) if BOOT in own.labels else later
 
     # ── members that answer late ─────────────────────────────────────────────────────────────────
 
@@ -282,23 +295,15 @@ class Recovery(Part):
             return
         self._seek(peer, answered, leases=leases)
         for lease in leases:
-            if (own := self.leases.by_number.get(lease.lease)) is not None:
-                self._note_asked_again(own, lease)
+            own = self.leases.by_number.get(lease.lease, lease)
+            # Other labels than those of CNI, such as the state of a spare address, are current here.
+            if (merged := self._merged(own, lease, is_newer=BOOT in own.labels)) is not own:
+                self.use.relabel(merged)
         # After a clock was set back, new numbers are only greater than those of the leases that have not ended.
         had = (one.lease for one in leases if one.lease == sought.after or one.lease in self.leases.by_number)
         after = min(sought.after, max(had, default=""))
         if missing := [lease for lease in leases if lease.lease > after and self._is_missing(lease)]:
             self._restore(peer, missing, lambda: None, replaces=False)
-
-    def _note_asked_again(self, own: Lease, late: Lease) -> None:
-        """If a late replica shows that a lease was asked for again, it must not end by what an older one says (S39).
-
-        After a restart, nothing tells which of two ADDs was the later one. So CNI's reaper is to go by neither.
-        """
-        if (own.class_, late.class_) == ("container", STATIC):
-            self.use.relabel(late)
-        elif BOOT in own.labels and own.labels != late.labels and own.lease not in self.leases.asked:
-            self.use.relabel(own.changed({NETNS: late.labels.get(NETNS, ""), ASKED_FOR: "1"}))
 
     def _is_missing(self, lease: Lease) -> bool:
         """Whether a lease is still needed, after this host has worked without it.
