@@ -33,7 +33,7 @@ class Extent:
 
 
 WHOLE = Extent(fragments.SIZES, fragments.ROUNDS, fragments.SIZES[-1], donors.HOSTS, donors.RUSHES, week.PATTERNS, 168)
-SMOKE = Extent((0, 2_000, 4_000), 1, 2_000, 12, donors.RUSHES[:1], (week.Pattern(3, 4, 30),), 6)
+SMOKE = Extent((0, 2_000, 4_000), 1, 2_000, 12, donors.RUSHES[:1], (week.Pattern(3, 1, 10),), 6)
 FLAT = 1.15
 """Target: the cost with most fragments, relative to none or few."""
 COMPARED_WITH_FRESH = ("allocate", "release", "claim", "block of 16")

@@ -76,7 +76,7 @@ MUTANTS = (
         "A restarted coordinator does not abort what it had not committed.",
         ("NothingStaysSuspended",),
         (Edit(Outcomes.start, "if not found.done", "if False"),),
-        shown=Shown(35, seconds=20, hosts=3, faults="range-add"),
+        shown=Shown(32, seconds=20, hosts=3, faults="range-add"),
         standard=False,
     ),
     Mutant(

@@ -136,7 +136,7 @@ MUTANTS = (
         "A restarted donor does not know which requests it has granted.",
         ("SpaceIsGrantedOnce",),
         (Edit(Peer.__init__, "Donor(state, links, stored)", "Donor(state, links, type(stored)())"),),
-        shown=Shown(123, seconds=30, hosts=3, faults="stale-copies,rolling-restart"),
+        shown=Shown(21, seconds=30, hosts=3, faults="stale-copies,rolling-restart"),
         standard=False,
     ),
     Mutant(

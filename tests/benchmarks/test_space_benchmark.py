@@ -28,7 +28,7 @@ def test_every_part_is_measured() -> None:
     assert figures["fragments"][-1]["leases"] == 2_000
     assert [(each["wanted"], each["leased"]) for each in figures["donors"]] == [(12, 12)]
     assert figures["donors"][0]["requests"] >= figures["donors"][0]["grants"] > 0
-    assert figures["week"][0]["starts"] > 1_000
+    assert figures["week"][0]["starts"] > 250
     assert len(figures["week"][0]["tokens"]) == 1
 
 

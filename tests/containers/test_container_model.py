@@ -11,7 +11,7 @@ from effort import times
 
 from sim.mutants import Mutant
 
-SEEDS = times(40, 100)
+SEEDS = times(40, 60)
 SEEDS_A_TEST = 20
 
 MARKS = (

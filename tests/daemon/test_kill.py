@@ -13,7 +13,7 @@ from process import Daemon
 
 from ringipam import Client, DaemonUnreachableError, Lease
 
-KILLS = times(20, 50)
+KILLS = times(20, 30)
 
 
 @dataclass

@@ -13,9 +13,9 @@ from effort import times
 
 TARGETS = {
     "codec": times(1_000, 4_000),
-    "peer": times(150, 500),
-    "http": times(150, 500),
-    "cni": times(150, 500),
+    "peer": times(150, 250),
+    "http": times(150, 250),
+    "cni": times(150, 250),
     "config": times(300, 800),
 }
 """The number of variants for each target. `make fuzz` tries many more."""

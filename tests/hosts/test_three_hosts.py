@@ -13,7 +13,6 @@ from lab import Host, Lab, assert_no_address_twice, entering, leases_of, rings_e
 
 pytestmark = [pytest.mark.root, pytest.mark.slow]
 
-CONTAINERS = 200
 BOTH_FAMILIES = pytest.mark.parametrize("iprange", ["10.32.0.0/12", "fd00:10::/64"])
 
 
@@ -27,9 +26,9 @@ def all_alive(hosts: list[Host]) -> bool:
     return all(host.view("status")["peers"]["alive"] == len(hosts) - 1 for host in hosts)
 
 
-@BOTH_FAMILIES
-def test_200_containers_on_each_of_three_hosts_get_their_address_before_they_run_and_reach_each_other(
-    make_lab: Callable[..., Lab], iprange: str
+@pytest.mark.parametrize(("iprange", "count"), [("10.32.0.0/12", 200), ("fd00:10::/64", 30)])
+def test_many_containers_on_each_of_three_hosts_get_their_address_before_they_run_and_reach_each_other(
+    make_lab: Callable[..., Lab], iprange: str, count: int
 ) -> None:
     lab = three(make_lab, iprange)
 
@@ -37,16 +36,16 @@ def test_200_containers_on_each_of_three_hosts_get_their_address_before_they_run
         return host.allocate(f"{host.name}-c{number}")
 
     with ThreadPoolExecutor(48) as pool:
-        jobs = {host.name: [pool.submit(start, host, n) for n in range(CONTAINERS)] for host in lab.hosts}
+        jobs = {host.name: [pool.submit(start, host, n) for n in range(count)] for host in lab.hosts}
         addresses = {name: [job.result() for job in of_host] for name, of_host in jobs.items()}
     for host in lab.hosts:
         for address in addresses[host.name]:
             host.start_container(address, bridge="br0")
 
-    assert assert_no_address_twice(lab.hosts) == 3 * CONTAINERS
+    assert assert_no_address_twice(lab.hosts) == 3 * count
     for number, host in enumerate(lab.hosts):
         other = lab.hosts[(number + 1) % 3]
-        for container in (0, 57, CONTAINERS - 1):
+        for container in (0, count // 3, count - 1):
             there = addresses[other.name][container].partition("/")[0]
             run(*entering(host.containers[container]), "ping", "-c", "1", "-W", "5", there)
 

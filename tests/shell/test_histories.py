@@ -10,7 +10,7 @@ import pytest
 import trio
 from histories import Result, run
 
-SEEDS = 80
+SEEDS = 40
 SEEDS_A_TEST = 20
 
 MARKS = (

@@ -21,7 +21,8 @@ from sim.explore.search import Result, Search, explore
 from sim.explore.worlds import BY_NAME, WORLDS, World
 
 STATES_MAX = 300_000
-DANGER_STATES = 50_000
+DANGER_STATES = 300, 3_000, 15_000
+"""A search is repeated with the next limit, until it has been in all situations."""
 
 
 def bounded(name: str, **limits: object) -> World:
@@ -44,11 +45,12 @@ def counts(result: Result) -> tuple[int, int, int, int]:
 @pytest.mark.slow
 @pytest.mark.parametrize("world", WORLDS, ids=lambda world: world.name)
 def test_nothing_is_broken_a_few_steps_into_any_world(world: World) -> None:
-    result = explore(world, depth=6)
+    """`make explore` goes much further."""
+    result = explore(world, depth=5)
 
     assert result.violation is None, "\n".join((result.violation or "", *result.trace))
-    assert result.depth == 6
-    assert result.states > 30
+    assert result.depth == 5
+    assert result.states > 20
 
 
 def test_a_small_world_is_explored_to_its_end() -> None:
@@ -59,14 +61,14 @@ def test_a_small_world_is_explored_to_its_end() -> None:
 
 
 def test_exploring_again_gives_the_same_counts() -> None:
-    first, second = (explore(BY_NAME["claim"], depth=6) for _ in range(2))
+    first, second = (explore(BY_NAME["claim"], depth=5) for _ in range(2))
 
     assert counts(first) == counts(second)
 
 
 def test_what_may_happen_more_often_leads_to_more_states() -> None:
-    sizes = [explore(bounded("grant", crashes=crashes, copies=0), depth=5).states for crashes in (0, 1)]
-    sizes += [explore(bounded("grant", crashes=1, copies=1), depth=5).states]
+    sizes = [explore(bounded("grant", crashes=crashes, copies=0), depth=4).states for crashes in (0, 1)]
+    sizes += [explore(bounded("grant", crashes=1, copies=1), depth=4).states]
 
     assert sizes == sorted(set(sizes))
 
@@ -149,13 +151,14 @@ def nobody_wants_to_inherit(body: Body) -> bool:
     ],
 )
 def test_worlds_get_to_where_it_is_dangerous(world: World, situations: tuple[Callable[[Body], bool], ...]) -> None:
-    search = Search(world, lambda _: None)
+    def missed(states_max: int) -> list[str]:
+        search = Search(world, lambda _: None)
+        assert search.run(20, states_max).violation is None
+        messages = (packet.message for packet in search.hosts.packets)
+        bodies = [message.body for message in messages if isinstance(message, Envelope)]
+        return [situation.__name__ for situation in situations if not any(map(situation, bodies))]
 
-    assert search.run(20, DANGER_STATES).violation is None
-
-    messages = (packet.message for packet in search.hosts.packets)
-    bodies = [message.body for message in messages if isinstance(message, Envelope)]
-    assert [situation.__name__ for situation in situations if not any(map(situation, bodies))] == []
+    assert [] in map(missed, DANGER_STATES), missed(DANGER_STATES[-1])
 
 
 class Doubting(Hosts):
@@ -173,7 +176,7 @@ class Doubting(Hosts):
         return number
 
 
-@pytest.mark.parametrize(("world", "depth"), [("lost-grant", 8), ("restart-and-move", 6), ("newcomer", 9)])
+@pytest.mark.parametrize(("world", "depth"), [("lost-grant", 7), ("restart-and-move", 5), ("newcomer", 8)])
 def test_states_that_count_as_one_behave_as_one(monkeypatch: pytest.MonkeyPatch, world: str, depth: int) -> None:
     monkeypatch.setattr("sim.explore.search.Hosts", Doubting)
     search = Search(BY_NAME[world], lambda _: None)

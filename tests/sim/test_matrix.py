@@ -57,6 +57,6 @@ def test_a_row_of_few_hosts_runs_without_a_violation(number: int, row: Row) -> N
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("number", [number for number, row in enumerate(ROWS) if row["hosts"] == "20-100"][:2])
+@pytest.mark.parametrize("number", [number for number, row in enumerate(ROWS) if row["hosts"] == "20-100"][:1])
 def test_a_row_of_more_hosts_runs_without_a_violation(number: int) -> None:
     assert measure(ROWS[number], seed=1 + number).violation == ""

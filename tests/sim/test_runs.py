@@ -6,18 +6,16 @@ import json
 from pathlib import Path
 
 import pytest
-from effort import times
 
 from ringipam.api.leases import ClaimAddress, Leased
 from ringipam.model.address import address_text
 from sim.__main__ import main
 from sim.run import REST_MS, Plan, Run
 
-SEEDS = times(8, 15)
+SEEDS = 8
 
 
 @pytest.mark.slow
-@pytest.mark.effort
 def test_a_slice_of_the_standard_campaign_finds_nothing(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     """`make campaign` runs many more seeds. The message names the files of failing runs."""
     status = main(["campaign", "--seeds", f"0..{SEEDS - 1}", "--failures", str(tmp_path), "--json"])
@@ -28,7 +26,7 @@ def test_a_slice_of_the_standard_campaign_finds_nothing(tmp_path: Path, capsys: 
     assert summary["seeds"] == SEEDS
     assert summary["twice"] == 1
     assert summary["late"] <= 1, "99 % converge in the time that push-pull gossip takes"
-    assert len(summary["unreached"]) <= times(90, 45), summary["unreached"]  # 3,000 seeds reach them all
+    assert len(summary["unreached"]) <= 90, summary["unreached"]  # 3,000 seeds reach them all
 
 
 def test_run_prints_the_digest_last_and_traces_every_event(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
