@@ -31,6 +31,8 @@ from ringipam.terminal.output import (
     size_text,
 )
 
+LOST_TOGETHER = "users, machines and devices that only these hosts knew lose their addresses: `claim` them again"
+
 
 def add_commands(commands: Commands) -> None:
     about = "connect to another host, and again whenever it is lost"
@@ -102,6 +104,8 @@ def _remove(options: Namespace) -> None:
     known = "; ".join(map(_known_of, plan["hosts"]))
     names = " and ".join(options.peers)
     question = f"{known}. {are} {names} switched off for good? The containers there lose their addresses."
+    if options.peers[1:]:
+        question += f" Also {LOST_TOGETHER}."
     if options.force:
         question += " If not, or if a host that does not answer got space from there, addresses will be used twice."
     confirm(options, f"{question} Continue")
@@ -130,6 +134,8 @@ def _planned(plan: dict[str, Any]) -> str:
         f"would take over {size_text(plan['would_take'])} addresses, about {size_text(plan['in_use'])} of them in use",
         f"must answer: {', '.join(plan['must_answer']) or 'nobody else'}",
     ]
+    if plan["would_remove"][1:]:
+        lines.append(LOST_TOGETHER)
     if plan["unreachable"]:
         lines.append(f"cannot be reached now: {', '.join(plan['unreachable'])}")
     return "\n".join(lines)
