@@ -13,7 +13,7 @@ from ringipam.core.leases.book import exclude_each_other
 from ringipam.core.leases.listing import Found, Listings
 from ringipam.core.members.history import Sought
 from ringipam.core.members.links import Links
-from ringipam.core.members.rejoin import Rejoins
+from ringipam.core.members.rejoin import Rejoins, Restored
 from ringipam.core.part import Part
 from ringipam.core.ring.ring import Ring
 from ringipam.core.settings import name_of
@@ -173,16 +173,21 @@ class Recovery(Part):
 
     def _restore(self, peer: str, leases: list[Lease], note: Callable[[], None], *, replaces: bool) -> None:
         """Take leases of a former peer. `note` is called in the same record: a fenced host may never get that far."""
-        restored, lost = self._restorable(peer, leases, replaces=replaces)
-        owners = (self.possession.ring.at(lease.at).owner for lease in restored)
-        earlier = (owner for owner in owners if name_of(owner) == self.settings.name)
-        mine = [self.me] if self.history.fenced else []
-        former = tuple(dict.fromkeys([*self.history.former, *mine, peer, *earlier]))
+
+        def result() -> Restored:
+            restored, lost = self._restorable(peer, leases, replaces=replaces)
+            owners = (self.possession.ring.at(lease.at).owner for lease in restored)
+            earlier = (owner for owner in owners if name_of(owner) == self.settings.name)
+            mine = [self.me] if self.history.fenced else []
+            former = tuple(dict.fromkeys([*self.history.former, *mine, peer, *earlier]))
+            note()
+            return Restored(restored, former, lost)
+
         if self.history.fenced:
             self._searching = True  # until this host is the new peer
-            self._rejoins.restore(restored, former, lost, note)
+            self._rejoins.restore(result)
             return
-        note()
+        restored, former, lost = result()
         new = [lease for lease in restored if self.leases.at(lease.at) is None]
         for lease in new:
             self.use.begin(lease)

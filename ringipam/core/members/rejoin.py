@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
+from typing import NamedTuple
 
 from msgspec import json
 
@@ -36,6 +37,16 @@ BROUGHT = "brought"
 """The key in `meta` of the leases that are still to be asked for."""
 
 
+class Restored(NamedTuple):
+    """What a host continues with after its disk has lost data."""
+
+    leases: Sequence[Lease]
+    former: tuple[str, ...]
+    """The peers of this host that own their addresses."""
+    rivals: Sequence[Lease]
+    """Leases that were forgotten, and whose addresses this host has issued again: containers may use them twice."""
+
+
 def brought(leases: Iterable[Lease]) -> PutMeta:
     """Return what a host stores of these leases when it leaves their ring for another one."""
     data = [lease.as_json() for lease in leases]
@@ -50,8 +61,8 @@ class Rejoins(Part):
         self._links = links
         self._rejoins: Waiting[Rejoin] = Waiting(state, lambda _: NotReadyError(NO_WITNESS))
         """They wait until a member has stored the new peer."""
-        self._restored: tuple[Sequence[Lease], tuple[str, ...], Sequence[Lease], Callable[[], None]] | None = None
-        """The arguments of `restore`, until a member has stored the new peer."""
+        self._restored: Callable[[], Restored] | None = None
+        """The argument of `restore`, until a member has stored the new peer."""
         self._attempt = 1
         """It grows whenever this host is the witness of a rejoin. Answers to its earlier questions are then void."""
         self._timer = self.timers.new(self._introduce_successor)
@@ -82,15 +93,12 @@ class Rejoins(Part):
         self.effects.emit(Rebuild())
         return True
 
-    def restore(
-        self, leases: Sequence[Lease], former: tuple[str, ...], rivals: Sequence[Lease], note: Callable[[], None]
-    ) -> None:
+    def restore(self, restored: Callable[[], Restored]) -> None:
         """Become a new peer with exactly these leases, as this host's disk has lost data (safety.md S27).
 
-        `former` are the peers of this host that own their addresses. `rivals` are leases that were forgotten, and whose
-        addresses this host has issued again: containers may use them twice. `note` is called just before the change.
+        `restored` is called just before the change: until then, this host still makes leases outside the ranges.
         """
-        self._restored = leases, former, rivals, note
+        self._restored = restored
         self._introduce_successor()
 
     def rejoin(self, request: int, verb: Rejoin) -> None:
@@ -176,7 +184,7 @@ class Rejoins(Part):
         elif waiting:
             self._finish_rejoin(*waiting[0])
         elif self._restored is not None:
-            self._finish_restoring(*self._restored)
+            self._finish_restoring(*self._restored())
 
     def _plan(self, verb: Rejoin, successor: str | None) -> RejoinReport:
         # Without such a neighbour the host changes to another ring, fenced or not.
@@ -237,10 +245,7 @@ class Rejoins(Part):
             if self.history.sought:
                 self.history.store_sought()
 
-    def _finish_restoring(
-        self, leases: Sequence[Lease], former: tuple[str, ...], rivals: Sequence[Lease], note: Callable[[], None]
-    ) -> None:
-        note()
+    def _finish_restoring(self, leases: Sequence[Lease], former: tuple[str, ...], rivals: Sequence[Lease]) -> None:
         self._restored, successor = None, self.history.successor
         self.use.keep_only(leases)
         self._begin_anew(same_ring=True)

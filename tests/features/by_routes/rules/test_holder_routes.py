@@ -256,6 +256,34 @@ def test_a_host_whose_disk_was_put_back_keeps_the_routes_of_newer_leases() -> No
 
 
 @pytest.mark.root
+def test_an_old_disk_keeps_the_lease_that_it_makes_while_it_waits_to_become_a_new_peer() -> None:
+    """It has fetched its replica, and is cut off before a member has stored the new peer."""
+
+    async def play() -> None:
+        world = site()
+        host = world.hosts["h2"]
+        earlier = host.disk.read()
+        assert isinstance(answer(world, "h2", Allocate("forgotten", None, 5_000)), Leased)
+        world.run_for(5_000)
+        world.crash("h2")
+        world.went_back(host, earlier, "its disk was put back")
+        world.restart("h2")
+        assert world.run_until(lambda: "successor" in host.disk.durable.meta, 20_000)
+        world.network.cut_between(["h2"], ["h1", "h3", "h4"])
+
+        async with daemon(world, "h2") as asker:
+            web = await lease(asker, "web")
+            assert host.fenced
+            world.network.mend_all()
+            await pass_time(world, 40)
+
+        assert web.at in routed(), "other hosts would take the address"
+        assert leases_on(world, "h2") == {"forgotten", "web"}
+
+    in_own_network(play)
+
+
+@pytest.mark.root
 @pytest.mark.parametrize("boot", ["boot", "earlier"])
 def test_the_lease_of_an_old_replica_does_not_end_routes_that_were_won_later(boot: str) -> None:
     """The host was cut off from its ring before it lost its data."""
