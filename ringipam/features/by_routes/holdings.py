@@ -79,7 +79,10 @@ class Holdings:
             )
 
     async def kept(self, lease: Lease) -> Lease | None:
-        """Return the present lease of the address of a stored one, or None if another host has the address."""
+        """Return the present lease of the address of a stored one, or None if another host had the address first.
+
+        Raises NotReadyError if one took it later: this lease may have been released, and come back from a replica.
+        """
         while lease.at in self._returning:
             await trio.sleep(CHECK_S / 10)
         record = _record(lease)
@@ -88,7 +91,16 @@ class Holdings:
             self._keep(lease, record)
             self._restore_routes([lease.at])
             self._look_for_conflicts()
-        return None if lease.at in self._conflicts else self.leased.get(lease.at)
+        if lease.at in self._conflicts or lease.at not in self.leased:
+            return None
+        own = self.held[encoded(lease.at)]
+        if any(Ticket(own.address, number).held != own for number in self.table.numbers().get(own.address, ())):
+            self.table.forget()  # in case that ticket is gone
+            raise NotReadyError(
+                f"{lease.id} has {lease.address}, which another host has taken too: release it here to get another"
+                " address, or restart the container that `ringipam status` names there"
+            )
+        return self.leased[lease.at]
 
     async def take(self, wanted: RecordLease, settle_s: float) -> Leased | None:
         """Return the lease of an address, or None if another host keeps it."""

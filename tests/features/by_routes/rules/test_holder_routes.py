@@ -22,7 +22,7 @@ from ringipam.api.request import Answer, Verb
 from ringipam.core.durable import PutDocument
 from ringipam.core.space.needs import OWN
 from ringipam.core.wire.gossip import DocumentVersion
-from ringipam.errors import InUseError, NoSpaceError, RequestError, RingIpamError, StoreError
+from ringipam.errors import InUseError, NoSpaceError, NotReadyError, RequestError, RingIpamError, StoreError
 from ringipam.features.by_routes.holdings import Holdings
 from ringipam.features.by_routes.host import ByRoutesAsker
 from ringipam.features.by_routes.tickets import Ticket, new_ticket, read_record, read_ticket
@@ -279,6 +279,48 @@ def test_an_old_disk_keeps_the_lease_that_it_makes_while_it_waits_to_become_a_ne
 
         assert web.at in routed(), "other hosts would take the address"
         assert leases_on(world, "h2") == {"forgotten", "web"}
+
+    in_own_network(play)
+
+
+@pytest.mark.root
+@pytest.mark.parametrize("disk", ["old", "lost twice"])
+def test_a_released_lease_that_comes_back_from_a_replica_is_not_returned_if_another_host_has_the_address(
+    disk: str,
+) -> None:
+    async def play() -> None:
+        world = site()
+        async with daemon(world, "h2") as asker:
+            web = await lease(asker, "web")
+            await pass_time(world, 5)
+            earlier = world.hosts["h2"].disk.read()
+            await lease(asker, "forgotten")
+            await pass_time(world, 5)
+        if disk == "old":
+            world.crash("h2")
+            world.went_back(world.hosts["h2"], earlier, "its disk was put back")
+            world.network.cut_between(["h2"], ["h1", "h3", "h4"])
+            world.restart("h2")
+        else:
+            lose_data(world, "h2")
+        async with daemon(world, "h2") as asker:
+            await pass_time(world, 20)
+            await asker.ask(Release("web"))
+            await pass_time(world, 20)
+        assert web.at not in routed()
+        first = read_record(web.at, web.ticket).ticket
+        publish_elsewhere(web.at, first._replace(number=first.number + 1))
+
+        if disk == "old":
+            world.network.mend_all()
+        else:
+            lose_data(world, "h2")
+        async with daemon(world, "h2") as asker:
+            await pass_time(world, 30)
+            with pytest.raises(NotReadyError, match="another host"):
+                await lease(asker, "web")
+            await asker.ask(Release("web"))
+            assert (await lease(asker, "web")).at != web.at
 
     in_own_network(play)
 
