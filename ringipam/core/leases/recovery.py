@@ -9,6 +9,8 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from functools import partial
 
+from msgspec.structs import replace
+
 from ringipam.core.leases.book import exclude_each_other
 from ringipam.core.leases.listing import Found, Listings
 from ringipam.core.members.history import Sought
@@ -211,11 +213,11 @@ class Recovery(Part):
         """
         latest = self.history.issued_after or max((lease.lease for lease in leases), default="")
         own = [lease for lease in self.leases if lease.lease > latest or not replaces or self.history.was_current]
+        # Of a block that was made again, the first number stays: the containers of both are younger than that.
+        blocks = {(lease.id, lease.span): lease.lease for lease in leases if lease.class_ == BLOCK}
+        own = [replace(lease, lease=blocks.get((lease.id, lease.span), lease.lease)) for lease in own]
         copied = {lease.lease: lease for lease in leases}
         own = [self._merged(lease, copied.get(lease.lease, lease), is_newer=replaces) for lease in own]
-        # Of a block that was made again, the first lease stays: the containers of both are younger than that.
-        blocks = {(lease.id, lease.span): lease for lease in leases if lease.class_ == BLOCK}
-        own = [blocks.get((lease.id, lease.span), lease) for lease in own]
 
         def is_current(lease: Lease) -> bool:
             earlier = self._old_ring.columns(*lease.span)[1] if replaces else ()
@@ -246,6 +248,8 @@ class Recovery(Part):
         """
         if own.class_ != copied.class_:
             return copied if copied.class_ == STATIC else own
+        if own.marked != copied.marked:  # a spare address is in use, although no socket shows it
+            return own if own.marked else copied
         if own.lease in self.leases.asked or own.labels == copied.labels:
             return own
         later = copied if is_newer else own

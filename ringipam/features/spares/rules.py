@@ -7,9 +7,11 @@ from datetime import UTC, datetime
 
 from msgspec.structs import replace
 
+from ringipam.api.leases import Leased
 from ringipam.api.views import ConflictReport
 from ringipam.core.durable import Stored
 from ringipam.core.events import LeaseEnded
+from ringipam.core.leases.allocator import Allocator
 from ringipam.core.leases.releases import Releases
 from ringipam.core.part import Part, Verbs
 from ringipam.core.peer import Peer
@@ -55,14 +57,15 @@ RELEASE_AFTER_S = 600
 
 
 def parts(peer: Peer, stored: Stored) -> list[Part]:
-    return [Spares(peer.state, peer.releases)]
+    return [Spares(peer.state, peer.allocator, peer.releases)]
 
 
 class Spares(Part):
     """Each spare address or block is a lease of this host, so nobody else frees it. Its state is a label."""
 
-    def __init__(self, state: State, releases: Releases) -> None:
+    def __init__(self, state: State, allocator: Allocator, releases: Releases) -> None:
         super().__init__(state)
+        self._allocator = allocator
         self._releases = releases
         self._ids = {lease.id for lease in self.leases if spare_pool(lease.id)}
         """The holders of spare addresses, and those that the daemon was asked to create."""
@@ -249,4 +252,6 @@ class Spares(Part):
         if verb.on and lease.state != ACTIVE:
             lease = self._change(lease, ACTIVE)
         self.use.relabel(lease.changed({MARKED: "by hand" if verb.on else ""}))
+        if verb.on:  # the disk may be old, and its replica would replace this lease (S27)
+            self._allocator.told(Leased(lease, new=False))
         self.effects.reply(request, None)

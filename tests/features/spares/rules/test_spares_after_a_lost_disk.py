@@ -4,14 +4,17 @@ from __future__ import annotations
 
 from typing import Any
 
+import pytest
 from holders import answer
 from test_holder_absences import lose_disk
 from test_holder_meetings import leased
 from test_holder_recovery import restart
+from test_late_replicas import lose
 from test_replicas import SOON_MS, leases_on, world_of
 
-from ringipam.api.cluster import Apply
-from ringipam.api.leases import Allocate, ClaimAddress
+from ringipam.api.cluster import Apply, RemovePeers
+from ringipam.api.leases import Allocate, AllocateBlock, ClaimAddress
+from ringipam.errors import InUseError
 from ringipam.features.spares.requests import KeepSpares, UseSpare
 from ringipam.model.lease import STANDBY, STATE, spare_id
 from ringipam.model.plan import Plan, Pool
@@ -55,3 +58,46 @@ def test_a_spare_address_that_was_given_up_in_the_last_second_does_not_come_back
     kept: Any = answer(world, "h2", KeepSpares(frozenset({first.at})))
 
     assert [address for address, *_ in kept.places] == [first.at]
+
+
+@pytest.mark.parametrize(("knows", "block"), [("a late replica", 0), ("the old disk", 0), ("the old disk", 30)])
+def test_a_spare_address_stays_marked_as_used_whichever_copy_of_its_lease_knows_that(knows: str, block: int) -> None:
+    world = world_of(copies=3, checked=False)
+    host = world.hosts["h2"]
+    pool = Pool("10.0.0.64/27", announce=("arp",), standby=1, block=block, test="10.0.0.1", release_after_s=1.0)
+    answer(world, "h2", Apply(Plan(pool={"ready": pool})))
+    first, used = (
+        leased(world, "h2", AllocateBlock(holder, block, None, 5_000, {STATE: STANDBY}, pool="ready"))
+        if block
+        else leased(world, "h2", Allocate(holder, None, 5_000, "spare", {STATE: STANDBY}, pool="ready"))
+        for holder in (spare_id("ready", 1), spare_id("ready", 2))
+    )
+    world.run_for(SOON_MS)
+    former, earlier = host.settings.peer, host.disk.read()
+    for number in range(10):
+        leased(world, "h2", Allocate(f"c{number}", None, 5_000))
+    world.run_for(3_000)
+    if knows == "a late replica":
+        world.network.cut_between(["h1", "h4"], ["h2", "h3"])
+        assert answer(world, "h2", UseSpare(used.at)) is None
+        world.run_for(3_000)
+    world.crash("h2")
+    world.network.mend_all()
+    if knows == "a late replica":
+        world.network.cut_between(["h3"], ["h1", "h2", "h4"])
+        lose(world, "old", earlier)
+    else:
+        world.network.cut_between(["h2"], ["h1", "h3", "h4"])
+        lose(world, "old", earlier)
+        assert answer(world, "h2", UseSpare(used.at)) is None
+    world.network.mend_all()
+    world.run_for(20_000)
+    assert isinstance(answer(world, "h1", RemovePeers((former,), 30_000, off=True)), dict)
+
+    configured = frozenset({first.at, used.at})
+    for _ in range(5):
+        kept: Any = answer(world, "h2", KeepSpares(configured, used=frozenset()))
+        configured = frozenset(address for address, *_ in kept.places)
+        world.run_for(2_000)
+
+    assert isinstance(answer(world, "h1", ClaimAddress("other", used.at, 27, 5_000)), InUseError)
