@@ -112,6 +112,19 @@ async def test_gc_releases_nothing_where_the_daemon_does_not_see_what_others_run
         assert len(await cni.leases()) == 1
 
 
+async def test_gc_keeps_a_lease_whose_container_may_run_in_another_namespace_than_it_names(cni: Host) -> None:
+    """It was returned without CNI. A lease whose replicas name different namespaces gets the same label."""
+    await cni("ADD", container="c1")
+    (added,) = await cni.leases()
+    told = await cni.node.allocate("c1", str(added.subnet))
+
+    await collect(cni, **{"cni.dev/valid-attachments": []})
+
+    assert await cni.leases() == [told]
+    await cni("DEL", container="c1")
+    assert await cni.leases() == []
+
+
 async def test_gc_leaves_alone_what_was_not_leased_through_cni(used: Host) -> None:
     lease = await used.node.allocate("by-hand", labels={"ringipam.network": "net"})
 

@@ -244,7 +244,7 @@ class Recovery(Part):
 
         A newer replica has the later labels, such as the boot of a container, unless that has asked since. But a
         restart forgets who has asked, and an old disk can overtake the commit of a replica. So where the labels of CNI
-        differ, its reaper leaves the lease alone.
+        differ, its reaper and GC leave the lease alone.
         """
         if own.class_ != copied.class_:
             return copied if copied.class_ == STATIC else own

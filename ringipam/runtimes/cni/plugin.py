@@ -10,7 +10,7 @@ import trio
 from ringipam.errors import NoSpaceError, NotReadyError, RequestTimeoutError, RingIpamError
 from ringipam.kernel.routes import may_change_routes
 from ringipam.model.address import Cidr, to_address
-from ringipam.model.attachment import BOOT, INTERFACE, NETNS, NETNS_ID, NETWORK, SET
+from ringipam.model.attachment import ASKED_FOR, BOOT, INTERFACE, NETNS, NETNS_ID, NETWORK, SET
 from ringipam.model.lease import Lease
 from ringipam.runtimes.cni import results, routetable
 from ringipam.runtimes.cni.attachments import Attachments
@@ -217,14 +217,14 @@ class Plugin:
         """Release the leases of this network whose attachments the runtime does not list (GC).
 
         The runtime's list may be older than a container, and another runtime may use the network too. So an address is
-        kept while its network namespace exists, even if no process is in it yet.
+        kept while its network namespace exists, even if no process is in it yet, or if it may be another one.
         """
         valid = valid_attachments(network)
         if valid is None:
             return
         ours = [lease for lease in await self._leases.of() if lease.labels.get(NETWORK) == network.name]
         unlisted = [lease for lease in ours if (lease.id, lease.labels.get(INTERFACE)) not in valid]
-        stale = await self._leases.without_container(unlisted)
+        stale = await self._leases.without_container([lease for lease in unlisted if ASKED_FOR not in lease.labels])
         for container in sorted({lease.id for lease in stale}):
             async with self._leases.locks.of(container):
                 unchanged = [lease for lease in await self._leases.of(container) if lease in stale]
