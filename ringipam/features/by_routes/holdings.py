@@ -87,20 +87,23 @@ class Holdings:
             await trio.sleep(CHECK_S / 10)
         record = _record(lease)
         if lease.at not in self.leased and self._has_stayed(record) and record.ticket not in self._ended:
-            # It was restored a moment ago.
+            # It was restored a moment ago. The routes may be those of a later decision of this host.
+            self._check_alone(lease, record.ticket)
             self._keep(lease, record)
             self._restore_routes([lease.at])
             self._look_for_conflicts()
         if lease.at in self._conflicts or lease.at not in self.leased:
             return None
-        own = self.held[encoded(lease.at)]
+        self._check_alone(lease, self.held[encoded(lease.at)])
+        return self.leased[lease.at]
+
+    def _check_alone(self, lease: Lease, own: Ticket) -> None:
         if any(Ticket(own.address, number).held != own for number in self.table.numbers().get(own.address, ())):
             self.table.forget()  # in case that ticket is gone
             raise NotReadyError(
-                f"{lease.id} has {lease.address}, which another host has taken too: release it here to get another"
-                " address, or restart the container that `ringipam status` names there"
+                f"{lease.id} has {lease.address}, which another host or container has taken too: release it here to get"
+                " another address, or see `ringipam status` on the hosts"
             )
-        return self.leased[lease.at]
 
     async def take(self, wanted: RecordLease, settle_s: float) -> Leased | None:
         """Return the lease of an address, or None if another host keeps it."""

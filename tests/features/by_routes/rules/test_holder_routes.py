@@ -326,8 +326,8 @@ def test_a_released_lease_that_comes_back_from_a_replica_is_not_returned_if_anot
 
 
 @pytest.mark.root
-@pytest.mark.parametrize("boot", ["boot", "earlier"])
-def test_the_lease_of_an_old_replica_does_not_end_routes_that_were_won_later(boot: str) -> None:
+@pytest.mark.parametrize(("boot", "asks"), [("boot", False), ("earlier", False), ("boot", True)])
+def test_the_lease_of_an_old_replica_does_not_end_routes_that_were_won_later(boot: str, asks: bool) -> None:
     """The host was cut off from its ring before it lost its data."""
 
     async def play() -> None:
@@ -346,8 +346,13 @@ def test_the_lease_of_an_old_replica_does_not_end_routes_that_were_won_later(boo
         won = routed()
 
         lose_data(world, "h2")
-        world.network.mend_all()
         async with daemon(world, "h2") as asker:
+            await pass_time(world, 15 if asks else 0)
+            world.network.mend_all()
+            if asks:  # before the daemon has seen the lease
+                assert world.run_until(lambda: leases_on(world, "h2") == {"web"}, 30_000)
+                with suppress(NotReadyError):
+                    assert (await lease(asker, "web")).at != web.at
             await pass_time(world, 30)
             await asker.ask(Release("web"))  # its container is gone
             await pass_time(world, 15)
