@@ -404,7 +404,8 @@ def test_a_host_that_has_joined_on_the_other_side_of_a_partition_is_asked_too() 
     assert isinstance(answer(world, "h1", RemovePeers((former,), 15_000, off=True)), dict)
 
 
-def test_a_former_peer_is_sought_although_no_member_in_reach_knew_it() -> None:
+def lost_among_strangers() -> tuple[World, str, Lease]:
+    """h5 has lost its disk, and reaches only h1, which does not know its former peer. Also returns that peer."""
     world = world_of(hosts=3, address_range="10.0.0.0/27", checked=False)
     world.crash("h1")
     host = world.add_host("h5", "observer", ["h1", "h2", "h3"])
@@ -413,13 +414,36 @@ def test_a_former_peer_is_sought_although_no_member_in_reach_knew_it() -> None:
     (late,) = allocate(world, "h5", ["late"])
     world.run_for(SOON_MS)
     world.network.cut_between(["h2", "h3"], ["h1", "h5"])
+    former = host.settings.peer
     world.crash("h5")
     world.lose_disk(host, host.settings.init)
     world.restart("h1")
     world.restart("h5")
     world.run_for(20_000)
+    return world, former, late
+
+
+def test_a_former_peer_is_sought_although_no_member_in_reach_knew_it() -> None:
+    world, _, late = lost_among_strangers()
 
     assert_kept(world, late)
+
+
+def test_a_host_that_is_leaving_waits_for_the_release_of_a_lease_that_has_come_back() -> None:
+    world, former, late = lost_among_strangers()
+    answer(world, "h5", Leave(3_000))
+    world.network.mend_all()
+    world.run_for(20_000)
+    assert leases_on(world, "h5") == {"late"}
+
+    world.ask("h1", RemovePeers((former,), 30_000, off=True))
+    if world.run_until(lambda: bool(world.hosts["h5"].fenced), 10_000):
+        world.crash("h5")  # it has left, and says to stop its daemon
+    world.run_for(35_000)
+
+    assert str(late.address) not in allocate_all(world, "h1", "h2", "h3")
+    assert "the release of late" in str(answer(world, "h5", Leave(3_000)))
+    assert isinstance(answer(world, "h5", Leave(10_000, drop_leases=True)), dict)
 
 
 def test_a_replica_that_has_missed_a_claim_and_a_new_lease_learns_both() -> None:

@@ -86,10 +86,11 @@ class Leaving(Part):
     def ask(self, request: int, verb: Leave) -> None:
         self._check(verb)
         self._requests.add(request, verb, verb.timeout_ms)
-        if self._departure is None:
+        if self._departure is None or verb.drop_leases:
             for lease in list(self.leases):
                 if not is_configured_spare(lease):  # the daemon removes the others from the interfaces first
                     self._releases.drop(lease)
+        if self._departure is None:
             self.members.set_standing(Standing.LEAVING)
             self.effects.log("warning", "leaving the ring: all ranges go to heirs")
             self._departure = self._new_departure()
@@ -161,6 +162,8 @@ class Leaving(Part):
             return "spare addresses to be removed from the interfaces"
         if self.shared.dhcp.get(self.me):
             return "the DHCP server of this host to stop"
+        if (lease := self._restored()) is not None:
+            return f"the release of {lease.id} ({lease.address}), whose lease came back from a copy: stop that first"
         missing = []
         for peer in self._missing(departure):
             away_s = self.members.unreachable_s(peer, self.effects.now)
@@ -182,6 +185,10 @@ class Leaving(Part):
             if departure.answered.get(peer, 0) < departure.needed.get(peer, departure.first)
         ]
 
+    def _restored(self) -> Lease | None:
+        """A lease that came back after this host began to leave (S27). Its address must not go to an heir."""
+        return next((lease for lease in self.leases if _is_used(lease) and self.ranges.of(lease.at) is not None), None)
+
     def _owned(self) -> list[Range]:
         return self.possession.ring.ranges_of(self.me)
 
@@ -191,6 +198,8 @@ class Leaving(Part):
             return
         if any(map(is_configured_spare, self.leases)) or self.shared.dhcp.get(self.me):
             return  # the daemon is about to end these
+        if self._restored() is not None:
+            return
         # A member that has not confirmed may still grant this peer something. So nothing is given away before all have.
         if not self._missing(departure):
             asks |= self._bequeath(departure)
