@@ -224,7 +224,8 @@ class Plugin:
             return
         ours = [lease for lease in await self._leases.of() if lease.labels.get(NETWORK) == network.name]
         unlisted = [lease for lease in ours if (lease.id, lease.labels.get(INTERFACE)) not in valid]
-        stale = await self._leases.without_container([lease for lease in unlisted if ASKED_FOR not in lease.labels])
+        unlisted = [lease for lease in unlisted if ASKED_FOR not in lease.labels]
+        stale = await self._leases.without_container(unlisted)
         for container in sorted({lease.id for lease in stale}):
             async with self._leases.locks.of(container):
                 unchanged = [lease for lease in await self._leases.of(container) if lease in stale]
