@@ -36,13 +36,13 @@ def printed(*command: str) -> dict[str, Any]:
 @pytest.mark.root
 @pytest.mark.skipif(os.geteuid() != 0, reason="network namespaces need root")
 def test_real_hosts_are_measured_at_rest_in_change_and_as_newcomers() -> None:
-    answer = printed("benchmarks.hosts", "--hosts", "0", "--tokens", "20", "60", "--seconds", "1", "--changes", "1")
+    answer = printed("benchmarks.hosts", "--hosts", "0", "--tokens", "20", "1000", "--seconds", "1", "--changes", "1")
 
     short, long = answer["rings"]
-    assert (short["tokens"], long["tokens"]) == (20, 60)
+    assert (short["tokens"], long["tokens"]) == (20, 1000)
     assert all(ring["links"] == ring["hosts"] - 1 for ring in (short, long))
     assert all(ring["rest"]["bytes_s"] > 0 and ring["rest"]["resident_mib"] > 0 for ring in (short, long))
-    assert all(ring["newcomer"]["bytes_in"] > 0 for ring in (short, long))
+    assert long["newcomer"]["bytes_in"] > short["newcomer"]["bytes_in"]
 
 
 def test_a_change_that_a_simulated_host_makes_is_followed_to_the_last_one() -> None:

@@ -318,7 +318,7 @@ async def test_links_outlive_a_new_certificate_and_new_ones_use_it(
             return caplog.text.count("the credentials changed and are in use for new connections") == 2
 
         await until(taken_up)
-        await until(lambda: links_up(b, 1))  # on a busy machine, a probe can be late while the keys are made
+        assert await links_up(b, 1)
         assert "lost" not in caplog.text
 
         after.issue(tmp_path / "c")
