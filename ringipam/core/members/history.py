@@ -47,6 +47,11 @@ class Sought(NamedTuple):
     """The members that have no newer replica."""
 
 
+def still_asks(silent: Sequence[str]) -> str:
+    """Why a host waits for the members of `History.unanswered`, as the rest of a sentence."""
+    return f"still asks {name_of(silent[0])} for the leases that it has lost"
+
+
 class History:
     """This peer's commits, the last known positions of other peers, and why it may issue nothing (S12, S13, S23)."""
 

@@ -13,6 +13,7 @@ from ringipam.api.cluster import HeirsReport, Leave
 from ringipam.core.exchange import REPEAT_MS
 from ringipam.core.gossip.antientropy import compare_register
 from ringipam.core.leases.releases import Releases
+from ringipam.core.members.history import still_asks
 from ringipam.core.members.pledges import Pledges
 from ringipam.core.members.rounds import Rounds
 from ringipam.core.part import Messages, Part, Verbs
@@ -132,8 +133,7 @@ class Leaving(Part):
         """Raise an error if leases may still come back (S27). Their addresses would go to heirs."""
         if silent := self.history.unanswered(list(self.history.sought)):
             raise NotReadyError(
-                f"this host still asks {name_of(silent[0])} for the leases that it has lost: bring that back, or"
-                " --drop-leases if nothing runs here any more"
+                f"this host {still_asks(silent)}: bring that back, or --drop-leases if nothing runs here any more"
             )
 
     def _check_lasting(self, verb: Leave) -> None:

@@ -11,6 +11,7 @@ from contextlib import suppress
 from itertools import chain
 
 from ringipam.core.durable import Pledge
+from ringipam.core.members.history import still_asks
 from ringipam.core.members.identity import hash_of
 from ringipam.core.members.links import Links
 from ringipam.core.members.shared import ADDING
@@ -111,7 +112,7 @@ class Pledges(Part):
         if not ask.force and (heard := self.linked(ask.targets)):
             return DenyRemoval(ask.epoch, 0, "", "", heard)
         if not ask.force and (silent := self.history.unanswered(ask.targets)):
-            return DenyRemoval(ask.epoch, 0, "", f"still asks {name_of(silent[0])} for the leases that it has lost")
+            return DenyRemoval(ask.epoch, 0, "", still_asks(silent))
         try:
             if ask.targets:
                 self.members.check_upgraded(ask.targets, force=ask.force)

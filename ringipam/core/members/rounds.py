@@ -13,6 +13,7 @@ from ringipam.api.cluster import AddedReport, AddRange, RemovalReport, RemovePee
 from ringipam.api.request import Answer
 from ringipam.core.durable import Pledge, Round
 from ringipam.core.exchange import REPEAT_MS
+from ringipam.core.members.history import still_asks
 from ringipam.core.members.links import Links
 from ringipam.core.members.naming import shown
 from ringipam.core.members.outcomes import Outcomes
@@ -419,7 +420,7 @@ class Rounds(Part):
                     away_s = self.members.unreachable_s(peer, self.effects.now)
                     found.append(f"{shown(self.members, peer)} has been unreachable for {away_s} s")
             if silent := [peer for peer in self.history.unanswered(request.targets) if peer in current.views]:
-                found.append(f"this host still asks {name_of(silent[0])} for the leases that it has lost")
+                found.append(f"this host {still_asks(silent)}")
             found.append(
                 "bring missing members back, or name those that are switched off for good in the same command"
                 if request.range is None
