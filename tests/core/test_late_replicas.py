@@ -297,13 +297,19 @@ def test_the_search_ends_although_the_host_makes_no_copies_any_more() -> None:
     assert_kept(world, late)
 
 
-def test_the_search_goes_on_if_a_host_with_an_old_disk_rejoins_while_it_waits_for_a_member() -> None:
+def crashed_after_a_snapshot() -> tuple[World, Stored, Lease]:
+    """h2 is down. Returns its earlier data, and a lease that is missing there but in all replicas."""
     world = world_of(copies=3, address_range="10.0.0.0/27", checked=False)
-    host = world.hosts["h2"]
-    earlier = host.disk.read()
+    earlier = world.hosts["h2"].disk.read()
     (late,) = allocate(world, "h2", ["late"])
     world.run_for(3_000)
     world.crash("h2")
+    return world, earlier, late
+
+
+def test_the_search_goes_on_if_a_host_with_an_old_disk_rejoins_while_it_waits_for_a_member() -> None:
+    world, earlier, late = crashed_after_a_snapshot()
+    host = world.hosts["h2"]
     world.network.cut_between(["h3"], ["h1", "h2", "h4"])
     world.went_back(host, earlier, "its disk was put back")
     world.restart("h2")
@@ -352,12 +358,8 @@ def test_a_lease_that_was_claimed_according_to_a_late_replica_outlasts_a_reconci
 
 
 def test_leases_that_were_fetched_but_not_stored_are_sought_after_a_rejoin() -> None:
-    world = world_of(copies=3, address_range="10.0.0.0/27", checked=False)
+    world, earlier, late = crashed_after_a_snapshot()
     host = world.hosts["h2"]
-    earlier = host.disk.read()
-    (late,) = allocate(world, "h2", ["late"])
-    world.run_for(3_000)
-    world.crash("h2")
     world.network.unsaid = frozenset({Introduce})  # so no member stores the new peer
     lose(world, "old", earlier)
     assert host.fenced

@@ -1,0 +1,186 @@
+"""Leases from an old disk or a replica neither end nor take over the routes of later ones (docs/edge.md)."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+
+import pytest
+from holders import answer
+from test_holder_routes import (
+    daemon,
+    flush,
+    in_own_network,
+    lease,
+    lose_data,
+    pass_time,
+    publish_elsewhere,
+    routed,
+    site,
+)
+from test_replicas import leases_on, world_of
+
+from ringipam.api.leases import Allocate, ClaimAddress, Leased, Reconcile, Release
+from ringipam.errors import NotReadyError
+from ringipam.features.by_routes.tickets import read_record
+
+
+@pytest.mark.root
+def test_a_host_whose_disk_was_put_back_keeps_the_routes_of_newer_leases() -> None:
+    async def play() -> None:
+        world = site()
+        async with daemon(world, "h2") as asker:
+            ended = await lease(asker, "ended")
+            await pass_time(world, 5)
+            earlier = world.hosts["h2"].disk.read()
+            newer = await lease(asker, "newer")  # before the release, or it might draw the same address
+            await asker.ask(Release("ended"))
+            await pass_time(world, 5)
+
+        world.crash("h2")
+        world.went_back(world.hosts["h2"], earlier, "its disk was put back")
+        world.restart("h2")
+        async with daemon(world, "h2") as asker:
+            for _ in range(30):
+                await pass_time(world, 1)
+                assert newer.at in routed()
+                assert ended.at not in routed(), "another host may have it"
+            assert not asker.holdings.warnings()
+        assert leases_on(world, "h2") == {"newer"}
+
+    in_own_network(play)
+
+
+@pytest.mark.root
+def test_an_old_disk_keeps_the_lease_that_it_makes_while_it_waits_to_become_a_new_peer() -> None:
+    """It has fetched its replica, and is cut off before a member has stored the new peer."""
+
+    async def play() -> None:
+        world = site()
+        host = world.hosts["h2"]
+        earlier = host.disk.read()
+        assert isinstance(answer(world, "h2", Allocate("forgotten", None, 5_000)), Leased)
+        world.run_for(5_000)
+        world.crash("h2")
+        world.went_back(host, earlier, "its disk was put back")
+        world.restart("h2")
+        assert world.run_until(lambda: "successor" in host.disk.durable.meta, 20_000)
+        world.network.cut_between(["h2"], ["h1", "h3", "h4"])
+
+        async with daemon(world, "h2") as asker:
+            web = await lease(asker, "web")
+            assert host.fenced
+            world.network.mend_all()
+            await pass_time(world, 40)
+
+        assert web.at in routed(), "other hosts would take the address"
+        assert leases_on(world, "h2") == {"forgotten", "web"}
+
+    in_own_network(play)
+
+
+@pytest.mark.root
+@pytest.mark.parametrize("disk", ["old", "lost twice"])
+def test_a_released_lease_that_comes_back_from_a_replica_is_not_returned_if_another_host_has_the_address(
+    disk: str,
+) -> None:
+    async def play() -> None:
+        world = site()
+        async with daemon(world, "h2") as asker:
+            web = await lease(asker, "web")
+            await pass_time(world, 5)
+            earlier = world.hosts["h2"].disk.read()
+            await lease(asker, "forgotten")
+            await pass_time(world, 5)
+        if disk == "old":
+            world.crash("h2")
+            world.went_back(world.hosts["h2"], earlier, "its disk was put back")
+            world.network.cut_between(["h2"], ["h1", "h3", "h4"])
+            world.restart("h2")
+        else:
+            lose_data(world, "h2")
+        async with daemon(world, "h2") as asker:
+            await pass_time(world, 20)
+            await asker.ask(Release("web"))
+            await pass_time(world, 20)
+        assert web.at not in routed()
+        first = read_record(web.at, web.ticket).ticket
+        publish_elsewhere(web.at, first._replace(number=first.number + 1))
+
+        if disk == "old":
+            world.network.mend_all()
+        else:
+            lose_data(world, "h2")
+        async with daemon(world, "h2") as asker:
+            await pass_time(world, 30)
+            with pytest.raises(NotReadyError, match="another host"):
+                await lease(asker, "web")
+            await asker.ask(Release("web"))
+            assert (await lease(asker, "web")).at != web.at
+
+    in_own_network(play)
+
+
+@pytest.mark.root
+@pytest.mark.parametrize(("boot", "asks"), [("boot", False), ("earlier", False), ("boot", True)])
+def test_the_lease_of_an_old_replica_does_not_end_routes_that_were_won_later(boot: str, asks: bool) -> None:
+    """The host was cut off from its ring before it lost its data."""
+
+    async def play() -> None:
+        world = site()
+        async with daemon(world, "h2", boot) as asker:
+            web = await lease(asker, "web")
+            await pass_time(world, 5)
+        world.network.cut_between(["h2"], ["h1", "h3", "h4"])
+        if boot == "earlier":
+            flush()
+        async with daemon(world, "h2") as asker:
+            await pass_time(world, 5)
+            await asker.ask(Release("web"))
+            await asker.ask(ClaimAddress("next", web.at, 25, 20_000, settle_ms=100))
+            await pass_time(world, 2)
+        won = routed()
+
+        lose_data(world, "h2")
+        async with daemon(world, "h2") as asker:
+            await pass_time(world, 15 if asks else 0)
+            world.network.mend_all()
+            if asks:  # before the daemon has seen the lease
+                assert world.run_until(lambda: leases_on(world, "h2") == {"web"}, 30_000)
+                with suppress(NotReadyError):
+                    assert (await lease(asker, "web")).at != web.at
+            await pass_time(world, 30)
+            await asker.ask(Release("web"))  # its container is gone
+            await pass_time(world, 15)
+
+            assert web.at in routed(), "other hosts would take the address"
+            assert routed() == won
+            assert f"has lost the lease of {web.address}" in asker.holdings.warnings()[0]
+
+    in_own_network(play)
+
+
+@pytest.mark.root
+def test_a_repeated_request_does_not_undo_the_claim_of_a_late_replica() -> None:
+    async def play() -> None:
+        world = world_of(copies=3, checked=False)
+        async with daemon(world, "h2") as asker:
+            web = await lease(asker, "web")
+            await pass_time(world, 5)
+            world.network.cut_between(["h1", "h4"], ["h2", "h3"])
+            await asker.ask(ClaimAddress("web", web.at, 25, 20_000, settle_ms=100))
+            await pass_time(world, 3)
+
+        lose_data(world, "h2")
+        world.network.mend_all()
+        world.network.cut_between(["h3"], ["h1", "h2", "h4"])
+        async with daemon(world, "h2") as asker:
+            await pass_time(world, 25)
+            world.network.mend_all()
+            await pass_time(world, 15)
+            await lease(asker, "web")
+            await pass_time(world, 1)
+            await asker.ask(Reconcile(frozenset({"other"}), 0))
+
+            assert web.at in routed(), "other hosts would take the address"
+
+    in_own_network(play)
