@@ -9,7 +9,7 @@ from ringipam.core.leases.explaining import Explaining
 from ringipam.core.leases.finder import Finder
 from ringipam.core.leases.lasting import Lasting
 from ringipam.core.leases.recovery import Recovery
-from ringipam.core.leases.wording import asked_again
+from ringipam.core.leases.repeated import asked_again, merged, relabelled
 from ringipam.core.members.leaving import Leaving
 from ringipam.core.members.links import Links
 from ringipam.core.members.members import Members
@@ -307,6 +307,36 @@ TESTED = (
         "late-second-step",
         "The owner carries out a second step although the lease was changed after the first one.",
         Edit(Confirmations._objection_to, "self._stopped.get(known.address) == known.number", "not known.lease.mac"),
+    ),
+    caught_by_tests(
+        "S39",
+        "reaper-ends-what-was-asked-for",
+        "A lease of CNI that somebody else has asked for ends with the first container.",
+        Edit(asked_again, "if BOOT in lease.labels and", "if False and"),
+    ),
+    caught_by_tests(
+        "S39",
+        "request-undoes-a-restored-claim",
+        "A repeated request by routes makes a container lease of a claim that a late replica has brought.",
+        Edit(relabelled, "STATIC if lease.class_ == STATIC else class_", "class_"),
+    ),
+    caught_by_tests(
+        "S39",
+        "old-disk-undoes-a-claim",
+        "A host with an old disk ignores that a replica has its lease as a claim.",
+        Edit(merged, "copied if copied.class_ == STATIC else own", "own"),
+    ),
+    caught_by_tests(
+        "S39",
+        "old-disk-undoes-a-mark",
+        "A host with an old disk ignores that a replica has its spare address as used.",
+        Edit(merged, "own if own.marked else copied", "own"),
+    ),
+    caught_by_tests(
+        "S39",
+        "reaper-trusts-disputed-labels",
+        "CNI's reaper goes by the labels of a lease, although disk and replica name different namespaces.",
+        Edit(merged, "if BOOT in own.labels else later", "if False else later"),
     ),
 )
 """Rules for histories that seeds seldom reach."""

@@ -11,8 +11,8 @@ from ringipam.api.leases import AllLeased, Allocate, AllocateAll, AllocateBlock,
 from ringipam.api.views import PendingReport
 from ringipam.core.leases.finder import Finder, Item, SingleRequest, Vacancy, claimed_by
 from ringipam.core.leases.lasting import Lasting, after_all
+from ringipam.core.leases.repeated import new_description
 from ringipam.core.leases.servers import Servers
-from ringipam.core.leases.wording import new_description
 from ringipam.core.members.election import Election
 from ringipam.core.part import Part, Verbs
 from ringipam.core.settings import name_of

@@ -10,8 +10,9 @@ from msgspec.structs import replace
 from ringipam.api.leases import Allocate, AllocateBlock, ClaimAddress, Leased, Source
 from ringipam.core.leases.confirmations import NO_COPIES
 from ringipam.core.leases.lasting import Lasting
+from ringipam.core.leases.repeated import asked_again
 from ringipam.core.leases.servers import Servers
-from ringipam.core.leases.wording import asked_again, holder_meant, may_lack_pool
+from ringipam.core.leases.wording import holder_meant, may_lack_pool
 from ringipam.core.part import Part
 from ringipam.core.ring.intervals import difference
 from ringipam.core.settings import name_of

@@ -13,6 +13,7 @@ from msgspec.structs import replace
 
 from ringipam.core.leases.book import exclude_each_other
 from ringipam.core.leases.listing import Found, Listings
+from ringipam.core.leases.repeated import merged
 from ringipam.core.members.history import Sought
 from ringipam.core.members.links import Links
 from ringipam.core.members.rejoin import Rejoins, Restored
@@ -23,7 +24,7 @@ from ringipam.core.state import State
 from ringipam.core.wire.leases import ReplicaInfo
 from ringipam.core.wire.members import Health, Standing
 from ringipam.model.address import ALL_ADDRESSES
-from ringipam.model.attachment import ASKED_FOR, BOOT, SAME
+from ringipam.model.attachment import BOOT, SAME
 from ringipam.model.lease import BLOCK, STATIC, Lease, spare_pool
 
 INTERVAL_MS = 1_000
@@ -240,20 +241,7 @@ class Recovery(Part):
         return [*(lease for lease in known if lease.lease not in left_out), *own], rivals
 
     def _merged(self, own: Lease, copied: Lease, *, is_newer: bool) -> Lease:
-        """A lease that a replica has too. It ends no sooner than either of the two would (S39).
-
-        A newer replica has the later labels, such as the boot of a container, unless that has asked since. But a
-        restart forgets who has asked, and an old disk can overtake the commit of a replica. So where the labels of CNI
-        differ, its reaper and GC leave the lease alone.
-        """
-        if own.class_ != copied.class_:
-            return copied if copied.class_ == STATIC else own
-        if own.marked != copied.marked:  # a spare address is in use, although no socket shows it
-            return own if own.marked else copied
-        if own.lease in self.leases.asked or own.labels == copied.labels:
-            return own
-        later = copied if is_newer else own
-        return later.changed({ASKED_FOR: "1"}) if BOOT in own.labels else later
+        return merged(own, copied, is_newer=is_newer, was_asked_for=own.lease in self.leases.asked)
 
     # ── members that answer late ─────────────────────────────────────────────────────────────────
 
@@ -306,8 +294,8 @@ class Recovery(Part):
         for lease in leases:
             own = self.leases.by_number.get(lease.lease, lease)
             # Other labels than those of CNI, such as the state of a spare address, are current here.
-            if (merged := self._merged(own, lease, is_newer=BOOT in own.labels)) is not own:
-                self.use.relabel(merged)
+            if (both := self._merged(own, lease, is_newer=BOOT in own.labels)) is not own:
+                self.use.relabel(both)
         # After a clock was set back, new numbers are only greater than those of the leases that have not ended.
         had = (one.lease for one in leases if one.lease == sought.after or one.lease in self.leases.by_number)
         after = min(sought.after, max(had, default=""))

@@ -27,7 +27,7 @@ from ringipam.api.leases import (
     Release,
 )
 from ringipam.api.request import Answer, Verb
-from ringipam.core.leases.wording import asked_again
+from ringipam.core.leases.repeated import asked_again
 from ringipam.core.ring.intervals import difference
 from ringipam.errors import (
     InUseError,

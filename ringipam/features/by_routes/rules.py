@@ -2,19 +2,18 @@
 
 from __future__ import annotations
 
-from msgspec.structs import replace
-
 from ringipam.api.leases import Allocate, Leased
 from ringipam.core.durable import Stored
 from ringipam.core.leases.allocator import Allocator
 from ringipam.core.leases.finder import Vacancy, in_use, is_address
+from ringipam.core.leases.repeated import relabelled
 from ringipam.core.part import Part, Verbs
 from ringipam.core.peer import Peer
 from ringipam.core.state import State
 from ringipam.errors import InUseError, NotFoundError, NotReadyError, OutOfRangeError, RequestError
 from ringipam.features.by_routes.requests import LeaseChecked, RecordLease
 from ringipam.model.address import enclosing, to_address
-from ringipam.model.lease import STATIC, fitted, lasting_class
+from ringipam.model.lease import lasting_class
 
 
 def parts(peer: Peer, stored: Stored) -> list[Part]:
@@ -57,8 +56,7 @@ class Records(Part):
             leased = self._allocator.issue(claim, Vacancy(verb.address, enclosing(verb.address, verb.prefix_len)))
         elif verb.lease and lease is not None:
             self.leases.asked[lease.lease] = self.effects.now  # it may be for a new container with the same id
-            class_ = STATIC if lease.class_ == STATIC else verb.class_  # a late replica can have brought a claim (S39)
-            wanted = replace(lease, class_=class_, labels=fitted(verb.labels))
+            wanted = relabelled(lease, verb.class_, verb.labels)
             leased = self._allocator.save_labels(Leased(lease if wanted == lease else wanted, new=False))
         else:
             raise in_use(verb.address, holder.id, holder.host)

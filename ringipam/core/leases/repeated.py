@@ -1,0 +1,58 @@
+"""What becomes of a lease that is asked for again, or that a replica has too: it ends no sooner (safety.md S39).
+
+Three things end a lease without its holder: `reconcile`, unless the lease is `static`; CNI's reaper and GC, by its
+labels, unless it has `ASKED_FOR`; and the end of a spare address, unless that is marked. So of two forms of one lease,
+the one that results is safe from each of these if either was.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+from msgspec.structs import replace
+
+from ringipam.api.leases import Allocate, AllocateBlock, ClaimAddress
+from ringipam.model.attachment import ASKED_FOR, BOOT
+from ringipam.model.lease import DESCRIPTION, LABELS_MAX, NAMED, NO_LABELS, STATIC, VIA, Lease, fitted
+
+
+def asked_again(lease: Lease, verb: Allocate | AllocateBlock | ClaimAddress) -> Lease:
+    """Return a lease of this host as a repeated request leaves it."""
+    if not isinstance(verb, AllocateBlock) and verb.same and lease.labels != verb.labels:
+        lease = replace(lease, labels=fitted(verb.labels))
+    elif note := new_description(lease, verb.labels):
+        lease = lease.changed(note)
+    if BOOT in lease.labels and VIA not in verb.labels:
+        lease = lease.changed({ASKED_FOR: "1"})
+    if lease.class_ == "container" and not isinstance(verb, AllocateBlock) and verb.class_ == STATIC and not lease.via:
+        lease = replace(lease.changed({NAMED: "1"}), class_=STATIC)  # replicas are compared by their labels
+    return lease
+
+
+def new_description(lease: Lease, labels: Mapping[str, str]) -> Mapping[str, str]:
+    """Return the change of labels by which a lease gets the description of a repeated request, if there is room."""
+    if DESCRIPTION not in labels or labels[DESCRIPTION] == lease.description:
+        return NO_LABELS
+    return {DESCRIPTION: labels[DESCRIPTION]} if len({*lease.labels, DESCRIPTION}) <= LABELS_MAX else NO_LABELS
+
+
+def relabelled(lease: Lease, class_: str, labels: Mapping[str, str]) -> Lease:
+    """Return a lease by routes with what a request has made of it. A late replica can have brought a claim since."""
+    return replace(lease, class_=STATIC if lease.class_ == STATIC else class_, labels=fitted(labels))
+
+
+def merged(own: Lease, copied: Lease, *, is_newer: bool, was_asked_for: bool) -> Lease:
+    """Return a lease that a replica has too. `was_asked_for` says that this process has answered with it.
+
+    A newer replica has the later labels, such as the boot of a container, unless that has asked since. But a restart
+    forgets who has asked, and an old disk can overtake the commit of a replica. So where the labels of CNI differ, its
+    reaper and GC leave the lease alone.
+    """
+    if own.class_ != copied.class_:
+        return copied if copied.class_ == STATIC else own
+    if own.marked != copied.marked:  # a spare address is in use, although no socket shows it
+        return own if own.marked else copied
+    if was_asked_for or own.labels == copied.labels:
+        return own
+    later = copied if is_newer else own
+    return later.changed({ASKED_FOR: "1"}) if BOOT in own.labels else later
