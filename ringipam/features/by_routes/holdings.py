@@ -60,7 +60,7 @@ class Holdings:
         """Tickets whose leases were released, or which were given up, since the last comparison."""
         self._failed: set[Ticket] = set()
         """Tickets that were withdrawn after a failure or before a loss of data. Leases may name them all the same."""
-        self._unexplained: list[int] = []
+        self.unexplained: list[int] = []
         """Addresses whose routes are published here, although no lease is known."""
         self._conflicts: dict[int, str] = {}
         """Address → its holder here, if another host had it first."""
@@ -277,7 +277,7 @@ class Holdings:
                 self._keep(lease, record)
         self._ready.set()
         self._restore_routes(self.leased, there)
-        unused, self._unexplained = leftovers(there, self.held, self._returning, self._ended, may_learn=may_learn)
+        unused, self.unexplained = leftovers(there, self.held, self._returning, self._ended, may_learn=may_learn)
         self.table.delete(*unused)
         self._ended.clear()
 
@@ -328,9 +328,9 @@ class Holdings:
             f"{address_text(address)} of {holder} is also used on another host, which had it first: restart {holder}"
             for address, holder in self._conflicts.items()
         ]
-        if self._unexplained:
-            first = address_text(min(self._unexplained))
-            more = f" and {len(self._unexplained) - 1} more" if len(self._unexplained) > 1 else ""
+        if self.unexplained:
+            first = address_text(min(self.unexplained))
+            more = f" and {len(self.unexplained) - 1} more" if len(self.unexplained) > 1 else ""
             found.append(
                 f"this host has lost the lease of {first}{more}, so nobody else gets it until this host restarts. If no"
                 f" container uses it, free it: `ip route del {first} metric {METRIC}`"

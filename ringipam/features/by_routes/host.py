@@ -56,6 +56,10 @@ BOOT_ID = Path("/proc/sys/kernel/random/boot_id")
 SEARCH_S = 3.0
 """How long a request waits at most while the network is asked whether a device has an address."""
 NO_RIGHT = "this daemon may not change routes, so it has no addresses that are unique by routes: start it as root"
+LOST = (
+    "this host has lost its lease, but keeps its route. What has the address here needs no claim until this host"
+    " restarts; `ringipam status` says how to free it"
+)
 
 
 @asynccontextmanager
@@ -193,6 +197,8 @@ class ByRoutesAsker:
     async def _new(self, verb: Single, source: Scope, due_s: float) -> Leased:
         if isinstance(verb, ClaimAddress) and (group := self._virtual.get(verb.address)):
             raise InUseError(f"{address_text(verb.address)} is an address of the group {group}")
+        if isinstance(verb, ClaimAddress) and verb.address in self.holdings.unexplained:
+            raise InUseError(f"{address_text(verb.address)} is in use: {LOST}")
         tries = 0
         while not tries or trio.current_time() < due_s:
             tries += 1

@@ -219,6 +219,8 @@ def test_an_address_stays_taken_if_nobody_has_a_copy_of_its_lease_until_it_is_fr
                 await pass_time(world, 30)
                 assert web.at in routed()
                 [warning] = asker.holdings.warnings()
+                with pytest.raises(InUseError, match="needs no claim"):  # the warning about the old peer proposes one
+                    await asker.ask(ClaimAddress("web", web.at, 25, 20_000, settle_ms=100))
         async with daemon(world, "h2") as asker:
             await pass_time(world, 5)
             subprocess.run(warning.split("`")[1].split(), check=True)
