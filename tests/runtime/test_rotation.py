@@ -17,6 +17,7 @@ import trio
 from cryptography import x509
 
 from ringipam import Config, Node, open_node
+from ringipam.core.members.links import Links
 from ringipam.errors import RequestError
 from ringipam.node import credentials as credentials_module
 from ringipam.node import tls
@@ -291,6 +292,20 @@ async def links_up(node: Node, count: int) -> bool:
     return peers == {"alive": count, "suspect": 0, "dead": 0}
 
 
+def peers_whose_link_ends(monkeypatch: pytest.MonkeyPatch) -> list[str]:
+    """Return a list that grows. A link that is made again at once shows in no status."""
+    peers: list[str] = []
+    down = Links.down
+
+    def noted(links: Links, link: int, reason: str) -> str:
+        if peer := down(links, link, reason):
+            peers.append(peer)
+        return peer
+
+    monkeypatch.setattr(Links, "down", noted)
+    return peers
+
+
 async def test_links_outlive_a_new_certificate_and_new_ones_use_it(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
@@ -309,6 +324,7 @@ async def test_links_outlive_a_new_certificate_and_new_ones_use_it(
         a = await stack.enter_async_context(open_node(config("a")))
         b = await stack.enter_async_context(open_node(config("b", a.listening)))
         await until(lambda: links_up(b, 1))
+        unlinked = peers_whose_link_ends(monkeypatch)
 
         for name in ("a", "b"):
             after.issue(tmp_path / name)
@@ -318,8 +334,8 @@ async def test_links_outlive_a_new_certificate_and_new_ones_use_it(
             return caplog.text.count("the credentials changed and are in use for new connections") == 2
 
         await until(taken_up)
-        assert await links_up(b, 1)
-        assert "lost" not in caplog.text
+        await until(lambda: links_up(b, 1))  # a late answer makes a peer suspect for a moment
+        assert not unlinked
 
         after.issue(tmp_path / "c")
         c = await stack.enter_async_context(open_node(config("c", a.listening)))
