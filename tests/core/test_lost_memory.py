@@ -1,4 +1,4 @@
-"""Hosts with lost or copied data (safety.md S12, S13), `--on-restart verify`, `rejoin`, and addresses in doubt."""
+"""Hosts with lost or copied data (safety.md S12, S13), and `--on-restart verify`."""
 
 from __future__ import annotations
 
@@ -6,20 +6,17 @@ from copy import deepcopy
 from dataclasses import replace
 
 import pytest
-import test_weave_defects as weave
 from msgspec import structs
-from solo import ME, Solo, claim, ip, request
+from solo import ME, Solo, ip, request
 
-from ringipam.api.cluster import Rejoin, RemovePeers, Resolve
+from ringipam.api.cluster import RemovePeers
 from ringipam.api.leases import Allocate, Leased, LeaseList, Leases, Release
-from ringipam.api.request import Answer, Verb
-from ringipam.api.views import ShowConflicts, ShowStatus
+from ringipam.api.views import ShowStatus
 from ringipam.core.durable import PutBoot
-from ringipam.core.events import Close, Effect, LinkDown, LinkUp, Persist, Rebuild, Received, Send
+from ringipam.core.events import Close, Effect, LinkDown, LinkUp, Persist, Received, Send
 from ringipam.core.members.commits import PUBLISHED_MAX
 from ringipam.core.members.history import TRUST_MS
 from ringipam.core.members.links import GREETING_TIMEOUT_MS
-from ringipam.core.space.disputes import REPEAT_MS, TELL_INTERVAL_MS
 from ringipam.core.wire.claims import Claim, Segment
 from ringipam.core.wire.fields import Body
 from ringipam.core.wire.gossip import Members, Rumour
@@ -27,10 +24,9 @@ from ringipam.core.wire.limits import PROTOCOL_MAX, PROTOCOL_MIN
 from ringipam.core.wire.links import DuplicateIdentity, Envelope, Hello, Position, Recall, RecallQuery
 from ringipam.core.wire.members import Ack, Health, Introduce, Introduced, Member, Ping, Standing
 from ringipam.core.wire.rounds import AskRemoval, PromiseRemoval
-from ringipam.core.wire.space import Denial, Denied, Dispute, Disputed, Grant, SpaceRequest
-from ringipam.errors import FencedError, NotFoundError, NotReadyError, RequestError, RequestTimeoutError
+from ringipam.core.wire.space import Denial, Denied
+from ringipam.errors import FencedError
 from ringipam.model.address import ALL_ADDRESSES, Range
-from sim.cluster import World
 
 B = "b.00000000bbbb"
 C = "c.00000000cccc"
@@ -73,6 +69,16 @@ def status(solo: Solo) -> dict[str, object]:
 
 def fenced(solo: Solo) -> bool:
     return status(solo)["state"] == "fenced" and solo.peer.possessed() == []
+
+
+def removed() -> Solo:
+    """A host with a lease that was removed while it was running. B has taken over all its ranges."""
+    solo = owner_of_all()
+    solo.allocate("web")
+    solo.receive(B, Members((Member(ME, "me:6783", 50, Health.DEAD, (), Standing.REMOVED),), ()))
+    solo.receive(B, Rumour(1, (entry(ALL, B, B, 2, epoch=1),), ()))
+    solo.replies[B] = lambda body: Introduced(body.member.peer) if isinstance(body, Introduce) else None
+    return solo
 
 
 # ── S12: a disk that was rolled back ────────────────────────────────────────────
@@ -535,392 +541,3 @@ def test_with_verify_a_host_that_is_alone_has_nobody_to_ask() -> None:
     solo.restart()
 
     assert solo.allocate("web")
-
-
-# ── rejoin ───────────────────────────────────────────────────────────────────────────────────────
-
-
-def removed() -> Solo:
-    """A host with a lease that was removed while it was running. B has taken over all its ranges."""
-    solo = owner_of_all()
-    solo.allocate("web")
-    solo.receive(B, Members((Member(ME, "me:6783", 50, Health.DEAD, (), Standing.REMOVED),), ()))
-    solo.receive(B, Rumour(1, (entry(ALL, B, B, 2, epoch=1),), ()))
-    solo.replies[B] = lambda body: Introduced(body.member.peer) if isinstance(body, Introduce) else None
-    return solo
-
-
-def rejoined(solo: Solo, verb: Rejoin) -> dict[str, object]:
-    """Rejoin, and restart the peer under the identity that is then on its disk."""
-    cluster = solo.peer.cluster
-    answer = solo.answer(verb)
-    assert isinstance(answer, dict)
-    assert any(isinstance(effect, Rebuild) for effect in solo.effects)
-    solo.settings = replace(solo.settings, peer=solo.stored.meta["peer"])
-    solo.restart()
-    solo.sent.clear()
-    solo.link(B, cluster=cluster)
-    return answer
-
-
-def test_rejoin_says_what_becomes_of_the_leases_before_it_acts() -> None:
-    solo = removed()
-    before = deepcopy(solo.stored)
-
-    plan = solo.answer(Rejoin(dry_run=True))
-
-    assert isinstance(plan, dict)
-    assert plan["from"] == ME
-    assert plan["to"] is None
-    assert [lease["id"] for lease in plan["leases"]] == ["web"]  # type: ignore[union-attr,index]
-    assert plan["next"] == "", "its former self is removed already"
-    assert "`ringipam list` does not show" in plan["once"]
-    assert solo.stored == before
-
-
-def test_a_rejoined_host_is_another_peer_of_the_same_ring_and_claims_its_leases_anew() -> None:
-    solo = removed()
-    lease = solo.answer(Leases("web"))
-    assert isinstance(lease, LeaseList)
-    address = lease.leases[0].at
-
-    answer = rejoined(solo, Rejoin())
-    me = solo.settings.peer
-    assert (answer["from"], answer["to"]) == (ME, me)
-    assert me != ME
-    solo.receive(B, Rumour(1, (entry(ALL, B, B, 2, epoch=1),), ()))
-    solo.wait(2_000)
-    asked = [body for body in solo.sent_to(B) if isinstance(body, SpaceRequest)]
-    assert [(body.start, body.exact) for body in asked][:1] == [(address, True)]
-    given = Segment(address, address + 1, Claim(1, 3, me, B))
-    solo.receive(B, Grant(asked[-1].number, (given,), ()))
-
-    assert solo.peer.possessed() == [Range(address, address + 1)]
-    assert solo.answer(Leases("web")) == lease
-    assert status(solo)["state"] == "no_space", "it asks for some"
-    assert status(solo)["warnings"] == []
-
-
-def test_a_carried_lease_whose_address_somebody_uses_meanwhile_is_in_doubt() -> None:
-    solo = removed()
-    rejoined(solo, Rejoin())
-    solo.receive(B, Rumour(1, (entry(ALL, B, B, 2, epoch=1),), ()))
-    solo.wait(2_000)
-    asked = [body for body in solo.sent_to(B) if isinstance(body, SpaceRequest)]
-
-    solo.receive(B, Denied(asked[-1].number, Denial.IN_USE, "other", (), 16))
-    solo.wait(2_000)
-
-    shown = solo.answer(ShowConflicts())
-    assert isinstance(shown, dict)
-    assert [[lease["id"] for lease in entry["leases"]] for entry in shown["conflicts"]] == [["web"]]  # type: ignore[attr-defined]
-
-
-def test_a_host_may_rejoin_without_its_leases() -> None:
-    solo = removed()
-
-    answer = rejoined(solo, Rejoin(drop_leases=True))
-
-    assert answer["becomes"] == "dropped"
-    assert solo.stored.leases == {}
-    assert solo.answer(Leases("web")) == LeaseList(())
-
-
-def test_a_host_that_changes_over_to_another_ring_does_not_join_its_old_one_again() -> None:
-    solo = Solo()
-    solo.link(B)
-    solo.link(C, cluster="other")
-
-    rejoined(solo, Rejoin())  # a member of the old ring greets it first
-
-    assert not solo.peer.cluster
-    solo.link(C, cluster="other")
-    assert solo.peer.cluster == "other"
-
-
-def test_a_host_that_returns_to_its_ring_does_not_join_another_one_that_greets_it_first() -> None:
-    """Seed 50363: the members of its own ring could not be reached at that moment."""
-    solo = removed()
-    cluster = solo.peer.cluster
-    solo.answer(Rejoin())
-    solo.settings = replace(solo.settings, peer=solo.stored.meta["peer"])
-    solo.restart()
-
-    solo.link(C, cluster="other")
-    assert not solo.peer.cluster
-
-    solo.link(B, cluster=cluster)
-    assert solo.peer.cluster == cluster
-
-
-def test_a_rejoining_host_forms_no_ring_of_its_own() -> None:
-    solo = removed()
-    solo.answer(Rejoin())
-    solo.settings = replace(solo.settings, peer=solo.stored.meta["peer"])
-
-    solo.restart()
-
-    assert solo.peer.cluster == ""
-
-
-def test_a_container_that_starts_again_on_an_old_disk_does_not_get_the_address_that_another_has_by_now() -> None:
-    """The host was restored from a snapshot, and its old containers start again one by one."""
-    world = World(hosts=2, init="consensus=2", address_range="10.0.0.0/28", checked=False)
-
-    def ask(host: str, verb: Verb) -> Answer:
-        request = world.ask(host, verb)
-        world.run_for(6_000)
-        return request.answer
-
-    h1 = world.hosts["h1"]
-    first = ask("h1", Allocate("web", None, 5_000))
-    assert isinstance(first, Leased)
-    snapshot = h1.disk.read()
-    ask("h1", Release("web"))
-    assert isinstance(ask("h2", claim("db", str(first.lease.address), 28)), Leased)
-    world.crash("h1")
-    world.went_back(h1, snapshot, "its machine was restored")
-    world.restart("h1")
-    world.run_for(5_000)
-
-    assert isinstance(ask("h1", Allocate("web", None, 5_000)), FencedError)
-    assert isinstance(ask("h1", claim("web", str(first.lease.address), 28)), FencedError)
-    assert isinstance(ask("h1", Rejoin()), dict)
-    assert isinstance(ask("h1", Allocate("web", None, 5_000)), NotReadyError)
-    ask("h1", Release("web"))
-    ask("h2", RemovePeers(tuple(world.lost_peers), 5_000, off=True))
-    world.run_for(30_000)
-    again = ask("h1", Allocate("web", None, 5_000))
-
-    assert isinstance(again, Leased), again
-    assert again.lease.address != first.lease.address
-
-
-def test_a_host_that_changes_over_to_another_ring_is_not_told_to_remove_its_former_self_from_the_old_one() -> None:
-    solo = owner_of_all()
-    solo.link(C, cluster="another")
-
-    plan = solo.answer(Rejoin(dry_run=True))
-
-    assert isinstance(plan, dict)
-    assert (plan["next"], plan["once"]) == ("", "")
-
-
-def test_a_host_does_not_rejoin_while_only_hosts_that_were_removed_too_can_hear_of_it() -> None:
-    """This happens if a whole rack was cut off and removed. No removal asks removed hosts for further members."""
-    solo = removed()
-    solo.receive(B, Members((Member(B, "b:6783", 60, Health.DEAD, (), Standing.REMOVED),), ()))
-    solo.receive(B, Members((Member(C, "c:6783", 1, Health.ALIVE, ()),), ()))
-
-    request = solo.ask(Rejoin())
-    solo.wait(4_000)
-
-    assert isinstance(solo.answers[request], NotReadyError)
-
-
-def test_two_hosts_that_have_removed_each_other_can_rejoin() -> None:
-    solo = removed()
-    solo.receive(B, Members((Member(B, "b:6783", 60, Health.DEAD, (), Standing.REMOVED),), ()))
-
-    assert isinstance(solo.answer(Rejoin()), dict)
-
-
-def test_a_fenced_host_linked_only_to_another_ring_stays_in_its_own() -> None:
-    solo = owner_of_all()
-    solo.receive(B, Recall(Position("unheardof", 9, 9)))
-    assert "remove-peer" in str(solo.answer(Rejoin(dry_run=True)))
-    solo.unlink(B)
-    solo.link(C, cluster="another")
-
-    request = solo.ask(Rejoin())
-    solo.wait(4_000)
-
-    refused = solo.answers[request]
-    assert isinstance(refused, NotReadyError)
-    assert "no member of the ring can be reached" in refused.message
-
-
-def test_a_healthy_member_is_refused_to_rejoin() -> None:
-    solo = owner_of_all()
-    before = deepcopy(solo.stored)
-
-    assert isinstance(solo.answer(Rejoin()), RequestError)
-    assert solo.stored == before
-
-
-def test_a_host_that_is_cut_off_does_not_rejoin_as_nobody_would_know_whose_its_leases_are() -> None:
-    """Otherwise its former identity could be removed, and its leased addresses would be issued to others after 30 s."""
-    solo = removed()
-    solo.unlink(B)
-    before = dict(solo.stored.meta)
-
-    request = solo.ask(Rejoin())
-    solo.wait(4_000)
-
-    assert isinstance(solo.answers[request], NotReadyError)
-    assert solo.stored.meta == before
-
-    solo.link(B)
-    assert isinstance(solo.answer(Rejoin()), dict)
-
-
-def test_a_rejoin_waits_for_a_link_that_is_about_to_return() -> None:
-    solo = removed()
-    solo.unlink(B)
-
-    request = solo.ask(Rejoin())
-    solo.wait(1_000)
-    assert request not in solo.answers
-    solo.link(B)
-    solo.wait(1_000)
-
-    assert isinstance(solo.answers[request], dict)
-
-
-def test_a_rejoin_that_waits_for_a_member_does_not_take_a_refusal_by_another_ring_for_an_answer() -> None:
-    """Otherwise no member would know the new peer, and a removal of the old one would free its leased addresses."""
-    solo = removed()
-    solo.replies.pop(B)
-
-    request = solo.ask(Rejoin())
-    solo.link(C, cluster="another")
-    solo.unlink(B)
-    solo.wait(4_000)
-
-    assert isinstance(solo.answers[request], NotReadyError)
-    assert "peer" not in solo.stored.meta, "it is who it was"
-
-
-def test_a_host_whose_cable_has_just_been_pulled_does_not_rejoin_either() -> None:
-    """Its links still seem to be open. After a removal of its former identity, its leased addresses would be issued to
-    others."""
-    solo = removed()
-    answers = solo.replies.pop(B)
-
-    request = solo.ask(Rejoin())
-    solo.wait(6_000)
-
-    assert isinstance(solo.answers[request], NotReadyError)
-    assert "peer" not in solo.stored.meta, "it is who it was"
-    first = solo.latest[B, Introduce]
-    solo.restart()
-    solo.link(B)
-    solo.replies[B] = answers
-    assert isinstance(solo.answer(Rejoin()), dict)
-    assert solo.latest[B, Introduce] == first, "members hold it durably, so it is the same one"
-
-
-# ── addresses in doubt ───────────────────────────────────────────────────────────────────────────
-
-
-def test_a_fenced_host_tells_owners_which_of_their_addresses_it_leases_and_then_seldom() -> None:
-    solo = removed()
-    solo.sent.clear()
-    solo.wait(11_000)
-    told = [body for body in solo.sent_to(B) if isinstance(body, Dispute)]
-    assert len(told) >= 2
-    leased = {lease.at for lease in solo.peer.leases.values()}
-    assert {address for start, end in told[-1].ranges for address in range(start, end)} == leased
-
-    solo.receive(B, Disputed(told[-1].number))
-    solo.sent.clear()
-    solo.wait(REPEAT_MS - TELL_INTERVAL_MS - 1_000)
-
-    assert [body for body in solo.sent_to(B) if isinstance(body, Dispute)] == []
-
-
-def test_an_owner_issues_nothing_that_a_fenced_host_leases_and_that_is_durable_before_it_says_so() -> None:
-    solo = owner_of_all()
-
-    answers = solo.receive(B, Dispute(7, (Range(ip("10.0.0.1"), ip("10.0.0.3")),), ""))
-
-    assert answers == [Disputed(7)]
-    assert isinstance(solo.effects[0], Persist)
-    solo.restart()
-    assert str(solo.allocate("web").address) == "10.0.0.3"
-    assert "addresses in doubt" in str(status(solo)["warnings"]) or "in doubt" in str(status(solo)["warnings"])
-
-
-def doubted() -> Solo:
-    solo = owner_of_all()
-    solo.receive(B, Dispute(7, (Range(ip("10.0.0.1"), ip("10.0.0.5")),), ""))
-    return solo
-
-
-def test_what_an_operator_resolves_is_issued_again_and_the_rest_stays_in_doubt() -> None:
-    solo = doubted()
-
-    answer = solo.answer(Resolve(ip("10.0.0.2"), ip("10.0.0.4")))
-
-    assert answer == {"resolved": ["10.0.0.2", "10.0.0.3"], "waits_for": ["b"]}
-    solo.hear(B)
-    assert sorted(solo.stored.conflicts) == [
-        (ip("10.0.0.1"), ip("10.0.0.2")),
-        (ip("10.0.0.4"), ip("10.0.0.5")),
-    ]
-    assert any(owned.start <= ip("10.0.0.2") < owned.end for owned in solo.peer.possessed())
-    assert isinstance(solo.answer(claim("web", "10.0.0.2", 28)), Leased)
-
-
-def test_resolving_where_nothing_is_in_doubt_is_an_error() -> None:
-    assert isinstance(doubted().answer(Resolve(ip("10.0.0.9"), ip("10.0.0.10"))), NotFoundError)
-
-
-@pytest.mark.parametrize(("take", "owner", "size"), [(False, B, 8), (True, ME, 9)])
-def test_resolving_leaves_ownership_to_the_ring_unless_this_host_takes_it(take: bool, owner: str, size: int) -> None:
-    """It takes only the address that it leases."""
-    solo = owner_of_all()
-    assert isinstance(solo.answer(claim("web", "10.0.0.8", 28)), Leased)
-    solo.receive(B, Rumour(1, (entry(HALF, B, C, 9),), ()))
-    assert solo.stored.conflicts
-
-    solo.answer(Resolve(*HALF, take=take))
-    solo.link(C)
-    solo.hear(B, C)
-
-    assert solo.peer.ring is not None
-    assert solo.peer.ring.at(HALF.start).owner == owner
-    assert solo.peer.ring.at(HALF.start).epoch == int(take), "an epoch of its own beats whatever was written"
-    assert solo.stored.conflicts == {}
-    assert sum(owned.size for owned in solo.peer.possessed()) == size
-
-
-def test_an_answer_to_a_probe_tells_how_far_the_history_has_come() -> None:
-    solo = owner_of_all()
-    told_position(solo)
-
-    answers = [answer for answer in solo.receive(B, Ping(3)) if isinstance(answer, Ack)]
-
-    assert [answer.position is not None for answer in answers] == [True]
-
-
-def test_a_host_that_begins_anew_keeps_its_addresses_if_its_former_self_is_removed_before_it_is_back() -> None:
-    world = weave.ring_of(3, checked=False)
-    h3 = world.hosts["h3"]
-    leased = [world.ask("h3", Allocate(f"c{number}", None, 5_000)) for number in range(5)]
-    world.run_for(1_000)
-    held = {str(request.answer.lease.address) for request in leased if isinstance(request.answer, Leased)}
-    earlier = h3.disk.read()
-    world.ask("h3", Allocate("later", None, 5_000))
-    world.run_for(5_000)
-    world.crash("h3")
-    world.went_back(h3, earlier, "its disk was put back")
-    world.restart("h3")
-    assert world.run_until(lambda: bool(h3.fenced), 10_000)
-    former = h3.settings.peer
-    world.network.weather.delay_ms = (0, 0)  # so that the last messages of its former identity arrive
-    world.ask("h3", Rejoin())
-    assert world.run_until(lambda: h3.settings.peer != former, 5_000)
-    h3.wanted = False  # h3 stays down for the rest of the test
-    world.run_for(10_000)
-
-    removal = world.ask("h1", RemovePeers((former,), 30_000, off=True))
-    fresh = [world.ask(at, Allocate(f"{at}-{number}", None, 70_000)) for at in ("h1", "h2") for number in range(130)]
-    world.run_for(75_000)
-
-    assert isinstance(removal.answer, RequestTimeoutError), removal.answer
-    assert f"{h3.settings.peer} has been unreachable" in removal.answer.message
-    issued = {str(request.answer.lease.address) for request in fresh if isinstance(request.answer, Leased)}
-    assert len(held) == 5
-    assert issued
-    assert not issued & held

@@ -1,0 +1,171 @@
+"""How the answers of Docker's API are read."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any
+
+import pytest
+from test_docker_reconcile import NET, chunked, endpoint, hosting, http, playing
+
+from ringipam.model.address import address_text, parse_address
+from ringipam.runtimes import engine as engine_module
+from ringipam.runtimes.apiclient import ApiError
+from ringipam.runtimes.docker.plugin import Plugin
+from ringipam.runtimes.engine import Engine
+from ringipam.server.http import Request
+
+
+@pytest.mark.parametrize("form", [lambda answer: answer, chunked])
+async def test_every_address_that_docker_shows_anywhere_is_seen(tmp_path: Path, form: Callable[[bytes], bytes]) -> None:
+    async with playing(tmp_path) as api:
+        api.spoil = lambda target, answer: form(answer)
+        shown = api.networks[1]
+        shown["Containers"] = {"4f8b": endpoint("10.32.5.2/24", "fd00::2/64"), "ep-8e82": endpoint("10.32.5.3/24")}
+        aux = {"printer": "10.32.5.9"}
+        shown["IPAM"]["Config"] = [
+            {"Subnet": "10.32.5.0/24", "Gateway": "10.32.5.254", "AuxiliaryAddresses": aux},
+            {"Subnet": "fd00::1/64"},
+        ]
+        settings = {"n1": {"IPAddress": "10.32.5.4", "GlobalIPv6Address": "fd00::4"}, "n2": {"IPAddress": ""}}
+        api.containers = [
+            {"Id": "4f8b", "NetworkSettings": {"Networks": settings}},
+            {"NetworkSettings": {"Networks": None}},
+        ]
+
+        seen = await Engine(api.path).snapshot()
+
+    v4 = {f"10.32.5.{last}" for last in (2, 3, 4, 9)}
+    assert set(map(address_text, seen.addresses)) == v4 | {"fd00::2", "fd00::4"}
+    gateways = {str(subnet): gateway for network in seen.networks for subnet, gateway in network.gateways.items()}
+    assert gateways == {"10.32.5.0/24": parse_address("10.32.5.254"), "fd00::/64": None}
+
+
+FORGETFUL = {"Id": "4f8b", "NetworkSettings": {"Networks": {"n1": {"IPAddress": "", "GlobalIPv6Address": ""}}}}
+"""A running container without an address in Docker's list, as Docker was killed while it started the container."""
+
+
+def on_the_cable(monkeypatch: pytest.MonkeyPatch, proc: Path, address: str) -> None:
+    """Make the kernel show this address in the network namespace of process 4514."""
+    directory = proc / "4514/net"
+    directory.mkdir(parents=True)
+    (directory / "fib_trie").write_text(f"     |-- {address}\n        /32 host LOCAL\n")
+    monkeypatch.setattr(engine_module, "PROC", proc)
+
+
+async def test_the_address_of_a_running_container_that_docker_gave_back_is_leased_again(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async with hosting(tmp_path) as host:
+        address = await host.give("10.32.5.7")
+        on_the_cable(monkeypatch, tmp_path / "proc", address)
+        host.api.containers = [FORGETFUL]
+        await host.driver.release_address(NET, address)
+        assert await host.held() == set()
+
+        await host.look()
+
+        assert await host.held() == {"gateway:10.32.5.0/24", address}
+
+
+@pytest.mark.usefixtures("no_grace")
+async def test_an_address_on_the_cable_of_a_container_is_in_use_until_the_container_ends(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async with hosting(tmp_path) as host:
+        await host.gateway()
+        address = await host.give()
+        on_the_cable(monkeypatch, tmp_path / "proc", address)
+        host.api.containers = [FORGETFUL]
+        await host.look()
+        await host.look()
+        assert address in await host.held()
+
+        host.api.containers = []
+        await host.look()
+        await host.look()
+
+        assert address not in await host.held()
+
+
+async def test_an_address_that_was_issued_again_stays_with_its_new_holder_and_the_log_says_so(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
+    """If a running container's address was issued to another one, that one keeps it.
+
+    The log says to restart the container.
+    """
+    async with hosting(tmp_path) as host:
+        await host.node.claim("c1", "10.32.5.7/24")
+        on_the_cable(monkeypatch, tmp_path / "proc", "10.32.5.7")
+        host.api.containers = [FORGETFUL]
+
+        await host.look()
+
+        assert await host.held() == {"gateway:10.32.5.0/24"}
+    assert "restart the container: 10.32.5.7 is in use by c1" in caplog.text
+
+
+async def test_a_docker_that_starts_is_looked_at_soon(tmp_path: Path) -> None:
+    async with hosting(tmp_path) as host:
+        assert not host.driver.changed.is_set()
+        await Plugin(host.driver).handle(Request("POST", "/Plugin.Activate", "", {}, b"", keep_alive=False))
+        assert host.driver.changed.is_set()
+
+
+async def test_a_network_that_goes_while_it_is_looked_at_is_not_there(tmp_path: Path) -> None:
+    async with playing(tmp_path) as api:
+        api.gone.add("fc3a")
+        seen = await Engine(api.path).snapshot()
+    assert [network.name for network in seen.networks] == ["none"]
+
+
+@pytest.mark.parametrize(
+    ("answer", "why"),
+    [
+        (http(b"{}", "500 Internal Server Error"), "it answered 500"),
+        (http(b"[", "200 OK"), "cannot read its answer:"),
+        (http(b"[" * 100_000), "cannot read its answer:"),
+        (http(b"{}"), "cannot read its answer:"),
+        (http(b'["x"]'), "cannot read Id:"),
+        (http(b'[{"Id": 5}]'), "cannot read Id:"),
+        (b"hello\r\n\r\n", "does not speak HTTP"),
+        (b"", "it closed the connection"),
+        (http(b"[]")[:-1], "it closed the connection"),
+    ],
+)
+async def test_what_is_not_understood_is_no_answer(tmp_path: Path, answer: bytes, why: str) -> None:
+    async with playing(tmp_path) as api:
+        api.spoil = lambda target, _: answer
+        with pytest.raises(ApiError, match=why):
+            await Engine(api.path).snapshot()
+
+
+@pytest.mark.parametrize(
+    ("spoil", "why"),
+    [
+        (lambda shown: shown.update(IPAM=None), "cannot read IPAM:"),
+        (lambda shown: shown.update(Containers=[]), "cannot read Containers:"),
+        (lambda shown: shown.update(Containers={"a": 5}), "cannot read IPv4Address:"),
+        (lambda shown: shown.update(Containers={"a": endpoint("host2")}), "not an IP address: 'host2'"),
+        (lambda shown: shown["IPAM"].update(Config=[{"Subnet": "10.32.5.0"}]), "not of the form ADDRESS/LEN"),
+        (
+            lambda shown: shown["IPAM"].update(Config=[{"Subnet": "10.32.5.0/24", "Gateway": 7}]),
+            "cannot read Gateway:",
+        ),
+        (lambda shown: shown["IPAM"].update(Config=[{"AuxiliaryAddresses": {"a": 1}}]), "cannot read a:"),
+    ],
+)
+async def test_a_network_that_is_not_understood_is_no_answer(
+    tmp_path: Path, spoil: Callable[[dict[str, Any]], None], why: str
+) -> None:
+    async with playing(tmp_path) as api:
+        spoil(api.networks[1])
+        with pytest.raises(ApiError, match=why):
+            await Engine(api.path).snapshot()
+
+
+async def test_where_nobody_listens_is_no_answer(tmp_path: Path) -> None:
+    with pytest.raises(ApiError, match="No such file or directory"):
+        await Engine(tmp_path / "nobody").snapshot()
