@@ -12,6 +12,7 @@ from test_docker_reconcile import NET, chunked, endpoint, hosting, http, playing
 from ringipam.model.address import address_text, parse_address
 from ringipam.runtimes import engine as engine_module
 from ringipam.runtimes.apiclient import ApiError
+from ringipam.runtimes.docker import reconciler as reconciler_module
 from ringipam.runtimes.docker.plugin import Plugin
 from ringipam.runtimes.engine import Engine
 from ringipam.server.http import Request
@@ -69,10 +70,10 @@ async def test_the_address_of_a_running_container_that_docker_gave_back_is_lease
         assert await host.held() == {"gateway:10.32.5.0/24", address}
 
 
-@pytest.mark.usefixtures("no_grace")
 async def test_an_address_on_the_cable_of_a_container_is_in_use_until_the_container_ends(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    monkeypatch.setattr(reconciler_module, "GRACE_S", -1.0)
     async with hosting(tmp_path) as host:
         await host.gateway()
         address = await host.give()
