@@ -47,6 +47,8 @@ class CheckGateway(Request[GatewayAllowed], frozen=True):
 
     address: int
     timeout_ms: int = 2_000
+    is_taken: bool = False
+    """It was allowed before, and the address is on this host now. That can be for another holder, such as a group."""
 
 
 class Farewell(Request[None], frozen=True):

@@ -5,14 +5,16 @@ from __future__ import annotations
 from dataclasses import replace
 
 import pytest
-from holders import allocate_all, answer, leased
+from holders import allocate_all, answer, apply, leased
 
 from ringipam.api.cluster import Leave, RemovePeers
 from ringipam.api.host import CheckGateway, GatewayAllowed, LookAround
 from ringipam.api.leases import Allocate, ClaimAddress, Leased, Release
 from ringipam.core.space.needs import OWN
+from ringipam.errors import InUseError
 from ringipam.model.address import Range, parse_address
 from ringipam.model.lease import ROLE, STATIC, VIA, Lease, gateway_id
+from ringipam.model.plan import Group
 from sim.cluster import World
 
 
@@ -120,3 +122,17 @@ def test_and_if_its_owner_stops_excluding_it() -> None:
     assert "10.0.0.2" not in allocate_all(world, "h1")
     world.run_for(30_000)
     assert leased(answer(world, "h1", Allocate("later", None, 5_000))).at == address
+
+
+def test_a_gateway_that_was_taken_is_refused_only_once_a_group_has_its_address() -> None:
+    """A mistake in the plan must not keep containers from starting."""
+    world, address = World(address_range="10.0.0.0/28", copies=2, checked=False), parse_address("10.0.0.2")
+    leased(answer(world, "h1", Allocate("first", None, 20_000)))
+    apply(world, "h1", web=Group(("10.0.0.2/28",)))
+    world.run_for(5_000)
+    check = CheckGateway(address, is_taken=True)
+    assert answer(world, "h3", check) == GatewayAllowed(is_certain=True)
+
+    leased(answer(world, "h3", ClaimAddress("group:web", address, 28, 20_000)))
+
+    assert isinstance(answer(world, "h3", check), InUseError)

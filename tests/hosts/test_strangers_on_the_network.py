@@ -83,6 +83,20 @@ def test_a_gateway_on_the_host_gets_none_either(lab: Lab) -> None:
     assert found["ips"][0]["gateway"] not in STRANGERS
 
 
+def test_a_gateway_that_is_back_on_the_host_for_another_holder_is_not_taken_again(lab: Lab) -> None:
+    """With `ptp`, the gateway goes with the last container. A floating address moves on, and the gateway would stay."""
+    host, gateway = lab.hosts[1], "10.99.3.250"
+    main = {"type": "ptp", "ipam": {"type": "ringipam", "subnet": RANGE, "gateway": gateway}}
+    assert cni(host, "ended", **main)[0] == 200
+    host.cli("claim", "user:bob", f"{gateway}/22")
+    run(*host.inside, "ip", "address", "add", f"{gateway}/32", "dev", "lo")
+
+    status, refused = cni(host, "next", **main)
+
+    assert status != 200
+    assert f"{gateway} cannot be the gateway: user:bob" in refused["msg"]
+
+
 def test_a_container_of_docker_gets_none_even_if_it_asks_for_it(lab: Lab) -> None:
     host = lab.hosts[1]
     socket = host.directory / "docker"

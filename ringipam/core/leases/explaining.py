@@ -54,6 +54,9 @@ class Explaining(Part):
     def _check_gateway(self, request: int, verb: CheckGateway) -> None:
         """Refuse a gateway that somebody has, or that is new while its owner is silent."""
         address, shown = verb.address, address_text(verb.address)
+        if verb.is_taken and self.use.may_keep_gateway(address):
+            self.effects.reply(request, GatewayAllowed(is_certain=True))
+            return
 
         def found(leases: list[Lease], silent: set[str]) -> None:
             owner = self.possession.ring.at(address).owner

@@ -88,6 +88,11 @@ class Holders:
         group = self._shared.group_at.get(address)
         return Holder(group_id(group), "all hosts") if group else None
 
+    def may_keep_gateway(self, address: int) -> bool:
+        """Whether a gateway that is on this host has no other holder here. A group that only waits for it is none."""
+        holder = self.holder_of_gateway(address, self.held(address, address + 1))
+        return holder is None or (holder.lease is None and address not in self.configured)
+
     def is_gateway_already(self, address: int, owner: str) -> bool:
         """Whether a host other than its owner has an address, or had it lately. Then it was not issued since (S37)."""
         return bool(self._strangers.peers_with(address) - {owner})

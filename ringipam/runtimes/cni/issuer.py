@@ -113,14 +113,15 @@ class Issuer:
     async def _check_gateways(self, ranges: Iterable[AddressRange]) -> set[int]:
         """Raise RequestError if somebody has the address that this host is about to get as a gateway.
 
-        Returns those that need no further check if the ADD succeeds, for as long as the host has them. With `ptp`, a
-        gateway goes with the last container, and somebody else can get it.
+        Returns those for which no other host is asked again if the ADD succeeds, for as long as this one has them. With
+        `ptp`, a gateway goes with the last container, and somebody else can get it.
         """
         certain = set()
         for one in ranges:
-            if one.host_is_gateway and one.gateway is not None and not self._has_taken(one.gateway):
+            if one.host_is_gateway and one.gateway is not None:
+                check = CheckGateway(one.gateway, is_taken=self._has_taken(one.gateway))
                 try:
-                    answer: Any = await self._leases.asker.ask(CheckGateway(one.gateway))
+                    answer: Any = await self._leases.asker.ask(check)
                 except InUseError as error:
                     raise RequestError(error.message) from None
                 if answer.is_certain:
