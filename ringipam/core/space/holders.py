@@ -94,7 +94,10 @@ class Holders:
         return holder is None or (holder.lease is None and address not in self.configured)
 
     def is_gateway_already(self, address: int, owner: str) -> bool:
-        """Whether a host other than its owner has an address, or had it lately. Then it was not issued since (S37)."""
+        """Whether a host other than its owner has an address, or had it lately.
+
+        Then it was issued since only to somebody who asked for just this one (S37).
+        """
         return bool(self._strangers.peers_with(address) - {owner})
 
     def held(self, start: int, end: int) -> list[Lease]:
