@@ -226,7 +226,7 @@ class Finder(Part):
             if (self.history.on_hold or not self.possession.cluster) and self._must_wait():
                 return None
             owner = self.possession.ring.at(lease.at).owner
-            if not owner or owner in self.history.former:
+            if not owner or (owner in self.history.former and not self.shared.has_run_again(owner)):
                 return None  # until this host knows the ring, and others have noticed that the former peer is gone
             raise NotReadyError(f"{lease.id} has {lease.address}, which is in doubt: see `ringipam conflicts`")
         if lease.class_ in LASTING:

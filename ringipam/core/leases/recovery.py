@@ -7,6 +7,7 @@ former peer waits for that. What no replica contains stays with the former peer 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
+from contextlib import suppress
 from functools import partial
 
 from msgspec.structs import replace
@@ -17,12 +18,14 @@ from ringipam.core.leases.repeated import merged
 from ringipam.core.members.history import Sought
 from ringipam.core.members.links import Links
 from ringipam.core.members.rejoin import Rejoins, Restored
+from ringipam.core.members.shared import FORMER
 from ringipam.core.part import Part
 from ringipam.core.ring.ring import Ring
 from ringipam.core.settings import name_of
 from ringipam.core.state import State
 from ringipam.core.wire.leases import ReplicaInfo
 from ringipam.core.wire.members import Health, Standing
+from ringipam.errors import RequestError
 from ringipam.model.address import ALL_ADDRESSES
 from ringipam.model.attachment import BOOT, SAME
 from ringipam.model.lease import BLOCK, STATIC, Lease, spare_pool
@@ -73,6 +76,7 @@ class Recovery(Part):
 
     def _look(self) -> None:
         self._report_former_peers()
+        self._name_former_peers()
         if not self._is_needed():
             self._ask_returned()
             return
@@ -98,6 +102,17 @@ class Recovery(Part):
             if peer not in self._reported and (member := self.members.get(peer)) is not None:
                 self._reported.add(peer)
                 self.members.learn([member._replace(health=Health.DEAD)], self.me)
+
+    def _name_former_peers(self) -> None:
+        """Let a former peer say so if its disk turns up again, and say that for this peer."""
+        if self.history.on_hold or not self.shared.compared:
+            return
+        new = (one for one in self.history.former if not (self.members.gone(one) or self.shared.has_named_former(one)))
+        documents = {f"{FORMER}{peer}": self.me for peer in new}
+        if f"{FORMER}{self.me}" in self.shared.contents:
+            documents[f"{FORMER}{self.me}"] = ""
+        with suppress(RequestError):  # there are too many names
+            self.shared.change(documents)
 
     def _former_peers(self, known: Iterable[str]) -> list[str]:
         """The peers that this host was before its disk was lost. With an old disk, that is also this peer itself."""

@@ -33,7 +33,9 @@ KEPT = "brought/"
 """The documents that name leases of another ring which some host has kept as its own (core/leases/brought.py)."""
 ADDING = "adding/"
 """The documents about coordinators that may have added a range. Members write them while they wait for the outcome."""
-MANY = MACHINE, NEEDS, KEPT
+FORMER = "former/"
+"""The documents that name peers whose leases a later one has restored. Such a peer deletes its own if it runs again."""
+MANY = MACHINE, NEEDS, KEPT, FORMER
 """The kinds of documents of which there can be `MACHINES_MAX`."""
 DOCUMENTS_MAX, MACHINES_MAX = 5_000, 100_000
 """Including deleted ones, which stay so that no late message brings them back."""
@@ -255,6 +257,14 @@ class SharedDocuments:
         alive = (self._me, *filter(self._members.reachable, self._members.others()))
         unheard = self._members.not_upgraded  # a host of the first release has a peer for each address family
         return next((one for one in alive if name_of(one) == name and one not in unheard), "")
+
+    def has_named_former(self, peer: str) -> bool:
+        """Whether this peer has told the others that it has restored leases of that one."""
+        return any(one.writer == self._me for one in self.seen(f"{FORMER}{peer}"))
+
+    def has_run_again(self, peer: str) -> bool:
+        """Whether a former peer of this host has run since. It may have issued the addresses of its leases again."""
+        return f"{FORMER}{peer}" not in self.contents and self.has_named_former(peer)
 
     def warnings(self) -> list[str]:
         """What an operator has to look at, for `status`."""

@@ -120,14 +120,16 @@ class Holders:
         """Whether this peer may answer a request with a lease that it has already (safety.md S2, S27)."""
         if self._history.on_hold or self._possession.in_conflict.first(*lease.span) is not None:
             return False
-        return self._possession.possesses(*lease.span) or self.owned_by_former_peer(lease.at)
+        may_learn = self._history.heard and not self._shared.compared  # that the former peer has run again
+        return self._possession.possesses(*lease.span) or (not may_learn and self.owned_by_former_peer(lease.at))
 
     def owned_by_former_peer(self, address: int) -> bool:
         """Whether a former peer of this host owns the address. Nobody issues it before that peer is removed."""
         return self.is_former_peer(self._possession.ring.at(address).owner)
 
     def is_former_peer(self, peer: str) -> bool:
-        return peer in self._history.former and not self._members.reachable(peer)
+        is_silent = peer in self._history.former and not self._members.reachable(peer)
+        return is_silent and not self._shared.has_run_again(peer)
 
     def owned_elsewhere(self) -> dict[Range, Lease]:
         """Leased addresses that this peer does not own, for example after a rejoin."""

@@ -1,0 +1,86 @@
+"""Two data directories of one host take turns, as when a mount is missing at some starts (S27)."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import NamedTuple
+
+import pytest
+from holders import answer, in_doubt, leased
+from test_replicas import SOON_MS, allocate, world_of
+
+from ringipam.api.cluster import RemovePeers
+from ringipam.api.leases import Allocate, Release
+from ringipam.core.durable import Stored
+from ringipam.errors import NotReadyError
+from ringipam.model.config import parse_init
+from sim.cluster import World
+
+
+class Data(NamedTuple):
+    peer: str
+    stored: Stored
+
+
+def start_with(world: World, data: Data | None) -> Data:
+    """Restart h2 with this data, or with none. Returns the data that it had."""
+    host = world.hosts["h2"]
+    world.run_for(SOON_MS)
+    world.crash("h2")
+    before = Data(host.settings.peer, host.disk.read())
+    if data is None:
+        world.lose_disk(host, parse_init("observer", host.settings.dial))
+    else:
+        world.lost_peers.add(host.settings.peer)
+        host.settings = replace(host.settings, peer=data.peer)
+        world.went_back(host, data.stored, "another directory is mounted")
+    world.restart("h2")
+    return before
+
+
+@pytest.mark.parametrize("after_ms", [0, 10_000])
+def test_a_restored_lease_is_in_doubt_once_the_former_peer_has_run_again(after_ms: int) -> None:
+    world = world_of(checked=False)
+    (web,) = allocate(world, "h2", ["web"])
+    first = start_with(world, None)
+    world.run_for(10_000)
+    second = start_with(world, first)
+    world.run_for(10_000)
+    answer(world, "h2", Release("web"))
+    world.run_for(35_000)
+    assert allocate(world, "h2", ["db"])[0].at == web.at
+
+    start_with(world, second)
+    world.run_for(after_ms)
+
+    assert isinstance(answer(world, "h2", Allocate("web", None, 5_000)), NotReadyError)
+    assert in_doubt(world, "h2") == [str(web.address)]
+
+
+def test_the_removal_of_the_former_peer_ends_that_doubt() -> None:
+    world = world_of(checked=False)
+    (web,) = allocate(world, "h2", ["web"])
+    first = start_with(world, None)
+    world.run_for(10_000)
+    second = start_with(world, first)
+    world.run_for(10_000)
+    start_with(world, second)
+    world.run_for(10_000)
+
+    assert isinstance(answer(world, "h2", RemovePeers((first.peer,), 20_000, off=True)), dict)
+
+    assert leased(answer(world, "h2", Allocate("web", None, 5_000))) == web
+
+
+@pytest.mark.parametrize("is_cut_off", [False, True])
+def test_a_restart_alone_brings_no_doubt(is_cut_off: bool) -> None:
+    world = world_of(checked=False)
+    (web,) = allocate(world, "h2", ["web"])
+    start_with(world, None)
+    world.run_for(10_000)
+    if is_cut_off:
+        world.network.cut_between(["h2"], ["h1", "h3", "h4"])
+    world.crash("h2")
+    world.restart("h2")
+
+    assert leased(answer(world, "h2", Allocate("web", None, 3_500))) == web
