@@ -7,6 +7,7 @@ from holders import answer, leased
 from solo import ip
 
 from ringipam.api.cluster import RemovePeers
+from ringipam.api.host import CheckGateway, GatewayAllowed
 from ringipam.api.leases import Allocate, ClaimAddress, Leased, Release
 from ringipam.core.wire.leases import StoreLasting
 from ringipam.core.wire.space import Grant
@@ -14,7 +15,7 @@ from ringipam.errors import InUseError, NotReadyError
 from ringipam.features.importing.ground import Gather
 from ringipam.features.machines.requests import AddressMachine, PutMachine, RemoveMachine
 from ringipam.model.address import Range
-from ringipam.model.lease import Lease
+from ringipam.model.lease import Lease, gateway_id
 from sim.cluster import World
 from sim.features.machines.daemon import POOL, SLOWEST_MS, SPAN, begin
 
@@ -46,6 +47,18 @@ def test_the_next_machine_gets_another_address() -> None:
     world.run_for(60_000)
 
     assert next_address(world, "h1") != lease.at
+
+
+@pytest.mark.parametrize("runtime", ["cni", "docker"])
+def test_no_host_takes_it_as_a_named_gateway(runtime: str) -> None:
+    world, lease = removed()
+    world.run_for(5_000)
+    claim = ClaimAddress(gateway_id(lease.block), lease.at, lease.prefix_len, 5_000)
+    verb = CheckGateway(lease.at) if runtime == "cni" else claim
+
+    assert isinstance(answer(world, "h2", verb), InUseError)
+    world.run_for(OFFERED_MS)
+    assert isinstance(answer(world, "h2", verb), GatewayAllowed | Leased)
 
 
 def test_it_rests_anew_after_a_restart() -> None:

@@ -11,6 +11,7 @@ from ringipam.api.leases import LeaseReport
 from ringipam.api.views import ExplanationReport, PastLeaseReport, Why
 from ringipam.core.events import FindPastLeases
 from ringipam.core.exchange import Exchange, Exchanges
+from ringipam.core.leases.finder import may_still_use
 from ringipam.core.part import Messages, Part, Verbs
 from ringipam.core.settings import name_of
 from ringipam.core.state import State
@@ -63,6 +64,8 @@ class Explaining(Part):
             if (holder := self.use.holder_of_gateway(address, leases)) is not None:
                 text = f"{shown} cannot be the gateway: {holder.id} on {holder.host} has it"
                 self.effects.reply(request, InUseError(text))
+            elif (ended := self.use.offered_against_gateway(address)) is not None:
+                self.effects.reply(request, may_still_use(ended.lease))
             elif owner in silent and not self.use.is_gateway_already(address, owner):
                 text = (
                     f"{name_of(owner)} owns the gateway {shown} and cannot be reached: start it again, or remove it"

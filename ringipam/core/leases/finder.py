@@ -359,7 +359,9 @@ class Finder(Part):
                 f"{to_address(verb.address)} is used by {user}, which has no lease: see `ringipam conflicts`"
             )
         if lasting_class(verb.id) and (ended := self.use.offered_to_another(verb.address, verb.id)):
-            raise InUseError(f"{ended.lease.id} may still use {ended.lease.address} by DHCP: see `ringipam why`")
+            raise may_still_use(ended.lease)
+        if verb.id.startswith(GATEWAY) and (ended := self.use.offered_against_gateway(verb.address)):
+            raise may_still_use(ended.lease)
         if is_new and self.use.must_rest(verb.address, verb.address + 1):
             return None
         return Vacancy(verb.address, subnet)
@@ -396,6 +398,11 @@ def is_address(holder: str) -> bool:
 
 def _same_labels(lease: Lease, verb: Allocate | ClaimAddress) -> bool:
     return all(lease.labels.get(key) == verb.labels.get(key) for key in verb.same)
+
+
+def may_still_use(ended: Lease) -> InUseError:
+    """The error for a request for the address of a removed machine (S38)."""
+    return InUseError(f"{ended.id} may still use {ended.address} by DHCP: see `ringipam why`")
 
 
 def in_use(address: int, holder: str, host: str) -> InUseError:

@@ -298,6 +298,10 @@ class Use(Holders):
         had = ended.lease.mac or ended.lease.mac_withheld
         return None if ended.lease.id == holder and had in ("", self._shared.mac_of(holder)) else ended
 
+    def offered_against_gateway(self, address: int) -> Registration | None:
+        """Like `offered_to_another`, unless a host has that gateway already: a newcomer also counts old removals."""
+        return None if self.is_gateway_already(address, "") else self.offered_to_another(address, "")
+
     def still_offered(self, span: Range) -> list[Registration]:
         """Return the removals of the machines that may still use one of these addresses."""
         found = (self.offered_to_another(address, "") for address in self._offered if address in span)
