@@ -44,7 +44,7 @@ from ringipam.core.space.usage import Usage
 from ringipam.core.state import State
 from ringipam.core.wire.members import Health, Member, Standing
 from ringipam.model.address import ALL_ADDRESSES, Cidr, Range, address_text
-from ringipam.model.lease import STATIC, is_device
+from ringipam.model.lease import LASTING, STATIC, is_device
 
 S = TypeVar("S", bound=ShareReport)
 
@@ -333,6 +333,11 @@ class Views(Part):
                 f" conflicts resolve`. If it has rejoined, or is off for good, {remove}"
             )
         for address, rival in self.history.rivals.items():
+            if conflict.start <= address < conflict.end and rival.class_ in LASTING and not self.leases.at(address):
+                return (
+                    f"{rival.id} was given it too, and has no lease now. Give it another address, then run"
+                    " `ringipam conflicts resolve ADDRESS` here, and afterwards on the others"
+                )
             if conflict.start <= address < conflict.end:
                 return (
                     f"{rival.id} had it before the data of this host was lost, or in another ring, and may still use"

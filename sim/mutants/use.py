@@ -338,5 +338,29 @@ TESTED = (
         "CNI's reaper goes by the labels of a lease, although disk and replica name different namespaces.",
         Edit(merged, "if BOOT in own.labels else later", "if False else later"),
     ),
+    caught_by_tests(
+        "S32",
+        "replaced-user-is-forgotten",
+        "Of two users that got one address from two owners, nothing shows the one whose lease was replaced.",
+        Edit(Use._keep_replaced, "if is_contested and", "if False and"),
+    ),
+    caught_by_tests(
+        "S32",
+        "local-address-is-the-gateway",
+        "CNI takes an address for its gateway because it is on the host, although a group or user has it.",
+        Edit(Holders.may_keep_gateway, "return holder is None or ", "return True or "),
+    ),
+    caught_by_tests(
+        "S38",
+        "gateway-takes-what-is-offered",
+        "A named gateway gets the address of a removed machine that is still running.",
+        Edit(Use.offered_against_gateway, 'self.offered_to_another(address, "")', "None"),
+    ),
+    caught_by_tests(
+        "S27",
+        "former-peer-never-runs-again",
+        "A host answers with restored leases although its former peer has run since.",
+        Edit(Holders.is_former_peer, " and not self._shared.has_run_again(peer)", ""),
+    ),
 )
 """Rules for histories that seeds seldom reach."""

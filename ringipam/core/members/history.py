@@ -206,7 +206,7 @@ class History:
             self._effects.log("info", f"{by} confirms that this host's data is current" if by else by_itself)
 
     def add_rival(self, lease: Lease) -> None:
-        """The address of a restored lease was issued again, so two containers may use it."""
+        """Another lease has the address of this one, so two holders may use it."""
         self.rivals[lease.at] = lease
         self._effects.change(PutMeta(f"{RIVAL}{lease.address}", json.encode(lease.as_json()).decode()))
         text = f"{lease.address} may be used twice here: {lease.id} had it before the data was lost"

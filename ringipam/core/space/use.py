@@ -413,9 +413,19 @@ class Use(Holders):
                 raise PeerError("a lasting lease has an impossibly high number")
             if len(self._register.changes) >= REGISTER_MAX and change.address not in self._register.changes:
                 raise PeerError(f"there are more than {REGISTER_MAX} lasting leases")
-            known = self._register.at(change.address)
+            known, before = self._register.at(change.address), self._register.changes.get(change.address)
             if self._register.put(change):
+                self._keep_replaced(before, change)
                 self._learned(change, known)
+
+    def _keep_replaced(self, before: Registration | None, change: Registration) -> None:
+        """The register has one lease for each address. If two owners have issued it, the loser names its holder."""
+        if before is None or not before.held or before.claim.owner != self._me or change.claim.owner == self._me:
+            return
+        is_contested = before.claim.stamp == change.claim.stamp or change.address in self._possession.in_conflict
+        if is_contested and before.lease.id != change.lease.id:
+            self._add_conflict(change, before.lease)
+            self._history.add_rival(before.lease)
 
     def compare_with_lasting(self, lease: Lease) -> None:
         """Record a conflict if a user, machine, device or group has an address of a lease of this host."""
