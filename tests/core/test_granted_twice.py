@@ -7,7 +7,7 @@ from holders import answer, in_doubt, leased
 from test_replicas import world_of
 
 from ringipam.api.cluster import RemovePeers, Resolve
-from ringipam.api.leases import ClaimAddress
+from ringipam.api.leases import Allocate, ClaimAddress, Release
 from ringipam.api.views import ShowConflicts
 from ringipam.model.address import address_text
 from sim.cluster import World
@@ -63,3 +63,19 @@ def test_the_conflict_names_the_user_that_lost_its_lease_and_lasts_until_it_is_r
     resolve("h1")
     resolve("h2", "h3", "h4", "h5")
     assert not any(in_doubt(world, host) for host in world.hosts)
+
+
+def test_a_removed_host_that_is_switched_on_does_not_report_a_user_that_was_released_since() -> None:
+    world = world_of(checked=False)
+    ann = leased(answer(world, "h2", Allocate("user:ann", None, 20_000)))
+    world.crash("h2")
+    world.run_for(20_000)
+    answer(world, "h1", RemovePeers((world.hosts["h2"].settings.peer,), 20_000, off=True))
+    answer(world, "h1", Release("user:ann"))
+    world.run_for(40_000)
+    leased(answer(world, "h1", ClaimAddress("user:bob", ann.at, 24, 20_000)))
+
+    world.restart("h2")
+    world.run_for(40_000)
+
+    assert in_doubt(world, "h1") == []

@@ -422,6 +422,8 @@ class Use(Holders):
         """The register has one lease for each address. If two owners have issued it, the loser names its holder."""
         if before is None or not before.held or before.claim.owner != self._me or change.claim.owner == self._me:
             return
+        if before.claim.epoch != change.claim.epoch:
+            return  # a takeover has adopted the lease, which may have been released since
         is_contested = before.claim.stamp == change.claim.stamp or change.address in self._possession.in_conflict
         if is_contested and before.lease.id != change.lease.id:
             self._add_conflict(change, before.lease)
