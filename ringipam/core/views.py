@@ -181,7 +181,7 @@ class Views(Part):
             came_back = ", ".join(f"{peer} came back as {after}" for peer, after in former.items())
             found.append(
                 f"{came_back} and may have lost leases. Once nothing there uses an address that `ringipam list` there"
-                " does not show (claim it again, or stop that), free the old ranges:"
+                " does not show under its id (claim it again, or stop that), free the old ranges:"
                 f" `ringipam remove-peer {peers} --off`"
             )
         found += [
@@ -343,6 +343,11 @@ class Views(Part):
                     f"{rival.id} had it before the data of this host was lost, or in another ring, and may still use"
                     " it. Restart one of the two, then run `ringipam conflicts resolve ADDRESS --take` here"
                 )
+        if again := next(filter(self.shared.has_run_again, conflict.peers), ""):
+            return (
+                f"{again} has run again from another data directory, and may have given it to something else here. Stop"
+                f" whatever `ringipam list` does not show under its id, then run `ringipam remove-peer {again} --off`"
+            )
         return (
             f"shown by {conflict.source}; nothing is issued there. If two containers use an address, `ringipam release`"
             " one of them. Then `ringipam conflicts resolve` it: first with --take on the host whose container keeps"

@@ -11,6 +11,7 @@ from test_replicas import SOON_MS, allocate, world_of
 
 from ringipam.api.cluster import RemovePeers
 from ringipam.api.leases import Allocate, Release
+from ringipam.api.views import ShowConflicts
 from ringipam.core.durable import Stored
 from ringipam.errors import NotReadyError
 from ringipam.model.config import parse_init
@@ -55,6 +56,7 @@ def test_a_restored_lease_is_in_doubt_once_the_former_peer_has_run_again(after_m
 
     assert isinstance(answer(world, "h2", Allocate("web", None, 5_000)), NotReadyError)
     assert in_doubt(world, "h2") == [str(web.address)]
+    assert f"{first.peer} has run again" in answer(world, "h2", ShowConflicts())["conflicts"][0]["advice"]
 
 
 def test_the_removal_of_the_former_peer_ends_that_doubt() -> None:

@@ -209,7 +209,7 @@ class History:
         """Another lease has the address of this one, so two holders may use it."""
         self.rivals[lease.at] = lease
         self._effects.change(PutMeta(f"{RIVAL}{lease.address}", json.encode(lease.as_json()).decode()))
-        text = f"{lease.address} may be used twice here: {lease.id} had it before the data was lost"
+        text = f"{lease.address} may be used twice here: {lease.id} was given it too"
         self._effects.log("error", text)
 
     def end_rival(self, lease: Lease) -> None:

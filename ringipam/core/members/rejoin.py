@@ -25,7 +25,9 @@ from ringipam.errors import NotReadyError, RequestError
 from ringipam.model.address import ALL_ADDRESSES
 from ringipam.model.lease import FIRST_MAC, Lease, machine_of
 
-AFTER_REJOIN = "nothing here uses an address that `ringipam list` does not show (claim it again, or stop that)"
+AFTER_REJOIN = (
+    "nothing here uses an address that `ringipam list` does not show under its id (claim it again, or stop that)"
+)
 """The condition for removing this host's old peer, which frees addresses that only the old peer knew to be leased."""
 NO_WITNESS = (
     "no member of the ring can be reached, and one must know the new peer first: try again when one can. It must also"

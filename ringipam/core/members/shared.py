@@ -34,7 +34,7 @@ KEPT = "brought/"
 ADDING = "adding/"
 """The documents about coordinators that may have added a range. Members write them while they wait for the outcome."""
 FORMER = "former/"
-"""The documents that name peers whose leases a later one has restored. Such a peer deletes its own if it runs again."""
+"""The documents that name peers whose leases another one has restored. Such a peer deletes its own if it runs again."""
 MANY = MACHINE, NEEDS, KEPT, FORMER
 """The kinds of documents of which there can be `MACHINES_MAX`."""
 DOCUMENTS_MAX, MACHINES_MAX = 5_000, 100_000

@@ -197,8 +197,6 @@ class ByRoutesAsker:
     async def _new(self, verb: Single, source: Scope, due_s: float) -> Leased:
         if isinstance(verb, ClaimAddress) and (group := self._virtual.get(verb.address)):
             raise InUseError(f"{address_text(verb.address)} is an address of the group {group}")
-        if isinstance(verb, ClaimAddress) and verb.address in self.holdings.unexplained:
-            raise InUseError(f"{address_text(verb.address)} is in use: {LOST}")
         tries = 0
         while not tries or trio.current_time() < due_s:
             tries += 1
@@ -207,7 +205,8 @@ class ByRoutesAsker:
                 self.holdings.table.forget()
                 address = self._pick(source)
             if address is None and isinstance(verb, ClaimAddress):
-                raise InUseError(f"{address_text(verb.address)} is in use: a route leads to it")
+                why = LOST if verb.address in self.holdings.unexplained else "a route leads to it"
+                raise InUseError(f"{address_text(verb.address)} is in use: {why}")
             if address is None:
                 raise NoSpaceError(
                     f"no free address in {source.subnet}: routes lead to all of them, or others use them"
