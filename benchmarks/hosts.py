@@ -1,11 +1,12 @@
 """Measures what gossip costs real daemons: at rest, for a change of the ring, and for a newcomer.
 
-    python -m benchmarks.hosts [--hosts 30] [--seconds 60] [--tokens 100 100000] [--json]
+    python -m benchmarks.hosts [--hosts 30] [--seconds 60] [--tokens 100 100000] [--routes direct] [--json]
 
 Needs root: each host is a network namespace with a daemon, and all are connected to one switch. Bytes and packets are
 those of the host's interface, so they include the overhead of Ethernet, IP, TCP and TLS. CPU time is taken from the
 kernel. Two cases are measured: one ring of many hosts, and two rings of a few hosts each, one with few tokens and one
-with many. The two rings run side by side, and finally a newcomer joins each of them.
+with many. The two rings run side by side, and finally a newcomer joins each of them. The daemons keep no routes unless
+`--routes` says so: in a ring of many tokens, these cost far more than gossip.
 """
 
 from __future__ import annotations
@@ -136,9 +137,10 @@ class Measured:
 class Site:
     """Hosts that start with the same ring on their disks, and one more host that joins later."""
 
-    def __init__(self, directory: Path, hosts: int, tokens: int, stack: ExitStack) -> None:
+    def __init__(self, directory: Path, hosts: int, tokens: int, routes: str, stack: ExitStack) -> None:
         directory.mkdir()
         self.tokens = tokens
+        self.flags = "--init", "observer", "--routes", routes
         self.lab = stack.enter_context(Lab(directory, hosts + 1, IPRANGE))
         *self.hosts, self.newcomer = self.lab.hosts
         self._places = {host.name: Place(host.data, host.endpoint) for host in self.hosts}
@@ -148,7 +150,7 @@ class Site:
     def launch(self) -> None:
         say(f"{len(self.hosts)} daemons start")
         for host in self.hosts:
-            host.launch("--init", "observer", *self.seeds(host), wait=False)
+            host.launch(*self.flags, *self.seeds(host), wait=False)
         for host in self.hosts:
             until(f"{host.name} sees all others", lambda host=host: self._sees_all(host), WAIT_S)
         time.sleep(QUIET_S)
@@ -241,7 +243,7 @@ def join(site: Site, at_rest: Rest) -> Newcomer:
     """Start a host with an empty disk, wait until it has the whole ring, then allocate an address."""
     host, wanted = site.newcomer, stored_tokens(site.hosts[0])
     before, begin = site.looks(), time.monotonic()
-    host.launch("--init", "observer", *site.seeds(host), wait=False)
+    host.launch(*site.flags, *site.seeds(host), wait=False)
     answers_s = 0.0
     while stored_tokens(host) < wanted:
         elapsed = time.monotonic() - begin
@@ -357,16 +359,16 @@ def say(what: str) -> None:
 # ── the run ──────────────────────────────────────────────────────────────────────────────────────
 
 
-def many(directory: Path, hosts: int, seconds: float, count: int) -> list[Measured]:
+def many(directory: Path, hosts: int, seconds: float, count: int, routes: str) -> list[Measured]:
     """Measure one ring of many hosts, each of which owns one range."""
     with ExitStack() as stack:
-        return measured([Site(directory, hosts, hosts, stack)], seconds, count, joined=False)
+        return measured([Site(directory, hosts, hosts, routes, stack)], seconds, count, joined=False)
 
 
-def sized(directory: Path, tokens: Sequence[int], seconds: float, count: int) -> list[Measured]:
+def sized(directory: Path, tokens: Sequence[int], seconds: float, count: int, routes: str) -> list[Measured]:
     """Measure rings of a few hosts that differ in their number of tokens."""
     with ExitStack() as stack:
-        sites = [Site(directory / str(number), SIZED_HOSTS, each, stack) for number, each in enumerate(tokens)]
+        sites = [Site(directory / str(number), SIZED_HOSTS, each, routes, stack) for number, each in enumerate(tokens)]
         return measured(sites, seconds, count, joined=True)
 
 
@@ -397,6 +399,7 @@ def main(arguments: Sequence[str] | None = None) -> None:
     )
     parser.add_argument("--seconds", type=float, default=SECONDS, help=f"at rest (default: {SECONDS})")
     parser.add_argument("--changes", type=int, default=CHANGES, help=f"in each ring (default: {CHANGES})")
+    parser.add_argument("--routes", choices=("off", "direct"), default="off", help="of the daemons (default: off)")
     parser.add_argument("--json", action="store_true", help="print one JSON object instead of tables")
     options = parser.parse_args(arguments)
     if os.geteuid() != 0:
@@ -404,10 +407,10 @@ def main(arguments: Sequence[str] | None = None) -> None:
     with tempfile.TemporaryDirectory(prefix="ringipam-") as directory:
         rings: list[Measured] = []
         if options.hosts:
-            rings += many(Path(directory) / "many", options.hosts, options.seconds, options.changes)
+            rings += many(Path(directory) / "many", options.hosts, options.seconds, options.changes, options.routes)
         if options.tokens:
             (Path(directory) / "sized").mkdir()
-            rings += sized(Path(directory) / "sized", options.tokens, options.seconds, options.changes)
+            rings += sized(Path(directory) / "sized", options.tokens, options.seconds, options.changes, options.routes)
     if options.json:
         print(json.dumps({"machine": machine(), "rings": [asdict(ring) for ring in rings]}))
         return
