@@ -9,7 +9,7 @@ from holders import allocate_all, answer, apply, leased
 
 from ringipam.api.cluster import Leave, RemovePeers
 from ringipam.api.host import CheckGateway, GatewayAllowed, LookAround
-from ringipam.api.leases import Allocate, ClaimAddress, Leased, Release
+from ringipam.api.leases import Allocate, AllocateBlock, ClaimAddress, Leased, Release
 from ringipam.core.space.needs import OWN
 from ringipam.errors import InUseError
 from ringipam.model.address import Range, parse_address
@@ -136,3 +136,35 @@ def test_a_gateway_that_was_taken_is_refused_only_once_a_group_has_its_address()
     leased(answer(world, "h3", ClaimAddress("group:web", address, 28, 20_000)))
 
     assert isinstance(answer(world, "h3", check), InUseError)
+
+
+@pytest.mark.parametrize("asker", ["h1", "h3"], ids=["another host", "its host"])
+def test_a_gateway_that_is_released_on_its_bridge_is_not_issued_before_its_host_has_said_that_it_has_it(
+    asker: str,
+) -> None:
+    """An operator releases it to share it with other hosts, or after the last container of a bridge has stopped."""
+    world, gateway = with_bridge()
+    allocate_all(world, "h1", "h2", "h3")
+
+    answer(world, "h3", Release(gateway.id))
+
+    fixed = ClaimAddress("fixed", gateway.at, 28, 2_000, class_="container", is_new=True)
+    assert not isinstance(answer(world, asker, fixed), Leased)
+    assert not isinstance(answer(world, asker, Allocate("any", None, 2_000)), Leased)
+    look(world, gateway.at)
+    world.run_for(30_000)
+    assert not isinstance(answer(world, asker, Allocate("later", None, 2_000)), Leased)
+
+
+def test_nor_is_an_address_of_a_released_block_that_the_host_still_has() -> None:
+    world = World(address_range="10.0.0.0/26", checked=False)
+    block = leased(answer(world, "h3", AllocateBlock("net", 30, None, 20_000)))
+    look(world, block.at + 1)
+
+    answer(world, "h3", Release("net"))
+
+    def fixed(offset: int) -> object:
+        return answer(world, "h3", ClaimAddress(f"c{offset}", block.at + offset, 26, 2_000, is_new=True))
+
+    assert not isinstance(fixed(1), Leased)
+    assert isinstance(fixed(2), Leased)

@@ -48,11 +48,12 @@ class Lookout(Part):
         self._talked_to = self.strangers.talked_to
         if (own := frozenset(at for at, use in needs.items() if use == OWN)) != self.strangers.own:
             self.strangers.own = own  # each allocation compares it, which is fast if it is the same object
+        self.strangers.leased_own = frozenset(at for at, use in told.items() if use == OWN and at not in needs)
         self._note_own(needs)
         self._note_found()
         had = {at: HAD for at in self._had_ms if at not in told and not self._is_ours(at)}
         found = {at: FOUND for at in self._found_ms if at not in needs}
-        bridges = {at: BRIDGE for at, use in told.items() if use == OWN and at not in needs and self._is_gateway(at)}
+        bridges = {at: BRIDGE for at in self.strangers.leased_own if self._is_gateway(at)}
         self._needs = write_needs([*self._parted(needs), *self._parted(had), found, bridges])
         self.use.look_ahead()
         for earlier, _ in self._parked.items():

@@ -39,7 +39,7 @@ from ringipam.core.wire.members import Free
 from ringipam.core.wire.space import Rest
 from ringipam.errors import InUseError, PeerError
 from ringipam.model.address import ALL_ADDRESSES, Cidr, Range, address_text, parse_address
-from ringipam.model.lease import LASTING, STATIC, Lease
+from ringipam.model.lease import LASTING, STATIC, Lease, spare_pool
 
 if TYPE_CHECKING:
     from ringipam.core.state import State
@@ -269,7 +269,11 @@ class Use(Holders):
                 map(partial(exclude_each_other, rival), self.held(*rival.span))
             ):
                 self.begin(rival)
-        return self.free(start, end, was_named=lease.class_ == STATIC or lease.is_named)
+        is_freed = self.free(start, end, was_named=lease.class_ == STATIC or lease.is_named)
+        if not spare_pool(lease.id):  # that ends only after its host has removed the address
+            for address in sorted(at for at in self._strangers.leased_own if start <= at < end):
+                self.await_gateway(address)
+        return is_freed
 
     def end_lasting(self, change: Registration) -> Registration:
         """End a lease that all hosts know, after they have confirmed that. Returns the change that tells them."""
@@ -367,9 +371,9 @@ class Use(Holders):
             self._withhold(lease.at, lease.at + 1)
 
     def await_gateway(self, address: int) -> None:
-        """A host takes a gateway without a lease. The address rests until that host has said that it has it (S37).
+        """A host takes or keeps a gateway without a lease. The address rests until that host has said so (S37).
 
-        Every host notes that, as the address may be granted to it just now.
+        Every host notes a new one, as the address may be granted to it just now.
         """
         until = self._effects.now + self._settings.strict_rest_ms
         if any(rest.strict and rest.until > until - RENEW_MS for rest in self.resting(address, address + 1)):
