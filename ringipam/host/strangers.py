@@ -60,6 +60,7 @@ class Surroundings:
         """What the core has to hear next."""
         self._named: frozenset[tuple[Cidr, str]] = frozenset()
         """Networks of virtual addresses, with the interfaces that the plan names. These may have no address there."""
+        self._kept: frozenset[int] = frozenset()
         self._asking = trio.CancelScope()
         self._proxies: dict[tuple[int, Cidr, str], bool] = {}
         """Interface, network and MAC address → whether that card answers for every address."""
@@ -76,6 +77,12 @@ class Surroundings:
         if self._looked_s < since_s:
             self._asking.cancel()
         return self._looked_s >= since_s
+
+    def keep(self, addresses: Collection[int]) -> None:
+        """Count these addresses as the host's own: something here uses them without a lease, on no interface of it."""
+        if self._kept != (kept := frozenset(addresses)):
+            self._kept = kept
+            self._asking.cancel()
 
     async def run(self, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         """Look around until cancelled. Reports when the core knows of the surroundings."""
@@ -172,7 +179,7 @@ class Surroundings:
     def _needs(self) -> Mapping[int, str]:
         """Return the addresses that this host needs itself."""
         needs = dict.fromkeys(name_servers(), "its name server") | dict.fromkeys(self._next_hops, "its next hop")
-        needs |= dict.fromkeys(_own(self._table.read()), OWN)
+        needs |= dict.fromkeys((*_own(self._table.read()), *self._kept), OWN)
         return {address: use for address, use in needs.items() if _is_global(address)}
 
     async def _search(self, link: Link, network: Cidr, addresses: Collection[int]) -> dict[int, str]:

@@ -14,7 +14,7 @@ from __future__ import annotations
 
 import secrets
 import time
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping
 
 import trio
 from msgspec.structs import replace
@@ -62,6 +62,8 @@ class Holdings:
         """Tickets that were withdrawn after a failure or before a loss of data. Leases may name them all the same."""
         self.unexplained: list[int] = []
         """Addresses whose routes are published here, although no lease is known."""
+        self.on_unexplained: Callable[[list[int]], None] = lambda _: None
+        """Is told of them after each comparison. The ring looks at no routes, and may get a range there (S37)."""
         self._conflicts: dict[int, str] = {}
         """Address → its holder here, if another host had it first."""
         self._compare_s = 0.0
@@ -278,6 +280,7 @@ class Holdings:
         self._ready.set()
         self._restore_routes(self.leased, there)
         unused, self.unexplained = leftovers(there, self.held, self._returning, self._ended, may_learn=may_learn)
+        self.on_unexplained(self.unexplained)
         self.table.delete(*unused)
         self._ended.clear()
 

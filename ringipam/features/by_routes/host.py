@@ -66,6 +66,7 @@ LOST = (
 async def open_host(host: Host) -> AsyncIterator[None]:
     holdings = Holdings(host.asker, BOOT_ID.read_text().partition("-")[0], is_able=may_change_routes())
     host.asker = ByRoutesAsker(host.asker, holdings, partial(host.node.may_have_pool, "routes"))
+    holdings.on_unexplained = host.surroundings.keep
     host.warn_by(holdings.warnings)
     host.published_routes.append(holdings.shown)
     host.before_stop.append(holdings.close)

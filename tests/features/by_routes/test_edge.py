@@ -385,3 +385,23 @@ def test_a_host_takes_no_gateway_that_a_container_of_a_member_has(site: Site) ->
 
     site.hosts[0].cli("release", "first")
     assert f"{gateway} cannot be the gateway: first on h1 has it" in answer
+
+
+def test_an_address_whose_lease_was_lost_is_not_issued_from_a_range_that_is_added(tmp_path: Path) -> None:
+    """`status` says that nobody else gets it, and a claim that it needs none. But the ring looks at no routes."""
+    with Lab(tmp_path, 1) as lab:
+        (host,) = lab.hosts
+        host.launch("--routes", "off", "--init", "alone")
+        ipam = {"type": "ringipam", "uniqueBy": "routes", "settle": 0.1, "subnet": "10.61.0.0/29"}
+        kept = cni(host, "ADD", ipam)["ips"][0]["address"]
+        host.stop(signal.SIGKILL)
+        shutil.rmtree(host.data)
+        host.launch("--routes", "off", "--init", "alone")
+        until("it names the address", lambda: "has lost the lease" in str(host.view("status")["warnings"]), 30)
+
+        assert host.http("POST", "/v1/ranges", json.dumps({"range": "10.61.0.0/29"}))[0] == 200
+
+        asked = ({"id": f"c{number}", "subnet": "10.61.0.0/29", "timeout_s": 5} for number in range(6))
+        statuses = [host.http("POST", "/v1/leases", json.dumps(one))[0] for one in asked]
+        assert statuses.count(201) == 5
+        assert host.cli("claim", "kept", kept).strip() == kept
