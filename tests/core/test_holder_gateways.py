@@ -168,3 +168,15 @@ def test_nor_is_an_address_of_a_released_block_that_the_host_still_has() -> None
 
     assert not isinstance(fixed(1), Leased)
     assert isinstance(fixed(2), Leased)
+
+
+def test_no_container_of_a_block_gets_an_address_that_the_host_has_in_it() -> None:
+    """The holder of a block has put a gateway on its bridge, without a lease of its own."""
+    world = World(address_range="10.0.0.0/26", checked=False)
+    block = leased(answer(world, "h3", AllocateBlock("net", 30, None, 20_000)))
+    look(world, block.at + 1)
+
+    fixed = ClaimAddress("fixed", block.at + 1, 30, 2_000, class_="container", is_new=True)
+    assert isinstance(answer(world, "h3", fixed), InUseError)
+    assert leased(answer(world, "h3", Allocate("any", block.block, 2_000))).at == block.at + 2
+    assert leased(answer(world, "h3", ClaimAddress("bridge", block.at + 1, 30, 2_000)))

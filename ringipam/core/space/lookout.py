@@ -11,7 +11,7 @@ from ringipam.core.space.needs import BRIDGE, FOUND, HAD, HAD_MS, NEEDS, OWN, TA
 from ringipam.core.state import State
 from ringipam.core.waiting import Waiting
 from ringipam.errors import RequestError
-from ringipam.model.lease import GATEWAY, STATIC, Lease
+from ringipam.model.lease import GATEWAY, STATIC, Lease, spare_pool
 
 PARK_MS = TELL_MS = 5_000
 CHECK_MS = 1_000
@@ -49,6 +49,9 @@ class Lookout(Part):
         if (own := frozenset(at for at, use in needs.items() if use == OWN)) != self.strangers.own:
             self.strangers.own = own  # each allocation compares it, which is fast if it is the same object
         self.strangers.leased_own = frozenset(at for at, use in told.items() if use == OWN and at not in needs)
+        in_blocks = frozenset(filter(self._is_in_block, self.strangers.leased_own))
+        if in_blocks != self.strangers.own_in_blocks:
+            self.strangers.own_in_blocks = in_blocks
         self._note_own(needs)
         self._note_found()
         had = {at: HAD for at in self._had_ms if at not in told and not self._is_ours(at)}
@@ -104,6 +107,11 @@ class Lookout(Part):
         lease = self._lease_of(address)
         is_claimed = lease is not None and lease.class_ == STATIC and lease.at == address and not lease.via
         return lease is not None and lease.class_ != "group" and not is_claimed
+
+    def _is_in_block(self, address: int) -> bool:
+        """Whether only a block covers an address, and containers can get it."""
+        lease = self._lease_of(address)
+        return lease is not None and lease.at != address and not spare_pool(lease.id)
 
     def _is_gateway(self, address: int) -> bool:
         """Whether this host has leased an address as a gateway, in a subnet that other hosts can use too."""

@@ -130,6 +130,8 @@ class Strangers:
         """The addresses that this host has by itself. It tells them later, and only as many as a document holds."""
         self.leased_own: frozenset[int] = frozenset()
         """The others on its interfaces, such as a gateway. They become its own if they outlive their leases."""
+        self.own_in_blocks: frozenset[int] = frozenset()
+        """Those of them that only a block covers. Its containers must not get them."""
         self._needed_for: object = None
         self._needed: dict[int, Need] = {}
         self._spans: tuple[Range, ...] = ()
@@ -144,7 +146,8 @@ class Strangers:
 
     def _update_needed(self) -> None:
         near, members, ranges = self._networks().cidrs, self._members, self._ranges
-        key = self._shared.needs_changes, members.standings, self._effects.now // HOUR_MS, near, ranges.all, self.own
+        here = self.own, self.own_in_blocks
+        key = self._shared.needs_changes, members.standings, self._effects.now // HOUR_MS, near, ranges.all, here
         if key != self._needed_for:
             self._needed_for = key
             present = {self._me, *self._members.others()}
@@ -164,7 +167,7 @@ class Strangers:
                 if peer == self._me:
                     own.update(filter(ranges.of, self.own))
                 self._needed |= dict.fromkeys(own, Need(name_of(peer), OWN))
-            self._spans = tuple(to_ranges(sorted(self._needed)))
+            self._spans = tuple(to_ranges(sorted({*self._needed, *self.own_in_blocks})))
 
     def _is_missed(self, peer: str) -> bool:
         """Whether a host that has left or was removed may come back with its addresses, or still uses them."""
@@ -177,6 +180,8 @@ class Strangers:
         # A next hop or a name server can be a container or a group. It is issued to nobody who does not ask for it.
         if (need := self.needed.get(address)) is not None and need.use == OWN:
             return str(need)
+        if address in self.own_in_blocks:
+            return str(Need(name_of(self._me), OWN))
         if self.is_groups(address):
             return ""
         found = self.taken.get(address)
