@@ -248,8 +248,10 @@ def _on_link(table: AddressTable) -> list[tuple[Cidr, int]]:
 
 
 def _is_global(address: int) -> bool:
+    """Whether an address can be one that is issued. Some use link-local ranges of IPv4 for their containers."""
     known = to_address(address)
-    return not (known.is_loopback or known.is_link_local or known.is_multicast or known.is_unspecified)
+    is_on_every_link = known.is_link_local and known.version == 6
+    return not (known.is_loopback or is_on_every_link or known.is_multicast or known.is_unspecified)
 
 
 def foreign_next_hops(netlink: Netlink) -> dict[int, int]:

@@ -54,6 +54,15 @@ def test_a_vpn_that_takes_all_traffic_is_no_overlap_but_a_route_to_the_range_is(
         assert "overlaps" not in lab.hosts[0].log + lab.hosts[0].cli("status")
 
 
+def test_no_container_gets_an_address_of_its_host_in_a_link_local_range(tmp_path: Path) -> None:
+    with Lab(tmp_path, 1, "169.254.20.0/28") as lab:
+        (host,) = lab.hosts
+        run(*host.inside, "ip", "address", "add", "169.254.20.1/32", "dev", "br0")
+        host.launch("--init", "alone")
+
+        assert host.allocate("c1") == "169.254.20.2/28"
+
+
 def test_leases_are_copied_over_a_path_that_loses_large_packets(tmp_path: Path) -> None:
     with Lab(tmp_path, 2) as lab:
         first, second = lab.hosts
