@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+import pytest
 from holders import allocate_all, answer, leased
 from solo import ip
 
 from ringipam.api.host import LookAround
-from ringipam.api.leases import Allocate, ClaimAddress, Release
+from ringipam.api.leases import Allocate, ClaimAddress, Leased, Release
 from ringipam.core.space.needs import OWN
+from ringipam.core.wire.gossip import CompareMembers
+from ringipam.errors import InUseError
 from ringipam.model.address import address_text
 from sim.cluster import World
 
@@ -40,3 +43,21 @@ def test_each_host_can_claim_an_address_that_several_have() -> None:
     for host in world.hosts:
         leased(answer(world, host, ClaimAddress("gateway", address, 24, 5_000)))
         answer(world, host, Release("gateway"))
+
+
+def test_a_host_that_was_down_gets_no_address_of_another_one_before_it_has_heard_of_that() -> None:
+    """The grant can be faster than the comparison of documents, above all if there are many."""
+    world, address = World(checked=False), ip("10.0.0.9")
+    leased(answer(world, "h1", Allocate("first", None, 20_000)))
+    world.run_for(5_000)
+    world.crash("h3")
+    answer(world, "h2", LookAround((), (), {address: OWN}, {}))
+    world.run_for(20_000)
+
+    world.restart("h3")
+    for _ in range(4):
+        world.network.drop_next(CompareMembers)
+
+    fixed = ClaimAddress("fixed", address, 24, 20_000, class_="container", is_new=True)
+    assert not isinstance(answer(world, "h3", fixed), Leased)
+    assert isinstance(answer(world, "h3", fixed), InUseError)

@@ -108,6 +108,7 @@ class Donor(Part):
             if not self.possession.possesses(request.start, request.end):
                 self._deny(asker, request, Denial.NOT_AVAILABLE)
             else:
+                self.use.rest_own_of_others(wanted, asker)
                 self.give(asker, request.number, wanted)
 
     def _is_small_share(self, block: Range) -> bool:

@@ -29,6 +29,7 @@ from ringipam.core.leases.book import exclude_each_other
 from ringipam.core.ring.intervals import difference, merged
 from ringipam.core.ring.quarantine import Resting
 from ringipam.core.ring.space import Space
+from ringipam.core.settings import name_of
 from ringipam.core.space.holders import Holders
 from ringipam.core.space.needs import OWN
 from ringipam.core.space.objections import Objections
@@ -382,6 +383,12 @@ class Use(Holders):
             self._rest_strictly(address, address + 1, until)
         elif self._ranges.of(address) is not None:
             self._objections.keep(Resting(address, address + 1, until, strict=True))
+
+    def rest_own_of_others(self, span: Range, asker: str) -> None:
+        """Let the addresses of other hosts rest before they are granted. The asker may not have heard of them (S37)."""
+        for address, need in self._strangers.needed.items():
+            if address in span and need.use == OWN and need.host != name_of(asker):
+                self.await_gateway(address)
 
     def reserve(self, lease: Lease) -> None:
         """Give an address to nobody else, if this host gets it."""
