@@ -39,7 +39,7 @@ class FindPool(Request[Pool], frozen=True):
 
 class GatewayAllowed(Struct, frozen=True):
     is_certain: bool
-    """False if a host that could know better is silent."""
+    """False if a host that could know better is silent, or may be unknown to this one."""
 
 
 class CheckGateway(Request[GatewayAllowed], frozen=True):

@@ -180,3 +180,16 @@ def test_no_container_of_a_block_gets_an_address_that_the_host_has_in_it() -> No
     assert isinstance(answer(world, "h3", fixed), InUseError)
     assert leased(answer(world, "h3", Allocate("any", block.block, 2_000))).at == block.at + 2
     assert leased(answer(world, "h3", ClaimAddress("bridge", block.at + 1, 30, 2_000)))
+
+
+def test_a_host_that_has_just_started_is_not_certain_that_a_gateway_is_free() -> None:
+    """Its ring can be old, and the owner of the address a host that it does not know yet."""
+    world = World(address_range="10.0.0.0/28", copies=2, checked=False)
+    address = leased(answer(world, "h1", Allocate("first", None, 20_000))).at + 1
+    world.run_for(5_000)
+    world.crash("h1")
+    world.restart("h1")
+
+    assert answer(world, "h1", CheckGateway(address)) == GatewayAllowed(is_certain=False)
+    world.run_for(5_000)
+    assert answer(world, "h1", CheckGateway(address)) == GatewayAllowed(is_certain=True)

@@ -59,8 +59,11 @@ class Explaining(Part):
             self.effects.reply(request, GatewayAllowed(is_certain=True))
             return
 
+        asked, was_on_hold = {"", self.me, *self.members.others()}, bool(self.history.on_hold)
+
         def found(leases: list[Lease], silent: set[str]) -> None:
             owner = self.possession.ring.at(address).owner
+            silent = silent | ({owner} - asked)  # it has joined without this host's knowledge
             if (holder := self.use.holder_of_gateway(address, leases)) is not None:
                 text = f"{shown} cannot be the gateway: {holder.id} on {holder.host} has it"
                 self.effects.reply(request, InUseError(text))
@@ -74,7 +77,7 @@ class Explaining(Part):
                 self.effects.reply(request, NotReadyError(text))
             else:
                 is_certain = owner not in silent if owner else self.possession.complete() and not silent
-                self.effects.reply(request, GatewayAllowed(is_certain))
+                self.effects.reply(request, GatewayAllowed(is_certain and not was_on_hold))
 
         self.use.await_gateway(address)
         self.find_leases(address, verb.timeout_ms, found, is_gateway=True)

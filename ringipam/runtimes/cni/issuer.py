@@ -91,7 +91,8 @@ class Issuer:
         try:
             await trio.lowlevel.checkpoint_if_cancelled()  # if the caller has hung up, nobody learns of the addresses
             chosen = [range_with(ranges, one.lease.at) or ranges[0] for ranges, one in zip(sets, leased, strict=True)]
-            checked |= await self._check_gateways(source for source in chosen if source not in known)
+            # The leases have waited until this host has joined its ring, and heard the others. The first check has not.
+            checked |= await self._check_gateways(source for source in chosen if source.gateway not in checked)
             if later := [request for subnet, request in _gateway_requests(chosen).items() if subnet not in first]:
                 gateways += await self._ask(*later)
         except BaseException:
