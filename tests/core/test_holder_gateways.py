@@ -11,7 +11,7 @@ from ringipam.api.cluster import Leave, RemovePeers
 from ringipam.api.host import CheckGateway, GatewayAllowed, LookAround
 from ringipam.api.leases import Allocate, AllocateBlock, ClaimAddress, Leased, Release
 from ringipam.core.space.needs import OWN
-from ringipam.errors import InUseError
+from ringipam.errors import InUseError, NotReadyError
 from ringipam.model.address import Range, parse_address
 from ringipam.model.lease import ROLE, STATIC, VIA, Lease, gateway_id
 from ringipam.model.plan import Group
@@ -193,3 +193,16 @@ def test_a_host_that_has_just_started_is_not_certain_that_a_gateway_is_free() ->
     assert answer(world, "h1", CheckGateway(address)) == GatewayAllowed(is_certain=False)
     world.run_for(5_000)
     assert answer(world, "h1", CheckGateway(address)) == GatewayAllowed(is_certain=True)
+
+
+def test_the_gateway_of_a_departed_host_is_not_taken_while_its_owner_is_silent() -> None:
+    """What that host has told stays for ever, but the owner issues the address after 7 days."""
+    world, address = World(address_range="10.0.0.0/28", checked=False), parse_address("10.0.0.2")
+    leased(answer(world, "h1", Allocate("first", None, 20_000)))
+    look(world, address)
+    assert isinstance(answer(world, "h3", Leave(20_000)), dict)
+    world.run_for(5_000)
+
+    world.crash("h1")
+
+    assert isinstance(answer(world, "h2", CheckGateway(address)), NotReadyError)

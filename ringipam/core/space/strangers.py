@@ -188,8 +188,12 @@ class Strangers:
         return found.answer if found is not None and not self.is_accepted(address) else ""
 
     def peers_with(self, address: int) -> set[str]:
-        """The peers that have an address on an interface by themselves, or had it some days ago."""
-        return {peer for peer, needs in self._shared.needs.items() if needs.get(address) in (OWN, HAD)}
+        """The members that have an address on an interface by themselves, or had it some days ago.
+
+        What a departed host has told stays for ever, and each host counts the days by itself.
+        """
+        peers = (peer for peer, needs in self._shared.needs.items() if needs.get(address) in (OWN, HAD))
+        return {peer for peer in peers if peer == self._me or not self._members.gone(peer)}
 
     def is_groups(self, address: int) -> bool:
         """Whether a group has had this address. Then a member answers, or did so when it died."""
