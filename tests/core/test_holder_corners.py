@@ -10,11 +10,12 @@ from test_holder_blocks import with_default_subnet
 from test_holder_rings import STAYS, give_up, two_rings
 
 from ringipam.api.cluster import Apply, Resolve
-from ringipam.api.host import LookAround
+from ringipam.api.host import CheckGateway, LookAround
 from ringipam.api.leases import Allocate, AllocateBlock, ClaimAddress, Leased, Release
 from ringipam.core.space.needs import OWN
 from ringipam.errors import InUseError
 from ringipam.model.address import address_text, parse_cidr
+from ringipam.model.lease import STATIC, VIA, gateway_id
 from ringipam.model.plan import Plan, Pool
 from sim.cluster import World
 
@@ -45,6 +46,24 @@ def test_nor_does_its_release_end_that_device() -> None:
     answer(world, "h3", Release("db"))
 
     assert not isinstance(answer(world, "h1", ClaimAddress("other", DEVICE.address, 24, 5_000)), Leased)
+
+
+def test_nor_does_a_host_take_the_gateway_that_one_with_the_same_name_has_chosen() -> None:
+    world = namesakes()
+    verb = Allocate(gateway_id(world.address_range), None, 5_000, STATIC, {VIA: "cni"})
+    gateway = leased(answer(world, "h2", verb))
+
+    assert isinstance(answer(world, "h3", CheckGateway(gateway.at)), InUseError)
+    assert not isinstance(answer(world, "h2", CheckGateway(gateway.at)), InUseError)
+
+
+def test_nor_can_it_claim_an_address_which_that_one_has_by_itself() -> None:
+    world, claim = namesakes(), ClaimAddress("user:bob", ip("10.0.0.9"), 24, 5_000)
+    answer(world, "h2", LookAround((), (), {claim.address: OWN}, {}))
+    world.run_for(7_000)
+
+    assert isinstance(answer(world, "h3", claim), InUseError)
+    assert leased(answer(world, "h2", claim))
 
 
 def test_a_block_keeps_an_address_in_conflict_whose_container_has_ended() -> None:

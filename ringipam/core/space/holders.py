@@ -71,6 +71,10 @@ class Holders:
         is_certain = lease.host not in self._shared.namesakes or self._possession.ring.at(lease.at).owner == self._me
         return lease.host == self._settings.name and is_certain
 
+    def _is_only_name(self, host: str) -> bool:
+        """Whether this is the name of this host, and of no other one."""
+        return host == self._settings.name and host not in self._shared.namesakes
+
     def holder_of_gateway(self, address: int, leases: Iterable[Lease]) -> Holder | None:
         """Return who keeps this host from taking an address as a gateway. `leases` are its leases on all hosts.
 
@@ -82,7 +86,7 @@ class Holders:
             is_claim = as_claimed(lease).class_ == STATIC and not lease.via
             if not lease.id.startswith(GATEWAY) and not (is_claim and (is_mine or not lease.foreign)):
                 return Holder(lease.id, lease.host, lease)
-            is_here = lease.host == self._settings.name or lease.lease in self._leases.by_number
+            is_here = self._is_only_name(lease.host) or lease.lease in self._leases.by_number
             if is_own_gateway(lease) and not (is_here or is_mine):
                 return Holder(lease.id, lease.host, lease)
         group = self._shared.group_at.get(address)

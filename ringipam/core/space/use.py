@@ -29,7 +29,6 @@ from ringipam.core.leases.book import exclude_each_other
 from ringipam.core.ring.intervals import difference, merged
 from ringipam.core.ring.quarantine import Resting
 from ringipam.core.ring.space import Space
-from ringipam.core.settings import name_of
 from ringipam.core.space.holders import Holders
 from ringipam.core.space.needs import OWN
 from ringipam.core.space.objections import Objections
@@ -169,7 +168,9 @@ class Use(Holders):
     def own_of_another(self, address: int) -> str | None:
         """Return which other host has an address by itself, or None."""
         need = self._strangers.needed.get(address)
-        return str(need) if need is not None and need.use == OWN and need.host != self._settings.name else None
+        if need is None or need.use != OWN or address in self._strangers.own:
+            return None
+        return None if self._is_only_name(need.host) else str(need)
 
     def check_not_of_another(self, start: int, end: int) -> None:
         """Raise an error if another host has one of these addresses by itself. Nobody can claim that here (S37)."""
@@ -387,7 +388,7 @@ class Use(Holders):
     def rest_own_of_others(self, span: Range, asker: str) -> None:
         """Let the addresses of other hosts rest before they are granted. The asker may not have heard of them (S37)."""
         for address, need in self._strangers.needed.items():
-            if address in span and need.use == OWN and need.host != name_of(asker):
+            if address in span and need.use == OWN and self._shared.needs.get(asker, {}).get(address) != OWN:
                 self.await_gateway(address)
 
     def reserve(self, lease: Lease) -> None:
