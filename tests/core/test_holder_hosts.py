@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import pytest
 from holders import allocate_all, answer, leased
 from solo import ip
 
