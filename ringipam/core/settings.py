@@ -100,6 +100,11 @@ class Settings:
         """The longest rest that can be left: of a machine's address, or of one that somebody has asked for by name."""
         return self.offered_ms if strict else max(self.named_ms, self.quarantine_ms)
 
+    def rest_ms_after_start(self, left_ms: int, *, strict: bool) -> int:
+        """What is left of a stored rest. The clock may have been set either way, so a strict one begins anew (S20)."""
+        left_ms = min(left_ms, self.rest_ms_max(strict=strict))
+        return max(left_ms, self.strict_rest_ms) if strict else left_ms
+
 
 @lru_cache(4_096)
 def name_of(peer: str) -> str:

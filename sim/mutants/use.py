@@ -17,6 +17,7 @@ from ringipam.core.members.pledges import Pledges
 from ringipam.core.members.rejoin import Rejoins
 from ringipam.core.members.scopes import Scopes
 from ringipam.core.members.spreading import Spreading
+from ringipam.core.settings import Settings
 from ringipam.core.space.donor import Donor
 from ringipam.core.space.holders import Holders
 from ringipam.core.space.objections import Objections
@@ -361,6 +362,12 @@ TESTED = (
         "former-peer-never-runs-again",
         "A host answers with restored leases although its former peer has run since.",
         Edit(Holders.is_former_peer, " and not self._shared.has_run_again(peer)", ""),
+    ),
+    caught_by_tests(
+        "S20",
+        "clock-ends-a-strict-rest",
+        "A restart with a clock that is ahead ends the time in which a removed host can object.",
+        Edit(Settings.rest_ms_after_start, "if strict else left_ms", "if False else left_ms"),
     ),
 )
 """Rules for histories that seeds seldom reach."""

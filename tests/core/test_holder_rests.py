@@ -127,3 +127,24 @@ def test_why_says_that_an_excluded_address_rests() -> None:
     remove_while_running(world, "h2")
 
     assert "it is excluded: it rests for" in str(answer(world, "h1", Why(address)))
+
+
+@pytest.mark.parametrize("step_ms", [20_000, 3_600_000])
+@pytest.mark.parametrize("is_leased", [False, True], ids=["free", "leased at the restart"])
+def test_a_clock_that_is_set_forward_at_a_restart_does_not_shorten_it(step_ms: int, is_leased: bool) -> None:
+    world = world_of(address_range="10.0.0.0/27", checked=False)
+    [lease] = allocate(world, "h2", ["first"])
+    remove_while_running(world, "h2")
+    if is_leased:
+        leased(answer(world, "h1", ClaimAddress("found", lease.at, 27, 5_000)))
+    world.crash("h1")
+    world.hosts["h1"].clock.set(world.loop.now, step_ms=step_ms)
+    world.restart("h1")
+    world.run_for(12_000)
+    answer(world, "h1", Release("found"))
+    fixed = ClaimAddress("next", lease.at, 27, 1_000, is_new=True)
+
+    assert not isinstance(answer(world, "h1", fixed), Leased)
+
+    world.run_for(30_000)
+    leased(answer(world, "h1", fixed))

@@ -19,11 +19,11 @@ class Objections:
     def __init__(self, settings: Settings, stored: Stored, effects: Effects) -> None:
         self._effects = effects
         self._rests = Quarantine()
-        latest = effects.now + settings.rest_ms_max(strict=True)  # the clock may have been set back
         for key, value in stored.meta.items():
             if key.startswith(OBJECTION):
                 end, until = map(int, value.split())
-                self._rests.rest(int(key.removeprefix(OBJECTION)), end, min(until, latest), strict=True)
+                until = effects.now + settings.rest_ms_after_start(until - effects.now, strict=True)
+                self._rests.rest(int(key.removeprefix(OBJECTION)), end, until, strict=True)
 
     def within(self, start: int, end: int) -> list[Resting]:
         """The rests in `[start, end)` that have not ended, in order."""

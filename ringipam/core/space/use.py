@@ -68,12 +68,11 @@ class Use(Holders):
         self._possession.follower = self
 
     def _fill(self, stored: Stored) -> None:
-        ring = self._possession.ring
+        ring, now = self._possession.ring, self._effects.now
         for owned in ring.ranges_of(self._me):
             self.space.add(owned.start, owned.end)
         for _, (start, end, until, strict) in sorted(stored.quarantine.items()):
-            # The clock may have been set back since: a rest must not become longer.
-            until = min(until, self._effects.now + self._settings.rest_ms_max(strict=strict))
+            until = now + self._settings.rest_ms_after_start(until - now, strict=strict)
             for owned in ring.ranges_of(self._me, start, end):
                 self.space.rest(owned.start, owned.end, until, strict=strict)
         for start, end in (*self._possession.in_conflict, *self._possession.suspended, *self._ranges.excluded):
