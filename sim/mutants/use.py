@@ -20,6 +20,7 @@ from ringipam.core.members.spreading import Spreading
 from ringipam.core.settings import Settings
 from ringipam.core.space.donor import Donor
 from ringipam.core.space.holders import Holders
+from ringipam.core.space.lookout import Lookout
 from ringipam.core.space.objections import Objections
 from ringipam.core.space.possession import Possession
 from ringipam.core.space.ranges import Ranges
@@ -368,6 +369,42 @@ TESTED = (
         "clock-ends-a-strict-rest",
         "A restart with a clock that is ahead ends the time in which a removed host can object.",
         Edit(Settings.rest_ms_after_start, "if strict else left_ms", "if False else left_ms"),
+    ),
+    caught_by_tests(
+        "S37",
+        "released-gateway-is-free",
+        "A gateway whose lease has ended is issued while it is still on its bridge.",
+        Edit(Use.end, "if not spare_pool(lease.id):", "if False:"),
+    ),
+    caught_by_tests(
+        "S37",
+        "block-covers-its-host",
+        "A container of a block gets the address that its host has there.",
+        Edit(Lookout._is_in_block, "return lease is not None and", "return False and"),
+    ),
+    caught_by_tests(
+        "S37",
+        "grant-overtakes-what-hosts-have",
+        "A host that has just started is granted the address of another host, and issues it.",
+        Edit(Use.rest_own_of_others, "if address in span and", "if False and"),
+    ),
+    caught_by_tests(
+        "S37",
+        "starting-host-is-certain",
+        "A host that has not heard the others takes its check of a gateway for final.",
+        Edit(Explaining._check_gateway, " and not was_on_hold", ""),
+    ),
+    caught_by_tests(
+        "S37",
+        "departed-host-has-the-gateway",
+        "What a departed host has told lets others take a gateway while its owner is silent.",
+        Edit(Strangers.peers_with, "or not self._members.gone(peer)", "or True"),
+    ),
+    caught_by_tests(
+        "S37",
+        "namesake-is-this-host",
+        "A host takes the gateway of another one with the same name for its own.",
+        Edit(Holders._is_only_name, " and host not in self._shared.namesakes", ""),
     ),
 )
 """Rules for histories that seeds seldom reach."""
