@@ -10,7 +10,7 @@ from ipaddress import IPv4Address, IPv4Network
 import pytest
 from solo import Solo
 
-from ringipam.api.cluster import Rejoin, RemovePeers
+from ringipam.api.cluster import Prime, Rejoin, RemovePeers
 from ringipam.api.host import Farewell
 from ringipam.api.leases import Allocate, ClaimAddress, Leased, LeaseList, Leases, Release
 from ringipam.api.request import Answer, Verb
@@ -572,3 +572,17 @@ def test_a_host_that_stops_does_not_wait_for_the_answer_to_a_lost_copy() -> None
     world.run_for(200)
 
     assert list(copies_of(world, "h2").values()) == [{"latest"}] * 2
+
+
+def test_a_host_that_forms_a_ring_alone_asks_nobody_for_lost_leases() -> None:
+    world = World(hosts=1, copies=2, init="consensus=1", checked=False)
+    host, held = world.hosts["h1"], []
+    world.ask("h1", Prime(20_000))
+
+    def has_ring() -> bool:
+        if host.peer is not None and host.peer.cluster:
+            held.append(host.peer.state.history.on_hold)
+        return bool(held)
+
+    assert world.run_until(has_ring, 20_000)
+    assert not held[0], "`prime` returns while /readyz says that the disk was lost"

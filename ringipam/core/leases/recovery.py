@@ -62,6 +62,9 @@ class Recovery(Part):
             self.history.recover(needed=False)
 
     def enter(self) -> None:
+        owns_all = self.possession.complete() and {*self.possession.ring.owners()} == {self.me}
+        if owns_all and not self.members.others():  # it has formed the ring alone, so nobody has a replica
+            self.history.recover(needed=False)
         self._timer.within()
 
     def note_changes(self) -> None:
