@@ -12,7 +12,7 @@ from test_replicas import SOON_MS, allocate, filled, leases_on, world_of
 from ringipam.api.cluster import AddRange, Rejoin, RemovePeers
 from ringipam.api.leases import Allocate, AllocateBlock, ClaimAddress, Leased, Release
 from ringipam.api.request import Answer
-from ringipam.api.views import ShowStatus
+from ringipam.api.views import ShowStatus, Why
 from ringipam.core.wire.space import Dispute
 from ringipam.errors import InUseError, NoSpaceError, RingIpamError
 from ringipam.model.address import Cidr, Range, parse_address, parse_cidr
@@ -217,3 +217,19 @@ def test_the_owner_of_a_part_of_a_block_is_told_of_a_part_that_it_has_got_since(
 
     assert removed.peer.ring.at(block.start + 2).owner == world.hosts["h1"].settings.peer
     assert told == (block,)
+
+
+def test_an_address_in_the_block_of_a_silent_host_is_explained_from_the_replica() -> None:
+    world = world_of(checked=False)
+    block = block_of(world, "h2")
+    inside = leased(answer(world, "h2", ClaimAddress("web", block.at + 5, 28, 5_000)))
+    world.run_for(SOON_MS)
+    world.crash("h2")
+    world.run_for(20_000)
+
+    def holders(address: int) -> list[str]:
+        return [lease["id"] for lease in answer(world, "h1", Why(address))["leases"]]
+
+    assert holders(block.at + 9) == ["network"]
+    assert holders(inside.at) == ["web"]
+    assert holders(block.at + 16) == []

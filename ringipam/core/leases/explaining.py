@@ -119,10 +119,11 @@ class Explaining(Part):
             for peer in self._replicas.known
             if not self.members.reachable(peer)
             for lease in self._replicas.of(peer).values()
-            if lease.at == address
+            if address in lease.span
         )
         own = self.leases.at(address) or self.leases.block_over(address)
-        found = own, self.register.at(address), next(copied, None), *self.use.reserved(address, address + 1)
+        smallest = min(copied, key=lambda lease: lease.span.size, default=None)
+        found = own, self.register.at(address), smallest, *self.use.reserved(address, address + 1)
         return [lease for lease in found if lease is not None]
 
     def _answer(self, request: int, address: int, inquiry: Exchange[AddressFound]) -> None:
