@@ -297,7 +297,12 @@ def test_a_cut_link_shows_and_so_does_the_conflict_after_a_wrong_removal(filled,
     proposed = page.locator("#tasks code", has_text="remove-peer")
     expect(proposed).to_have_text("ringipam remove-peer h3 --dry-run")
     expect(page.locator("#details")).to_contain_text("The leases of h3 are from a copy")
-    expect(page.locator("#answer-well .big")).to_have_text("No, 1 thing needs a look")
+    # Warnings come one by one. Those about h3 count with it, but not that of the pool whose free addresses it owns.
+    about_cut = page.locator("#tasks [data-key=cut]")
+    expect(about_cut).to_contain_text(re.compile("cannot reach", re.IGNORECASE))
+    expect(about_cut).to_contain_text("copied to 1 of 2 other hosts")
+    expect(page.locator("#tasks h3")).to_contain_text(["h3 is cut off", "an eighth of the pool batch is free"])
+    expect(page.locator("#answer-well .big")).to_have_text("No, 2 things need a look")
     assert_accessible(page)
     photograph(page, "cut")
     page.context.grant_permissions(["clipboard-read", "clipboard-write"])
