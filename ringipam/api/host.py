@@ -29,6 +29,8 @@ class LookAround(Request[ToSearch], frozen=True):
     """Each address that was searched for → who answered, or "" if nobody did. Also addresses that others claim."""
     named: frozenset[tuple[Cidr, str]] = frozenset()
     """As in the last answer that the daemon got: networks of groups, with the interfaces that it has looked for."""
+    kept: frozenset[int] = frozenset()
+    """Addresses that something here uses without a lease, on no interface of the host. They count as its own."""
 
 
 class FindPool(Request[Pool], frozen=True):

@@ -144,7 +144,7 @@ class Surroundings:
                 bridges.setdefault(link.number, []).append(network)
         own = tuple(one for one, link in near if link.number not in bridges)
         with trio.CancelScope() as self._asking:
-            verb = LookAround(own, tuple(map(tuple, bridges.values())), needs, answers, self._named)
+            verb = LookAround(own, tuple(map(tuple, bridges.values())), needs, answers, self._named, self._kept)
             answer = await answer_to(self._asker, verb)
             self._named = answer.named
             return tuple(answer.search)
@@ -179,7 +179,7 @@ class Surroundings:
     def _needs(self) -> Mapping[int, str]:
         """Return the addresses that this host needs itself."""
         needs = dict.fromkeys(name_servers(), "its name server") | dict.fromkeys(self._next_hops, "its next hop")
-        needs |= dict.fromkeys((*_own(self._table.read()), *self._kept), OWN)
+        needs |= dict.fromkeys(_own(self._table.read()), OWN)
         return {address: use for address, use in needs.items() if _is_global(address)}
 
     async def _search(self, link: Link, network: Cidr, addresses: Collection[int]) -> dict[int, str]:

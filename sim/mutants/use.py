@@ -374,7 +374,7 @@ TESTED = (
         "S37",
         "released-gateway-is-free",
         "A gateway whose lease has ended is issued while it is still on its bridge.",
-        Edit(Use.end, "if not spare_pool(lease.id):", "if False:"),
+        Edit(Use.free, "self._strangers.own.union(left)", "self._strangers.own"),
     ),
     caught_by_tests(
         "S37",
@@ -386,7 +386,7 @@ TESTED = (
         "S37",
         "grant-overtakes-what-hosts-have",
         "A host that has just started is granted the address of another host, and issues it.",
-        Edit(Use.rest_own_of_others, "if address in span and", "if False and"),
+        Edit(Use.rest_own_of_others, "if needed[address].use == OWN and", "if False and"),
     ),
     caught_by_tests(
         "S37",
@@ -405,6 +405,30 @@ TESTED = (
         "namesake-is-this-host",
         "A host takes the gateway of another one with the same name for its own.",
         Edit(Holders._is_only_name, " and host not in self._shared.namesakes", ""),
+    ),
+    caught_by_tests(
+        "S37",
+        "new-owner-counts-as-asked",
+        "A host takes a gateway whose owner it has learned of only after it has asked the members.",
+        Edit(Explaining._check_gateway, "silent | ({owner} - asked)", "silent"),
+    ),
+    caught_by_tests(
+        "S37",
+        "claim-overtakes-what-hosts-have",
+        "A host that has just started records a claim of the address of another host.",
+        Edit(Finder._without_stranger, "(is_new or self.use.is_learning)", "is_new"),
+    ),
+    caught_by_tests(
+        "S37",
+        "lost-lease-by-routes-is-not-told",
+        "An address by routes whose lease was lost is issued once its network is a range.",
+        Edit(Lookout._look, "for at in verb.kept", "for at in ()"),
+    ),
+    caught_by_tests(
+        "S20",
+        "exclusion-ends-a-strict-rest",
+        "An address that is excluded at a restart loses its strict rest.",
+        Edit(Use._fill, "self._withhold(start, end)", "self.space.remove(start, end)"),
     ),
 )
 """Rules for histories that seeds seldom reach."""

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import replace
+from itertools import product
 
 import pytest
 from holders import allocate_all, answer, apply, leased
@@ -206,3 +207,57 @@ def test_the_gateway_of_a_departed_host_is_not_taken_while_its_owner_is_silent()
     world.crash("h1")
 
     assert isinstance(answer(world, "h2", CheckGateway(address)), NotReadyError)
+
+
+def test_a_released_gateway_is_issued_last_once_its_bridge_is_gone() -> None:
+    """The network may be made again."""
+    world, gateway = with_bridge()
+
+    answer(world, "h3", Release(gateway.id))
+    look(world)
+    world.run_for(35_000)
+
+    assert leased(answer(world, "h3", Allocate("next", None, 2_000))).at != gateway.at
+
+
+def test_a_released_block_can_be_leased_again_as_soon_as_its_bridge_is_gone() -> None:
+    world = World(address_range="10.0.0.0/26", checked=False)
+    block = leased(answer(world, "h3", AllocateBlock("net", 30, None, 20_000)))
+    look(world, block.at + 1)
+
+    answer(world, "h3", Release("net"))
+    look(world)
+
+    leased(answer(world, "h3", AllocateBlock("net", 30, block.block, 1_000)))
+
+
+def test_no_heir_issues_a_gateway_that_was_made_just_before_its_host_left() -> None:
+    world = World(address_range="10.0.0.0/28", checked=False)
+    subnet, labels = world.address_range, {VIA: "docker", ROLE: "gateway"}
+    gateway = leased(answer(world, "h3", Allocate(gateway_id(subnet), subnet, 20_000, STATIC, labels)))
+    answer(world, "h3", LookAround((), (), {parse_address("192.168.0.3"): OWN}, {}))  # it tells nothing more for 5 s
+    world.ask("h3", LookAround((), (), {gateway.at: OWN}, {}))
+
+    assert isinstance(answer(world, "h3", Leave(20_000)), dict)
+
+    fixed = ClaimAddress("fixed", gateway.at, 28, 2_000, class_="container", is_new=True)
+    assert not isinstance(answer(world, "h1", fixed), Leased)
+
+
+def test_an_owner_of_whom_a_host_learns_during_its_check_was_not_asked() -> None:
+    """h4 has joined on the other side of a partition, and given the address to a container."""
+    world, address = World(copies=0, checked=False), parse_address("10.0.0.200")
+    leased(answer(world, "h1", Allocate("first", None, 20_000)))
+    world.run_for(5_000)
+    newcomer = world.add_host("h4", "observer", ["h3"])
+    for near, far in product(("h1", "h2"), ("h3", "h4")):
+        world.cut(near, far)
+    world.restart(newcomer.name)
+    world.mend("h2", "h3")
+    world.cut("h1", "h2")
+    world.run_for(5_000)
+    leased(answer(world, "h4", ClaimAddress("web", address, 24, 20_000)))
+    world.crash("h4")
+    world.mend("h1", "h3")
+
+    assert isinstance(answer(world, "h1", CheckGateway(address, timeout_ms=20_000)), NotReadyError)

@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
+import pytest
 from holders import allocate_all, answer, leased
 from solo import ip
 
 from ringipam.api.host import LookAround
 from ringipam.api.leases import Allocate, ClaimAddress, Leased, Release
-from ringipam.core.space.needs import OWN
+from ringipam.core.space.needs import HAD, OWN
 from ringipam.core.wire.gossip import CompareMembers
 from ringipam.errors import InUseError
 from ringipam.model.address import address_text
@@ -44,9 +45,10 @@ def test_each_host_can_claim_an_address_that_several_have() -> None:
         answer(world, host, Release("gateway"))
 
 
-def test_a_host_that_was_down_gets_no_address_of_another_one_before_it_has_heard_of_that() -> None:
+@pytest.mark.parametrize("holder", ["fixed", "claimed", "user:bob"])
+def test_a_host_that_was_down_gets_no_address_of_another_one_before_it_has_heard_of_that(holder: str) -> None:
     """The grant can be faster than the comparison of documents, above all if there are many."""
-    world, address = World(checked=False), ip("10.0.0.9")
+    world, address = World(copies=2, checked=False), ip("10.0.0.9")
     leased(answer(world, "h1", Allocate("first", None, 20_000)))
     world.run_for(5_000)
     world.crash("h3")
@@ -57,6 +59,49 @@ def test_a_host_that_was_down_gets_no_address_of_another_one_before_it_has_heard
     for _ in range(4):
         world.network.drop_next(CompareMembers)
 
-    fixed = ClaimAddress("fixed", address, 24, 20_000, class_="container", is_new=True)
-    assert not isinstance(answer(world, "h3", fixed), Leased)
-    assert isinstance(answer(world, "h3", fixed), InUseError)
+    claim = ClaimAddress(holder, address, 24, 20_000, is_new=holder == "fixed")
+    assert not isinstance(answer(world, "h3", claim), Leased)
+    assert isinstance(answer(world, "h3", claim), InUseError)
+
+
+@pytest.mark.parametrize("asker", ["h1", "h2"], ids=["its host", "another host"])
+def test_the_address_of_a_user_is_not_issued_after_its_release_while_its_owner_has_it(asker: str) -> None:
+    world, address = World(address_range="10.0.0.0/27", copies=2, checked=False), ip("10.0.0.5")
+    leased(answer(world, "h1", ClaimAddress("user:bob", address, 27, 40_000)))
+    answer(world, "h1", LookAround((), (), {address: OWN}, {}))
+    world.run_for(10_000)
+
+    answer(world, "h1", Release("user:bob"))
+    world.run_for(2_000)
+
+    assert not isinstance(answer(world, asker, ClaimAddress("fixed", address, 27, 2_000, is_new=True)), Leased)
+
+
+def told_by_h1(world: World, look: LookAround) -> dict[int, str]:
+    answer(world, "h1", look)
+    world.run_for(10_000)
+    return world.hosts["h2"].peer.state.shared.needs.get(world.hosts["h1"].settings.peer, {})
+
+
+def test_an_address_that_only_a_route_kept_is_free_as_soon_as_that_is_gone() -> None:
+    """`status` proposes to delete that route."""
+    world, own, lost = World(checked=False), ip("192.168.0.1"), ip("10.61.0.2")
+    leased(answer(world, "h1", Allocate("first", None, 20_000)))
+    for _ in range(2):
+        assert told_by_h1(world, LookAround(needs={own: OWN}, kept=frozenset({lost}))) == {own: OWN, lost: OWN}
+        world.run_for(60_000)
+    world.crash("h1")
+    world.restart("h1")
+    told_by_h1(world, LookAround(needs={own: OWN}, kept=frozenset({lost})))
+
+    assert told_by_h1(world, LookAround()) == {own: HAD}
+
+
+@pytest.mark.parametrize("are_kept", [False, True], ids=["link-local", "lost leases"])
+def test_many_addresses_outside_the_ranges_do_not_displace_what_matters(are_kept: bool) -> None:
+    world, own = World(checked=False), ip("192.168.0.1")
+    leased(answer(world, "h1", Allocate("first", None, 20_000)))
+    many = frozenset(ip(f"{'10.61' if are_kept else '169.254'}.{number}.100") for number in range(200))
+    look = LookAround(needs={own: OWN}, kept=many) if are_kept else LookAround(needs=dict.fromkeys({own, *many}, OWN))
+
+    assert told_by_h1(world, look)[own] == OWN

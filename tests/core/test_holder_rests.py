@@ -148,3 +148,31 @@ def test_a_clock_that_is_set_forward_at_a_restart_does_not_shorten_it(step_ms: i
 
     world.run_for(30_000)
     leased(answer(world, "h1", fixed))
+
+
+def with_exclusion_after_a_takeover() -> tuple[World, int]:
+    """h1 restarts during a rest of several addresses, and excludes the first of them from then on."""
+    world = world_of(address_range="10.0.0.0/27", checked=False)
+    allocate(world, "h2", ["first"])
+    remove_while_running(world, "h2")
+    host = world.hosts["h1"]
+    first, end, *_ = max(host.disk.durable.quarantine.values(), key=lambda rest: rest.end - rest.start)
+    assert end > first + 1
+    host.settings = replace(host.settings, excluded=(Range(first, first + 1),))
+    restart(world, "h1")
+    return world, first
+
+
+def test_it_goes_on_for_an_address_that_is_excluded_at_a_restart() -> None:
+    world, first = with_exclusion_after_a_takeover()
+
+    assert not isinstance(answer(world, "h1", ClaimAddress("next", first, 27, 1_000, is_new=True)), Leased)
+
+
+def test_once_it_has_ended_no_restart_brings_it_back() -> None:
+    world, first = with_exclusion_after_a_takeover()
+    world.run_for(60_000)
+
+    restart(world, "h1")
+
+    leased(answer(world, "h1", ClaimAddress("next", first + 1, 27, 1_000, is_new=True)))

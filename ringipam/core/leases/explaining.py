@@ -79,7 +79,7 @@ class Explaining(Part):
                 is_certain = owner not in silent if owner else self.possession.complete() and not silent
                 self.effects.reply(request, GatewayAllowed(is_certain and not was_on_hold))
 
-        self.use.await_gateway(address)
+        self.use.await_host(address)
         self.find_leases(address, verb.timeout_ms, found, is_gateway=True)
 
     def find_leases(self, address: int, timeout_ms: int, done: Found, *, is_gateway: bool = False) -> None:
@@ -94,7 +94,7 @@ class Explaining(Part):
 
     def asked(self, sender: str, query: AddressQuery) -> None:
         if query.is_gateway:
-            self.use.await_gateway(query.address)
+            self.use.await_host(query.address)
         if len(self._reads) < READS_MAX and (sender, query) not in self._reads.values():  # it is repeated
             self._counter += 1
             self._reads[self._counter] = sender, query

@@ -362,7 +362,8 @@ class Finder(Part):
             raise may_still_use(ended.lease)
         if verb.id.startswith(GATEWAY) and (ended := self.use.offered_against_gateway(verb.address)):
             raise may_still_use(ended.lease)
-        if is_new and self.use.must_rest(verb.address, verb.address + 1):
+        # What runs already is recorded during a rest, unless this host is about to hear whose own address it is.
+        if (is_new or self.use.is_learning) and self.use.must_rest(verb.address, verb.address + 1):
             return None
         return Vacancy(verb.address, subnet)
 

@@ -108,7 +108,6 @@ class Donor(Part):
             if not self.possession.possesses(request.start, request.end):
                 self._deny(asker, request, Denial.NOT_AVAILABLE)
             else:
-                self.use.rest_own_of_others(wanted, asker)
                 self.give(asker, request.number, wanted)
 
     def _is_small_share(self, block: Range) -> bool:
@@ -146,6 +145,7 @@ class Donor(Part):
         assert self.eligible(asker)
         for page in pages(self.use.still_offered(block), CHANGES_PAGE):  # the asker may not know of them yet (S38)
             self.effects.send(asker, StoreLasting(0, (), page))
+        self.use.rest_own_of_others(block, asker)
         rests = tuple(
             Rest(start, end, max(0, until - self.effects.now), strict)
             for start, end, until, strict in self.use.resting(block.start, block.end)

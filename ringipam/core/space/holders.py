@@ -124,8 +124,13 @@ class Holders:
         """Whether this peer may answer a request with a lease that it has already (safety.md S2, S27)."""
         if self._history.on_hold or self._possession.in_conflict.first(*lease.span) is not None:
             return False
-        may_learn = self._history.heard and not self._shared.compared  # that the former peer has run again
-        return self._possession.possesses(*lease.span) or (not may_learn and self.owned_by_former_peer(lease.at))
+        # The documents say whether a former peer has run again.
+        return self._possession.possesses(*lease.span) or (not self.is_learning and self.owned_by_former_peer(lease.at))
+
+    @property
+    def is_learning(self) -> bool:
+        """Whether this host has heard a member since its start, and is about to get the documents that it lacks."""
+        return bool(self._history.heard) and not self._shared.compared
 
     def owned_by_former_peer(self, address: int) -> bool:
         """Whether a former peer of this host owns the address. Nobody issues it before that peer is removed."""

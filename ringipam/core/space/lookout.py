@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Container, Iterable
 from contextlib import suppress
 
 from ringipam.api.host import LookAround, ToSearch
@@ -11,6 +11,7 @@ from ringipam.core.space.needs import BRIDGE, FOUND, HAD, HAD_MS, NEEDS, OWN, TA
 from ringipam.core.state import State
 from ringipam.core.waiting import Waiting
 from ringipam.errors import RequestError
+from ringipam.model.address import to_address
 from ringipam.model.lease import GATEWAY, STATIC, Lease, spare_pool
 
 PARK_MS = TELL_MS = 5_000
@@ -45,19 +46,21 @@ class Lookout(Part):
         self.strangers.named = verb.named
         told = {**dict.fromkeys(sorted(self.strangers.talked_to), TALKS), **verb.needs}
         needs = {at: use for at, use in told.items() if not self._is_ours(at)}
+        kept = {at: OWN for at in verb.kept if not self._is_ours(at)}
         self._talked_to = self.strangers.talked_to
-        if (own := frozenset(at for at, use in needs.items() if use == OWN)) != self.strangers.own:
+        if (own := frozenset(at for at, use in (needs | kept).items() if use == OWN)) != self.strangers.own:
             self.strangers.own = own  # each allocation compares it, which is fast if it is the same object
+            self.effects.retry_requests = True
         self.strangers.leased_own = frozenset(at for at, use in told.items() if use == OWN and at not in needs)
         in_blocks = frozenset(filter(self._is_in_block, self.strangers.leased_own))
         if in_blocks != self.strangers.own_in_blocks:
             self.strangers.own_in_blocks = in_blocks
-        self._note_own(needs)
+        self._note_own(needs, kept)
         self._note_found()
         had = {at: HAD for at in self._had_ms if at not in told and not self._is_ours(at)}
         found = {at: FOUND for at in self._found_ms if at not in needs}
         bridges = {at: BRIDGE for at in self.strangers.leased_own if self._is_gateway(at)}
-        self._needs = write_needs([*self._parted(needs), *self._parted(had), found, bridges])
+        self._needs = write_needs([*self._parted(needs), *self._parted(had), found, bridges, *self._parted(kept)])
         self.use.look_ahead()
         for earlier, _ in self._parked.items():
             self._parked.cancel(earlier)
@@ -82,20 +85,21 @@ class Lookout(Part):
         } | dict.fromkeys(found, now)
 
     def _parted(self, needs: dict[int, str]) -> tuple[dict[int, str], dict[int, str]]:
-        """Those inside the cluster's ranges, which matter most, and the others."""
+        """Those inside the cluster's ranges, which matter most, and the others. Each port can have a link-local one."""
         inside = {address: use for address, use in needs.items() if self.ranges.of(address) is not None}
-        return inside, {address: use for address, use in needs.items() if address not in inside}
+        return inside, {at: use for at, use in needs.items() if at not in inside and not to_address(at).is_link_local}
 
-    def _note_own(self, there: Iterable[int]) -> None:
+    def _note_own(self, there: Iterable[int], kept: Container[int]) -> None:
         """Remember the host's own addresses, and its next hops, as others must not get them while they are away.
 
         An address that was there for a moment only belonged to something else, such as a network of containers.
+        So does one that is `kept`, which the document from before a restart does not tell apart.
         """
         now = self.effects.now
         self._since_ms = {address: self._since_ms.get(address, now) for address in there}
         lasting = [address for address, since_ms in self._since_ms.items() if now >= since_ms + LASTING_MS]
         self._had_ms |= dict.fromkeys(lasting, now)
-        self._had_ms = {at: seen_ms for at, seen_ms in self._had_ms.items() if now < seen_ms + HAD_MS}
+        self._had_ms = {at: ms for at, ms in self._had_ms.items() if now < ms + HAD_MS and at not in kept}
 
     def _is_held(self, address: int) -> bool:
         """Whether an address has a holder, here or perhaps on another host."""

@@ -19,7 +19,7 @@ An address must never be in `space` while it is held. So only this file changes 
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from functools import partial
 from typing import TYPE_CHECKING
 
@@ -39,7 +39,7 @@ from ringipam.core.wire.members import Free
 from ringipam.core.wire.space import Rest
 from ringipam.errors import InUseError, PeerError
 from ringipam.model.address import ALL_ADDRESSES, Cidr, Range, address_text, parse_address
-from ringipam.model.lease import LASTING, STATIC, Lease, spare_pool
+from ringipam.model.lease import LASTING, STATIC, Lease
 
 if TYPE_CHECKING:
     from ringipam.core.state import State
@@ -76,7 +76,7 @@ class Use(Holders):
             for owned in ring.ranges_of(self._me, start, end):
                 self.space.rest(owned.start, owned.end, until, strict=strict)
         for start, end in (*self._possession.in_conflict, *self._possession.suspended, *self._ranges.excluded):
-            self.space.remove(start, end)
+            self._withhold(start, end)
         self.space.remove_all(self._leased())
         for lease in self._register.held_within():
             self.space.remove(lease.at, lease.at + 1)
@@ -173,8 +173,8 @@ class Use(Holders):
 
     def check_not_of_another(self, start: int, end: int) -> None:
         """Raise an error if another host has one of these addresses by itself. Nobody can claim that here (S37)."""
-        for address in (start,) if end - start == 1 else self._strangers.needed:
-            if start <= address < end and (need := self.own_of_another(address)) is not None:
+        for address in _among(self._strangers.needed, start, end):
+            if (need := self.own_of_another(address)) is not None:
                 raise InUseError(f"{address_text(address)} is used by {need}: claim it on that host")
 
     def stranger_against(self, address: int, *, is_named: bool, is_new: bool) -> str:
@@ -270,11 +270,7 @@ class Use(Holders):
                 map(partial(exclude_each_other, rival), self.held(*rival.span))
             ):
                 self.begin(rival)
-        is_freed = self.free(start, end, was_named=lease.class_ == STATIC or lease.is_named)
-        if not spare_pool(lease.id):  # that ends only after its host has removed the address
-            for address in sorted(at for at in self._strangers.leased_own if start <= at < end):
-                self.await_gateway(address)
-        return is_freed
+        return self.free(start, end, was_named=lease.class_ == STATIC or lease.is_named)
 
     def end_lasting(self, change: Registration) -> Registration:
         """End a lease that all hosts know, after they have confirmed that. Returns the change that tells them."""
@@ -335,6 +331,9 @@ class Use(Holders):
         """
         if self._ranges.of(start) is None:
             return False
+        # What is still on an interface is this host's own from now on, not only once the daemon has looked again (S37).
+        if left := [at for at in _among(self._strangers.leased_own, start, end) if not self.held(at, at + 1)]:
+            self._strangers.own = self._strangers.own.union(left)
         if end - start == 1:
             mine = self._possession.possesses_ignoring_hold(start, end) and start not in self._ranges.excluded
             pieces = [Range(start, end)] if mine and not self._held_at(start, end) else []
@@ -371,10 +370,10 @@ class Use(Holders):
         for lease in self._held_at(start, end):
             self._withhold(lease.at, lease.at + 1)
 
-    def await_gateway(self, address: int) -> None:
-        """A host takes or keeps a gateway without a lease. The address rests until that host has said so (S37).
+    def await_host(self, address: int) -> None:
+        """A host takes or has an address without a lease. It rests until the others have heard of that (S37).
 
-        Every host notes a new one, as the address may be granted to it just now.
+        Every host notes a new gateway, as the address may be granted to it just now.
         """
         until = self._effects.now + self._settings.strict_rest_ms
         if any(rest.strict and rest.until > until - RENEW_MS for rest in self.resting(address, address + 1)):
@@ -386,9 +385,10 @@ class Use(Holders):
 
     def rest_own_of_others(self, span: Range, asker: str) -> None:
         """Let the addresses of other hosts rest before they are granted. The asker may not have heard of them (S37)."""
-        for address, need in self._strangers.needed.items():
-            if address in span and need.use == OWN and self._shared.needs.get(asker, {}).get(address) != OWN:
-                self.await_gateway(address)
+        needed = self._strangers.needed
+        for address in _among(needed, *span):
+            if needed[address].use == OWN and self._shared.needs.get(asker, {}).get(address) != OWN:
+                self.await_host(address)
 
     def reserve(self, lease: Lease) -> None:
         """Give an address to nobody else, if this host gets it."""
@@ -484,6 +484,13 @@ class Use(Holders):
             self.free(address, address + 1)
         else:  # the address may have arrived before the removal of its machine (S38)
             self._rest_offered([Range(address, address + 1)])
+
+
+def _among(addresses: Collection[int], start: int, end: int) -> list[int]:
+    """Those that lie in `[start, end)`, in order."""
+    if end - start == 1:
+        return [start] if start in addresses else []
+    return sorted(at for at in addresses if start <= at < end)
 
 
 def _is_for(lease: Lease, holder: str, mac: str) -> bool:
