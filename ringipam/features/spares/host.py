@@ -33,6 +33,7 @@ from ringipam.model.lease import (
     STATE,
     Lease,
     LeaseFilter,
+    is_configured_spare,
     spare_pool,
     time_text,
 )
@@ -61,8 +62,7 @@ async def open_host(host: Host) -> AsyncIterator[None]:
         keeper = SpareKeeper(host, nursery)
         host.warn_by(keeper.warnings)
         host.views[ShowSpares] = lambda _: keeper.show()
-        if host.takes_addresses and keeps_tags():
-            nursery.start_soon(keeper.run)
+        nursery.start_soon(keeper.run if host.takes_addresses and keeps_tags() else keeper.note_stranded)
         yield
 
 
@@ -120,10 +120,17 @@ class SpareKeeper:
         """The core has said which addresses this host has."""
         self._done_for: object = None
         """The places and the addresses of this host for which there is nothing to do."""
+        self._has_stranded = False
+        """This host has spare addresses from an earlier start, and can no longer look after them."""
 
     def warnings(self) -> list[str]:
         found = [f"{address_text(one)} is still used here, but not leased: stop that service" for one in self._left]
         found += [f"no spare address of the pool {name}: {why}" for name, why in sorted(self._refused.items())]
+        if self._has_stranded:
+            found.append(
+                "this host cannot remove its spare addresses, so it cannot leave: start it without --voter, and with"
+                " the capabilities CAP_NET_ADMIN and CAP_NET_RAW"
+            )
         return found + [
             f"the spare address {address_text(first)} is not ready: {why}" for first, why in self._problems.items()
         ]
@@ -152,6 +159,11 @@ class SpareKeeper:
                 if lease.state
             ]
         )
+
+    async def note_stranded(self) -> None:
+        with going_on():
+            answer = await answer_to(self._host.node, Leases(where=LeaseFilter(id=f"{SPARE}*")))
+            self._has_stranded = any(map(is_configured_spare, answer.leases))
 
     async def run(self) -> None:
         """Keep the addresses until cancelled. They stay while the daemon is down, as services use them."""

@@ -217,3 +217,20 @@ def test_an_address_that_a_service_uses_without_a_lease_is_the_hosts_own(tmp_pat
 
         host.cli("claim", "web", f"{address}/24")
         assert address in on_interfaces(host)
+
+
+def test_a_host_that_only_votes_now_says_that_it_cannot_remove_its_spare_addresses(tmp_path: Path) -> None:
+    """Without that, `leave` would wait for them, and nobody would know why."""
+    with Lab(tmp_path, 1, "192.168.77.128/29") as lab:
+        (host,) = lab.hosts
+        run(*entering(lab.switch), "ip", "address", "add", f"{ROUTER}/24", "dev", "br0")
+        host.launch()
+        (host.directory / "plan").write_text(PLAN.replace("/26", "/29"))
+        host.cli("apply", str(host.directory / "plan"), "--yes")
+        until("one stands by", lambda: [one for one in shown(host) if one["state"] == "standby"])
+        host.stop()
+
+        host.launch("--voter")
+
+        until("it says so", lambda: "cannot remove its spare addresses" in str(host.view("status")["warnings"]))
+        assert on_interfaces(host)
