@@ -17,7 +17,7 @@ from ringipam.core.space.needs import OWN
 from ringipam.errors import RequestError
 from ringipam.host.announcements import Announcements
 from ringipam.host.upkeep import answer_to, going_on, now_s, running
-from ringipam.kernel.addresses import VIRTUAL, AddressTable, Present, networks
+from ringipam.kernel.addresses import VIRTUAL, AddressTable, NewAddresses, Present, networks
 from ringipam.kernel.links import INSIDE, Link, cut_off, links
 from ringipam.kernel.neighbours import behind, neighbours
 from ringipam.kernel.netlink import INTERFACES, Changes, Netlink
@@ -61,7 +61,11 @@ class Surroundings:
         self._named: frozenset[tuple[Cidr, str]] = frozenset()
         """Networks of virtual addresses, with the interfaces that the plan names. These may have no address there."""
         self._kept: frozenset[int] = frozenset()
+        self._told: frozenset[int] = frozenset()
+        """The addresses that the core knows as this host's own."""
         self._asking = trio.CancelScope()
+        self._looking = trio.CancelScope()
+        """Covers the question to the core, and the search that follows."""
         self._proxies: dict[tuple[int, Cidr, str], bool] = {}
         """Interface, network and MAC address → whether that card answers for every address."""
         announcements.on_claim = self._claimed
@@ -86,7 +90,7 @@ class Surroundings:
 
     async def run(self, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         """Look around until cancelled. Reports when the core knows of the surroundings."""
-        async with running(self._notice_changes):
+        async with running(self._notice_changes, self._notice_addresses):
             await self._look_around(task_status)
 
     async def _notice_changes(self) -> None:
@@ -98,22 +102,33 @@ class Surroundings:
                 self._asking.cancel()
                 await trio.sleep(REPEAT_S)  # a host may start many containers
 
+    async def _notice_addresses(self) -> None:
+        """Tell the core at once if somebody gives this host an address, as the next request could get it."""
+        with NewAddresses() as added:
+            while True:
+                await trio.lowlevel.wait_readable(added.fileno())
+                found = added.read()
+                new = {one.interface.address for one in found or () if not one.tag} - self._told
+                if found is None or any(map(_is_global, new)):
+                    self._looking.cancel()
+
     async def _look_around(self, task_status: trio.TaskStatus[None]) -> None:
         while True:
-            near: Sequence[tuple[Cidr, Link]] = ()
-            search: Collection[int] | None = None
-            self._looked_s = now_s()
-            with going_on():
-                self._read_routes()
-                near = self._near()
-                search = await self._ask(near)
-            task_status.started()
-            task_status = trio.TASK_STATUS_IGNORED
-            if search is None:
-                await trio.sleep(REPEAT_S)
-                continue
-            with going_on():
-                await self._search_near(near, search)
+            with trio.CancelScope() as self._looking:
+                near: Sequence[tuple[Cidr, Link]] = ()
+                search: Collection[int] | None = None
+                self._looked_s = now_s()
+                with going_on():
+                    self._read_routes()
+                    near = self._near()
+                    search = await self._ask(near)
+                task_status.started()
+                task_status = trio.TASK_STATUS_IGNORED
+                if search is None:
+                    await trio.sleep(REPEAT_S)
+                    continue
+                with going_on():
+                    await self._search_near(near, search)
 
     async def _search_near(self, near: Iterable[tuple[Cidr, Link]], search: Collection[int]) -> None:
         """Search on each interface in the network of an address. It is free only if nobody answers on any of them."""
@@ -138,6 +153,7 @@ class Surroundings:
         """Tell the core what is known, and return the addresses to search for."""
         answers, self._answers = self._answers, {}
         needs = self._needs()
+        self._told = frozenset(address for address, use in needs.items() if use == OWN)
         bridges: dict[int, list[Cidr]] = {}
         for network, link in near:
             if self._is_inner(link):

@@ -11,6 +11,7 @@ from typing import NamedTuple
 
 from ringipam.kernel.links import index_of, keep_secondary_addresses
 from ringipam.kernel.netlink import (
+    ADDRESSES,
     CREATE,
     DUMP,
     REPLACE,
@@ -20,6 +21,7 @@ from ringipam.kernel.netlink import (
     attributes,
     family_number,
     ignoring,
+    messages,
     number_in,
     pack_address,
     read_address,
@@ -67,15 +69,29 @@ class Present(NamedTuple):
 
 def present_addresses(netlink: Netlink) -> list[Present]:
     """Return all addresses of this host, also those that are not ready for use."""
-    found = []
-    for entry in netlink.ask(GET_ADDRESS, bytes(HEAD.size), DUMP):
-        _, length, flags, _, device = HEAD.unpack_from(entry)
-        told = attributes(entry, HEAD.size)
-        # IPv6 has no LOCAL. On a point-to-point link with IPv4, ADDRESS is the other end's.
-        interface = Interface(device, read_address(told[LOCAL if LOCAL in told else ADDRESS]), length)
-        tag = number_in(told, TAG)
-        found.append(Present(interface, number_in(told, FLAGS) or flags, tag if tag in (VIRTUAL, SPARE) else 0))
-    return found
+    return [_read(entry) for entry in netlink.ask(GET_ADDRESS, bytes(HEAD.size), DUMP)]
+
+
+def _read(entry: bytes) -> Present:
+    _, length, flags, _, device = HEAD.unpack_from(entry)
+    told = attributes(entry, HEAD.size)
+    # IPv6 has no LOCAL. On a point-to-point link with IPv4, ADDRESS is the other end's.
+    interface = Interface(device, read_address(told[LOCAL if LOCAL in told else ADDRESS]), length)
+    tag = number_in(told, TAG)
+    return Present(interface, number_in(told, FLAGS) or flags, tag if tag in (VIRTUAL, SPARE) else 0)
+
+
+class NewAddresses(Changes):
+    """Tells which addresses this host has got."""
+
+    def __init__(self) -> None:
+        super().__init__(ADDRESSES)
+
+    def read(self) -> list[Present] | None:
+        """Return those that were added or renewed since the last call, or None if some were missed."""
+        if (received := self._receive()) is None:
+            return None
+        return [_read(entry) for data in received for kind, _, entry in messages(data) if kind == NEW_ADDRESS]
 
 
 def addresses(netlink: Netlink) -> list[Interface]:

@@ -87,8 +87,9 @@ class Netlink(WithSocket):
                 answers.append(answer)
 
 
-INTERFACES, ROUTES = 0x1 | 0x10 | 0x100, 0x40 | 0x400
-"""What changes can be noticed of: links and their addresses, or routes, of IPv4 and IPv6."""
+ADDRESSES, ROUTES = 0x10 | 0x100, 0x40 | 0x400
+INTERFACES = 0x1 | ADDRESSES
+"""What changes can be noticed of: addresses, routes, or links and their addresses, of IPv4 and IPv6."""
 
 
 class Changes(WithSocket):
