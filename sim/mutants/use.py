@@ -378,6 +378,12 @@ TESTED = (
     ),
     caught_by_tests(
         "S37",
+        "gateway-is-free-between-containers",
+        "A gateway of ptp is issued after its last container has ended, while the next one starts.",
+        Edit(Lookout._gateways, "if self.effects.now < until_ms", "if False"),
+    ),
+    caught_by_tests(
+        "S37",
         "block-covers-its-host",
         "A container of a block gets the address that its host has there.",
         Edit(Lookout._is_in_block, "return lease is not None and", "return False and"),

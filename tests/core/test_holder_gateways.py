@@ -125,6 +125,24 @@ def test_and_if_its_owner_stops_excluding_it() -> None:
     assert leased(answer(world, "h1", Allocate("later", None, 5_000))).at == address
 
 
+def test_a_gateway_is_not_issued_between_the_last_container_and_the_next_one() -> None:
+    """With `ptp`, the DEL of one container takes the gateway away while the ADD of another one is under way."""
+    world, address = World(address_range="10.0.0.0/28", checked=False), parse_address("10.0.0.2")
+    leased(answer(world, "h1", Allocate("first", None, 20_000)))
+    world.run_for(5_000)
+    assert answer(world, "h3", CheckGateway(address)) == GatewayAllowed(is_certain=True)
+    look(world, address)
+    world.run_for(30_000)
+
+    assert answer(world, "h3", CheckGateway(address, is_taken=True)) == GatewayAllowed(is_certain=True)
+    look(world)
+
+    assert "10.0.0.2" not in allocate_all(world, "h1")
+    world.run_for(30_000)
+    look(world)
+    assert leased(answer(world, "h1", Allocate("later", None, 5_000))).at == address, "it has not come back"
+
+
 def test_a_gateway_that_was_taken_is_refused_only_once_a_group_has_its_address() -> None:
     """A mistake in the plan must not keep containers from starting."""
     world, address = World(address_range="10.0.0.0/28", copies=2, checked=False), parse_address("10.0.0.2")

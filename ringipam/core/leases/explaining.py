@@ -56,6 +56,8 @@ class Explaining(Part):
         """Refuse a gateway that somebody has, or that is new while its owner is silent."""
         address, shown = verb.address, address_text(verb.address)
         if verb.is_taken and self.use.may_keep_gateway(address):
+            # With `ptp`, it goes with the last container, which may end before the new one is connected.
+            self.strangers.gateways_ms[address] = self.effects.now + self.settings.strict_rest_ms
             self.effects.reply(request, GatewayAllowed(is_certain=True))
             return
 

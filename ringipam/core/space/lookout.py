@@ -44,7 +44,7 @@ class Lookout(Part):
         self.strangers.heard(verb.near, verb.bridged, verb.answers, self._is_held)
         self.effects.retry_requests |= self.strangers.named != verb.named
         self.strangers.named = verb.named
-        told = {**dict.fromkeys(sorted(self.strangers.talked_to), TALKS), **verb.needs}
+        told = {**dict.fromkeys(sorted(self.strangers.talked_to), TALKS), **verb.needs, **self._gateways()}
         needs = {at: use for at, use in told.items() if not self._is_ours(at)}
         kept = {at: OWN for at in verb.kept if not self._is_ours(at)}
         self._talked_to = self.strangers.talked_to
@@ -73,6 +73,12 @@ class Lookout(Part):
     def _tick(self) -> None:
         self.strangers.silent_ms += CHECK_MS
         self._check()
+
+    def _gateways(self) -> dict[int, str]:
+        """The named gateways that this host may be about to put on an interface again."""
+        known = self.strangers.gateways_ms.items()
+        self.strangers.gateways_ms = {at: until_ms for at, until_ms in known if self.effects.now < until_ms}
+        return dict.fromkeys(self.strangers.gateways_ms, OWN)
 
     def _note_found(self) -> None:
         """Remember devices that were found. After a restart, that counts until their network can be searched again."""

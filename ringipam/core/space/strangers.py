@@ -132,6 +132,8 @@ class Strangers:
         """The others on its interfaces, such as a gateway. They become its own if they outlive their leases."""
         self.own_in_blocks: frozenset[int] = frozenset()
         """Those of them that only a block covers. Its containers must not get them."""
+        self.gateways_ms: dict[int, int] = {}
+        """Named gateways for which an ADD has asked no other host → until when they count as this host's own."""
         self._needed_for: object = None
         self._needed: dict[int, Need] = {}
         self._spans: tuple[Range, ...] = ()
