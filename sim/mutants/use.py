@@ -383,6 +383,12 @@ TESTED = (
         Edit(Lookout._gateways, "if self.effects.now < until_ms", "if False"),
     ),
     caught_by_tests(
+        "S38",
+        "owner-does-not-name-the-removed-machine",
+        "A host that does not know that a pool had DHCP takes the address of a removed machine as its gateway.",
+        Edit(Explaining.past_read, "if query.is_gateway and", "if False and"),
+    ),
+    caught_by_tests(
         "S37",
         "block-covers-its-host",
         "A container of a block gets the address that its host has there.",

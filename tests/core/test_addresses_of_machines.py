@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import pytest
-from holders import answer, leased
+from holders import answer, apply, leased
 from solo import ip
 
 from ringipam.api.cluster import RemovePeers
@@ -59,6 +59,25 @@ def test_no_host_takes_it_as_a_named_gateway(runtime: str) -> None:
     assert isinstance(answer(world, "h2", verb), InUseError)
     world.run_for(OFFERED_MS)
     assert isinstance(answer(world, "h2", verb), GatewayAllowed | Leased)
+
+
+def test_nor_does_a_host_that_does_not_know_that_its_pool_had_dhcp() -> None:
+    """That host has started after the pool was removed. The owner of the address knows better."""
+    world = begin(1).world
+    world.run_for(20_000)
+    answer(world, "h1", PutMachine("m1", "02:00:5e:10:00:01"))
+    lease = leased(answer(world, "h1", AddressMachine("m1", POOL, 8_000)))
+    apply(world, "h1")
+    world.run_for(5_000)
+    world.crash("h3")
+    world.restart("h3")
+    world.run_for(10_000)
+    assert answer(world, "h1", RemoveMachine("m1")) is None
+    world.run_for(5_000)
+
+    assert isinstance(answer(world, "h3", CheckGateway(lease.at)), InUseError)
+    world.run_for(OFFERED_MS)
+    assert isinstance(answer(world, "h3", CheckGateway(lease.at)), GatewayAllowed)
 
 
 def test_it_rests_anew_after_a_restart() -> None:

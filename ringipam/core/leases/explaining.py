@@ -66,11 +66,11 @@ class Explaining(Part):
         def found(leases: list[Lease], silent: set[str]) -> None:
             owner = self.possession.ring.at(address).owner
             silent = silent | ({owner} - asked)  # it has joined without this host's knowledge
-            if (holder := self.use.holder_of_gateway(address, leases)) is not None:
+            if (ended := self.use.offered_against_gateway(address)) is not None:
+                self.effects.reply(request, may_still_use(ended.lease))
+            elif (holder := self.use.holder_of_gateway(address, leases)) is not None:
                 text = f"{shown} cannot be the gateway: {holder.id} on {holder.host} has it"
                 self.effects.reply(request, InUseError(text))
-            elif (ended := self.use.offered_against_gateway(address)) is not None:
-                self.effects.reply(request, may_still_use(ended.lease))
             elif owner in silent and not self.use.is_gateway_already(address, owner):
                 text = (
                     f"{name_of(owner)} owns the gateway {shown} and cannot be reached: start it again, or remove it"
@@ -108,7 +108,11 @@ class Explaining(Part):
         past = tuple(one._replace(id=one.id.replace(" ", "")) for one in past)  # messages allow none in ids
         if query is None:
             return
-        found = AddressFound(query.number, tuple(self._leases_at(query.address)), past)
+        leases = self._leases_at(query.address)
+        is_owner = self.possession.ring.at(query.address).owner == self.me
+        if query.is_gateway and is_owner and (ended := self.use.offered_against_gateway(query.address)):
+            leases.append(ended.lease)  # the asker may not know that the machine had it by DHCP (S38)
+        found = AddressFound(query.number, tuple(leases), past)
         if asker == self.me:
             self._inquiries.answered(asker, found)
         else:
