@@ -43,6 +43,11 @@ class Plan:
         """The time before that, in which features are set up. A DHCP server begins only in a cluster that is calm."""
         return 16_000 if self.features and self.seed % 7 else 0
 
+    @property
+    def faults_end_ms(self) -> int:
+        """No fault begins at this time or later."""
+        return self.quiet_ms + self.faulty_ms
+
 
 @dataclass(frozen=True, slots=True)
 class Result:

@@ -155,7 +155,7 @@ class Run:
             self.users.start()
             if self.planners is not None:
                 self.planners.start()
-            world.run_for(plan.quiet_ms + plan.faulty_ms + 12_000)
+            world.run_for(plan.faults_end_ms + 12_000)
             world.heal()
             world.run_for(plan.faulty_ms - 12_000)
             # With all features, asking this after every event would take a fifth of the time.

@@ -87,9 +87,9 @@ def _plan(data: object) -> Plan:
         features=_flag(data, "features") if "features" in data else False,
         mutant=_text(data, "mutant") if data.get("mutant") is not None else "",
     )
-    late = [fault for fault in plan.only or () if fault.at_ms >= plan.faulty_ms]
+    late = [fault for fault in plan.only or () if fault.at_ms >= plan.faults_end_ms]
     if late:
-        raise RequestError(f"{late[0].kind} at {late[0].at_ms} ms: faults end at {plan.faulty_ms} ms")
+        raise RequestError(f"{late[0].kind} at {late[0].at_ms} ms: faults end at {plan.faults_end_ms} ms")
     if not {f"h{number}" for number in range(1, plan.hosts + 1)} > {*plan.without}:
         raise RequestError("without lists all hosts, or an unknown one")
     return plan

@@ -217,7 +217,7 @@ def _with_hosts(plan: Plan, hosts: Sequence[str]) -> Plan:
 
 def _lasting(plan: Plan, seconds: int) -> Plan:
     shorter = replace(plan, seconds=seconds)
-    return _with_faults(shorter, [fault for fault in plan.only or () if fault.at_ms < shorter.faulty_ms])
+    return _with_faults(shorter, [fault for fault in plan.only or () if fault.at_ms < shorter.faults_end_ms])
 
 
 def _renamed(plan: Plan, names: Mapping[str, str]) -> Plan:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 from collections.abc import Callable
 from copy import deepcopy
+from dataclasses import asdict
 from pathlib import Path
 from typing import Any
 
@@ -112,6 +113,17 @@ def test_plans_with_all_faults_and_requests_come_back(tmp_path: Path, plan: Plan
     save(tmp_path / "run", prepared, result)
 
     assert load(tmp_path / "run") == plan
+
+
+def test_a_run_with_features_is_loaded_with_its_last_faults(tmp_path: Path) -> None:
+    """Its faults begin later, and so they end later."""
+    drawn = Run(Plan(1, seconds=80, features=True)).faults
+    assert drawn[-1].at_ms > 40_000
+    faults = [asdict(fault) for fault in drawn]
+    file = tmp_path / "run.json"
+    file.write_text(json.dumps(SAVED | {"seed": 1, "hosts": 5, "seconds": 80, "features": True, "faults": faults}))
+
+    assert load(file).only == tuple(drawn)
 
 
 def test_a_saved_run_is_the_same_run_with_drawn_and_with_written_requests(tmp_path: Path) -> None:
