@@ -120,15 +120,10 @@ TESTED = (
     ),
     caught_by_tests(
         "S29",
-        "takeover-ends-unknown-leases",
-        "After a forced removal, the new owner takes a lease that it did not know for one that has ended.",
-        Edit(Use._learned, "if held or change.claim.epoch == claim.epoch:", "if True:"),
-    ),
-    caught_by_tests(
-        "S23",
-        "fenced-host-ends-forgotten-leases",
-        "A host with an old disk takes the lease of a user that it has forgotten for one that has ended.",
-        Edit(Use._learned, " and not self._history.fenced", ""),
+        "new-owner-ends-unknown-leases",
+        "The new owner of an address takes a lease that it did not know for one that has ended.",
+        Edit(Use._learned, "and is_known and", "and"),
+        Edit(Use._learned, "number=change.number + 1)", "number=change.number + 1, held=is_known)"),
     ),
     caught_by_tests(
         "S34",

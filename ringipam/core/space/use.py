@@ -471,13 +471,11 @@ class Use(Holders):
             self._note_offer(change)
         if not self._possession.possesses_ignoring_hold(address, address + 1):
             return
-        if change.held and change.claim < claim and not self._history.fenced:
-            # Only free addresses are granted, and a host that leaves first tells its heirs of all leases. So a lease
-            # that is older than a grant has ended, unless this peer knew it. A fenced peer may have forgotten it (S23).
-            # A takeover, which raises the epoch, proves nothing: it may have been forced.
-            held = known is not None and known.lease == change.lease.lease
-            if held or change.claim.epoch == claim.epoch:
-                self._register.put(change._replace(claim=claim, number=change.number + 1, held=held))
+        # A lease goes on until its end is heard of. That this host has got the address since proves nothing: a removal
+        # may have been forced, a clone may have granted it, or this host may have forgotten the lease (S23, S29).
+        is_known = known is not None and known.lease == change.lease.lease
+        if change.held and is_known and change.claim < claim and not self._history.fenced:
+            self._register.put(change._replace(claim=claim, number=change.number + 1))
         if self._register.at(address) is not None:
             self._withhold(address, address + 1)
         elif known is not None:

@@ -1,0 +1,71 @@
+"""The lease of a user goes on until its end is heard of, whoever owns the address by then (safety.md S29)."""
+
+from __future__ import annotations
+
+from holders import answer, leased
+from solo import ip
+
+from ringipam.api.leases import ClaimAddress, Leased, LeaseList, Leases, Release
+from ringipam.core.wire.gossip import CompareRegister
+from ringipam.core.wire.leases import StoreLasting
+from sim.cluster import World
+
+ADDRESS = ip("10.0.0.9")
+
+
+def five_hosts() -> World:
+    world = World(hosts=5, init="consensus=5", copies=1, checked=False)
+    leased(answer(world, "h1", ClaimAddress("first", ADDRESS + 1, 24, 20_000)))
+    world.run_for(5_000)
+    return world
+
+
+def pass_on(world: World, *hosts: str) -> None:
+    """Each of these hosts is granted the address. Then it is free on the last one."""
+    for host in hosts:
+        leased(answer(world, host, ClaimAddress("brief", ADDRESS, 24, 20_000)))
+        answer(world, host, Release("brief"))
+
+
+def test_a_user_keeps_an_address_that_a_clone_has_granted_too() -> None:
+    world = five_hosts()
+    twin = world.copy_host(world.hosts["h1"], "twin")
+    world.network.cut_between(["twin", "h2", "h3"], ["h1", "h4", "h5"])
+    twin.start()
+    world.run_for(15_000)
+    lease = leased(answer(world, "h2", ClaimAddress("user:ann", ADDRESS, 24, 20_000)))
+    pass_on(world, "h4", "h5")
+    world.crash("twin")
+    world.crash("h2")
+
+    world.network.mend_all()
+    world.run_for(40_000)
+
+    assert answer(world, "h5", Leases("user:ann")) == LeaseList((lease,))
+    assert not isinstance(answer(world, "h5", ClaimAddress("next", ADDRESS, 24, 5_000)), Leased)
+
+
+def test_old_news_of_a_released_lease_keep_its_address_only_until_its_end_is_heard() -> None:
+    """h5 has missed both the lease and its end, and h3 only the end."""
+    world = five_hosts()
+    world.network.cut_between(["h5"], ["h1", "h2", "h3", "h4"])
+    world.run_for(15_000)
+    leased(answer(world, "h1", ClaimAddress("user:ann", ADDRESS, 24, 20_000)))
+    world.run_for(5_000)
+    world.network.cut_between(["h3"], ["h1", "h2", "h4"])
+    world.run_for(15_000)
+    assert isinstance(answer(world, "h1", Release("user:ann")), LeaseList)
+    world.network.unsaid = frozenset({CompareRegister, StoreLasting})
+    world.mend("h5", "h1")
+    pass_on(world, "h5")
+    world.cut("h5", "h1")
+    world.network.unsaid = frozenset()
+    world.mend("h5", "h3")
+    world.run_for(20_000)
+    assert "user:ann" in str(answer(world, "h5", ClaimAddress("early", ADDRESS, 24, 5_000)))
+
+    world.network.mend_all()
+    world.run_for(20_000)
+
+    leased(answer(world, "h5", ClaimAddress("next", ADDRESS, 24, 5_000)))
+    assert not any(host.disk.durable.register[ADDRESS].held for host in world.hosts.values())
