@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import pytest
-from holders import allocate_all, answer, leased
+from holders import allocate_all, answer, in_doubt, leased
 from solo import ip
 from test_holder_absences import cut_off, lose_disk, remove
 from test_replicas import allocate, world_of
@@ -21,9 +21,12 @@ from ringipam.api.leases import (
     Reconcile,
     Release,
 )
+from ringipam.core.wire.gossip import CompareRegister
+from ringipam.core.wire.leases import CopyLeases, StoreLasting
 from ringipam.errors import InUseError, NotFoundError, NotReadyError, RequestError
 from ringipam.features.machines.requests import AddressMachine, AssociateMachine, PutMachine, RemoveMachine
 from ringipam.model.address import parse_cidr
+from ringipam.model.config import parse_init
 from ringipam.model.plan import Plan, Pool
 
 MAC = "02:00:5e:10:00:01"
@@ -331,3 +334,24 @@ def test_a_block_is_restored_although_a_claim_in_it_lies_in_a_pool_that_is_not_m
     world.run_for(60_000)
 
     assert not [address for address in allocate_all(world, "h1") if ip(address) in block.span]
+
+
+@pytest.mark.parametrize("unsaid", [(), (CompareRegister, StoreLasting)], ids=["register first", "replica first"])
+def test_a_claim_that_became_a_device_is_in_no_conflict_with_its_own_old_replica(unsaid: tuple[type, ...]) -> None:
+    world, address = world_of(checked=False), ip("10.0.0.200")
+    claimed = leased(answer(world, "h2", ClaimAddress("laser", address, 26, 20_000)))
+    world.run_for(5_000)
+    world.network.unsaid = frozenset({CopyLeases})
+    assert isinstance(answer(world, "h1", Apply(Plan(pool={"printers": Pool("10.0.0.192/26", managed=False)}))), dict)
+    world.run_for(10_000)
+    assert address in world.hosts["h1"].disk.durable.register
+    world.crash("h2")
+    world.lose_disk(world.hosts["h2"], parse_init("observer", world.hosts["h2"].settings.dial))
+    world.network.unsaid = frozenset(unsaid)
+    world.restart("h2")
+    world.run_for(10_000)
+    world.network.unsaid = frozenset()
+    world.run_for(30_000)
+
+    assert in_doubt(world, "h2") == []
+    assert [lease.lease for lease in answer(world, "h2", Leases("laser")).leases] == [claimed.lease]

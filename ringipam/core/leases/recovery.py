@@ -243,7 +243,7 @@ class Recovery(Part):
             claims = [one for one in self.possession.ring.columns(*lease.span)[1] if one not in earlier]
             granted = any(one.writer == peer and name_of(one.owner) != self.settings.name for one in claims)
             lasting = (one for one in self.register.within(*lease.span) if one.held and one.claim.owner == peer)
-            later = (one.lease for one in lasting if one.lease.lease > lease.lease)
+            later = (one.lease for one in lasting if one.lease.lease >= lease.lease)  # a claim can become a device
             return not granted and not any(exclude_each_other(lease, one) for one in later)
 
         numbers = {lease.lease for lease in own}

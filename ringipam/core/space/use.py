@@ -461,9 +461,8 @@ class Use(Holders):
         container = self._leases.at(address) or self._leases.block_over(address)
         if container is not None and not exclude_each_other(container, change.lease):
             container = None
-        is_brought = container is not None and container.class_ in LASTING
-        if change.held and container is not None and is_brought and _is_for(change.lease, container.id, container.mac):
-            self._leases.remove(container)  # two hosts have brought it from another ring
+        if change.held and container is not None and _stands_for(change.lease, container):
+            self._leases.remove(container)
             self._effects.change(DropLease(container.lease))
         elif change.held and container is not None:
             self._add_conflict(change, container)
@@ -491,6 +490,10 @@ def _among(addresses: Collection[int], start: int, end: int) -> list[int]:
     return sorted(at for at in addresses if start <= at < end)
 
 
-def _is_for(lease: Lease, holder: str, mac: str) -> bool:
-    """Whether a lease has this holder. Two machines can have one name, but not one MAC address."""
-    return lease.id == holder and len({lease.mac or lease.mac_withheld, mac} - {""}) < 2
+def _stands_for(lasting: Lease, own: Lease) -> bool:
+    """Whether a lease of this host is a copy from before all knew it, or two hosts have brought it from another ring.
+
+    Two machines can have one name, but not one MAC address.
+    """
+    is_for = lasting.id == own.id and len({lasting.mac or lasting.mac_withheld, own.mac} - {""}) < 2
+    return lasting.lease == own.lease or (own.class_ in LASTING and is_for)
