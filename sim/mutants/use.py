@@ -373,6 +373,12 @@ TESTED = (
     ),
     caught_by_tests(
         "S37",
+        "released-gateway-is-free-in-its-block",
+        "A container of a block gets a gateway whose lease has ended, while it is still on its bridge.",
+        Edit(Use.free, "not self._held_at(at, at + 1)", "not self.held(at, at + 1)"),
+    ),
+    caught_by_tests(
+        "S37",
         "gateway-is-free-between-containers",
         "A gateway of ptp is issued after its last container has ended, while the next one starts.",
         Edit(Lookout._gateways, "if self.effects.now < until_ms", "if False"),

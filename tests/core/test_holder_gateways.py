@@ -279,3 +279,17 @@ def test_an_owner_of_whom_a_host_learns_during_its_check_was_not_asked() -> None
     world.mend("h1", "h3")
 
     assert isinstance(answer(world, "h1", CheckGateway(address, timeout_ms=20_000)), NotReadyError)
+
+
+def test_no_container_of_a_block_gets_a_released_gateway_that_is_still_on_its_bridge() -> None:
+    world = World(address_range="10.0.0.0/26", checked=False)
+    subnet = leased(answer(world, "h3", AllocateBlock("net", 30, None, 20_000))).block
+    gateway = leased(answer(world, "h3", Allocate(gateway_id(subnet), subnet, 2_000, STATIC, {VIA: "cni"})))
+    leased(answer(world, "h3", Allocate("first", subnet, 2_000)))
+    look(world, gateway.at)
+
+    answer(world, "h3", Release(gateway.id))
+
+    assert not isinstance(answer(world, "h3", Allocate("second", subnet, 2_000)), Leased)
+    look(world)
+    assert leased(answer(world, "h3", Allocate("second", subnet, 2_000))).at == gateway.at

@@ -332,7 +332,7 @@ class Use(Holders):
         if self._ranges.of(start) is None:
             return False
         # What is still on an interface is this host's own from now on, not only once the daemon has looked again (S37).
-        if left := [at for at in _among(self._strangers.leased_own, start, end) if not self.held(at, at + 1)]:
+        if left := [at for at in _among(self._strangers.leased_own, start, end) if not self._held_at(at, at + 1)]:
             self._strangers.own = self._strangers.own.union(left)
         if end - start == 1:
             mine = self._possession.possesses_ignoring_hold(start, end) and start not in self._ranges.excluded
