@@ -95,6 +95,10 @@ class Kernel:
     def in_use(self) -> set[str]:
         return {self.own(), *self.running}
 
+    def addresses_in(self, namespace: str) -> frozenset[str]:
+        """The runtimes of the model remove an interface when they send its DEL."""
+        return frozenset()
+
 
 @dataclass(frozen=True, slots=True)
 class Use:

@@ -120,6 +120,35 @@ def test_containerd_killed_and_started_again_leaks_and_doubles_nothing(alone: Co
     held_is(alone, {name: addresses[name] for name in ("two", "fresh")})
 
 
+def test_a_container_in_the_foreground_keeps_its_address_over_a_restart_of_containerd(alone: Containerd) -> None:
+    """`ctr` sends a DEL without a namespace, so the interface stays."""
+    address = alone.attend("c")
+
+    alone.stop()
+    alone.launch()
+    alone.tasks.pop("c").entered.wait(timeout=60)
+
+    assert held(alone) == {"c": address}
+    alone("tasks", "rm", "--force", "c", check=False)
+    held_is(alone, {})
+
+
+def test_a_container_is_not_started_again_while_its_sidecar_has_its_address(alone: Containerd) -> None:
+    address = alone.run("c")
+    pid = alone("tasks", "ls").splitlines()[1].split()[1]
+    sidecar = ("--with-ns", f"network:/proc/{pid}/ns/net", *alone.options("side")[1:])
+    alone("run", "--detach", *sidecar, "/bin/sleep", "1000000")
+    alone("tasks", "rm", "--force", "c")
+    alone("containers", "rm", "c")
+
+    with pytest.raises(AssertionError, match="a process still runs in its former network namespace"):
+        alone("run", "--rm", *alone.options("c"), "/bin/echo")
+
+    assert held(alone) == {"c": address}
+    alone.clear()
+    alone.run("c")
+
+
 @pytest.mark.parametrize("victim", ["containerd-shim-runc-v2", "ctr"])
 def test_a_killed_monitor_or_client_leaks_and_doubles_nothing(alone: Containerd, victim: str) -> None:
     address = alone.attend("c")

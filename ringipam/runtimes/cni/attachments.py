@@ -11,7 +11,7 @@ from ringipam.host.keyedlock import KeyedLock
 from ringipam.model.attachment import BOOT, INTERFACE, NETNS, NETNS_ID, NETWORK, SEEN_FROM
 from ringipam.model.lease import LABEL_LENGTH_MAX, VIA, Lease
 from ringipam.runtimes.cni.call import Call
-from ringipam.runtimes.cni.netns import Kernel
+from ringipam.runtimes.cni.netns import Kernel, is_quick
 from ringipam.runtimes.cni.requested import POD_LABELS
 from ringipam.runtimes.leases import RuntimeLeases
 from ringipam.server.routes import Asker
@@ -60,6 +60,22 @@ class Attachments(RuntimeLeases):
                 errors.append(error)
         if errors:
             raise errors[0]
+
+    async def used_elsewhere(self, leases: Iterable[Lease], netns: str) -> list[Lease]:
+        """Return the leases whose address a process still has in their namespace, unless that is the one at `netns`.
+
+        A main plugin removes an interface only from the namespace that its call names. The address is compared, as the
+        kernel reuses the numbers of namespaces.
+        """
+        known = [one for one in leases if NETNS_ID in one.labels and one.labels.get(BOOT, "") == self.boot]
+        at, found = self.machine.at, []
+        for lease in known:
+            namespace = lease.labels[NETNS_ID]
+            named = at(netns) if is_quick(netns) else await trio.to_thread.run_sync(at, netns)
+            if namespace not in (named, self.host_netns):
+                there = await trio.to_thread.run_sync(self.machine.addresses_in, namespace)
+                found += [lease] if str(lease.address) in there else []
+        return found
 
     async def without_container(self, leases: Iterable[Lease]) -> list[Lease]:
         """Return the leases whose network namespace is not at its path any more and has no thread.

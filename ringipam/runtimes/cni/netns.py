@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import re
 from collections.abc import Iterator
+from contextlib import suppress
 from dataclasses import dataclass
 from ipaddress import IPv6Address
 from pathlib import Path
@@ -86,6 +87,16 @@ class Kernel:
                 return None
             found.add(f"{device}:{link.partition('[')[2].rstrip(']')}")
         return found
+
+    def addresses_in(self, namespace: str) -> frozenset[str]:
+        """Return the addresses in a namespace, or none if no thread is seen in it."""
+        for _, task in self._tasks():
+            if self.at(f"{task}/ns/net") == namespace:
+                files = (Path(task, "net", name) for name in ("fib_trie", "if_inet6"))
+                with suppress(OSError):  # the thread has ended
+                    if found := listed_addresses("".join(file.read_text() for file in files if file.exists())):
+                        return found
+        return frozenset()
 
     def _tasks(self) -> Iterator[tuple[str, str]]:
         """Yield the process number and the directory of every thread."""

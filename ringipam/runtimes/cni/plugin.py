@@ -40,6 +40,8 @@ READS_AT_ONCE = 8
 """Threads that read files named by calls. They have their own limit, as a disk or network that hangs may block them."""
 EXHAUSTED_S = 30.0
 """How long STATUS reports that an ADD found no free address, unless one was released or issued since."""
+ENDING_S = 1.0
+"""How long a DEL waits for a container that still has its address. Its runtime may be killing it just now."""
 
 
 class Plugin:
@@ -112,6 +114,7 @@ class Plugin:
         async with self._leases.locks.of(call.container):
             before = await self._leases.held(call, network.name)
             _check_unattached(call, before)
+            await self._check_ended(call, before)
             if NETNS_ID not in labels and is_quick(call.netns) and self._leases.machine.at(call.netns) is None:
                 await self._check_elsewhere(call, before)
             requests = [
@@ -142,6 +145,15 @@ class Plugin:
             raise CniError(BAD_NETNS, f"CNI_NETNS {call.netns} is the network namespace of the host, not a container's")
         return found
 
+    async def _check_ended(self, call: Call, held: Sequence[Lease]) -> None:
+        """Raise CniError 101 if the former namespace of the container still has one of these addresses."""
+        if used := await self._leases.used_elsewhere(held, call.netns):
+            raise CniError(
+                ATTACHED,
+                f"{call.container} already has {used[0].address}, and a process still runs in its former network"
+                " namespace: stop that container and its sidecars before you add it again",
+            )
+
     async def _check_elsewhere(self, call: Call, held: Sequence[Lease]) -> None:
         """Raise CniError 8 if this ADD's namespace is gone and the container is running in another one.
 
@@ -158,9 +170,16 @@ class Plugin:
     # ── DEL ──────────────────────────────────────────────────────────────────────────────────────
 
     async def _delete(self, call: Call, network: NetworkConfig) -> None:
-        """Release the addresses of an attachment, if it has any (SPEC: "should complete a DEL without error")."""
+        """Release the addresses of an attachment, if it has any (SPEC: "should complete a DEL without error").
+
+        The DEL of `ctr` names no namespace, and also comes for a container that goes on. The reaper ends such a lease.
+        """
         async with self._leases.locks.of(call.container):
             held = await self._leases.held(call, network.name)
+            if used := await self._leases.used_elsewhere(held, call.netns):
+                await trio.sleep(ENDING_S)
+                used = await self._leases.used_elsewhere(used, call.netns)
+            held = [lease for lease in held if lease not in used]
             await self._leases.release_all(lease for lease in held if not self._is_of_a_later_add(lease, call))
         self._exhausted.pop(network.name, None)
 
