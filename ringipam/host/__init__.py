@@ -49,7 +49,7 @@ class Host:
         self.log = log
         """The latest lines of the daemon's log."""
         self.published_routes: list[Callable[[], list[tuple[Cidr, str]]]] = []
-        """Functions that return further prefixes, each with its host, for `ringipam routes`."""
+        """Functions that return further prefixes, each with its host. Only their feature changes their routes."""
         self.on_reload: list[Callable[[Config], None]] = []
         """Called with the new configuration after SIGHUP."""
         self.before_stop: list[Callable[[], Awaitable[None]]] = []

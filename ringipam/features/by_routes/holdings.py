@@ -62,6 +62,8 @@ class Holdings:
         """Tickets that were withdrawn after a failure or before a loss of data. Leases may name them all the same."""
         self.unexplained: list[int] = []
         """Addresses whose routes are published here, although no lease is known."""
+        self._unleased: list[int] = []
+        """Addresses whose routes and tickets were here without a lease, also while leases may still become known."""
         self.on_unexplained: Callable[[list[int]], None] = lambda _: None
         """Is told of them after each comparison. The ring looks at no routes, and may get a range there (S37)."""
         self._conflicts: dict[int, str] = {}
@@ -253,6 +255,8 @@ class Holdings:
         tickets = set(filter(None, map(read_ticket, there)))
         published = {ticket.held for ticket in tickets}
         won = {ticket.address for ticket in tickets & published}
+        others = {ticket.address for ticket in tickets} - self.held.keys()
+        self._unleased = [at for at in there - leases.keys() if encoded(at) in others and not read_ticket(at)]
         may_learn = is_recovering and now < learn_until_s
         if may_learn and not self._ready.is_set():
             recorded = {record.ticket for _, record in leases.values()}
@@ -340,9 +344,9 @@ class Holdings:
             )
         return found
 
-    def shown(self) -> list[tuple[Cidr, str]]:
-        """The addresses of this host with its name, for `ringipam routes`."""
-        return [(route_to(at).destination, lease.host) for at, lease in sorted(self.leased.items())]
+    def shown(self, name: str) -> list[tuple[Cidr, str]]:
+        """The addresses that this host publishes, with its name. Those whose lease was lost are among them."""
+        return [(route_to(at).destination, name) for at in sorted({*self.leased, *self._unleased})]
 
 
 def recorded_again(lease: Lease, labels: Mapping[str, str]) -> RecordLease:

@@ -68,7 +68,7 @@ async def open_host(host: Host) -> AsyncIterator[None]:
     host.asker = ByRoutesAsker(host.asker, holdings, partial(host.node.may_have_pool, "routes"))
     holdings.on_unexplained = host.surroundings.keep
     host.warn_by(holdings.warnings)
-    host.published_routes.append(holdings.shown)
+    host.published_routes.append(partial(holdings.shown, host.config.name))
     host.before_stop.append(holdings.close)
     async with running(holdings.run):
         yield

@@ -242,15 +242,15 @@ class RouteKeeper:
             route.destination: route for route in routes(self._netlink) if self._is_managed(route.destination.start)
         }
         self._refused = {}
-        needed = (*self._own, *self._others)
+        # A range may have been added over addresses that are unique by routes.
+        published = {prefix for shown in self._host.published_routes for prefix, _ in shown()}
+        needed = [entry for entry in (*self._own, *self._others) if entry.prefix not in published]
         for prefix, _, route, _ in needed:
             if route is not None and there.get(prefix) != route:
                 try:
                     put_route(self._netlink, route)
                 except OSError as error:
                     self._refused[prefix] = f"the kernel refuses it: {error.strerror}"
-        # A range may have been added over addresses that are unique by routes.
-        published = {prefix for shown in self._host.published_routes for prefix, _ in shown()}
         for prefix in there.keys() - {entry.prefix for entry in needed} - published if remove else ():
             delete_route(self._netlink, there[prefix])
 

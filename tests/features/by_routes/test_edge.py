@@ -396,11 +396,15 @@ def test_an_address_whose_lease_was_lost_is_not_issued_from_a_range_that_is_adde
         kept = cni(host, "ADD", ipam)["ips"][0]["address"]
         host.stop(signal.SIGKILL)
         shutil.rmtree(host.data)
-        host.launch("--routes", "off", "--init", "alone")
+        host.launch("--init", "alone")
         until("it names the address", lambda: "has lost the lease" in str(host.view("status")["warnings"]), 30)
+        run(*host.inside, "ip", "route", "add", "unreachable", "10.61.0.0/30", "proto", "201", "metric", "6783")
 
         assert host.http("POST", "/v1/ranges", json.dumps({"range": "10.61.0.0/29"}))[0] == 200
 
+        routes = (*host.inside, "ip", "route", "show", "root", "10.61.0.0/29", "proto", "201")
+        until("it removes the routes that it does not need", lambda: "10.61.0.0/30" not in run(*routes), 30)
+        assert kept.partition("/")[0] in run(*routes).split()
         asked = ({"id": f"c{number}", "subnet": "10.61.0.0/29", "timeout_s": 5} for number in range(6))
         statuses = [host.http("POST", "/v1/leases", json.dumps(one))[0] for one in asked]
         assert statuses.count(201) == 5
