@@ -139,6 +139,9 @@ class Engine:
                 addresses.update(*known.values())
                 if any(network.gateways and known.get(network.name) == set() for network in networks):
                     forgotten |= await self._real_addresses(_get(container, "Id", str))
+                if (mode := _get(_get(container, "HostConfig", dict), "NetworkMode", str)).startswith(JOINS):
+                    joined = await self._real_addresses(mode.removeprefix(JOINS))
+                    forgotten |= await self._real_addresses(_get(container, "Id", str)) - joined - addresses
         except RequestError as error:
             raise ApiError(error.message) from None
         return Snapshot(networks, addresses | forgotten, forgotten, await self.root())
@@ -147,7 +150,8 @@ class Engine:
         """Return the addresses in the container's network namespace.
 
         If Docker is killed while it starts a container, with `--live-restore`, it finds the container running
-        afterwards. But it does not know the container's address, and releases it.
+        afterwards. But it does not know the container's address, and releases it. If a container ends while Docker is
+        down, it releases the address too, and leaves the interface to a sidecar.
         """
         shown = await self._find(f"/containers/{quote(container, safe='')}/json")
         directory = PROC / str(_get(_get(shown or {}, "State", dict), "Pid", int)) / "net"

@@ -178,6 +178,10 @@ class Host:
     def enter(self, *command: str) -> str:
         return run(*self._enter(*command, processes=False))
 
+    def kill(self, pid: str) -> None:
+        """Kill a process, by the id that it has on this host."""
+        run(*self._enter("kill", "-9", pid, processes=True))
+
     # ── Docker ───────────────────────────────────────────────────────────────────────────────────
 
     @property

@@ -16,7 +16,7 @@ from collections.abc import Callable, Iterator
 from functools import partial
 
 import pytest
-from dockerlab import DIES_ON_CALL, NEVER_ANSWERS, CommandError, DockerLab, Host, missing, until
+from dockerlab import DIES_ON_CALL, IMAGE, NEVER_ANSWERS, CommandError, DockerLab, Host, missing, until
 
 pytestmark = [pytest.mark.root, pytest.mark.skipif(bool(missing()), reason=f"needs {missing()}")]
 
@@ -148,6 +148,28 @@ def test_containers_that_outlive_docker_keep_their_addresses(host: Host) -> None
         assert_only_what_runs_is_leased(host)
         assert host.container(f"next-{how.name}", "net") != address
 
+    host.end_docker()
+    host.start_docker()
+
+
+@pytest.mark.parametrize("restart", ["no", "always"])
+def test_a_sidecar_keeps_the_address_of_a_container_that_ended_while_docker_was_down(host: Host, restart: str) -> None:
+    """Docker then releases the address, but leaves the interface. A restart policy gives it another namespace."""
+    host.end_docker()
+    host.start_docker("--live-restore")
+    address = host.container("one", "net", "--restart", restart)
+    host.docker("run", "-d", "--network", "container:one", "--name", "side", IMAGE, "sleep", "3600")
+    pid = host.docker("inspect", "--format", "{{.State.Pid}}", "one")
+
+    host.end_docker()
+    host.kill(pid)
+    host.start_docker("--live-restore")
+
+    until("it is leased again", lambda: f"leased {address} again" in host.log, 20)
+    host.docker("rm", "-f", "one")
+    assert host.endpoints() == {address}
+    host.docker("rm", "-f", "side")
+    until("it is released", lambda: not host.endpoints())
     host.end_docker()
     host.start_docker()
 
