@@ -314,6 +314,24 @@ async def test_a_caller_that_is_not_seen_from_here_has_no_namespace_that_could_b
     assert "ringipam.netns-id" not in lease.labels
 
 
+async def test_a_del_without_a_namespace_keeps_the_lease_of_a_process_that_runs_unseen(
+    cni: Host, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """`ctr` sends it when it loses containerd. The daemon of the systemd unit sees no namespaces."""
+    monkeypatch.setattr("ringipam.runtimes.cni.plugin.caller_process", lambda: 0)
+    with started() as container:
+        try:
+            await cni("ADD", netns=f"/proc/{container.pid}/ns/net")
+
+            assert (await cni("DEL", netns="")).done
+            assert len(await cni.leases()) == 1
+        finally:
+            container.kill()
+
+    await cni("DEL", netns="")
+    assert await cni.leases() == []
+
+
 @pytest.mark.root
 @pytest.mark.parametrize("way", ["by the number of a process", "by a mount"])
 async def test_a_path_that_leads_elsewhere_for_the_caller_is_not_judged_by_what_is_there_for_the_daemon(

@@ -99,6 +99,9 @@ class Kernel:
         """The runtimes of the model remove an interface when they send its DEL."""
         return frozenset()
 
+    def names_process(self, path: str) -> bool:
+        return False
+
 
 @dataclass(frozen=True, slots=True)
 class Use:

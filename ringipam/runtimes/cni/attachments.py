@@ -65,12 +65,14 @@ class Attachments(RuntimeLeases):
         """Return the leases whose address a process still has in their namespace, unless that is the one at `netns`.
 
         A main plugin removes an interface only from the namespace that its call names. The address is compared, as the
-        kernel reuses the numbers of namespaces.
+        kernel reuses the numbers of namespaces. If the namespace is unknown and the call names none, the process of the
+        ADD's path counts.
         """
-        known = [one for one in leases if NETNS_ID in one.labels and one.labels.get(BOOT, "") == self.boot]
         at, found = self.machine.at, []
-        for lease in known:
-            namespace = lease.labels[NETNS_ID]
+        for lease in [one for one in leases if one.labels.get(BOOT, "") == self.boot]:
+            if (namespace := lease.labels.get(NETNS_ID)) is None:
+                found += [lease] if not netns and self.machine.names_process(lease.labels.get(NETNS, "")) else []
+                continue
             named = at(netns) if is_quick(netns) else await trio.to_thread.run_sync(at, netns)
             if namespace not in (named, self.host_netns):
                 there = await trio.to_thread.run_sync(self.machine.addresses_in, namespace)

@@ -98,6 +98,16 @@ class Kernel:
                         return found
         return frozenset()
 
+    def names_process(self, path: str) -> bool:
+        """Return whether a path is /proc/PID/ns/net of a process that exists, even if /proc hides that."""
+        if not (named := re.fullmatch(r"/proc/([1-9][0-9]{0,6})/ns/net", path)):
+            return False
+        try:
+            os.kill(int(named[1]), 0)
+        except OSError as error:
+            return isinstance(error, PermissionError)
+        return True
+
     def _tasks(self) -> Iterator[tuple[str, str]]:
         """Yield the process number and the directory of every thread."""
         for process in os.listdir(self.proc):
