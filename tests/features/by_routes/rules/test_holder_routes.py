@@ -8,6 +8,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import asynccontextmanager, suppress
 from dataclasses import replace
+from unittest.mock import patch
 
 import pytest
 import trio
@@ -81,6 +82,11 @@ async def pass_time(world: World, seconds: int) -> None:
 def in_own_network(play: Callable[[], Awaitable[None]]) -> None:
     """Run a function in a network namespace that ends with it."""
 
+    async def in_this_thread(function: Callable[..., object], *arguments: object) -> object:
+        """Trio would reuse the idle thread of an earlier test, which is in another namespace."""
+        await trio.lowlevel.checkpoint()
+        return function(*arguments)
+
     def run() -> None:
         if ctypes.CDLL(None, use_errno=True).unshare(CLONE_NEWNET):
             raise OSError(ctypes.get_errno(), "unshare")
@@ -88,7 +94,7 @@ def in_own_network(play: Callable[[], Awaitable[None]]) -> None:
             subprocess.run(["ip", *command.split()], check=True)
         trio.run(play, clock=MockClock(autojump_threshold=0))
 
-    with ThreadPoolExecutor(1) as thread:
+    with patch("trio.to_thread.run_sync", in_this_thread), ThreadPoolExecutor(1) as thread:
         thread.submit(run).result()
 
 
