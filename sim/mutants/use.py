@@ -111,6 +111,19 @@ MUTANTS = (
     ),
 )
 
+
+def _as_new_owner(condition: str, *, held: bool) -> Edit:
+    """The owner of an address stores a lease of a former owner under its own claim."""
+    before = "if self._register.at(address) is not None:"
+    return Edit(
+        Use._learned,
+        before,
+        f"if change.held and {condition} and change.claim < (claim := self._possession.ring.at(address)):\n"
+        f"        self._register.put(change._replace(claim=claim, number=change.number + 1, held={held}))\n"
+        f"    {before}",
+    )
+
+
 TESTED = (
     caught_by_tests(
         "S12",
@@ -122,8 +135,13 @@ TESTED = (
         "S29",
         "new-owner-ends-unknown-leases",
         "The new owner of an address takes a lease that it did not know for one that has ended.",
-        Edit(Use._learned, "and is_known and", "and"),
-        Edit(Use._learned, "number=change.number + 1)", "number=change.number + 1, held=is_known)"),
+        _as_new_owner("known is None", held=False),
+    ),
+    caught_by_tests(
+        "S29",
+        "new-owner-revives-released-leases",
+        "The new owner of an address stores old news of a lease under its own claim, which outranks the lease's end.",
+        _as_new_owner("known is not None", held=True),
     ),
     caught_by_tests(
         "S34",

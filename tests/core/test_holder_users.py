@@ -69,3 +69,30 @@ def test_old_news_of_a_released_lease_keep_its_address_only_until_its_end_is_hea
 
     leased(answer(world, "h5", ClaimAddress("next", ADDRESS, 24, 5_000)))
     assert not any(host.disk.durable.register[ADDRESS].held for host in world.hosts.values())
+
+
+def test_two_old_news_of_a_released_lease_do_not_outrank_its_end() -> None:
+    """h5 has missed the lease and its end. h3 knows the lease, and h4 also that it was asked for again."""
+    world = five_hosts()
+    world.network.cut_between(["h5"], ["h1", "h2", "h3", "h4"])
+    world.run_for(15_000)
+    for host, others in (("h3", ["h1", "h2", "h4"]), ("h4", ["h1", "h2"])):
+        leased(answer(world, "h1", ClaimAddress("user:ann", ADDRESS, 24, 20_000)))
+        world.run_for(5_000)
+        world.network.cut_between([host], others)
+        world.run_for(15_000)
+    assert isinstance(answer(world, "h1", Release("user:ann")), LeaseList)
+    world.network.unsaid = frozenset({CompareRegister, StoreLasting})
+    world.mend("h5", "h1")
+    pass_on(world, "h5")
+    world.cut("h5", "h1")
+    world.network.unsaid = frozenset()
+    for host in ("h3", "h4"):
+        world.mend("h5", host)
+        world.run_for(20_000)
+
+    world.network.mend_all()
+    world.run_for(60_000)
+
+    assert not any(host.disk.durable.register[ADDRESS].held for host in world.hosts.values())
+    leased(answer(world, "h5", ClaimAddress("next", ADDRESS, 24, 5_000)))

@@ -451,7 +451,7 @@ class Use(Holders):
         self._possession.add_conflict(change.address, change.address + 1, (self._me, owner), owner, why)
 
     def _learned(self, change: Registration, known: Lease | None) -> None:
-        address, claim = change.address, self._possession.ring.at(change.address)
+        address = change.address
         if change.held and change.claim.owner == self._me:
             self._history.fence(
                 f"this host issued {change.lease.address} to {change.lease.id} and has no record of it: its disk"
@@ -472,9 +472,7 @@ class Use(Holders):
             return
         # A lease goes on until its end is heard of. That this host has got the address since proves nothing: a removal
         # may have been forced, a clone may have granted it, or this host may have forgotten the lease (S23, S29).
-        is_known = known is not None and known.lease == change.lease.lease
-        if change.held and is_known and change.claim < claim and not self._history.fenced:
-            self._register.put(change._replace(claim=claim, number=change.number + 1))
+        # Nor does it store the lease under its own claim: that would outrank an end that is still on its way.
         if self._register.at(address) is not None:
             self._withhold(address, address + 1)
         elif known is not None:
