@@ -6,6 +6,7 @@ import re
 from collections import Counter
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from contextlib import suppress
+from functools import partial
 from pathlib import Path
 from random import SystemRandom
 from socket import if_indextoname, if_nametoindex
@@ -64,8 +65,9 @@ class Surroundings:
         self._told: frozenset[int] = frozenset()
         """The addresses that the core knows as this host's own."""
         self._asking = trio.CancelScope()
-        self._looking = trio.CancelScope()
-        """Covers the question to the core, and the search that follows."""
+        self._has_new = False
+        """The host has got an address since the core was last told."""
+        self._telling = trio.CancelScope()
         self._proxies: dict[tuple[int, Cidr, str], bool] = {}
         """Interface, network and MAC address → whether that card answers for every address."""
         announcements.on_claim = self._claimed
@@ -110,25 +112,39 @@ class Surroundings:
                 found = added.read()
                 new = {one.interface.address for one in found or () if not one.tag} - self._told
                 if found is None or any(map(_is_global, new)):
-                    self._looking.cancel()
+                    self._has_new = True
+                    self._asking.cancel()
+                    self._telling.cancel()
 
     async def _look_around(self, task_status: trio.TaskStatus[None]) -> None:
         while True:
-            with trio.CancelScope() as self._looking:
-                near: Sequence[tuple[Cidr, Link]] = ()
-                search: Collection[int] | None = None
-                self._looked_s = now_s()
-                with going_on():
-                    self._read_routes()
-                    near = self._near()
-                    search = await self._ask(near)
-                task_status.started()
-                task_status = trio.TASK_STATUS_IGNORED
-                if search is None:
-                    await trio.sleep(REPEAT_S)
-                    continue
+            near: Sequence[tuple[Cidr, Link]] = ()
+            search: Collection[int] | None = None
+            self._looked_s = now_s()
+            with going_on():
+                self._read_routes()
+                near = self._near()
+                search = await self._ask(near)
+            task_status.started()
+            task_status = trio.TASK_STATUS_IGNORED
+            if search is None:
+                await trio.sleep(REPEAT_S)
+                continue
+            async with running(partial(self._tell_meanwhile, near)):
                 with going_on():
                     await self._search_near(near, search)
+
+    async def _tell_meanwhile(self, near: Sequence[tuple[Cidr, Link]]) -> None:
+        """Tell the core of new addresses during a search. That goes on, as they may come faster than a search ends.
+
+        The core names again what it wants to be searched for, so its answer is not needed.
+        """
+        while True:
+            with trio.CancelScope() as self._telling:
+                if self._has_new:
+                    with going_on():
+                        await self._asker.ask(self._question(near, {}))
+                await trio.sleep_forever()
 
     async def _search_near(self, near: Iterable[tuple[Cidr, Link]], search: Collection[int]) -> None:
         """Search on each interface in the network of an address. It is free only if nobody answers on any of them."""
@@ -152,19 +168,22 @@ class Surroundings:
     async def _ask(self, near: Sequence[tuple[Cidr, Link]]) -> Collection[int]:
         """Tell the core what is known, and return the addresses to search for."""
         answers, self._answers = self._answers, {}
-        needs = self._needs()
+        verb = self._question(near, answers)
+        with trio.CancelScope() as self._asking:
+            answer = await answer_to(self._asker, verb)
+            self._named = answer.named
+            return tuple(answer.search)
+        return ()
+
+    def _question(self, near: Sequence[tuple[Cidr, Link]], answers: Mapping[int, str]) -> LookAround:
+        needs, self._has_new = self._needs(), False
         self._told = frozenset(address for address, use in needs.items() if use == OWN)
         bridges: dict[int, list[Cidr]] = {}
         for network, link in near:
             if self._is_inner(link):
                 bridges.setdefault(link.number, []).append(network)
         own = tuple(one for one, link in near if link.number not in bridges)
-        with trio.CancelScope() as self._asking:
-            verb = LookAround(own, tuple(map(tuple, bridges.values())), needs, answers, self._named, self._kept)
-            answer = await answer_to(self._asker, verb)
-            self._named = answer.named
-            return tuple(answer.search)
-        return ()
+        return LookAround(own, tuple(map(tuple, bridges.values())), needs, answers, self._named, self._kept)
 
     def _near(self) -> list[tuple[Cidr, Link]]:
         """Return the networks in which this daemon can search, with their interfaces."""

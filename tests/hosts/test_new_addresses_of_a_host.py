@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import json
+import subprocess
 import time
 from pathlib import Path
 
 import pytest
-from lab import Lab, run
+from lab import Lab, run, until
 
 pytestmark = pytest.mark.root
 
@@ -24,3 +26,28 @@ def test_not_to_the_first_container_behind_a_new_bridge(tmp_path: Path) -> None:
         run(*host.inside, "ip", "address", "add", "10.32.0.1/28", "dev", "net")
 
         assert host.cli("allocate", "c1", "--subnet", "10.32.0.0/28").strip() == "10.32.0.2/28"
+
+
+def test_searches_go_on_while_the_host_gets_one_address_after_the_other(tmp_path: Path) -> None:
+    """They come faster than a search ends. Those of the range are not issued, although nobody answers for them."""
+    with Lab(tmp_path, 2, "10.99.0.0/22") as lab:
+        host = lab.hosts[0]
+        for one in lab.hosts:
+            run(*one.inside, "ip", "address", "add", f"10.99.0.{one.number}/22", "dev", "br0")
+        run(*host.inside, "ip", "link", "add", "services", "type", "bridge")
+        lab.launch_all()
+        host.cli("prime")
+        until("the hosts know each other", lambda: host.alive() == 1)
+        host.allocate("first")
+        adding = "for n in $(seq 100); do ip address add 172.30.0.$n/32 dev services; sleep 0.1; done"
+
+        with subprocess.Popen([*host.inside, "sh", "-c", adding]) as adder:
+            try:
+                run(*host.inside, "ip", "address", "add", "10.99.1.1/32", "dev", "services")
+                asked = {"id": "c1", "subnet": "10.99.1.0/24", "timeout_s": 6}
+                status, answer = host.http("POST", "/v1/leases", json.dumps(asked))
+            finally:
+                adder.kill()
+
+        assert status == 201, answer
+        assert json.loads(answer)["address"] == "10.99.1.2"
