@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import os
 import subprocess
+import time
+from collections.abc import Callable
 from dataclasses import replace
 from pathlib import Path
 
@@ -464,3 +466,30 @@ async def test_thousands_of_leases_are_looked_through(cni: Host) -> None:
             nursery.start_soon(cni.node.allocate, f"by-hand-{number}")
 
     assert await cni.reaper().check() == []
+
+
+@pytest.mark.root
+async def test_dels_of_ended_containers_share_their_searches_of_all_threads(
+    cni: Host, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """After a restart of the daemon, every ADD waits for the stored DELs."""
+    containers = [f"c{number}" for number in range(20)]
+    for name in containers:
+        with started("unshare", "--net") as container:
+            await cni("ADD", conf(ipam=TWO), container=name, netns=f"/proc/{container.pid}/ns/net")
+            container.kill()
+    listed: list[object] = []
+
+    def slowly(path: str, listdir: Callable[[str], list[str]] = os.listdir) -> list[str]:
+        if str(path) == "/proc":
+            listed.append(path)
+            time.sleep(0.2)
+        return listdir(path)
+
+    monkeypatch.setattr(os, "listdir", slowly)
+    async with trio.open_nursery() as nursery:
+        for name in containers:
+            nursery.start_soon(cni, "DEL", conf(ipam=TWO), name, "")
+
+    assert await cni.leases() == []
+    assert 1 <= len(listed) <= 5

@@ -28,6 +28,11 @@ class Attachments(RuntimeLeases):
         self.host_netns = machine.own()
         self.processes = machine.processes()
         """The process namespace from which containers are seen."""
+        self._searching = trio.Lock()
+        self._searches = 0
+        """How many searches of all threads have begun."""
+        self._searched: tuple[int, set[str] | None] = 0, None
+        """The number of the last one that has ended, and what it found."""
 
     def labels(self, call: Call, network: str, args: Mapping[str, str], namespace: str) -> dict[str, str]:
         """Return all labels except `SET`. Those for people and the reaper are left out if they do not fit."""
@@ -68,16 +73,25 @@ class Attachments(RuntimeLeases):
         kernel reuses the numbers of namespaces. If the namespace is unknown and the call names none, the process of the
         ADD's path counts.
         """
-        at, found = self.machine.at, []
+        at, found, searches = self.machine.at, [], self._searches
         for lease in [one for one in leases if one.labels.get(BOOT, "") == self.boot]:
             if (namespace := lease.labels.get(NETNS_ID)) is None:
                 found += [lease] if not netns and self.machine.names_process(lease.labels.get(NETNS, "")) else []
                 continue
             named = at(netns) if is_quick(netns) else await trio.to_thread.run_sync(at, netns)
-            if namespace not in (named, self.host_netns):
+            if namespace not in (named, self.host_netns) and await self._may_have_thread(namespace, searches):
                 there = await trio.to_thread.run_sync(self.machine.addresses_in, namespace)
                 found += [lease] if str(lease.address) in there else []
         return found
+
+    async def _may_have_thread(self, namespace: str, searches: int) -> bool:
+        """Ask a search that is later than the first `searches`. Calls share one, as a host can have many threads."""
+        async with self._searching:
+            if self._searched[0] <= searches:
+                self._searches += 1
+                self._searched = self._searches, await trio.to_thread.run_sync(self.machine.in_use)
+        in_use = self._searched[1]
+        return in_use is None or namespace in in_use
 
     async def without_container(self, leases: Iterable[Lease]) -> list[Lease]:
         """Return the leases whose network namespace is not at its path any more and has no thread.
