@@ -163,6 +163,12 @@ TESTED = (
     ),
     caught_by_tests(
         "S34",
+        "take-knows-no-owner",
+        "`--take` takes an address from an owner that this host does not know yet, and so has not told.",
+        Edit(Resolutions._check_takeable, "if not all(claim.owner", "if False and not all(claim.owner"),
+    ),
+    caught_by_tests(
+        "S34",
         "new-peer-is-not-heard",
         "A conflict ends with the removal of a former peer, whose host has the leases now.",
         Edit(Resolutions._successors, "if is_unique and", "if False and"),

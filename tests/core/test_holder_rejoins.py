@@ -2,17 +2,19 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from itertools import permutations
 
 import pytest
-from holders import allocate_all, answer, leased
+from holders import allocate_all, answer, in_doubt, leased
 from test_replicas import world_of
 
-from ringipam.api.cluster import Apply, Rejoin, RemovePeers
+from ringipam.api.cluster import Apply, Rejoin, RemovePeers, Resolve
 from ringipam.api.leases import Allocate
-from ringipam.core.wire.gossip import Members
+from ringipam.core.wire.gossip import Members, Ranges, Rumour
 from ringipam.core.wire.leases import StoreLasting
 from ringipam.errors import NotReadyError
+from ringipam.model.address import address_text
 from ringipam.model.plan import Plan, Pool
 from sim.cluster import World
 
@@ -97,3 +99,43 @@ def test_three_hosts_do_not_each_rely_on_the_next_one(delay_ms: int, apart_ms: i
         assert isinstance(answer(world, "h1", Rejoin()), dict)
 
     assert user not in issued_after_the_removal_of(world, former)
+
+
+def greeted_by_h2_alone(unsaid: set[type]) -> tuple[World, int]:
+    """h3 was removed, and has rejoined with a container while h1 was down. Also returns the container's address."""
+    world = world_of(3, address_range="10.0.0.0/28", checked=False)
+    lease = leased(answer(world, "h3", Allocate("web", None, 5_000)))
+    h3 = world.hosts["h3"]
+    world.crash("h3")
+    world.run_for(10_000)
+    assert isinstance(answer(world, "h1", RemovePeers((h3.settings.peer,), 15_000, off=True)), dict)
+    world.crash("h1")
+    for host in world.hosts["h1"], h3:
+        host.settings = replace(host.settings, dial=("h2:6783",))
+    world.restart("h3")
+    world.run_for(3_000)
+    assert isinstance(answer(world, "h3", Rejoin()), dict)
+    world.network.unsaid = frozenset(unsaid)
+    world.run_for(4_000)
+    return world, lease.at
+
+
+@pytest.mark.parametrize("unsaid", [{Members, Rumour}, {Members, Rumour, Ranges}], ids=["members", "members and ring"])
+def test_a_new_peer_finds_the_others_if_its_only_contact_ends_before_it_has_named_them(unsaid: set[type]) -> None:
+    world, address = greeted_by_h2_alone(unsaid)
+    world.crash("h2")
+    world.network.unsaid = frozenset()
+    world.restart("h1")
+    world.run_for(30_000)
+
+    assert world.hosts["h3"].settings.peer in world.hosts["h1"].disk.durable.members
+    assert address_text(address) not in allocate_all(world, "h1")
+
+
+def test_no_address_is_taken_before_its_owner_is_known() -> None:
+    """That owner was not told, and may have issued it."""
+    world, address = greeted_by_h2_alone({Ranges, Rumour})
+    assert in_doubt(world, "h3")
+
+    assert isinstance(answer(world, "h3", Resolve(address, address + 1, take=True)), NotReadyError)
+    assert not world.hosts["h3"].peer.ring.at(address).owner

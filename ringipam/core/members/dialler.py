@@ -47,7 +47,9 @@ class Dialler(Part):
         for address in (*self.settings.dial, *self._wishes.connected):
             if address not in self._wishes.forgotten:  # a member there is dialled all the same
                 self.add_target(address, configured=True)
-        for address in stored.meta.get("dial", "").split():  # hosts that this one knew before a rejoin
+        self._known_before = stored.meta.get("dial", "").split()
+        """The addresses of the hosts that this one knew before a rejoin."""
+        for address in self._known_before:
             self.add_target(address, configured=False)
 
     def connect(self, request: int, verb: Connect) -> None:
@@ -90,7 +92,8 @@ class Dialler(Part):
         """Dial members without a link, up to `links_dialled_max` targets."""
         full = len(self.targets) >= self.settings.links_dialled_max
         idle = [a for a, t in self.targets.items() if not t.configured and self._idle(t)]
-        addresses = {self._address_of(peer) for peer in self.members.others()} if idle else ()
+        before = self._still_needed()
+        addresses = {*map(self._address_of, self.members.others()), *before} if idle else ()
         for address in idle:
             # Replace targets that do not answer, so that many dead members do not hide a live one.
             tried = self.targets[address].delay_ms >= self.settings.redial_max_ms
@@ -108,6 +111,18 @@ class Dialler(Part):
                 self.members.probe_soon(peer)  # another peer answers at its address: the host has a new identity
             elif not unknown:
                 self.add_target(address, configured=False)
+        missing = [address for address in before if address not in self.targets]
+        for address in missing[: self.settings.links_dialled_max - len(self.targets)]:
+            self.add_target(address, configured=False)
+
+    def _still_needed(self) -> list[str]:
+        """The hosts of the time before a rejoin, while the members cannot be learned from anybody else.
+
+        The first host that greets a new peer may end before it has named the others, who must hear of its leases.
+        """
+        if not self._known_before or not self.members.others() or (self._by_peer and self.possession.complete()):
+            return []
+        return [address for address in self._known_before if address not in self._wishes.forgotten]
 
     def _idle(self, target: _Target) -> bool:
         return not target.dialling and target.peer not in self._by_peer

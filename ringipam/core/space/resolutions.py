@@ -175,6 +175,9 @@ class Resolutions(Part):
         if self.members.pledges:
             raise NotReadyError("a removal is under way, to which this host is bound: take it when that is over")
         ring = self.possession.ring
+        managed = (part for one in self.ranges.all for part in doubtful.within(*one.range))
+        if not all(claim.owner for part in managed for claim in ring.columns(*part)[1]):
+            raise NotReadyError("this host has not heard yet who owns it: try again when it reaches the others")
         carried = (piece for stray in sorted(self._disputes.strays) for piece in doubtful.within(*stray))
         unaware = [owner for piece in carried for owner in ring.owners(*piece) if self._untold(owner, piece)]
         unaware += [
