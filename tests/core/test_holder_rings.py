@@ -265,6 +265,33 @@ def test_the_range_that_status_asks_for_gives_nobody_the_address_of_a_brought_us
     assert container.address != bob.address
 
 
+@pytest.mark.parametrize("dry_run", [True, False])
+def test_a_host_gives_up_its_ring_only_if_the_other_one_accepts_its_iprange(dry_run: bool) -> None:
+    """Otherwise it is in no ring although `rejoin` has succeeded, and `range add` lets others issue its addresses."""
+    world = World(hosts=1, init="alone", address_range="10.0.0.0/27", checked=False, dial=lambda _: [])
+    other = world.add_host("h2", "alone", [], address_range="10.9.0.0/28")
+    world.restart("h2")
+    leased(answer(world, "h1", Allocate("first", None, 10_000)))
+    lease = leased(answer(world, "h2", Allocate("old", None, 10_000)))
+    ring = other.disk.durable.meta["cluster"]
+    answer(world, "h2", Connect("h1:6783"))
+    world.run_for(3_000)
+
+    refused = answer(world, "h2", Rejoin(dry_run=dry_run))
+
+    assert isinstance(refused, RequestError)
+    assert "manages 10.0.0.0/27: restart this host without --iprange 10.9.0.0/28" in refused.message
+    assert other.disk.durable.meta["cluster"] == ring
+
+    world.crash("h2")
+    other.settings = replace(other.settings, ranges=())
+    world.restart("h2")
+    world.run_for(3_000)
+    give_up(world, ["h2"])
+    assert isinstance(answer(world, "h1", AddRange(parse_cidr("10.9.0.0/28"), 10_000)), dict)
+    assert leased(answer(world, "h1", Allocate("new", lease.block, 10_000))).address != lease.address
+
+
 def test_a_user_that_was_released_in_a_conflict_is_not_brought_again() -> None:
     world, lease = two_rings()
     leased(answer(world, "h1", ClaimAddress("container", lease.at, 27, 5_000)))

@@ -21,6 +21,7 @@ from ringipam.core.wire.limits import PROTOCOL_MAX, PROTOCOL_MIN
 from ringipam.core.wire.links import DuplicateIdentity, Envelope, Hello, Recall, Refused
 from ringipam.core.wire.members import Ack, Health, Member, Ping
 from ringipam.errors import NotFoundError, PeerError, RequestError
+from ringipam.model.address import Cidr
 from ringipam.model.config import PORT_DEFAULT, format_endpoint, parse_endpoint
 
 REFUSALS_MAX = 100
@@ -59,6 +60,8 @@ class _Refusal:
     """The other host has a ring, and this one has none."""
     foreign: bool = False
     """The two hosts belong to different rings."""
+    ranges: tuple[Cidr, ...] = ()
+    """The ranges in the greeting of the other host."""
 
 
 class Links(Part):
@@ -247,7 +250,8 @@ class Links(Part):
             is_left = there and hello.cluster == self.history.given_up
             is_older = here and hello.cluster == self.possession.cluster and hello.protocol_max < PROTOCOL_MIN
             alone = is_left or is_older or (here and not there and not self._greetings.manages(hello.ranges))
-            refusal = _Refusal(reason, alone, self.effects.now, there and not here, self._greetings.foreign(hello))
+            foreign = self._greetings.foreign(hello)
+            refusal = _Refusal(reason, alone, self.effects.now, there and not here, foreign, hello.ranges)
             self._refuse(link, hello.peer, refusal)
             return False
         self.dialler.answered(hello.peer, entry.dialled, self.address_at(link, hello))
@@ -292,6 +296,16 @@ class Links(Part):
         return (
             [address for address, target in self.dialler.targets.items() if target.peer in foreign] if foreign else None
         )
+
+    def check_other_ring_fits(self) -> None:
+        """Raise RequestError if the other rings would refuse this host for its --iprange, once it has no ring."""
+        offered = [refusal.ranges for refusal in self._refusals.values() if refusal.foreign]
+        if offered and not any(set(self.settings.ranges) <= set(ranges) for ranges in offered):
+            theirs, mine = " ".join(map(str, offered[0])), " ".join(map(str, self.settings.ranges))
+            raise RequestError(
+                f"the other ring manages {theirs}: restart this host without --iprange {mine}, then repeat `connect`"
+                " and `rejoin`"
+            )
 
     def _refuse(self, link: int, peer: str, refusal: _Refusal) -> None:
         reason = refusal.reason

@@ -116,6 +116,7 @@ class Rejoins(Part):
                 " `ringipam connect HOST` with a host of that ring"
             )
         if refusals and not self.history.fenced:  # it changes to another ring
+            self._links.check_other_ring_fits()
             self._finish_rejoin(request, verb)
             return
         self._rejoins.add(request, verb, WITNESS_TIMEOUT_MS)
