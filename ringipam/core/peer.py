@@ -106,8 +106,8 @@ class Peer:
         resolutions = Resolutions(state, links, disputes)
         self.replication = replication = Replication(state, links, stored)
         self._recovery = Recovery(state, links, listings, rejoins)
-        self._explaining = Explaining(state)
-        self.planner = Planner(state, self._explaining)
+        self.explaining = Explaining(state)
+        self.planner = Planner(state, self.explaining)
         self._lookout = Lookout(state)
         added = [part for feature in features for part in feature(self, stored)]
         shown = links, election, allocator, obstacles, self._leaving, disputes, resolutions, replication
@@ -115,7 +115,7 @@ class Peer:
             *(links, election, self._spreading, searches, demand, allocator, self.releases, self._donor),
             *(self.confirmations, lasting, listings, pledges, outcomes, self._rounds, self._leaving, rejoins),
             *(disputes, resolutions, replication, self._recovery, Brought(state, stored, searches, lasting)),
-            *(self.planner, usage, self._explaining, self._lookout, Views(state, *shown, self.planner, usage, added)),
+            *(self.planner, usage, self.explaining, self._lookout, Views(state, *shown, self.planner, usage, added)),
             *added,
         )
         self.connect_parts()
@@ -167,7 +167,7 @@ class Peer:
                 self._router.lost(peer)
                 self._spreading.lost(peer)
             case PastLeasesFound(number, past):
-                self._explaining.past_read(number, past)
+                self.explaining.past_read(number, past)
             case DialFailed(address, reason):
                 self.links.dialler.dial_failed(address, reason)
             case _:

@@ -2,28 +2,37 @@
 
 from __future__ import annotations
 
+from functools import partial
+
 from ringipam.api.leases import Allocate, Leased
 from ringipam.core.durable import Stored
 from ringipam.core.leases.allocator import Allocator
+from ringipam.core.leases.explaining import Explaining
 from ringipam.core.leases.finder import Vacancy, in_use, is_address
 from ringipam.core.leases.repeated import relabelled
 from ringipam.core.part import Part, Verbs
 from ringipam.core.peer import Peer
 from ringipam.core.state import State
+from ringipam.core.waiting import Waiting
 from ringipam.errors import InUseError, NotFoundError, NotReadyError, OutOfRangeError, RequestError
 from ringipam.features.by_routes.requests import LeaseChecked, RecordLease
 from ringipam.model.address import enclosing, to_address
-from ringipam.model.lease import lasting_class
+from ringipam.model.lease import Lease, lasting_class
+
+ASK_MS = 1_000
+"""How long the members have to say whether they have an address."""
 
 
 def parts(peer: Peer, stored: Stored) -> list[Part]:
-    return [Records(peer.state, peer.allocator)]
+    return [Records(peer.state, peer.allocator, peer.explaining)]
 
 
 class Records(Part):
-    def __init__(self, state: State, allocator: Allocator) -> None:
+    def __init__(self, state: State, allocator: Allocator, explaining: Explaining) -> None:
         super().__init__(state)
         self._allocator = allocator
+        self._explaining = explaining
+        self._checks: Waiting[RecordLease] = Waiting(state)
 
     def verbs(self) -> Verbs:
         return {RecordLease: self.record}
@@ -50,7 +59,7 @@ class Records(Part):
             if user and not is_searching:
                 raise InUseError(f"{to_address(verb.address)} is used by {user}, which has no lease")
             if verb.dry_run:
-                self.effects.reply(request, LeaseChecked(is_searching))
+                self._check(request, verb, is_searching=is_searching)
                 return
             claim = Allocate(verb.id, None, 0, verb.class_, verb.labels)
             leased = self._allocator.issue(claim, Vacancy(verb.address, enclosing(verb.address, verb.prefix_len)))
@@ -61,3 +70,15 @@ class Records(Part):
         else:
             raise in_use(verb.address, holder.id, holder.host)
         self.effects.reply(request, self._allocator.told(leased))
+
+    def _check(self, request: int, verb: RecordLease, *, is_searching: bool) -> None:
+        """End a dry run. A member can have the address without a ticket, for example from a ring that it gave up."""
+        if is_searching:
+            self.effects.reply(request, LeaseChecked(is_searching=True))
+        else:
+            self._checks.add(request, verb)
+            self._explaining.find_leases(verb.address, ASK_MS, partial(self._found, request, verb.address))
+
+    def _found(self, request: int, address: int, leases: list[Lease], _: set[str]) -> None:
+        refusals = (in_use(address, lease.id, lease.host) for lease in leases if not lease.ticket)
+        self._checks.answer(request, next(refusals, LeaseChecked(is_searching=False)))

@@ -1,0 +1,35 @@
+"""A network of a ring that was given up becomes one that is shared by routes (docs/operations/two-rings.md)."""
+
+from __future__ import annotations
+
+import pytest
+from holders import answer, leased
+from test_holder_rings import give_up, two_rings
+from test_holder_routes import daemon, in_own_network
+
+from ringipam.api.cluster import AddRange
+from ringipam.api.leases import Allocate, ClaimAddress
+from ringipam.errors import InUseError, NoSpaceError
+from ringipam.model.address import parse_cidr
+
+NETWORK = parse_cidr("10.60.0.0/30")
+
+
+@pytest.mark.root
+@pytest.mark.parametrize("holder", ["user:bob", "container"])
+def test_an_address_that_a_member_has_brought_is_not_chosen_although_no_route_leads_to_it(holder: str) -> None:
+    world, _ = two_rings()
+    assert isinstance(answer(world, "h4", AddRange(NETWORK, 10_000)), dict)
+    brought = leased(answer(world, "h4", Allocate(holder, NETWORK, 10_000)))
+    world.run_for(5_000)
+    give_up(world)
+
+    async def play() -> None:
+        async with daemon(world, "h2") as asker:
+            with pytest.raises(InUseError, match=f"in use by {holder} on h4"):
+                await asker.ask(ClaimAddress("named", brought.at, 30, 20_000, settle_ms=100))
+            assert leased(await asker.ask(Allocate("new", NETWORK, 20_000, settle_ms=100))).at != brought.at
+            with pytest.raises(NoSpaceError):
+                await asker.ask(Allocate("last", NETWORK, 20_000, settle_ms=100))
+
+    in_own_network(play)
