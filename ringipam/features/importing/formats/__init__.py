@@ -18,7 +18,8 @@ SIGNS = {
     "weave": r'\{\s*"owned"\s*:|\A\s*(weave:expose|[0-9a-f]{12}) +([0-9a-f]{2}:){5}[0-9a-f]{2}( +[0-9.]+/[0-9]+)* *$',
     "docker": r'"IPAM"\s*:\s*\{|\A\s*(\[\s*)?\{\s*"',
     "keepalived": r"^[ \t]*(vrrp_instance|virtual_server|global_defs)\s",
-    "dhcpd": r"(?i)^[ \t]*(host\s+[^\s{]+\s*(#.*\s*)?\{|subnet\s+\S+\s+netmask\s|subnet6\s+\S+\s*\{)",
+    "dhcpd": r"(?i)^[ \t]*(host\s+[^\s{]+\s*(#.*\s*)?\{|subnet\s+\S+\s+netmask\s|subnet6\s+\S+\s*\{)"
+    r"|^[^#\n]*[{;][ \t]*fixed-address6?[ \t]+[^\s;]",
     "dnsmasq": r"^[ \t]*dhcp-(host|range|hostsfile|hostsdir)[ \t]*=",
 }
 """What only a file of this format contains. The first that matches counts."""
