@@ -193,3 +193,7 @@ def enclosing(address: int, prefix_len: int) -> Cidr:
     """Return the CIDR of length `prefix_len` that contains `address`."""
     size = 1 << ((32 if family_of(address) == 4 else 128) - prefix_len)
     return Cidr(address - address % size, prefix_len)
+
+
+TICKETS = parse_cidr("fd72:6970::/32")
+"""Routes to single addresses in here are the tickets of addresses that are unique by routes (docs/edge.md)."""

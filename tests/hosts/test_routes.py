@@ -17,6 +17,7 @@ import pytest
 from lab import RINGIPAM, Host, Lab, entering, run, until
 from reaching import RANGES, STATIC, connect, lease, opened, unreached
 
+from ringipam.features.routes.host import LEARN_S
 from ringipam.kernel import routes as kernel
 from ringipam.kernel.links import index_of
 from ringipam.kernel.namespaces import inside
@@ -185,3 +186,16 @@ def test_a_range_that_is_the_hosts_own_network_changes_no_way_there(tmp_path: Pa
         for one in lab.hosts:
             for other in ("192.168.77.250", *(each.address for each in lab.hosts if each is not one)):
                 assert "via" not in run(*one.inside, "ip", "route", "get", other)
+
+
+def test_a_range_that_contains_the_tickets_leaves_them_alone(tmp_path: Path) -> None:
+    """They have the protocol number of the routes to ranges, but belong to addresses that are unique by routes."""
+    with Lab(tmp_path, 1, "fd00::/8") as lab:
+        (host,) = lab.hosts
+        host.launch()
+        host.cli("prime")
+        plan = tmp_path / "plan"
+        plan.write_text(f'[pool.edge]\ncidr = "10.60.0.0/25"\nunique_by = "routes"\nsettle = {LEARN_S + 1}\n')
+        host.cli("apply", str(plan), "--yes")
+
+        assert host.cli("allocate", "web", "--pool", "edge", "--timeout", "1").startswith("10.60.0.")

@@ -7,8 +7,8 @@ from typing import NamedTuple
 
 from ringipam.api.leases import Allocate, ClaimAddress
 from ringipam.core.ring.intervals import difference
-from ringipam.features.by_routes.tickets import TICKETS, Ticket, encoded, read_ticket
-from ringipam.model.address import Cidr, Range, enclosing
+from ringipam.features.by_routes.tickets import Ticket, encoded, read_ticket
+from ringipam.model.address import TICKETS, Cidr, Range, enclosing
 from ringipam.model.plan import Pool
 
 Single = Allocate | ClaimAddress

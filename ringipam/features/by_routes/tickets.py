@@ -11,11 +11,10 @@ from collections.abc import Collection
 from hashlib import blake2b
 from typing import NamedTuple
 
-from ringipam.model.address import family_of, parse_cidr
+from ringipam.model.address import TICKETS, family_of
 
-TICKETS = parse_cidr("fd72:6970::/32")
-"""The prefix of all tickets. 32 bits of the address and the number follow."""
 ADDRESS_BITS, SECOND_BITS, CHANCE_BITS = 32, 31, 32
+"""The parts of a ticket that follow its prefix."""
 NUMBER_BITS = 1 + SECOND_BITS + CHANCE_BITS
 CANDIDATE = 1 << SECOND_BITS + CHANCE_BITS
 """The bit of a host that does not know yet whether it may keep the address."""

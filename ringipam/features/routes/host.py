@@ -25,7 +25,7 @@ from ringipam.kernel.addresses import Interface, addresses
 from ringipam.kernel.netlink import INTERFACES, ROUTES, Changes, Netlink
 from ringipam.kernel.routes import Route, Way, delete_route, put_route, reaches_elsewhere, routes, way_to
 from ringipam.kernel.sockets import NETLINK_SOCK_DIAG, connected_addresses
-from ringipam.model.address import Cidr, address_text, enclosing, family_of, parse_address, parse_cidr
+from ringipam.model.address import TICKETS, Cidr, address_text, enclosing, family_of, parse_address, parse_cidr
 from ringipam.model.config import parse_endpoint
 
 CHECK_S = 0.5
@@ -252,7 +252,8 @@ class RouteKeeper:
                 except OSError as error:
                     self._refused[prefix] = f"the kernel refuses it: {error.strerror}"
         for prefix in there.keys() - {entry.prefix for entry in needed} - published if remove else ():
-            delete_route(self._netlink, there[prefix])
+            if prefix.size > 1 or prefix.start not in TICKETS.range:  # a range such as fd00::/8 contains the tickets
+                delete_route(self._netlink, there[prefix])
 
     def _direct(self) -> Iterator[Entry]:
         """Yield the routes to the ranges of other hosts."""
