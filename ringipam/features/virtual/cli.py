@@ -66,8 +66,8 @@ def _groups(found: dict[str, Any]) -> None:
         for host, why in group["problems"].items():
             print(f"{host} cannot have {group['group']} now, or not all of it: {why}")
     voters = [one["host"] if one["reachable"] else f"{one['host']} (out of reach)" for one in found["voters"]]
-    print(f"voters: {', '.join(voters)}")
-    if 2 * sum(one["reachable"] for one in found["voters"]) <= len(voters):
+    print(f"voters: {', '.join(voters) or 'none'}")
+    if voters and 2 * sum(one["reachable"] for one in found["voters"]) <= len(voters):
         down = "most voters are out of reach, so groups in mode majority are down"
         print(f"{down}: bring them back, or see `ringipam status`")
     if found["drained"]:

@@ -16,6 +16,8 @@ from ringipam.api.leases import Allocate, ClaimAddress
 from ringipam.core.wire.gossip import Members
 from ringipam.core.wire.links import Envelope
 from ringipam.errors import InUseError
+from ringipam.features.virtual.requests import ShowGroups
+from ringipam.features.virtual.voters import FirstVoters
 from ringipam.model.plan import Group, Plan
 from sim.cluster import World
 
@@ -82,3 +84,17 @@ def test_a_deleted_group_keeps_its_address_for_a_newcomer_of_which_gossip_has_no
 
     assert daemons.up(WEB) == ["h3"]
     assert isinstance(answer(world, "h1", ClaimAddress("c1", WEB, 24, 5_000, is_new=True)), InUseError)
+
+
+def test_a_ring_of_the_first_release_says_that_it_has_no_voters(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(FirstVoters, "enter", lambda _: None)
+    world, daemons = ring_with_daemons()
+    apply(world, "h1", web=Group(("10.0.0.20/24",)))
+    world.run_for(20_000)
+    assert daemons.up(WEB) == []
+    assert 'mode = "available"' in answer(world, "h2", ShowGroups())["groups"][0]["why"]
+
+    apply(world, "h1", web=Group(("10.0.0.20/24",), mode="available"))
+    world.run_for(40_000)
+
+    assert len(daemons.up(WEB)) == 1
