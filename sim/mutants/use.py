@@ -27,6 +27,7 @@ from ringipam.core.space.ranges import Ranges
 from ringipam.core.space.resolutions import Resolutions
 from ringipam.core.space.strangers import Strangers
 from ringipam.core.space.use import Use
+from ringipam.features.by_routes.rules import Records
 from sim.mutants.mutant import Edit, Mutant, Shown, caught_by_tests, one_user
 
 MUTANTS = (
@@ -160,6 +161,18 @@ TESTED = (
         "take-waits-for-nobody",
         "`--take` ends the conflict over an address without a lease here, before its reporter was heard.",
         Edit(Resolutions.resolve, "dict(self._unsettled(doubtful))", "{}"),
+    ),
+    caught_by_tests(
+        "S32",
+        "ring-given-up-for-none",
+        "A host gives up its ring for one that refuses it, so nobody hears of its leases.",
+        Edit(Links.check_other_ring_fits, "if offered and", "if False and"),
+    ),
+    caught_by_tests(
+        "S32",
+        "routes-ignore-brought-leases",
+        "An address is chosen by routes although a member has brought a lease of it.",
+        Edit(Records._found, "if not lease.ticket", "if False"),
     ),
     caught_by_tests(
         "S34",
