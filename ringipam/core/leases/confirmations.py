@@ -251,6 +251,7 @@ class Confirmations(Part):
         members = self._members()
         witnessed = list(filter(self._donor.has_witness, members))
         is_stored = len(task.confirmed.intersection(witnessed)) >= self._needed()
+        begins = is_stored and self.register.note_copied(address)
         if change.held and not task.release and self._servers.lacks_server(change.lease):
             is_stored = False
         if is_stored and not unready:
@@ -259,6 +260,8 @@ class Confirmations(Part):
             self._finish(task)
         elif is_stored and unready <= task.refused.keys():
             self._finish(task, self._too_late(task))
+        elif begins and self.me in unready:
+            self._when_done_here([change], partial(self._done_here, task, change))
         elif self.effects.now >= task.ask_ms:
             segments = tuple(self.possession.ring.segments(address, address + 1))
             missing = [
@@ -269,7 +272,7 @@ class Confirmations(Part):
             for peer in members:
                 if peer not in witnessed:
                     self._donor.request_witness(peer)
-            if self.me in unready:
+            if self.me in unready and address not in self.register.only_here:
                 self._when_done_here([change], partial(self._done_here, task, change))
 
     def _must_stop(self, changes: Sequence[Registration]) -> tuple[str, ...]:

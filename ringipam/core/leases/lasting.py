@@ -67,6 +67,8 @@ class Lasting(Part):
         known = self.register.changes.get(lease.at)
         number = known.number + 1 if known else 1
         self.use.begin_lasting(Registration(lease.at, self.possession.ring.at(lease.at), number, lease, held=True))
+        if self.me in self._servers.of(lease) and self._confirmations.has_members():
+            self.register.note_only_here(lease.at)
 
     def pass_on(self, lease: Lease, holder: str) -> None:
         """Give an address to another holder, without a moment in which nobody has it."""
@@ -240,8 +242,8 @@ class Lasting(Part):
     def _repair(self) -> None:
         """Confirm leases of machines again that have another MAC address than their machine, or none.
 
-        A request that changes it can fail half-way, and hosts that coordinate one can be lost. Running requests are
-        given time.
+        So are those that this host's DHCP server waits for. A request can fail half-way, and hosts that coordinate one
+        can be lost. Running requests are given time.
         """
         odd: dict[int, int] = {}
         busy = self._confirmations.addresses()
@@ -257,6 +259,8 @@ class Lasting(Part):
                 number = odd[lease.at] = self.register.changes[lease.at].number
                 if self._odd.get(lease.at) == number:
                     self.confirm(lease, self.effects.now + REPAIR_MS)
+            elif is_mine and lease.at in self.register.only_here:
+                self.note(lease, NO_LABELS, self.effects.now + REPAIR_MS, lambda _: None)
         self._odd = odd
 
 

@@ -8,7 +8,7 @@ from itertools import pairwise
 
 from sortedcontainers import SortedDict
 
-from ringipam.core.durable import PutRegistration, Stored
+from ringipam.core.durable import DropMeta, PutMeta, PutRegistration, Stored
 from ringipam.core.effects import Effects
 from ringipam.core.wire.leases import Registration
 from ringipam.model.address import ALL_ADDRESSES, Range
@@ -17,6 +17,8 @@ from ringipam.model.lease import Lease, machine_of
 FINGERPRINT_SIZE = 8
 SENT_MAX = 8
 """At most this many changes are sent as they are, instead of comparing smaller parts."""
+ONLY_HERE = "only here "
+"""A key in `meta` begins with it for each of `Register.only_here`."""
 
 
 class Register:
@@ -36,6 +38,8 @@ class Register:
         self._whole: bytes | None = None
         self.compared = False
         """Whether it was compared with another member's since the start or the last cut, and has what that one knew."""
+        self.only_here = {int(key.removeprefix(ONLY_HERE)) for key in stored.meta if key.startswith(ONLY_HERE)}
+        """Addresses of new leases that may end with this host, so its DHCP server does not offer them yet (S30)."""
         for change in self.changes.values():
             self._index(change)
 
@@ -56,11 +60,26 @@ class Register:
             _discard(self._addresses, known.lease.id, change.address)
             _discard(self._by_machine, machine_of(known.lease.id), change.address)
             _discard(self._by_mac, known.lease.mac, change.address)
+            if (known.lease.lease, known.claim.owner) != (change.lease.lease, change.claim.owner):
+                self.note_copied(change.address)
         self.changes[change.address] = change
         self._index(change)
         self._whole = None
         self._effects.change(PutRegistration(change))
         self._effects.registered.add(change.address)
+        return True
+
+    def note_only_here(self, address: int) -> None:
+        self.only_here.add(address)
+        self._effects.change(PutMeta(f"{ONLY_HERE}{address}", "1"))
+
+    def note_copied(self, address: int) -> bool:
+        """Other hosts have stored the lease of an address. Returns whether the DHCP server has waited for that."""
+        if address not in self.only_here:
+            return False
+        self.only_here.remove(address)
+        self._effects.change(DropMeta(f"{ONLY_HERE}{address}"))
+        self._effects.registered.add(address)
         return True
 
     def of(self, holder: str, *, held: bool = True) -> list[Lease]:

@@ -220,7 +220,8 @@ class Dhcp(Users):
     def _entry(self, address: int) -> str:
         """The MAC address to which the server offers an address, or ""."""
         mac = offered_mac(self.register.at(address))
-        if not mac or not any(address in pool.subnet.range for pool in self._served.values()):
+        is_served = any(address in pool.subnet.range for pool in self._served.values())
+        if not mac or not is_served or address in self.register.only_here:
             return ""
         # A server offers an interface one address in each network. After a partition, that is the one that it got here.
         # If two hosts were asked at the same moment, all servers offer the older one.

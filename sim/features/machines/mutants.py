@@ -17,6 +17,12 @@ TESTED = (
     ),
     caught_by_tests(
         "S30",
+        "offered-before-it-is-copied",
+        "A server offers a new address that only its own host has stored.",
+        Edit(Lasting.issue, "self.register.note_only_here(lease.at)", "pass"),
+    ),
+    caught_by_tests(
+        "S30",
         "another-mac-at-once",
         "An address gets another MAC address while a server may still offer it to the former one.",
         Edit(Lasting.confirm, "if mac and mac not in known and self._servers.of(lease):", "if False:"),

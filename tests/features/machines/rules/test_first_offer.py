@@ -1,0 +1,78 @@
+"""A DHCP server offers a new address only once the lease would outlive its host (S30)."""
+
+from __future__ import annotations
+
+import pytest
+from holders import answer, leased
+
+from ringipam.api.cluster import RemovePeers
+from ringipam.api.leases import ClaimAddress, Release
+from ringipam.features.machines.requests import PutMachine
+from sim.features.machines.daemon import SPAN, Servers, begin
+
+MAC = "02:00:5e:10:00:01"
+
+
+def asked_just_after_a_cut() -> tuple[Servers, int]:
+    """The host of a server gives a machine one of its own addresses. It has not noticed yet that it is cut off."""
+    servers = begin(1)
+    world, address = servers.world, SPAN.start + 3
+    world.run_for(20_000)
+    leased(answer(world, "h1", ClaimAddress("makes-h1-the-owner", address, SPAN.prefix_len, 5_000)))
+    answer(world, "h1", Release("makes-h1-the-owner"))
+    answer(world, "h1", PutMachine("m1", MAC))
+    world.run_for(5_000)
+    for other in ("h2", "h3", "h4"):
+        world.network.cut("h1", other)
+    world.ask("h1", ClaimAddress("machine:m1", address, SPAN.prefix_len, 8_000))
+    world.run_for(1_000)
+    assert world.hosts["h1"].disk.durable.register[address].held
+    return servers, address
+
+
+def test_s30_an_address_that_a_removal_of_the_host_would_free_is_not_offered() -> None:
+    servers, address = asked_just_after_a_cut()
+    world = servers.world
+    offered = dict(servers.offers["h1"])
+    world.crash("h1")
+    world.run_for(20_000)
+
+    removal = answer(world, "h2", RemovePeers((world.hosts["h1"].settings.peer,), 30_000, off=True))
+    world.run_for(5_000)
+
+    assert isinstance(removal, dict), removal
+    assert leased(answer(world, "h2", ClaimAddress("container", address, SPAN.prefix_len, 5_000))).at == address
+    assert offered == {}
+
+
+@pytest.mark.parametrize("restarts", [False, True])
+def test_s30_it_is_offered_once_the_others_have_stored_it(restarts: bool) -> None:
+    servers, address = asked_just_after_a_cut()
+    world = servers.world
+    if restarts:
+        world.crash("h1")
+        world.restart("h1")
+    for _ in range(60):
+        world.run_for(500)
+        assert servers.offers["h1"] == {}
+
+    world.network.mend_all()
+    world.run_for(45_000)
+
+    assert servers.offers == {"h1": {address: MAC}, "h2": {address: MAC}}
+
+
+def test_a_confirmed_address_is_offered_by_a_host_that_restarts_while_it_is_cut_off() -> None:
+    servers, address = asked_just_after_a_cut()
+    world = servers.world
+    world.network.mend_all()
+    world.run_for(20_000)
+    leased(answer(world, "h1", ClaimAddress("machine:m1", address, SPAN.prefix_len, 8_000)))
+
+    for other in ("h2", "h3", "h4"):
+        world.network.cut("h1", other)
+    world.crash("h1")
+    world.restart("h1")
+    world.run_for(10_000)
+
+    assert servers.offers["h1"] == {address: MAC}
