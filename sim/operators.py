@@ -140,6 +140,8 @@ class Operators(Orders):
     def _rejoined(self, name: str, answer: dict[str, Any]) -> None:
         if answer["next"]:
             self._former_peers.add(answer["from"])
+        elif answer["once"] and not (self.world.hosts[name].up or self._is_off(name)):
+            self.world.loop.after(ROUND_MS, self._rejoined, name, answer)  # `list` works again after the restart
         elif answer["once"]:
             self._stop_unlisted([name], lambda: None)
 
