@@ -114,6 +114,8 @@ def _remove(options: Namespace) -> None:
         print_json(done)
         return
     print(f"removed {', '.join(done['removed'])}: {size_text(done['taken'])} addresses taken over")
+    if done["removed"][1:]:
+        print(LOST_TOGETHER, file=sys.stderr)
     if done["without"]:
         print(f"no answer from {', '.join(done['without'])}: check `ringipam conflicts` when they are back")
     if done["also"]:

@@ -102,6 +102,8 @@ def test_on_a_terminal_the_user_is_asked_and_the_question_is_not_in_the_json(
 def test_a_removal_of_several_hosts_warns_of_the_leases_that_only_they_knew(run: Run, book: FakeNode) -> None:
     assert "only these hosts knew" in run("remove-peer", "host2", "host3", "--dry-run").out
     assert "only these hosts knew" not in run("remove-peer", "host2", "--dry-run").out
+    assert "only these hosts knew" in run("remove-peer", "host2", "host3", "--off", "--yes").err
+    assert "only these hosts knew" not in run("remove-peer", "host2", "--off", "--yes").err
 
 
 def test_leave_names_the_heirs(run: Run, book: FakeNode) -> None:
