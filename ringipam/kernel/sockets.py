@@ -63,7 +63,7 @@ def processes_of(inodes: Collection[int]) -> dict[int, str]:
     for process in Path("/proc").glob("[0-9]*") if wanted else ():
         with suppress(OSError):  # it has ended
             for descriptor in (process / "fd").iterdir():
-                inode = wanted.get(os.readlink(descriptor))
-                if inode is not None:
-                    found[inode] = f"{(process / 'comm').read_text().strip()} ({process.name})"
+                with suppress(FileNotFoundError):  # it was closed
+                    if (inode := wanted.get(os.readlink(descriptor))) is not None:
+                        found[inode] = f"{(process / 'comm').read_text().strip()} ({process.name})"
     return found

@@ -147,7 +147,7 @@ def find_readers(directory: Path) -> list[int]:
             if (process / "comm").read_bytes() != b"dnsmasq\n":
                 continue
             try:
-                reads = any(wanted in file.read_text() for file in (process / "fdinfo").iterdir())
+                reads = any(wanted in _while_open(file) for file in (process / "fdinfo").iterdir())
                 # If the directory was deleted and made again, dnsmasq has lost its watch, and keeps all entries.
                 may_read = not reads and directory.samefile(f"{process}/root{directory.resolve()}")
             except PermissionError:  # that needs the capability CAP_SYS_PTRACE
@@ -155,6 +155,13 @@ def find_readers(directory: Path) -> list[int]:
             if reads or (may_read and directory.resolve() in _configured_directories(process)):
                 found.append(int(process.name))
     return found
+
+
+def _while_open(fdinfo: Path) -> str:
+    """Return what the kernel says of a file descriptor, or "" if its process has closed that meanwhile."""
+    with suppress(FileNotFoundError):
+        return fdinfo.read_text()
+    return ""
 
 
 def _configured_directories(process: Path) -> set[Path]:

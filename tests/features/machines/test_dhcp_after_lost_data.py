@@ -5,6 +5,8 @@ from __future__ import annotations
 import shutil
 import signal
 import subprocess
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
@@ -36,18 +38,33 @@ def test_it_ends_although_the_next_daemon_has_no_data_and_no_server(tmp_path: Pa
         until("nothing is offered", lambda: not nic.boot(), 10)
 
 
-def test_a_dnsmasq_is_found_although_its_directory_was_made_again(tmp_path: Path) -> None:
-    """It goes on offering the entries of the deleted one. systemd deletes /run/ringipam whenever the daemon stops."""
-    (directory := tmp_path / "hosts").mkdir()
+@contextmanager
+def dnsmasq(directory: Path) -> Iterator[int]:
+    directory.mkdir()
     options = "--conf-file=/dev/null", "--port=0", "--leasefile-ro", "--dhcp-range=192.168.77.0,static"
     command = "unshare", "-n", "/usr/sbin/dnsmasq", "-d", *options, f"--dhcp-hostsdir={directory}"
     with subprocess.Popen(command, stderr=subprocess.PIPE, text=True) as server:
         try:
             (directory / "first").touch()
             assert any("first" in line for line in server.stderr or ())  # it has read the directory
-            shutil.rmtree(directory)
-            directory.mkdir()
-
-            assert find_readers(directory) == [server.pid]
+            yield server.pid
         finally:
             server.kill()
+
+
+def test_a_dnsmasq_is_found_although_its_directory_was_made_again(tmp_path: Path) -> None:
+    """It goes on offering the entries of the deleted one. systemd deletes /run/ringipam whenever the daemon stops."""
+    with dnsmasq(directory := tmp_path / "hosts") as server:
+        shutil.rmtree(directory)
+        directory.mkdir()
+
+        assert find_readers(directory) == [server]
+
+
+def test_a_dnsmasq_is_found_while_it_closes_a_file(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """It does that whenever it has read new entries. The descriptor is listed, and gone when it is looked at."""
+    listed = Path.iterdir
+    monkeypatch.setattr(Path, "iterdir", lambda path: iter([path / "999", *listed(path)]))
+
+    with dnsmasq(tmp_path / "hosts") as server:
+        assert find_readers(tmp_path / "hosts") == [server]
