@@ -233,8 +233,10 @@ class Dhcp(Users):
     def _rival(self, address: int) -> str:
         """Why the server does not offer an address that an interface should get, or ""."""
         mac = offered_mac(self.register.at(address)) if address not in self._offered else ""
-        others = [address_text(one.at) for one in self._rivals(address, mac) if one.at in self._offered]
-        return f"already offers {others[0]} to {mac} by DHCP: release that first" if others else ""
+        rivals = [one.at for one in self._rivals(address, mac)]
+        # The oldest one is not offered yet while it waits for its copies, but it keeps the others out.
+        others = [at for at in rivals if at in self._offered] or [at for at in rivals[:1] if at != address]
+        return f"already offers {address_text(others[0])} to {mac} by DHCP: release that first" if others else ""
 
     def _rivals(self, address: int, mac: str) -> list[Lease]:
         """The leases of an interface in the network of an address, oldest first."""

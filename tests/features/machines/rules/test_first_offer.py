@@ -7,6 +7,7 @@ from holders import answer, leased
 
 from ringipam.api.cluster import RemovePeers
 from ringipam.api.leases import ClaimAddress, Release
+from ringipam.errors import NotReadyError
 from ringipam.features.machines.requests import PutMachine
 from sim.features.machines.daemon import SPAN, Servers, begin
 
@@ -76,3 +77,26 @@ def test_a_confirmed_address_is_offered_by_a_host_that_restarts_while_it_is_cut_
     world.run_for(10_000)
 
     assert servers.offers["h1"] == {address: MAC}
+
+
+@pytest.mark.parametrize("seed", [1, 2, 3])
+def test_a_second_address_is_refused_while_the_first_one_waits_for_its_copies(seed: int) -> None:
+    servers = begin(seed)
+    world, first, second = servers.world, SPAN.start + 3, SPAN.start + 4
+    servers.networks["h2"] = ()
+    world.run_for(20_000)
+    for host, address in (("h1", first), ("h3", second)):
+        leased(answer(world, host, ClaimAddress("makes-it-the-owner", address, SPAN.prefix_len, 5_000)))
+        answer(world, host, Release("makes-it-the-owner"))
+    answer(world, "h1", PutMachine("m1", MAC))
+    world.run_for(5_000)
+
+    earlier = world.ask("h1", ClaimAddress("machine:m1", first, SPAN.prefix_len, 8_000))
+    world.run_for(1)
+    later = answer(world, "h3", ClaimAddress("machine:m1", second, SPAN.prefix_len, 8_000))
+    world.run_for(5_000)
+
+    assert leased(earlier.answer).at == first
+    assert servers.offers["h1"] == {first: MAC}
+    assert isinstance(later, NotReadyError), later
+    assert "already offers 10.0.0.3" in later.message
