@@ -67,7 +67,8 @@ class Lasting(Part):
         known = self.register.changes.get(lease.at)
         number = known.number + 1 if known else 1
         self.use.begin_lasting(Registration(lease.at, self.possession.ring.at(lease.at), number, lease, held=True))
-        if self.me in self._servers.of(lease) and self._confirmations.has_members():
+        is_new = known is None or known.lease.lease != lease.lease  # `_repair` changes leases that others have stored
+        if is_new and self.me in self._servers.of(lease) and self._confirmations.has_members():
             self.register.note_only_here(lease.at)
 
     def pass_on(self, lease: Lease, holder: str) -> None:

@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import pytest
 from holders import answer, leased
+from test_holder_rings import give_up, two_rings
 
-from ringipam.api.cluster import RemovePeers
+from ringipam.api.cluster import Apply, RemovePeers
 from ringipam.api.leases import ClaimAddress, Release
 from ringipam.errors import NotReadyError
 from ringipam.features.machines.requests import PutMachine
-from sim.features.machines.daemon import SPAN, Servers, begin
+from ringipam.model.plan import Plan, Pool
+from sim.features.machines.daemon import POOL, SPAN, Servers, begin
 
 MAC = "02:00:5e:10:00:01"
 
@@ -100,3 +102,22 @@ def test_a_second_address_is_refused_while_the_first_one_waits_for_its_copies(se
     assert servers.offers["h1"] == {first: MAC}
     assert isinstance(later, NotReadyError), later
     assert "already offers 10.0.0.3" in later.message
+
+
+def test_a_machine_from_another_ring_keeps_its_offer_when_it_is_added_and_the_server_is_cut_off() -> None:
+    (world, _), address = two_rings(), SPAN.start + 3
+    answer(world, "h4", PutMachine("m1", MAC))
+    leased(answer(world, "h4", ClaimAddress("machine:m1", address, SPAN.prefix_len, 8_000)))
+    world.run_for(5_000)
+    give_up(world)
+    servers = Servers(world, world.stream("faults"), "h4")
+    answer(world, "h1", Apply(Plan(pool={POOL: Pool(str(SPAN), announce=("dhcp",))})))
+    world.run_for(30_000)
+    assert servers.offers["h4"] == {address: MAC}
+
+    answer(world, "h4", PutMachine("m1", MAC))
+    for other in sorted(world.hosts.keys() - {"h4"}):
+        world.network.cut("h4", other)
+    world.run_for(30_000)
+
+    assert servers.offers["h4"] == {address: MAC}
