@@ -8,6 +8,7 @@ from test_holder_rings import give_up, two_rings
 
 from ringipam.api.cluster import Apply, RemovePeers
 from ringipam.api.leases import ClaimAddress, Release
+from ringipam.core.leases.register import ONLY_HERE
 from ringipam.errors import NotReadyError
 from ringipam.features.machines.requests import PutMachine
 from ringipam.model.plan import Plan, Pool
@@ -121,3 +122,23 @@ def test_a_machine_from_another_ring_keeps_its_offer_when_it_is_added_and_the_se
     world.run_for(30_000)
 
     assert servers.offers["h4"] == {address: MAC}
+
+
+def test_a_mark_that_outlived_a_return_to_the_last_release_holds_back_no_offer() -> None:
+    """Release 65d34e1 keeps the marks in `meta`, also when their addresses are released or get another owner."""
+    servers = begin(1)
+    world, address, released = servers.world, SPAN.start + 3, SPAN.start + 4
+    world.run_for(20_000)
+    leased(answer(world, "h1", ClaimAddress("user:ann", released, SPAN.prefix_len, 5_000)))
+    answer(world, "h1", Release("user:ann"))
+    answer(world, "h3", PutMachine("m1", MAC))
+    leased(answer(world, "h3", ClaimAddress("machine:m1", address, SPAN.prefix_len, 8_000)))
+    world.run_for(5_000)
+
+    world.crash("h1")
+    world.hosts["h1"].disk.durable.meta |= {f"{ONLY_HERE}{at}": "1" for at in (address, released)}
+    world.restart("h1")
+    world.run_for(30_000)
+
+    assert servers.offers["h1"] == {address: MAC}
+    assert not [key for key in world.hosts["h1"].disk.durable.meta if key.startswith(ONLY_HERE)]
