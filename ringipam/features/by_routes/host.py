@@ -234,10 +234,10 @@ class ByRoutesAsker:
     async def _check_strangers(self, wanted: RecordLease) -> None:
         """Raise InUseError if something uses an address. That comes first, as our route would cut it off."""
         due_s = trio.current_time() + SEARCH_S
-        while (
-            await self._asker.ask(replace(wanted, dry_run=True)) == LeaseChecked(is_searching=True)
-            and trio.current_time() < due_s
-        ):
+        while await self._asker.ask(replace(wanted, dry_run=True)) == LeaseChecked(is_searching=True):
+            if trio.current_time() >= due_s:  # go on without the search, but not without asking the members
+                await self._asker.ask(replace(wanted, dry_run=True, is_new=False))
+                return
             await trio.sleep(SEARCH_S / 100)
 
 

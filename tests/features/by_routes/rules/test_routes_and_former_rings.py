@@ -8,6 +8,7 @@ from test_holder_rings import give_up, two_rings
 from test_holder_routes import daemon, in_own_network
 
 from ringipam.api.cluster import AddRange
+from ringipam.api.host import LookAround
 from ringipam.api.leases import Allocate, ClaimAddress
 from ringipam.errors import InUseError, NoSpaceError
 from ringipam.model.address import parse_cidr
@@ -31,5 +32,22 @@ def test_an_address_that_a_member_has_brought_is_not_chosen_although_no_route_le
             assert leased(await asker.ask(Allocate("new", NETWORK, 20_000, settle_ms=100))).at != brought.at
             with pytest.raises(NoSpaceError):
                 await asker.ask(Allocate("last", NETWORK, 20_000, settle_ms=100))
+
+    in_own_network(play)
+
+
+@pytest.mark.root
+def test_the_members_are_also_asked_if_the_search_for_devices_does_not_end() -> None:
+    world, _ = two_rings()
+    assert isinstance(answer(world, "h4", AddRange(NETWORK, 10_000)), dict)
+    brought = leased(answer(world, "h4", Allocate("user:bob", NETWORK, 10_000)))
+    world.run_for(5_000)
+    give_up(world)
+    answer(world, "h2", LookAround((NETWORK,), (), {}, {}))
+
+    async def play() -> None:
+        async with daemon(world, "h2") as asker:
+            with pytest.raises(InUseError, match="in use by user:bob on h4"):
+                await asker.ask(ClaimAddress("named", brought.at, 30, 20_000, settle_ms=100, is_new=True))
 
     in_own_network(play)
