@@ -220,8 +220,7 @@ class Dhcp(Users):
     def _entry(self, address: int) -> str:
         """The MAC address to which the server offers an address, or ""."""
         mac = offered_mac(self.register.at(address))
-        is_served = any(address in pool.subnet.range for pool in self._served.values())
-        if not mac or not is_served or address in self.register.only_here:
+        if not mac or not self._is_served(address) or address in self.register.only_here:
             return ""
         # A server offers an interface one address in each network. After a partition, that is the one that it got here.
         # If two hosts were asked at the same moment, all servers offer the older one.
@@ -229,6 +228,9 @@ class Dhcp(Users):
         settled_s = (self.effects.now + self.effects.behind_ms) // 1000 - RACE_S
         kept = [one for one in rivals if self._offered.get(one.at) == mac and one.since.timestamp() < settled_s]
         return mac if address == (kept or rivals)[0].at else ""
+
+    def _is_served(self, address: int) -> bool:
+        return any(address in pool.subnet.range for pool in self._served.values())
 
     def _rival(self, address: int) -> str:
         """Why the server does not offer an address that an interface should get, or ""."""
@@ -239,6 +241,7 @@ class Dhcp(Users):
         return f"already offers {address_text(others[0])} to {mac} by DHCP: release that first" if others else ""
 
     def _rivals(self, address: int, mac: str) -> list[Lease]:
-        """The leases of an interface in the network of an address, oldest first."""
+        """The leases that the server could offer an interface in the network of an address, oldest first."""
         network = next((one for one in self._networks if address in one.range), None)
-        return [one for one in self.register.of_mac(mac) if network is not None and one.at in network.range]
+        served = (one for one in self.register.of_mac(mac) if self._is_served(one.at))
+        return [one for one in served if network is not None and one.at in network.range]

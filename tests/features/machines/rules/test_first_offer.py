@@ -11,6 +11,7 @@ from ringipam.api.leases import ClaimAddress, Release
 from ringipam.core.leases.register import ONLY_HERE
 from ringipam.errors import NotReadyError
 from ringipam.features.machines.requests import PutMachine
+from ringipam.model.address import parse_cidr
 from ringipam.model.plan import Plan, Pool
 from sim.features.machines.daemon import POOL, SPAN, Servers, begin
 
@@ -142,3 +143,17 @@ def test_a_mark_that_outlived_a_return_to_the_last_release_holds_back_no_offer()
 
     assert servers.offers["h1"] == {address: MAC}
     assert not [key for key in world.hosts["h1"].disk.durable.meta if key.startswith(ONLY_HERE)]
+
+
+def test_an_older_address_in_a_pool_without_dhcp_holds_back_no_offer() -> None:
+    servers = begin(1)
+    world, address, plain = servers.world, SPAN.start + 3, parse_cidr("10.0.0.16/29")
+    servers.networks = dict.fromkeys(servers.networks, (parse_cidr("10.0.0.0/24"),))
+    answer(world, "h1", Apply(Plan(pool={POOL: Pool(str(SPAN), announce=("dhcp",)), "plain": Pool(str(plain))})))
+    world.run_for(20_000)
+    answer(world, "h1", PutMachine("m1", MAC))
+    leased(answer(world, "h1", ClaimAddress("machine:m1", plain.start + 1, plain.prefix_len, 8_000)))
+
+    leased(answer(world, "h1", ClaimAddress("machine:m1", address, SPAN.prefix_len, 8_000)))
+
+    assert servers.offers == {"h1": {address: MAC}, "h2": {address: MAC}}
