@@ -167,12 +167,16 @@ def test_phpipam_writes_the_old_format_of_excel(run: Run, tmp_path: Path) -> Non
     "text",
     [
         "group { host nas1 { %s } }",
+        "group { host nas1 {\n%s\n} }",
         "authoritative; host nas1 { %s }",
         "shared-network a { subnet 10.41.0.0 netmask 255.255.255.0 { host nas1 { %s } } }",
     ],
 )
-def test_a_configuration_of_dhcpd_is_recognised_wherever_its_lines_break(run: Run, tmp_path: Path, text: str) -> None:
-    path = saved(tmp_path, text % "hardware ethernet 02:00:5e:10:00:01; fixed-address 10.41.0.30;")
+@pytest.mark.parametrize("gap", [" ", "\n"])
+def test_a_configuration_of_dhcpd_is_recognised_wherever_its_lines_break(
+    run: Run, tmp_path: Path, text: str, gap: str
+) -> None:
+    path = saved(tmp_path, text % f"hardware ethernet 02:00:5e:10:00:01;{gap}fixed-address 10.41.0.30;")
     assert addresses(planned(run, path, "--prefix-len", "24")) == ["machine 10.41.0.30/24 machine:nas1"]
 
 

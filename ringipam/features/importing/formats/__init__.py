@@ -19,7 +19,7 @@ SIGNS = {
     "docker": r'"IPAM"\s*:\s*\{|\A\s*(\[\s*)?\{\s*"',
     "keepalived": r"^[ \t]*(vrrp_instance|virtual_server|global_defs)\s",
     "dhcpd": r"(?i)^[ \t]*(host\s+[^\s{]+\s*(#.*\s*)?\{|subnet\s+\S+\s+netmask\s|subnet6\s+\S+\s*\{)"
-    r"|^[^#\n]*[{;][ \t]*fixed-address6?[ \t]+[^\s;]",
+    r"|^[^#\n]*[{};][ \t]*host\s+[^\s{;]+\s*\{",
     "dnsmasq": r"^[ \t]*dhcp-(host|range|hostsfile|hostsdir)[ \t]*=",
 }
 """What only a file of this format contains. The first that matches counts."""
