@@ -102,6 +102,8 @@ class Donor(Part):
             self._deny(asker, request, Denial.NOT_AVAILABLE)
         elif held := self.use.held(*wanted):
             self._deny(asker, request, Denial.IN_USE, held[0].id)
+        elif self.use.configured_within(*wanted):
+            self._deny(asker, request, Denial.NOT_YET)
         else:
             if is_leased:
                 self.possession.end_conflict(*wanted, asker)
@@ -120,7 +122,7 @@ class Donor(Part):
         # No part of a leased block is granted, nor an address of a pool to a request that does not name the pool.
         if taken := [*self.leases.in_blocks(*pieces[0]), *self.pools.unavailable(pieces[0], any_host=True)]:
             pieces = difference(pieces, taken)
-        pieces = list(self.use.without_strangers(pieces))
+        pieces = difference(self.use.without_strangers(pieces), self.use.configured_within(request.start, request.end))
         want = max(1, request.want)
         found = [self.use.space.block_to_grant(*piece, want, request.urgent) for piece in pieces]
         best = max((block for block in found if block is not None), key=lambda block: block.size, default=None)
@@ -310,6 +312,7 @@ class Donor(Part):
                 continue
             whole = pool.subnet.range
             free = difference(self.use.space.free.within(*whole), self.leases.in_blocks(*whole))
+            free = difference(free, self.use.configured_within(*whole))
             for piece in [piece for piece in free if self.possession.possesses(*piece)][:left]:
                 self.give(self.rng.pick(heirs), 0, piece)
                 left -= 1
@@ -344,6 +347,7 @@ class Donor(Part):
             within is not None
             and space.count_free(*fragment) == fragment.size
             and not self.leases.in_blocks(*fragment)
+            and not self.use.configured_within(*fragment)
             and self.possession.possesses(*fragment)
             and space.count_free(*within.range, at_most=enough) == enough
         )

@@ -61,6 +61,10 @@ class Holders:
         group = self._shared.group_at.get(address)
         return Holder(group_id(group), "all hosts") if group else None
 
+    def configured_within(self, start: int, end: int) -> list[Range]:
+        """The virtual addresses that are up here. None is granted: in a new range, it may have no lease yet (V6)."""
+        return list(to_ranges(sorted(address for address in self.configured if start <= address < end)))
+
     def is_meant(self, lease: Lease) -> bool:
         """Whether a request on this host for the id of a lease is about that lease.
 
