@@ -19,6 +19,7 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import partial
 
+from ringipam.core.durable import PutMeta
 from ringipam.core.leases.users import Users
 from ringipam.core.settings import name_of
 from ringipam.core.space.strangers import SEARCHED
@@ -30,6 +31,8 @@ from ringipam.model.plan import AVAILABLE, MAJORITY, Group
 
 CHANGING = "changing to majority"
 """The mode of a lease until every member has confirmed that the group is not up there without the voters."""
+INTRODUCED = "introduced"
+"""The key in `meta` that says that the members know this host."""
 UNKNOWN_MS = 5_000
 """Addresses of an earlier process end within this time. Until then, this host may have some that it does not know."""
 LEASE_MS = 20_000
@@ -48,8 +51,9 @@ class _Wait:
 
 
 class VirtualAddresses(Users):
-    def __init__(self, state: State) -> None:
+    def __init__(self, state: State, *, is_introduced: bool = True) -> None:
         super().__init__(state)
+        self._is_introduced = is_introduced
         self._known_ms = self.effects.now + UNKNOWN_MS
         self._waits: list[_Wait] = []
         self._unleased_ms: dict[int, int] = {}
@@ -71,6 +75,8 @@ class VirtualAddresses(Users):
             return address in self.use.configured and self.leases.at(address) is None
         if lease.id != group_id(name) or lease.is_ending:
             return False
+        if group.mode == AVAILABLE and not self._is_introduced:
+            return False  # nobody would wait for this host before the lease ends
         mode = lease.mode  # "" if an earlier release has made the lease
         if (not mode and group.mode == AVAILABLE) or (mode in (AVAILABLE, CHANGING) and group.mode != AVAILABLE):
             return address in self.use.configured
@@ -133,11 +139,24 @@ class VirtualAddresses(Users):
 
     def report(self, configured: frozenset[int]) -> None:
         """The daemon says which virtual addresses are configured here."""
+        self._note_introduced()
         self.use.configured = configured
         self._known_ms = now = self.effects.now
         unleased = (at for at in configured if self.register.at(at) is None and self.ranges.of(at) is not None)
         self._unleased_ms = {at: self._unleased_ms.get(at, now) for at in unleased}
         self.use.contested = frozenset(at for at, since in self._unleased_ms.items() if now >= since + LEASE_MS)
+
+    def _note_introduced(self) -> None:
+        """A newcomer may have learned everything from a host that has left, which nobody asks for its members.
+
+        All members know the owners of addresses. So this host has to be one, or to have heard one.
+        """
+        if self._is_introduced or not self.shared.plan.group:
+            return
+        heard = {self.me, *self.history.heard, *self.members.heard_ms}
+        if any(owner in heard and not self.members.gone(owner) for owner in self.possession.ring.owners()):
+            self._is_introduced = True
+            self.effects.change(PutMeta(INTRODUCED, "1"))
 
     def start(self) -> None:
         self.timers.new(partial(self.answer, frozenset())).at(self._known_ms)

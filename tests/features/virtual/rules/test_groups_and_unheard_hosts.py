@@ -5,10 +5,11 @@ from __future__ import annotations
 from dataclasses import replace
 
 from group_daemons import Daemons
-from holders import answer, apply
+from holders import allocate_all, answer, apply
 from solo import ip
+from test_holder_groups import WEB
 
-from ringipam.api.cluster import AddRange, Apply, Prime
+from ringipam.api.cluster import AddRange, Apply, Leave, Prime
 from ringipam.api.leases import ClaimAddress, Leased
 from ringipam.model.address import parse_cidr
 from ringipam.model.plan import Group, Plan, Pool
@@ -43,3 +44,46 @@ def test_an_address_that_is_up_in_a_new_range_is_not_granted_before_it_is_leased
 
     assert daemons.up(address) == ["h3"]
     assert not isinstance(claimed, Leased)
+
+
+def ring_that_h3_has_left() -> tuple[World, Daemons]:
+    """Its daemon still runs. The group is for h4, which has not started yet."""
+    world = World(address_range="10.0.0.0/27", copies=1, checked=False)
+    world.add_host("h4", "observer", ["h1", "h2", "h3"])
+    daemons = Daemons(world)
+    daemons.shared.add(WEB)
+    answer(world, "h1", Prime(10_000))
+    apply(world, "h1", web=Group(("10.0.0.20/27",), prefer="h4", mode="available"))
+    world.run_for(15_000)
+    assert isinstance(answer(world, "h3", Leave(10_000)), dict)
+    world.run_for(2_000)
+    return world, daemons
+
+
+def test_a_newcomer_that_only_a_departed_host_knows_brings_up_no_group() -> None:
+    """No member would wait for it before the address gets another holder."""
+    world, daemons = ring_that_h3_has_left()
+    part(world, "h3", "h4")
+    world.hosts["h4"].start()
+    world.run_for(20_000)
+
+    apply(world, "h1")
+    world.run_for(80_000)
+
+    assert "10.0.0.20" in allocate_all(world, "h1")
+    assert daemons.up(WEB) == []
+
+
+def test_once_members_know_it_it_does_also_after_a_restart_while_it_is_cut_off() -> None:
+    world, daemons = ring_that_h3_has_left()
+    allocate_all(world, "h1")  # so h4 owns no address
+    world.hosts["h4"].start()
+    world.run_for(20_000)
+    part(world, "h4")
+    world.crash("h4")
+    world.run_for(10_000)
+
+    world.restart("h4")
+    world.run_for(30_000)
+
+    assert "h4" in daemons.up(WEB)
