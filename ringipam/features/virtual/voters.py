@@ -67,6 +67,8 @@ class Voters(Part):
         self._retry_ms = 0
         self._removed_ms: dict[str, int] = {}
         """When this peer learned that a voter has left or was removed."""
+        self._out: set[str] = set()
+        """Those of them that no longer count."""
 
     def messages(self) -> Messages:
         return {NewerVoters: self._told, AskVote: self._asked, Vote: self._answered}
@@ -101,7 +103,8 @@ class Voters(Part):
         """Return the voters that can answer, and how many of them are a majority.
 
         Hosts that have left or were removed answer nothing. They no longer count once everything that they said has
-        ended, as the loss of a majority could otherwise never be repaired.
+        ended, as the loss of a majority could otherwise never be repaired. All other members must be reachable
+        then: after a forced removal, a silent one may know a newer set, in which this majority counts for nothing.
         """
         able = [voter for voter in voters.members if not self._is_out(voter)]
         return able, len(able) // 2 + 1
@@ -109,7 +112,10 @@ class Voters(Part):
     def _is_out(self, voter: str) -> bool:
         if not self.members.gone(voter):
             return False
-        return self.effects.now >= self._removed_ms.setdefault(voter, self.effects.now) + SUPPORT_MS
+        has_ended = self.effects.now >= self._removed_ms.setdefault(voter, self.effects.now) + SUPPORT_MS
+        if has_ended and voter not in self._out and all(map(self.members.reachable, self.members.others())):
+            self._out.add(voter)
+        return voter in self._out
 
     def may_answer(self) -> bool:
         """Whether this voter's answers count now."""

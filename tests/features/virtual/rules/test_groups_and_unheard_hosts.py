@@ -7,9 +7,9 @@ from dataclasses import replace
 from group_daemons import Daemons
 from holders import allocate_all, answer, apply
 from solo import ip
-from test_holder_groups import WEB
+from test_holder_groups import WEB, ring_with_daemons
 
-from ringipam.api.cluster import AddRange, Apply, Leave, Prime
+from ringipam.api.cluster import AddRange, Apply, Leave, Prime, RemovePeers
 from ringipam.api.leases import ClaimAddress, Leased
 from ringipam.model.address import parse_cidr
 from ringipam.model.plan import Group, Plan, Pool
@@ -87,3 +87,21 @@ def test_once_members_know_it_it_does_also_after_a_restart_while_it_is_cut_off()
     world.run_for(30_000)
 
     assert "h4" in daemons.up(WEB)
+
+
+def test_a_forced_removal_gives_no_majority_to_voters_that_were_replaced() -> None:
+    """h1 and h2 still take h1 to h5 for the voters. Without two of these, they would be a majority."""
+    world, daemons = ring_with_daemons(7, "10.0.0.0/26")
+    daemons.keep_ms = 400
+    apply(world, "h1", web=Group(("10.0.0.20/26",), prefer="h3", mode="majority"))
+    world.run_for(15_000)
+    part(world, "h1", "h2")
+    world.run_for(100_000)
+    world.crash("h4")
+    world.crash("h5")
+
+    removed = answer(world, "h1", RemovePeers(("h4", "h5"), 20_000, off=True, force=True))
+    world.run_for(20_000)
+
+    assert isinstance(removed, dict), removed
+    assert daemons.up(WEB) == ["h3"]
