@@ -182,7 +182,8 @@ class Views(Part):
             found.append(
                 f"{came_back} and may have lost leases. Once nothing there uses an address that `ringipam list` there"
                 " does not show under its id (claim it again, or stop that), free the old ranges:"
-                f" `ringipam remove-peer {peers} --off`"
+                f" `ringipam remove-peer {peers} --off`. If an old peer is another machine with the same name, switch"
+                " it off first"
             )
         found += [
             f"{peer} is gone and still owns addresses: `ringipam remove-peer {peer} --off` again"

@@ -204,6 +204,23 @@ def test_of_two_hosts_with_one_name_none_is_taken_for_the_former_self_of_the_oth
     assert "came back as" not in refused
 
 
+def test_advice_to_remove_an_old_peer_says_that_it_may_be_another_machine() -> None:
+    """A replacement with the name of a host that is only cut off looks like that host with an empty disk."""
+    world = World(copies=2, checked=False)
+    leased(answer(world, "h3", Allocate("user:bob", None, 20_000)))
+    twin = world.add_host("h4", "observer", ["h1", "h2"])
+    twin.settings = replace(twin.settings, peer="h3.00000000beef")
+    for other in ("h1", "h2", "h4"):
+        world.cut("h3", other)
+    world.run_for(20_000)
+    twin.start()
+    world.run_for(20_000)
+
+    for advice in (str(answer(world, "h1", ShowStatus())), str(answer(world, "h1", Release("user:bob")))):
+        assert "came back as" in advice
+        assert "another machine with the same name, switch it off first" in advice
+
+
 def test_a_host_whose_only_partner_has_its_name_is_not_told_to_remove_that() -> None:
     world = World(hosts=2, copies=2, address_range="10.0.0.0/24", init="consensus=2", checked=False, start=False)
     for number, host in enumerate(world.hosts.values()):

@@ -472,7 +472,8 @@ class Confirmations(Part):
         if after := self.shared.successor_of(owner):
             return (
                 f"{owner}, which owns the address, came back as {after}. Once `ringipam list` there shows all that runs"
-                f" there, run `ringipam remove-peer {owner} --off`, and repeat the request"
+                f" there, run `ringipam remove-peer {owner} --off`, and repeat the request. If the old peer is another"
+                " machine with the same name, switch it off first"
             )
         return f"{name}, which owns the address, cannot be reached: {GONE_OR_BACK}"
 
