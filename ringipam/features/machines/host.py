@@ -88,7 +88,7 @@ class DhcpKeeper:
                     await self._take_over()
                     has_begun = True
                 if trio.current_time() >= look_s:
-                    await self._open_relays()
+                    await self._open_relays(is_needed=bool(self._server))
                     look_s = trio.current_time() + LOOK_S
                 if self._process is not None and self._process.poll() is not None:
                     raise OSError(0, f"dnsmasq has ended: {self._said}")
@@ -125,15 +125,19 @@ class DhcpKeeper:
             for reader in find_readers(directory):
                 if f"--conf-file={directory}" in Path(f"/proc/{reader}/cmdline").read_text():
                     kill(reader, signal.SIGKILL)
-            if directory != self._hosts.directory:
-                await Hosts(directory).read_again([], {})
+            if directory == self._hosts.directory:
+                continue
+            former = Hosts(directory)
+            if not await former.read_again([], {}) and directory != self._own:
+                await self._open_relays(is_needed=True)  # the members must go on counting a server that is hidden
+                await former.check_unread(self._relays.values())
         self._hosts.load()
         self._note.write_text(str(self._hosts.directory))
 
-    async def _open_relays(self) -> None:
+    async def _open_relays(self, *, is_needed: bool) -> None:
         """Make the relays follow the addresses of this host."""
         found: dict[Cidr, tuple[int, str]] = {}
-        for (device, address, length), _, tag in present_addresses(self._host.table.netlink) if self._server else ():
+        for (device, address, length), _, tag in present_addresses(self._host.table.netlink) if is_needed else ():
             network = enclosing(address, length)
             if not tag and network.family == 4 and length < 31 and not to_address(address).is_loopback:
                 found.setdefault(network, (address, if_indextoname(device)))

@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 from dhcpclients import Nic
 from lab import Lab, until
-from test_machines_by_dhcp import POOL, address_of, machine, serve
+from test_machines_by_dhcp import PLAN, POOL, address_of, machine, refusal, serve, serving, told
 
 from ringipam.features.machines.dnsmasq import find_readers
 
@@ -68,3 +68,34 @@ def test_a_dnsmasq_is_found_while_it_closes_a_file(tmp_path: Path, monkeypatch: 
 
     with dnsmasq(tmp_path / "hosts") as server:
         assert find_readers(tmp_path / "hosts") == [server]
+
+
+def test_a_dnsmasq_that_the_daemon_cannot_find_still_counts_after_a_start_without_dhcp(tmp_path: Path) -> None:
+    """Under another name it is hidden, as in another PID namespace. It goes on offering what it has read."""
+    (directory := tmp_path / "hosts").mkdir()
+    (hidden := tmp_path / "hidden").symlink_to("/usr/sbin/dnsmasq")
+    options = "-d", "--conf-file=/dev/null", "--port=0", "--leasefile-ro", "--dhcp-range=192.168.77.0,static"
+    with Lab(tmp_path, 1, POOL) as lab:  # it ends the servers in its namespaces
+        (host,) = lab.hosts
+        first = subprocess.Popen([*host.inside, "/usr/sbin/dnsmasq", *options, f"--dhcp-hostsdir={directory}"])
+        host.launch("--init", "alone", "--dhcp", str(directory))
+        host.cli("prime")
+        (tmp_path / "plan").write_text(PLAN)
+        host.cli("apply", str(tmp_path / "plan"), "--yes")
+        until("it serves the pool", lambda: POOL in serving(host), 60)
+        nic = Nic(host)
+        machine(host, "add", "m1", "--mac", nic.mac)
+        address = address_of(host, "m1")
+        host.stop()
+        first.kill()
+        first.wait()
+        second = subprocess.Popen([*host.inside, str(hidden), *options, f"--dhcp-hostsdir={directory}"])
+        until("the hidden one serves", lambda: nic.boot() == address)
+
+        host.launch("--init", "alone")
+
+        assert "DHCP server" in refusal(host, "machine", "remove", "m1")
+        until("status says why", lambda: told(host, "same PID namespace"))
+        second.kill()
+        second.wait()
+        until("it no longer counts", lambda: not serving(host))
