@@ -108,7 +108,7 @@ class Peer:
         self._recovery = Recovery(state, links, listings, rejoins)
         self.explaining = Explaining(state)
         self.planner = Planner(state, self.explaining)
-        self._lookout = Lookout(state)
+        self._lookout = Lookout(state, stored)
         added = [part for feature in features for part in feature(self, stored)]
         shown = links, election, allocator, obstacles, self._leaving, disputes, resolutions, replication
         self._parts: tuple[Part, ...] = (

@@ -17,12 +17,13 @@ from ringipam.core.members.election import Election
 from ringipam.core.members.links import Links
 from ringipam.core.part import Messages, Part, Verbs
 from ringipam.core.settings import name_of
+from ringipam.core.space.needs import LEFT_MACHINES
 from ringipam.core.state import State
 from ringipam.core.waiting import Waiting
 from ringipam.core.wire.links import DuplicateIdentity
 from ringipam.core.wire.members import Health, Introduce, Introduced, Member, Standing
 from ringipam.errors import NotReadyError, RequestError
-from ringipam.model.address import ALL_ADDRESSES
+from ringipam.model.address import ALL_ADDRESSES, address_text
 from ringipam.model.lease import FIRST_MAC, Lease, machine_of
 
 AFTER_REJOIN = (
@@ -213,6 +214,11 @@ class Rejoins(Part):
         mac = self.shared.mac_of(machine_of(lease.id)) if machine_of(lease.id) and not lease.first_mac else ""
         return lease.changed({FIRST_MAC: mac}) if mac else lease
 
+    def _offered(self) -> list[int]:
+        """The addresses that machines may have from a DHCP server of this ring, also removed ones (S38)."""
+        held = (lease.at for lease in self.register.of_machines() if lease.at in self.pools.had_dhcp)
+        return sorted({*held, *(ended.address for ended in self.use.still_offered(ALL_ADDRESSES))})
+
     def _finish_rejoin(self, request: int, verb: Rejoin) -> None:
         if verb.dry_run:
             self.effects.reply(request, self._plan(verb, None))
@@ -228,6 +234,8 @@ class Rejoins(Part):
         self._begin_anew(same_ring=same_ring)
         if self.members.me.standing is Standing.REMOVED:
             self.effects.change(PutMeta("continues", self.me))
+        if not same_ring and (offered := self._offered()):
+            self.effects.change(PutMeta(LEFT_MACHINES, " ".join(map(address_text, offered))))
         if not same_ring and not verb.drop_leases:
             self.effects.change(brought(map(self._with_machine, shared)))
         if not self.history.fenced and (others := self._links.other_ring()) is not None:

@@ -6,12 +6,13 @@ from collections.abc import Container, Iterable
 from contextlib import suppress
 
 from ringipam.api.host import LookAround, ToSearch
+from ringipam.core.durable import DropMeta, Stored
 from ringipam.core.part import Part, Verbs
-from ringipam.core.space.needs import BRIDGE, FOUND, HAD, HAD_MS, NEEDS, OWN, TALKS, write_needs
+from ringipam.core.space.needs import BRIDGE, FOUND, HAD, HAD_MS, LEFT_MACHINES, NEEDS, OFFERED, OWN, TALKS, write_needs
 from ringipam.core.state import State
 from ringipam.core.waiting import Waiting
 from ringipam.errors import RequestError
-from ringipam.model.address import to_address
+from ringipam.model.address import parse_address, to_address
 from ringipam.model.lease import GATEWAY, STATIC, Lease, spare_pool
 
 PARK_MS = TELL_MS = 5_000
@@ -20,7 +21,7 @@ LASTING_MS = 60_000
 
 
 class Lookout(Part):
-    def __init__(self, state: State) -> None:
+    def __init__(self, state: State, stored: Stored) -> None:
         super().__init__(state)
         self._parked: Waiting[LookAround] = Waiting(state, self._next)
         """The request of the daemon, until there is something to search for."""
@@ -29,12 +30,13 @@ class Lookout(Part):
         self._tell_ms = 0
         self._talked_to = self.strangers.talked_to
         known = self.shared.needs.get(self.me, {}).items()
-        self._had_ms = {address: self.effects.now for address, use in known if use not in (FOUND, BRIDGE)}
+        self._had_ms = {address: self.effects.now for address, use in known if use not in (FOUND, BRIDGE, OFFERED)}
         """The addresses that this host has or had by itself → when they were last there."""
         self._found_ms = {address: self.effects.now for address, use in known if use == FOUND}
         """Devices without a lease → when they answered last."""
         self._since_ms: dict[int, int] = {}
         """Since when it has each of them."""
+        self._offered = dict.fromkeys(map(parse_address, stored.meta.get(LEFT_MACHINES, "").split()), OFFERED)
 
     def verbs(self) -> Verbs:
         return {LookAround: self._look}
@@ -60,7 +62,9 @@ class Lookout(Part):
         had = {at: HAD for at in self._had_ms if at not in told and not self._is_ours(at)}
         found = {at: FOUND for at in self._found_ms if at not in needs}
         bridges = {at: BRIDGE for at in self.strangers.leased_own if self._is_gateway(at)}
-        self._needs = write_needs([*self._parted(needs), *self._parted(had), found, bridges, *self._parted(kept)])
+        offered = {at: OFFERED for at in self._offered if at not in told and at not in kept}
+        parts = *self._parted(needs), *self._parted(had), found, bridges, *self._parted(kept), offered
+        self._needs = write_needs(parts)
         self.use.look_ahead()
         for earlier, _ in self._parked.items():
             self._parked.cancel(earlier)
@@ -69,6 +73,12 @@ class Lookout(Part):
 
     def start(self) -> None:
         self.timers.every(CHECK_MS, self._tick)
+        if self._offered:  # anew after each start, as the clock may have been wrong
+            self.timers.new(self._forget_offered).after(self.settings.offered_ms)
+
+    def _forget_offered(self) -> None:
+        self._offered.clear()
+        self.effects.change(DropMeta(LEFT_MACHINES))
 
     def _tick(self) -> None:
         self.strangers.silent_ms += CHECK_MS

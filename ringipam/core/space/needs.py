@@ -12,6 +12,8 @@ from ringipam.model.address import address_text, parse_address
 
 NEEDS = "needs/"
 """The name of such a document is this and the id of the peer."""
+LEFT_MACHINES = "left machines"
+"""The key in `meta` of the addresses that this host names as `OFFERED`."""
 OWN = "its own address"
 TALKS = "an address that it talks to"
 FOUND = "a device that answered"
@@ -20,6 +22,8 @@ HAD = "an address that it had"
 """The interface can be down, or the host be repaired. Only who asks for such an address gets it."""
 BRIDGE = "the gateway on its bridge"
 """The host has leased it. This counts once the host leaves or is removed, as the bridge outlives the lease."""
+OFFERED = "the address of a machine in its former ring"
+"""The machine may have it by DHCP, also after it was removed, and this ring has no pool that says so (S38)."""
 HAD_MS = 7 * 86_400_000
 """How long such an address is kept for the host. After a restart, this begins anew."""
 LENGTH_MAX = 1_800

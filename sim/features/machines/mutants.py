@@ -4,11 +4,24 @@ from __future__ import annotations
 
 from ringipam.core.leases.confirmations import Confirmations
 from ringipam.core.leases.lasting import Lasting
+from ringipam.core.members.rejoin import Rejoins
 from ringipam.features.machines.dhcp import Dhcp
 from ringipam.features.machines.notice import Notice
 from sim.mutants.mutant import Edit, caught_by_tests
 
 TESTED = (
+    caught_by_tests(
+        "S38",
+        "rest-ends-with-its-ring",
+        "The ring that stays issues the address of a machine that the other one has just removed.",
+        Edit(Rejoins._offered, "self.use.still_offered(ALL_ADDRESSES)", "()"),
+    ),
+    caught_by_tests(
+        "S38",
+        "brought-machine-does-not-rest",
+        "The address of a brought machine is issued right after its removal, as the ring lacks its pool.",
+        Edit(Rejoins._offered, "*held, ", ""),
+    ),
     caught_by_tests(
         "M4",
         "answer-before-the-server-offers",

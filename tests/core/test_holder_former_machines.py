@@ -1,0 +1,66 @@
+"""The address of a removed machine also rests in the ring that stays, which lacks its pool (S38, "Two rings")."""
+
+from __future__ import annotations
+
+import pytest
+from holders import answer, leased
+from test_addresses_of_machines import OFFERED_MS
+from test_holder_rings import MAC, give_up, two_rings
+
+from ringipam.api.cluster import AddRange, Apply
+from ringipam.api.host import LookAround
+from ringipam.api.leases import Allocate, Leased
+from ringipam.features.machines.requests import AddressMachine, PutMachine, RemoveMachine
+from ringipam.model.address import parse_cidr
+from ringipam.model.plan import Plan, Pool
+from sim.cluster import World
+from sim.features.machines.daemon import Servers
+
+NET = parse_cidr("10.1.0.0/29")
+
+
+def with_a_machine() -> tuple[World, int]:
+    world, _ = two_rings()
+    Servers(world, world.stream("servers"), "h4").networks["h4"] = (NET,)
+    answer(world, "h4", AddRange(NET, 10_000))
+    answer(world, "h4", Apply(Plan(pool={"metal": Pool(str(NET), announce=("dhcp",))})))
+    world.run_for(20_000)
+    answer(world, "h4", PutMachine("m1", MAC))
+    return world, leased(answer(world, "h4", AddressMachine("m1", "metal", 8_000))).at
+
+
+def look_around(world: World) -> None:
+    """Do what each daemon does every few seconds."""
+    for host in world.hosts:
+        answer(world, host, LookAround((), (), {}, {}))
+    world.run_for(7_000)
+
+
+def issued(world: World) -> set[int]:
+    answers = [answer(world, "h1", Allocate(f"c{number}", NET, 3_000)) for number in range(6)]
+    return {one.lease.at for one in answers if isinstance(one, Leased)}
+
+
+@pytest.mark.parametrize("removed_on", ["h4", "h1"], ids=["before the change", "after it"])
+def test_no_container_gets_it_until_the_machine_has_had_to_ask_again(removed_on: str) -> None:
+    world, address = with_a_machine()
+    if removed_on == "h4":
+        assert answer(world, "h4", RemoveMachine("m1")) is None
+    give_up(world)
+    look_around(world)
+    answer(world, "h1", AddRange(NET, 10_000))
+    world.run_for(5_000)
+    if removed_on == "h1":
+        assert answer(world, "h1", RemoveMachine("m1")) is None
+
+    assert issued(world) == set(range(NET.start + 1, NET.start + 7)) - {address}
+
+    for host in world.hosts:
+        world.crash(host)
+        world.restart(host)
+    look_around(world)
+    assert address not in issued(world)
+
+    world.run_for(OFFERED_MS)
+    look_around(world)
+    assert address in issued(world)
