@@ -66,7 +66,7 @@ class Voters(Part):
         self._round = 0
         self._retry_ms = 0
         self._removed_ms: dict[str, int] = {}
-        """When this peer learned that a voter has left or was removed."""
+        """Since when this peer knows that a voter has left or was removed, and reaches all members."""
         self._out: set[str] = set()
         """Those of them that no longer count."""
 
@@ -104,7 +104,8 @@ class Voters(Part):
 
         Hosts that have left or were removed answer nothing. They no longer count once everything that they said has
         ended, as the loss of a majority could otherwise never be repaired. All other members must be reachable
-        then: after a forced removal, a silent one may know a newer set, in which this majority counts for nothing.
+        meanwhile: after a forced removal, a silent one may know a newer set, in which this majority counts for nothing.
+        When it returns, that set takes a moment to arrive.
         """
         able = [voter for voter in voters.members if not self._is_out(voter)]
         return able, len(able) // 2 + 1
@@ -112,10 +113,18 @@ class Voters(Part):
     def _is_out(self, voter: str) -> bool:
         if not self.members.gone(voter):
             return False
-        has_ended = self.effects.now >= self._removed_ms.setdefault(voter, self.effects.now) + SUPPORT_MS
-        if has_ended and voter not in self._out and all(map(self.members.reachable, self.members.others())):
+        if voter in self._out:
+            return True
+        if not all(map(self._is_heard, self.members.others())):
+            self._removed_ms.pop(voter, None)
+        elif self.effects.now >= self._removed_ms.setdefault(voter, self.effects.now) + SUPPORT_MS:
             self._out.add(voter)
         return voter in self._out
+
+    def _is_heard(self, peer: str) -> bool:
+        """After a start, a stored member counts as reachable. It has no incarnation until there is news of it."""
+        member = self.members.get(peer)
+        return member is not None and member.incarnation > 0 and self.members.reachable(peer)
 
     def may_answer(self) -> bool:
         """Whether this voter's answers count now."""
@@ -169,7 +178,7 @@ class Voters(Part):
         """
         others = self.members.others()
         is_first = self.me == min((self.me, *others)) and not self.members.gone(self.me)
-        if is_first and all(map(self.members.reachable, others)):
+        if is_first and all(map(self._is_heard, others)):
             self._publish((self.me,))
 
     def _next(self) -> tuple[str, ...]:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 
+import pytest
 from group_daemons import Daemons
 from holders import allocate_all, answer, apply
 from solo import ip
@@ -89,7 +90,7 @@ def test_once_members_know_it_it_does_also_after_a_restart_while_it_is_cut_off()
     assert "h4" in daemons.up(WEB)
 
 
-def test_a_forced_removal_gives_no_majority_to_voters_that_were_replaced() -> None:
+def replaced_voters_after_a_forced_removal() -> tuple[World, Daemons]:
     """h1 and h2 still take h1 to h5 for the voters. Without two of these, they would be a majority."""
     world, daemons = ring_with_daemons(7, "10.0.0.0/26")
     daemons.keep_ms = 400
@@ -104,4 +105,33 @@ def test_a_forced_removal_gives_no_majority_to_voters_that_were_replaced() -> No
     world.run_for(20_000)
 
     assert isinstance(removed, dict), removed
+    return world, daemons
+
+
+def test_a_forced_removal_gives_no_majority_to_voters_that_were_replaced() -> None:
+    _, daemons = replaced_voters_after_a_forced_removal()
+
+    assert daemons.up(WEB) == ["h3"]
+
+
+def test_nor_after_their_restart_when_they_take_all_members_for_alive() -> None:
+    world, daemons = replaced_voters_after_a_forced_removal()
+    world.crash("h1")
+    world.crash("h2")
+
+    world.restart("h1")
+    world.restart("h2")
+    world.run_for(30_000)
+
+    assert daemons.up(WEB) == ["h3"]
+
+
+@pytest.mark.parametrize("later_ms", [1_460, 3_650, 6_570])
+def test_nor_when_the_sides_meet_before_they_have_heard_of_the_newer_voters(later_ms: int) -> None:
+    world, daemons = replaced_voters_after_a_forced_removal()
+    world.run_for(later_ms)
+
+    world.network.mend_all()
+    world.run_for(15_000)
+
     assert daemons.up(WEB) == ["h3"]
