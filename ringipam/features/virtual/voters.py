@@ -25,6 +25,8 @@ LOST_MS = 60_000
 """A voter that cannot be reached for so long is replaced."""
 CHECK_MS = 1_000
 RETRY_MS = 2_000
+OUT = "voters out"
+"""The key in `meta` of the departed voters that no longer count."""
 NO_BALLOT = Ballot(0, "")
 _Vote = tuple[int, Ballot, Ballot, tuple[str, ...]]
 NO_VOTE: _Vote = 0, NO_BALLOT, NO_BALLOT, ()
@@ -67,8 +69,9 @@ class Voters(Part):
         self._retry_ms = 0
         self._removed_ms: dict[str, int] = {}
         """Since when this peer knows that a voter has left or was removed, and reaches all members."""
-        self._out: set[str] = set()
+        self._out = set(stored.meta.get(OUT, "").split())
         """Those of them that no longer count."""
+        self._stored_out = set(self._out)
 
     def messages(self) -> Messages:
         return {NewerVoters: self._told, AskVote: self._asked, Vote: self._answered}
@@ -158,9 +161,13 @@ class Voters(Part):
         self.timers.every(CHECK_MS, self._check)
 
     def _check(self) -> None:
+        able, _ = self.majority_of(self.current)  # also without groups: a member may be down when the first one comes
         if not self._is_stored(self.current.number) or not self.shared.plan.group:
             return
-        if not self.majority_of(self.current)[0]:
+        if self._out != self._stored_out:
+            self._stored_out = set(self._out)
+            self.effects.change(PutMeta(OUT, " ".join(sorted(self._out))))
+        if not able:
             self._succeed()
             return
         alive = [voter for voter in self.current.members if voter == self.me or self.members.reachable(voter)]

@@ -135,3 +135,48 @@ def test_nor_when_the_sides_meet_before_they_have_heard_of_the_newer_voters(late
     world.run_for(15_000)
 
     assert daemons.up(WEB) == ["h3"]
+
+
+OUTSIDE = ip("192.0.2.1")
+ON_H1 = Group(("192.0.2.1/32",), prefer="h1", mode="majority")
+
+
+def remove_most_voters(world: World) -> None:
+    dead = "h3", "h4", "h5"
+    for host in dead:
+        world.crash(host)
+    world.run_for(15_000)
+    assert isinstance(answer(world, "h1", RemovePeers(dead, 20_000, off=True)), dict)
+
+
+def test_a_repaired_majority_outlives_a_restart_while_another_member_is_down() -> None:
+    world, daemons = ring_with_daemons(7, "10.0.0.0/26")
+    daemons.keep_ms = 400
+    apply(world, "h1", web=ON_H1)
+    world.run_for(15_000)
+    remove_most_voters(world)
+    world.run_for(8_000)
+    assert daemons.up(OUTSIDE) == ["h1"]
+
+    world.crash("h7")
+    world.crash("h1")
+    world.run_for(5_000)
+    world.restart("h1")
+    world.run_for(30_000)
+
+    assert daemons.up(OUTSIDE) == ["h1"]
+
+
+def test_the_first_group_comes_up_long_after_a_removal_while_another_member_is_down() -> None:
+    """Without groups, the removed voters were not replaced."""
+    world, daemons = ring_with_daemons(7, "10.0.0.0/26")
+    daemons.keep_ms = 400
+    remove_most_voters(world)
+    world.run_for(20_000)
+    world.crash("h7")
+    world.run_for(20_000)
+
+    apply(world, "h1", web=ON_H1)
+    world.run_for(20_000)
+
+    assert daemons.up(OUTSIDE) == ["h1"]
