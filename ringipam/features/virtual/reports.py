@@ -98,7 +98,7 @@ class GroupReports(Part):
         hosts = ", ".join(self.members.title(one) for one in self.members.others() if not self.members.reachable(one))
         for name, group in self.shared.plan.group.items():
             able = self._groups.able(name, group)
-            if reason := self._never_up(group):
+            if reason := self._never_up(name, group):
                 found.append(f"no host may take the group {name}: {reason}")
             if not able or self._groups.has_only_a_part(able[0], name):
                 reasons = "; ".join(f"{host}: {why}" for host, why in self._problems(name, group).items())
@@ -110,18 +110,24 @@ class GroupReports(Part):
                 )
         return found
 
-    def _never_up(self, group: Group) -> str:
+    def _never_up(self, name: str, group: Group) -> str:
         """Why a group stays down until the operator changes something, or ""."""
         is_known = self.shared.compared or not self.members.others()
         if group.mode == "majority" and is_known and not self._voters.current.members:
             return 'this ring has no voters, as the first release has formed it: give the group mode = "available"'
+        holder, _ = self._groups.seen.get(name, ("", 0))
+        if group.mode == "majority" and not holder and (silent := self._voters.awaited()):
+            return (
+                f"removed voters count until {', '.join(map(self.members.title, silent))} can be reached, where the"
+                " group may be up: bring that back, or remove it if it is off for good"
+            )
         return self._groups.missing_tag(group)
 
     def _why(self, name: str, group: Group, host: str, best: str) -> str:
         for address, *_ in group.placed if not host else ():
             if user := self.use.stranger(address):
                 return f"{address_text(address)} is used by {user}"
-        if reason := self._never_up(group):
+        if reason := self._never_up(name, group):
             return reason
         if not host and self._groups.verifies:
             return self.history.on_hold

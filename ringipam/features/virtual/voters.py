@@ -129,6 +129,15 @@ class Voters(Part):
         member = self.members.get(peer)
         return member is not None and member.incarnation > 0 and self.members.reachable(peer)
 
+    def awaited(self) -> list[str]:
+        """Return the silent members, if a majority is missing only because departed voters count for their sake."""
+        able, majority = self.majority_of(self.current)
+        staying = [voter for voter in able if not self.members.gone(voter)]
+        alive = sum(voter == self.me or self.members.reachable(voter) for voter in staying)
+        if alive >= majority or (staying and alive <= len(staying) // 2):
+            return []
+        return [peer for peer in self.members.others() if not self.members.reachable(peer)]
+
     def may_answer(self) -> bool:
         """Whether this voter's answers count now."""
         return self.effects.now >= self.silent_until_ms and not self.history.fenced and not self.members.gone(self.me)

@@ -12,6 +12,8 @@ from test_holder_groups import WEB, ring_with_daemons
 
 from ringipam.api.cluster import AddRange, Apply, Leave, Prime, RemovePeers
 from ringipam.api.leases import ClaimAddress, Leased
+from ringipam.api.views import ShowStatus
+from ringipam.features.virtual.requests import ShowGroups
 from ringipam.model.address import parse_cidr
 from ringipam.model.plan import Group, Plan, Pool
 from sim.cluster import World
@@ -180,3 +182,26 @@ def test_the_first_group_comes_up_long_after_a_removal_while_another_member_is_d
     world.run_for(20_000)
 
     assert daemons.up(OUTSIDE) == ["h1"]
+
+
+def test_status_names_the_member_for_whose_sake_removed_voters_still_count() -> None:
+    world, daemons = ring_with_daemons(7, "10.0.0.0/26")
+    daemons.keep_ms = 400
+    apply(world, "h1", web=ON_H1)
+    world.run_for(15_000)
+    world.crash("h7")
+    world.run_for(15_000)
+    assert "removed voters" not in str(answer(world, "h1", ShowStatus()))
+    for host in ("h3", "h4", "h5"):
+        world.crash(host)
+    answer(world, "h1", RemovePeers(("h3", "h4", "h5"), 20_000, off=True, force=True))
+    world.run_for(20_000)
+
+    assert daemons.up(OUTSIDE) == []
+    for verb in (ShowStatus(), ShowGroups()):
+        assert "removed voters count until h7 can be reached" in str(answer(world, "h1", verb))
+
+    world.restart("h7")
+    world.run_for(20_000)
+    assert daemons.up(OUTSIDE) == ["h1"]
+    assert "removed voters" not in str(answer(world, "h1", ShowStatus()))
