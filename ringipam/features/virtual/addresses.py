@@ -82,6 +82,14 @@ class VirtualAddresses(Users):
             return address in self.use.configured
         return mode in ("", group.mode or MAJORITY)
 
+    def barred(self) -> dict[str, str]:
+        """Group → why this host cannot have it yet. The others must know that, or they would hand it over."""
+        return {
+            name: "it is new, and has reached no member that owns addresses"
+            for name, group in (() if self._is_introduced else self.shared.plan.group.items())
+            if group.mode == AVAILABLE and any(self.ranges.of(at) is not None for at, *_ in group.placed)
+        }
+
     def _is_free_outside(self, address: int) -> bool:
         """Whether nobody else uses an address outside the ranges. Once a group had it, that is not asked again."""
         if self.use.held(address, address + 1):

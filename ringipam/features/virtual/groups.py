@@ -129,8 +129,9 @@ class Groups(Part):
     def _keep(self, request: int, verb: KeepGroups) -> None:
         """Note what is configured here, and answer what may be, and for how long."""
         self._present, self._kept_ms = verb.present, self.effects.now
-        self._unfit, self._unfit_why = verb.unfit, verb.why
         self._virtual.report(verb.present)
+        barred = self._virtual.barred()
+        self._unfit, self._unfit_why = tuple(sorted({*verb.unfit, *barred})), {**verb.why, **barred}
         self._note_changes()
         self._give_up()
         now = self.effects.now

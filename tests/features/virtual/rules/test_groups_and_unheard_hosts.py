@@ -205,3 +205,35 @@ def test_status_names_the_member_for_whose_sake_removed_voters_still_count() -> 
     world.run_for(20_000)
     assert daemons.up(OUTSIDE) == ["h1"]
     assert "removed voters" not in str(answer(world, "h1", ShowStatus()))
+
+
+def ring_whose_only_owner_is_down(prefer: str) -> tuple[World, Daemons]:
+    """h2 has the group, and owns no address. h3 has not started yet."""
+    world = World(hosts=1, init="alone", address_range="10.0.0.0/27", copies=1, checked=False)
+    world.add_host("h2", "observer", ["h1"])
+    world.add_host("h3", "observer", ["h1", "h2"])
+    daemons = Daemons(world)
+    daemons.shared.add(WEB)
+    answer(world, "h1", Prime(10_000))
+    apply(world, "h1", web=Group(("10.0.0.20/27",), prefer=prefer, mode="available"))
+    world.run_for(10_000)
+    allocate_all(world, "h1")
+    world.hosts["h2"].start()
+    world.run_for(20_000)
+    world.crash("h1")
+    world.run_for(15_000)
+    assert daemons.up(WEB) == ["h2"]
+    return world, daemons
+
+
+def test_a_group_is_not_handed_to_a_newcomer_that_may_not_bring_it_up() -> None:
+    world, daemons = ring_whose_only_owner_is_down(prefer="h3")
+
+    world.hosts["h3"].start()
+    world.run_for(30_000)
+
+    assert daemons.up(WEB) == ["h2"]
+    assert "has reached no member that owns addresses" in str(answer(world, "h2", ShowGroups()))
+    world.restart("h1")
+    world.run_for(30_000)
+    assert daemons.up(WEB) == ["h3"]
