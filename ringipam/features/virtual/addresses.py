@@ -19,7 +19,7 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import partial
 
-from ringipam.core.durable import PutMeta
+from ringipam.core.durable import PutMeta, Stored
 from ringipam.core.leases.users import Users
 from ringipam.core.settings import name_of
 from ringipam.core.space.strangers import SEARCHED
@@ -32,7 +32,7 @@ from ringipam.model.plan import AVAILABLE, MAJORITY, Group
 CHANGING = "changing to majority"
 """The mode of a lease until every member has confirmed that the group is not up there without the voters."""
 INTRODUCED = "introduced"
-"""The key in `meta` that says that the members know this host."""
+"""The key in `meta` that says whether the members know this host. It is "" for a newcomer."""
 UNKNOWN_MS = 5_000
 """Addresses of an earlier process end within this time. Until then, this host may have some that it does not know."""
 LEASE_MS = 20_000
@@ -48,6 +48,11 @@ class _Wait:
     addresses: frozenset[int]
     on_result: Callable[[str], None]
     timer: Timer = field(init=False)
+
+
+def was_introduced(stored: Stored) -> bool:
+    """A ring without the key is that of an earlier release. Its host is a member, and keeps its groups."""
+    return bool(stored.meta.get(INTRODUCED, "cluster" in stored.meta))
 
 
 class VirtualAddresses(Users):
@@ -165,6 +170,10 @@ class VirtualAddresses(Users):
         if any(owner in heard and not self.members.gone(owner) for owner in self.possession.ring.owners()):
             self._is_introduced = True
             self.effects.change(PutMeta(INTRODUCED, "1"))
+
+    def enter(self) -> None:
+        if not self._is_introduced:
+            self.effects.change(PutMeta(INTRODUCED, ""))  # in the record in which it gets its ring
 
     def start(self) -> None:
         self.timers.new(partial(self.answer, frozenset())).at(self._known_ms)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from ringipam.core.durable import Stored
 from ringipam.core.part import Part
 from ringipam.core.peer import Peer
-from ringipam.features.virtual.addresses import INTRODUCED, VirtualAddresses
+from ringipam.features.virtual.addresses import VirtualAddresses, was_introduced
 from ringipam.features.virtual.groups import Groups
 from ringipam.features.virtual.leases import GroupLeases
 from ringipam.features.virtual.modes import Modes
@@ -17,7 +17,7 @@ from ringipam.features.virtual.voters import FirstVoters, Voters
 
 def parts(peer: Peer, stored: Stored) -> list[Part]:
     state = peer.state
-    virtual = peer.confirmations.users["group"] = VirtualAddresses(state, is_introduced=INTRODUCED in stored.meta)
+    virtual = peer.confirmations.users["group"] = VirtualAddresses(state, is_introduced=was_introduced(stored))
     voters = Voters(state, stored)
     supporter = Supporter(state, voters)
     groups = Groups(state, voters, supporter, virtual)

@@ -13,6 +13,7 @@ from test_holder_groups import WEB, ring_with_daemons
 from ringipam.api.cluster import AddRange, Apply, Leave, Prime, RemovePeers
 from ringipam.api.leases import ClaimAddress, Leased
 from ringipam.api.views import ShowStatus
+from ringipam.features.virtual.addresses import INTRODUCED
 from ringipam.features.virtual.requests import ShowGroups
 from ringipam.model.address import parse_cidr
 from ringipam.model.plan import Group, Plan, Pool
@@ -237,3 +238,27 @@ def test_a_group_is_not_handed_to_a_newcomer_that_may_not_bring_it_up() -> None:
     world.restart("h1")
     world.run_for(30_000)
     assert daemons.up(WEB) == ["h3"]
+
+
+def test_a_member_with_the_data_of_an_earlier_release_is_no_newcomer() -> None:
+    world, daemons = ring_whose_only_owner_is_down(prefer="h2")
+    world.crash("h2")
+    del world.hosts["h2"].disk.durable.meta[INTRODUCED]
+
+    world.restart("h2")
+    world.run_for(30_000)
+
+    assert daemons.up(WEB) == ["h2"]
+
+
+def test_a_newcomer_is_still_one_after_a_restart() -> None:
+    world, daemons = ring_that_h3_has_left()
+    part(world, "h3", "h4")
+    world.hosts["h4"].start()
+    world.run_for(20_000)
+    world.crash("h4")
+
+    world.restart("h4")
+    world.run_for(20_000)
+
+    assert "h4" not in daemons.up(WEB)
