@@ -1,0 +1,85 @@
+"""A virtual address that is up when its range is added gets no other holder, although it has no lease yet (V6)."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from group_daemons import Daemons
+from holders import answer, apply, leased
+from solo import ip
+from test_groups_and_unheard_hosts import part
+
+from ringipam.api.cluster import AddRange, Apply, Prime
+from ringipam.api.leases import Allocate, ClaimAddress, Leased
+from ringipam.model.address import parse_cidr
+from ringipam.model.plan import Group, Plan, Pool
+from sim.cluster import World
+
+ADDRESS = ip("10.1.0.5")
+RANGE = parse_cidr("10.1.0.0/24")
+GROUPS = {"web": Group(("10.1.0.5/24",), hosts=("lb",), mode="available")}
+POOLS = {"edge": Pool("10.1.0.0/28", hosts=("edge",))}
+"""Hosts with the tag `lb` cannot lease the address."""
+
+
+def ring_with_tags(*tags: str) -> tuple[World, Daemons]:
+    """The group is up outside the ranges."""
+    world = World(address_range="10.0.0.0/29", copies=1, checked=False, start=False)
+    for host, tag in zip(world.hosts.values(), tags, strict=True):
+        host.settings = replace(host.settings, tags=(tag,), housekeeping_ms=1_000)
+        host.start()
+    daemons = Daemons(world)
+    daemons.shared.add(ADDRESS)
+    answer(world, "h1", Prime(10_000))
+    apply(world, "h1", **GROUPS)
+    world.run_for(25_000)
+    return world, daemons
+
+
+def up_on_h3_without_a_lease() -> tuple[World, Daemons]:
+    world, daemons = ring_with_tags("edge", "other", "lb")
+    assert isinstance(answer(world, "h3", AddRange(RANGE, 10_000)), dict)
+    assert isinstance(answer(world, "h3", Apply(Plan(POOLS, GROUPS))), dict)
+    world.run_for(10_000)
+    assert daemons.up(ADDRESS) == ["h3"]
+    return world, daemons
+
+
+def slow_down(world: World, daemons: Daemons) -> None:
+    """From now on, the daemons take two seconds to follow a change."""
+    daemons.keep_ms = 2_000
+    world.run_for(150)
+
+
+def test_a_claim_waits_until_the_address_of_a_deleted_group_is_down() -> None:
+    world, daemons = up_on_h3_without_a_lease()
+    slow_down(world, daemons)
+    answer(world, "h1", Apply(Plan(POOLS)))
+
+    leased(answer(world, "h1", ClaimAddress("c", ADDRESS, 28, 5_000)))
+
+    assert daemons.up(ADDRESS) == []
+
+
+def test_so_does_a_request_for_any_address() -> None:
+    world, daemons = up_on_h3_without_a_lease()
+    slow_down(world, daemons)
+    answer(world, "h1", Apply(Plan(POOLS)))
+    world.run_for(500)
+
+    found = [answer(world, "h1", Allocate(f"c{number}", parse_cidr("10.1.0.4/30"), 500)) for number in range(2)]
+
+    assert daemons.up(ADDRESS) == ["h3"]
+    assert [str(one.lease.address) for one in found if isinstance(one, Leased)] == ["10.1.0.6"]
+
+
+def test_it_is_not_given_to_a_neighbour_as_a_free_fragment() -> None:
+    world, daemons = up_on_h3_without_a_lease()
+    world.run_for(40_000)
+
+    part(world, "h3")
+    answer(world, "h1", Apply(Plan(POOLS)))
+    claimed = answer(world, "h1", ClaimAddress("c", ADDRESS, 28, 5_000))
+
+    assert daemons.up(ADDRESS) == ["h3"]
+    assert not isinstance(claimed, Leased)
