@@ -17,6 +17,7 @@ from ringipam.core.members.history import still_asks
 from ringipam.core.members.pledges import Pledges
 from ringipam.core.members.rounds import Rounds
 from ringipam.core.part import Messages, Part, Verbs
+from ringipam.core.ring.intervals import difference
 from ringipam.core.ring.shares import divide_among_heirs
 from ringipam.core.settings import name_of
 from ringipam.core.space.donor import Donor
@@ -175,6 +176,8 @@ class Leaving(Part):
             return "the end of a removal"
         if self.possession.conflicts:
             return "conflicts to be resolved: see `ringipam conflicts`"
+        if any(self.use.configured_within(*owned) for owned in self._owned()):
+            return "virtual addresses to be removed from the interfaces"
         return "a host that can take the ranges" if self._owned() else "the disk"
 
     def _missing(self, departure: _Departure) -> list[str]:
@@ -242,7 +245,7 @@ class Leaving(Part):
     def _shares(self, within: Range, heirs: list[str]) -> Iterator[tuple[Range, str]]:
         """The parts of this peer's space in one range, each with its heir."""
         owners = self.possession.ring.owners(*within)
-        owned = self.possession.possessed(*within)
+        owned = difference(self.possession.possessed(*within), self.use.configured_within(*within))
         shares = {heir: owners.get(heir, 0) for heir in heirs}
         return divide_among_heirs(owned, shares, self.possession.ring.adjacent_owners)
 

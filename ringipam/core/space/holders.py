@@ -62,8 +62,9 @@ class Holders:
         return Holder(group_id(group), "all hosts") if group else None
 
     def configured_within(self, start: int, end: int) -> list[Range]:
-        """The virtual addresses that are up here. None is granted: in a new range, it may have no lease yet (V6)."""
-        return list(to_ranges(sorted(address for address in self.configured if start <= address < end)))
+        """The virtual addresses that are up here without a lease, as their range is new. None is given away (V6)."""
+        unleased = (at for at in self.configured if start <= at < end and self._register.at(at) is None)
+        return list(to_ranges(sorted(unleased)))
 
     def is_meant(self, lease: Lease) -> bool:
         """Whether a request on this host for the id of a lease is about that lease.

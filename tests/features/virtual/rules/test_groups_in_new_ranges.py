@@ -9,7 +9,7 @@ from holders import answer, apply, leased
 from solo import ip
 from test_groups_and_unheard_hosts import part
 
-from ringipam.api.cluster import AddRange, Apply, Prime
+from ringipam.api.cluster import AddRange, Apply, Leave, Prime
 from ringipam.api.leases import Allocate, ClaimAddress, Leased
 from ringipam.model.address import parse_cidr
 from ringipam.model.plan import Group, Plan, Pool
@@ -83,3 +83,12 @@ def test_it_is_not_given_to_a_neighbour_as_a_free_fragment() -> None:
 
     assert daemons.up(ADDRESS) == ["h3"]
     assert not isinstance(claimed, Leased)
+
+
+def test_a_host_that_leaves_takes_it_down_before_an_heir_gets_it() -> None:
+    world, daemons = up_on_h3_without_a_lease()
+    slow_down(world, daemons)
+
+    assert isinstance(answer(world, "h3", Leave(10_000)), dict)
+
+    assert daemons.up(ADDRESS) == []
