@@ -39,6 +39,8 @@ ANSWER_VALID_MS = 5_000
 """Maximum age of the members' answers at the takeover."""
 FORCE_WAIT_MS = 3_000
 """How long a forced removal waits for members that seem reachable."""
+SHARED_WAIT_MS = 5_000
+"""How long a new range waits until only one host has a virtual address of it."""
 
 
 @dataclass(slots=True)
@@ -332,6 +334,12 @@ class Rounds(Part):
             self._ask_members(current)
         if any(self._scopes.unanswered(current, peer) for peer in electorate if peer in current.views):
             return
+        if sharing := self._scopes.sharing(current):
+            current.shared_ms = current.shared_ms or self.effects.now
+            if self.effects.now < current.shared_ms + SHARED_WAIT_MS:
+                for peer in sharing:
+                    del current.views[peer]  # it is asked again
+                return
         if current.force or self.effects.now <= current.valid_from_ms + ANSWER_VALID_MS:
             self._take_over(current, tuple(missing))
             return

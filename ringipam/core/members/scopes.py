@@ -47,6 +47,8 @@ class OpenRound:
     """The ranges that every member must answer for, as of the last question."""
     views: dict[str, MemberView] = field(default_factory=dict)
     denied: dict[str, str] = field(default_factory=dict)
+    shared_ms: int | None = None
+    """When two hosts first reported one virtual address of the new range."""
 
 
 class Scopes(Part):
@@ -104,6 +106,19 @@ class Scopes(Part):
         else:
             return []  # the removal was forced, and this owner may possess the segment
         return difference([whole], kept)
+
+    def sharing(self, current: OpenRound) -> list[str]:
+        """The members that report a virtual address of a new range which another host reports too (safety.md V6).
+
+        The sides of a partition have just met, and one host is about to take it down. That must not become its owner.
+        """
+        if current.range is None:
+            return []
+        leased = {peer: Intervals(view.leased) for peer, view in current.views.items() if view.leased}
+        leased[self.me] = self.pledges.leased_not_possessed()
+        addresses = (at for at in self.shared.group_at if at in current.range.range)
+        reporters = ([peer for peer, spans in leased.items() if at in spans] for at in addresses)
+        return sorted({peer for peers in reporters if len(peers) > 1 for peer in peers} - {self.me})
 
     def divided(self, piece: Range, current: OpenRound, contested: Intervals) -> list[tuple[Range, str]]:
         """Divide a piece between the members that lease addresses there, and this peer.

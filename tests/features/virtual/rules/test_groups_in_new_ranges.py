@@ -92,3 +92,24 @@ def test_a_host_that_leaves_takes_it_down_before_an_heir_gets_it() -> None:
     assert isinstance(answer(world, "h3", Leave(10_000)), dict)
 
     assert daemons.up(ADDRESS) == []
+
+
+def test_of_two_hosts_that_had_it_up_in_a_partition_the_one_that_keeps_it_becomes_the_owner() -> None:
+    """`range add` has waited for the end of the partition. The other host would take the address for free."""
+    world, daemons = ring_with_tags("edge", "lb", "lb")
+    part(world, "h3")
+    world.run_for(20_000)
+    assert daemons.up(ADDRESS) == ["h2", "h3"]
+    adding = world.ask("h1", AddRange(RANGE, 30_000))
+    world.network.mend_all()
+    world.run_until(lambda: not adding.open, 30_000)
+    assert isinstance(answer(world, "h1", Apply(Plan(POOLS, GROUPS))), dict)
+    world.run_for(3_000)
+    (holder,) = daemons.up(ADDRESS)
+
+    part(world, holder)
+    answer(world, "h1", Apply(Plan(POOLS)))
+    claimed = answer(world, "h1", ClaimAddress("c", ADDRESS, 28, 5_000))
+
+    assert daemons.up(ADDRESS) == [holder]
+    assert not isinstance(claimed, Leased)
