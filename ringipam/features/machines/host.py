@@ -129,10 +129,18 @@ class DhcpKeeper:
                 continue
             former = Hosts(directory)
             if not await former.read_again([], {}) and directory != self._own:
-                await self._open_relays(is_needed=True)  # the members must go on counting a server that is hidden
-                await former.check_unread(self._relays.values())
+                await self._check_unread(former)
         self._hosts.load()
         self._note.write_text(str(self._hosts.directory))
+
+    async def _check_unread(self, former: Hosts) -> None:
+        """Raise OSError if a hidden dnsmasq may read a former directory. The members must go on counting it."""
+        try:
+            await self._open_relays(is_needed=True)
+        except PermissionError:
+            unasked = "without the capability CAP_NET_RAW, the daemon cannot ask whether its former dnsmasq still runs"
+            raise OSError(0, f"{unasked}: stop it, and delete {former.directory}") from None
+        await former.check_unread(self._relays.values())
 
     async def _open_relays(self, *, is_needed: bool) -> None:
         """Make the relays follow the addresses of this host."""

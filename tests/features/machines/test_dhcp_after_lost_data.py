@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 from dhcpclients import Nic
-from lab import Lab, until
+from lab import Host, Lab, until
 from test_machines_by_dhcp import PLAN, POOL, address_of, machine, refusal, serve, serving, told
 
 from ringipam.features.machines.dnsmasq import find_readers
@@ -99,3 +99,27 @@ def test_a_dnsmasq_that_the_daemon_cannot_find_still_counts_after_a_start_withou
         second.kill()
         second.wait()
         until("it no longer counts", lambda: not serving(host))
+
+
+class HostWithoutRawSockets(Host):
+    """Without `--dhcp`, its daemon lacks the capability to ask a DHCP server."""
+
+    def command(self, *options: str) -> list[str]:
+        confined = [] if "--dhcp" in options else ["setpriv", "--bounding-set", "-net_raw"]
+        return [*confined, *super().command(*options)]
+
+
+def test_a_daemon_that_cannot_ask_for_a_hidden_dnsmasq_says_what_to_do(tmp_path: Path) -> None:
+    directory = tmp_path / "hosts"
+    with Lab(tmp_path, 1, POOL, host_type=HostWithoutRawSockets) as lab:
+        (host,) = lab.hosts
+        host.launch("--init", "alone", "--dhcp", str(directory))
+        until("the entries are written", lambda: any(directory.glob("ringipam-*")))
+        host.stop()
+
+        host.launch("--init", "alone")
+
+        until("status says that it fails", lambda: told(host, "DHCP server of this host"))
+        assert told(host, f"stop it, and delete {directory}")
+        directory.rename(tmp_path / "deleted")
+        until("that ends it", lambda: not told(host, "DHCP server of this host"))
