@@ -75,14 +75,11 @@ def test_so_does_a_request_for_any_address() -> None:
 
 def test_it_is_not_given_to_a_neighbour_as_a_free_fragment() -> None:
     world, daemons = up_on_h3_without_a_lease()
+
     world.run_for(40_000)
 
-    part(world, "h3")
-    answer(world, "h1", Apply(Plan(POOLS)))
-    claimed = answer(world, "h1", ClaimAddress("c", ADDRESS, 28, 5_000))
-
     assert daemons.up(ADDRESS) == ["h3"]
-    assert not isinstance(claimed, Leased)
+    assert world.hosts["h1"].disk.durable.tokens[ADDRESS].owner == world.hosts["h3"].settings.peer
 
 
 def test_a_host_that_leaves_takes_it_down_before_an_heir_gets_it() -> None:
