@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 from ringipam.core.members.history import History
+from ringipam.core.members.leaving import Leaving
+from ringipam.core.members.scopes import Scopes
 from ringipam.core.space.holders import Holders
 from ringipam.core.space.pools import Pools
 from ringipam.features.virtual.addresses import VirtualAddresses
@@ -243,5 +245,41 @@ TESTED = (
         "clone-speaks-for-its-twin",
         "A clone that has not heard all members says that an address is down, which its twin has up.",
         Edit(History.not_heard, "if self.issued_after and", "if False and"),
+    ),
+    caught_by_tests(
+        "V6",
+        "unleased-address-is-granted",
+        "A host grants an address that is up there, and has no lease yet.",
+        Edit(Holders.configured_within, "sorted(unleased)", "()"),
+    ),
+    caught_by_tests(
+        "V6",
+        "unleased-address-goes-to-an-heir",
+        "A host that leaves gives away an address that is up there without a lease.",
+        Edit(Leaving._shares, "self.use.configured_within(*within)", "()"),
+    ),
+    caught_by_tests(
+        "V6",
+        "new-range-does-not-wait-for-one-holder",
+        "Of two hosts with an address of a new range, the one that takes it down can become the owner.",
+        Edit(Scopes.sharing, "len(peers) > 1", "False"),
+    ),
+    caught_by_tests(
+        "V6",
+        "unknown-newcomer-brings-groups-up",
+        "A host that no member knows has a group up, and nobody waits for it when the lease ends.",
+        Edit(VirtualAddresses._note_introduced, "owner in heard and not self.members.gone(owner)", "True"),
+    ),
+    caught_by_tests(
+        "V4",
+        "removed-voters-end-while-members-are-silent",
+        "After a forced removal, voters that were replaced become a majority.",
+        Edit(Voters._is_out, "not all(map(self._is_heard, self.members.others()))", "False"),
+    ),
+    caught_by_tests(
+        "V4",
+        "stored-members-count-as-heard",
+        "A voter that has just started takes a member that is cut off for reachable.",
+        Edit(Voters._is_heard, " and member.incarnation > 0", ""),
     ),
 )
