@@ -154,13 +154,8 @@ class Engine:
         down, it releases the address too, and leaves the interface to a sidecar.
         """
         shown = await self._find(f"/containers/{quote(container, safe='')}/json")
-        directory = PROC / str(_get(_get(shown or {}, "State", dict), "Pid", int)) / "net"
-        files = [directory / name for name in ("fib_trie", "if_inet6")]
-        try:
-            texts = await trio.to_thread.run_sync(lambda: [file.read_text() for file in files if file.exists()])
-        except OSError:
-            return set()  # the container has ended
-        return set(map(parse_address, listed_addresses("".join(texts))))
+        pid = _get(_get(shown or {}, "State", dict), "Pid", int)
+        return await trio.to_thread.run_sync(_addresses_of, PROC / str(pid))
 
     def events(self) -> AbstractAsyncContextManager[AsyncIterator[bytes]]:
         """Yield the events of containers from now on. `read_event` decodes them."""
@@ -177,6 +172,39 @@ class Engine:
             if error.status == HTTPStatus.NOT_FOUND:
                 return None
             raise
+
+
+async def addresses_in_containers() -> set[int]:
+    """Return the addresses in the network namespaces of all processes that the daemon sees, except in its own.
+
+    An engine whose data was deleted knows no containers, but they can go on running.
+    """
+    return await trio.to_thread.run_sync(_addresses_in_containers)
+
+
+def _addresses_in_containers() -> set[int]:
+    found: set[int] = set()
+    seen: set[int] = set()
+    for process in (PROC / "self", *PROC.glob("[0-9]*")):
+        with suppress(OSError):  # it has ended
+            # Each namespace has its own file. Unlike `ns/net`, every user may look at it.
+            if (namespace := (process / "net/fib_trie").stat().st_ino) in seen:
+                continue
+            addresses = _addresses_of(process) if process.name != "self" else set()
+            if (process / "net/fib_trie").exists():  # otherwise another process has to show this namespace
+                seen.add(namespace)
+            found |= addresses
+    return found
+
+
+def _addresses_of(process: Path) -> set[int]:
+    """Return the addresses in the network namespace of a process, or none if it has ended."""
+    files = (process / "net" / name for name in ("fib_trie", "if_inet6"))
+    try:
+        text = "".join(file.read_text() for file in files if file.exists())
+    except OSError:
+        return set()
+    return set(map(parse_address, listed_addresses(text)))
 
 
 def read_event(line: bytes) -> tuple[str, str]:

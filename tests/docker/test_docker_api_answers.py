@@ -70,6 +70,27 @@ async def test_the_address_of_a_running_container_that_docker_gave_back_is_lease
         assert await host.held() == {"gateway:10.32.5.0/24", address}
 
 
+@pytest.mark.parametrize("is_released", [False, True])
+async def test_a_container_that_docker_has_lost_keeps_its_address_while_it_runs(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, is_released: bool
+) -> None:
+    """Its data was deleted while it was down. If it still has the network, it releases the address when it starts."""
+    monkeypatch.setattr(reconciler_module, "GRACE_S", -1.0)
+    async with hosting(tmp_path) as host:
+        address = await host.give("10.32.5.7")
+        on_the_cable(monkeypatch, tmp_path / "proc", address)
+        if is_released:
+            await host.driver.release_address(NET, address)
+
+        await host.look()
+        await host.look()
+        assert address in await host.held()
+
+        (tmp_path / "proc/4514/net/fib_trie").unlink()
+        await host.look()
+        assert address not in await host.held()
+
+
 async def test_an_address_on_the_cable_of_a_container_is_in_use_until_the_container_ends(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -84,6 +105,7 @@ async def test_an_address_on_the_cable_of_a_container_is_in_use_until_the_contai
         assert address in await host.held()
 
         host.api.containers = []
+        (tmp_path / "proc/4514/net/fib_trie").unlink()
         await host.look()
         await host.look()
 

@@ -14,6 +14,15 @@ sys.path.insert(0, str(Path(__file__).parent.parent / "server"))
 from asking import FakeNode
 from playing import FakeEngine
 
+from ringipam.runtimes import engine as engine_module
+
+
+@pytest.fixture(autouse=True)
+def processes(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
+    """Replaces /proc, as the containers of other tests have the same addresses."""
+    monkeypatch.setattr(engine_module, "PROC", tmp_path / "proc")
+    return tmp_path / "proc"
+
 
 @pytest.fixture
 def clock() -> trio.testing.MockClock:

@@ -120,6 +120,26 @@ async def test_an_address_stays_while_another_container_runs_in_the_network_of_i
     assert held(book) == set()
 
 
+@pytest.mark.parametrize(("action", "state"), [("", None), ("", "exited"), ("destroy", None)])
+async def test_a_container_that_its_engine_has_lost_keeps_its_address_while_it_runs(
+    clock: MockClock, engine: FakeEngine, book: FakeNode, processes: Path, action: str, state: str | None
+) -> None:
+    async with watching(book, engine) as watcher:
+        await started(engine, watcher)
+        (lease,) = book.leases.values()
+        (shown := processes / "4514/net/fib_trie").parent.mkdir(parents=True)
+        shown.write_text(f"     |-- {lease.address}\n        /32 host LOCAL\n")
+
+        await engine.happen(C, action, state)
+        await trio.sleep(LONG)
+        before = held(book)
+        shown.unlink()
+        await trio.sleep(LONG)
+
+    assert before == {C}
+    assert held(book) == set()
+
+
 async def test_a_sidecar_that_was_created_first_knows_the_holder_by_its_name(
     clock: MockClock, engine: FakeEngine, book: FakeNode
 ) -> None:

@@ -41,7 +41,8 @@ def engine(request: pytest.FixtureRequest) -> Iterator[RealEngine]:
 
 @pytest.fixture
 def daemon(engine: RealEngine, tmp_path: Path) -> Iterator[Daemon]:
-    daemon = Daemon(tmp_path / "h1", options=("--listen", "127.0.0.1:0", "--watch", str(engine.socket)))
+    options = "--listen", "127.0.0.1:0", "--watch", str(engine.socket)
+    daemon = Daemon(tmp_path / "h1", iprange="10.213.0.0/16", options=options)  # it sees containers of other tests
     yield daemon
     if daemon.process is not None and daemon.process.poll() is None:
         daemon.kill()

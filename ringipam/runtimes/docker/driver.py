@@ -54,6 +54,8 @@ class Driver:
         """Gateways of the networks on this host, and when each was last requested. Another host may hold the lease."""
         self.released_gateways: set[Gateway] = set()
         """Gateways that Docker has released. The reconciler releases their leases if no other network uses them."""
+        self.released: set[int] = set()
+        """Addresses that Docker has released. The reconciler leases those again that a container still has."""
 
     # ── pools ────────────────────────────────────────────────────────────────────────────────────
 
@@ -167,6 +169,7 @@ class Driver:
             self.released_gateways.add(key)  # also if another host has the lease
         for lease in await self.leases.of(address_text(address)):
             if lease.labels.get(POOL) == str(pool):
+                self.released.add(address)
                 await self.leases.release(lease)
         for lease in await self.leases.of(pool.gateway_holder):
             if lease.at == address:

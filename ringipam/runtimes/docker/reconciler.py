@@ -22,11 +22,11 @@ from ringipam.model.address import Cidr, address_text
 from ringipam.model.lease import Lease
 from ringipam.node.store.files import replace_file
 from ringipam.runtimes.apiclient import ApiError
-from ringipam.runtimes.docker.driver import BLOCK, GATEWAY, GATEWAYS, POOL, TIMEOUT_MS, Driver, Gateway
+from ringipam.runtimes.docker.driver import BLOCK, ENDPOINT, GATEWAY, GATEWAYS, POOL, TIMEOUT_MS, Driver, Gateway
 from ringipam.runtimes.docker.pools import LOCAL, DockerPool, may_be_subnet
-from ringipam.runtimes.engine import Engine, Network, Snapshot
+from ringipam.runtimes.engine import Engine, Network, Snapshot, addresses_in_containers
 from ringipam.runtimes.leases import AbandonedLeases
-from ringipam.server.questions import status_of
+from ringipam.server.questions import leases_of, status_of
 
 DRIVER = "ringipam"
 """The name of this driver in Docker's networks, unless the plugin's socket has another name."""
@@ -100,13 +100,15 @@ class Reconciler:
         leases = await self._leases.of()
         self._concerned |= bool(leases)
         snapshot = await self._engine.snapshot()
+        released = set(self._driver.released)  # a Docker that starts releases addresses before it answers
         self._concerned = True
         its_own = await self._recognise(snapshot, held=bool(leases))
         unknown = [lease for lease in leases if not _is_known(lease, snapshot)]
         self._driver.unused_blocks -= {lease.id for lease in leases if lease.role == BLOCK and lease not in unknown}
         await self._release_given_back(given_back, [] if self.other_engine_notice else unknown)
         await self._release_forgotten(unknown if its_own else [])
-        await self._claim_forgotten(snapshot)
+        await self._claim_forgotten(snapshot, released)
+        self._driver.released -= released
         await self._hold_gateways(snapshot, leases)
         await self._hold_reserved(snapshot, leases)
 
@@ -151,8 +153,12 @@ class Reconciler:
         self._driver.released_gateways -= given_back
 
     async def _release_forgotten(self, unknown: Sequence[Lease]) -> None:
-        """Release what Docker has not known in any check of the last `GRACE_S` seconds."""
-        for lease in self._abandoned.update(unknown, GRACE_S):
+        """Release what Docker has not known in any check of the last `GRACE_S` seconds, and no container has."""
+        due = self._abandoned.update(unknown, GRACE_S)
+        in_use = await addresses_in_containers() if any(lease.role == ENDPOINT for lease in due) else set()
+        for lease in due:
+            if lease.role == ENDPOINT and lease.at in in_use:
+                continue
             if lease.role in GATEWAYS:
                 asked_s = self._driver.gateways.get((lease.block, lease.at), -GRACE_S)
                 if trio.current_time() - asked_s < GRACE_S or not await self._is_unshared(lease):
@@ -174,13 +180,17 @@ class Reconciler:
 
     # ── claiming ─────────────────────────────────────────────────────────────────────────────────
 
-    async def _claim_forgotten(self, snapshot: Snapshot) -> None:
+    async def _claim_forgotten(self, snapshot: Snapshot, released: set[int]) -> None:
         """Lease addresses again that Docker has released although running containers have them."""
-        if not snapshot.unknown_addresses:
+        forgotten = set(snapshot.unknown_addresses)
+        unlisted = released - snapshot.addresses  # Docker may not know the container either
+        if unlisted and (in_use := unlisted & await addresses_in_containers()):
+            forgotten |= in_use - {lease.at for lease in await leases_of(self._leases.asker)}  # or CNI's by now
+        if not forgotten:
             return
         # Read the leases again: Docker releases such addresses when it starts, before it answers.
         leases = await self._leases.of()
-        for address in sorted(snapshot.unknown_addresses - {lease.at for lease in leases}):
+        for address in sorted(forgotten - {lease.at for lease in leases}):
             for subnet in {subnet for subnet, _ in self._subnets(snapshot) if address in subnet.issuable}:
                 text = address_text(address)
                 try:

@@ -6,7 +6,8 @@ list of containers. The rules:
 
 * While an engine does not answer, no lease of its containers is released.
 * A container counts as gone only if this engine has shown it before, or reports its removal.
-* A container keeps its leases while another one is running in its network namespace.
+* A container keeps its leases while another one is running in its network namespace, or while a process has one of
+  their addresses: an engine that has lost its data takes running containers for stopped or gone.
 * Just before a release, the engine is asked about the container once more.
 * A lease is released by its number (safety.md S22), and only if it has no label `ringipam.via`.
 """
@@ -28,7 +29,7 @@ from ringipam.api.request import Answer, Verb
 from ringipam.errors import RingIpamError
 from ringipam.model.lease import SHORT_ID_LENGTH, Lease
 from ringipam.runtimes.apiclient import ApiError, RefusedError
-from ringipam.runtimes.engine import STOPPED, Engine, State, read_event
+from ringipam.runtimes.engine import STOPPED, Engine, State, addresses_in_containers, read_event
 from ringipam.runtimes.leases import RuntimeLeases
 from ringipam.runtimes.watch.sightings import FILE, SeenContainers
 from ringipam.server.routes import Asker
@@ -251,7 +252,7 @@ class _Watch:
     async def _end_grace(self, container: str, end_s: float) -> None:
         """Release the leases of a container if it is still stopped. Claimed ones stay until it is removed."""
         leases = await self._leases_of(container)
-        if not leases or container in await self._engine.joined_networks():
+        if not leases or await self._is_in_use(container, leases):
             return  # if it has leases, a later check finds it again
         state = await self._state(container)
         if state is not None and time.time() - state.ended_s < GRACE_S - CLOCKS_DIFFER_S:
@@ -275,11 +276,17 @@ class _Watch:
         leases = await self._leases_of(container)
         if leases:
             self._sightings.add(self._identity, [container])
-            if container in await self._engine.joined_networks():
+            if await self._is_in_use(container, leases):
                 return
         for lease in leases:
             await self._release(lease, "is gone")
         self._sightings.discard(self._identity, [container])
+
+    async def _is_in_use(self, container: str, leases: Sequence[Lease]) -> bool:
+        """Return whether something still runs in the network of a container that has ended."""
+        if container in await self._engine.joined_networks():
+            return True
+        return not (await addresses_in_containers()).isdisjoint(lease.at for lease in leases)
 
     async def _leases_of(self, container: str) -> list[Lease]:
         return [lease for name in _names(container) for lease in await self._leases.of(name)]
