@@ -118,13 +118,14 @@ async def test_an_add_after_the_ranges_changed_gets_new_addresses_and_releases_t
 BRIDGE: dict[str, Any] = {"type": "bridge", "isGateway": True}
 MISSPELT: dict[str, Any] = {"type": "bridge", "isgateway": True}
 """The plugin `bridge` ignores the case of keys."""
+RENAMED: dict[str, Any] = {"type": "cnv-bridge", "isGateway": True}
 
 
 def gateways(said: Said) -> list[str]:
     return [ip["gateway"] for ip in said.json["ips"]]
 
 
-@pytest.mark.parametrize("main", [PTP, BRIDGE, {"type": "bridge", "isDefaultGateway": True}, MISSPELT])
+@pytest.mark.parametrize("main", [PTP, BRIDGE, {"type": "bridge", "isDefaultGateway": True}, MISSPELT, RENAMED])
 async def test_each_host_leases_a_gateway_of_its_own(tmp_path: Path, main: dict[str, Any]) -> None:
     network = conf(**main)
     async with open_host(tmp_path / "a", insecure=True) as one:

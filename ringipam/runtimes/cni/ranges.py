@@ -104,7 +104,8 @@ def read_sets(network: NetworkConfig, ipam: Ipam, default: tuple[Cidr, ...]) -> 
     If there are none, the default subnets are the only set.
     """
     main = {key.lower(): value for key, value in network.data.items()}.get  # as plugins in Go read it
-    has_bridge = main("type") == "bridge" and (main("isgateway") or main("isdefaultgateway"))
+    is_bridge = "bridge" in str(main("type"))  # also a copy of that plugin, such as cnv-bridge
+    has_bridge = is_bridge and (main("isgateway") or main("isdefaultgateway"))
     # Without a ring, no host knows which gateways the others have. All can have the same, as no bridge connects them.
     on_host = _SHARED if ipam.settle_ms else _HOST
     gateway = on_host if has_bridge or main("type") == "ptp" else _FIRST
