@@ -339,6 +339,11 @@ def gateway_id(subnet: Cidr) -> str:
     return f"{GATEWAY}{subnet}"
 
 
+def is_gateway_id(holder: str) -> bool:
+    """Return whether `gateway_id` has made an id. Earlier releases let users have ids with the same beginning."""
+    return re.fullmatch(f"{GATEWAY}[0-9a-f.:]+/[0-9]+", holder) is not None
+
+
 def is_own_gateway(lease: Lease) -> bool:
     """Return whether a host has chosen this gateway for itself. Only one that a user has named can be shared."""
     return lease.id.startswith(GATEWAY) and (lease.via == "cni" or lease.role == "gateway")

@@ -293,3 +293,17 @@ def test_no_container_of_a_block_gets_a_released_gateway_that_is_still_on_its_br
     assert not isinstance(answer(world, "h3", Allocate("second", subnet, 2_000)), Leased)
     look(world)
     assert leased(answer(world, "h3", Allocate("second", subnet, 2_000))).at == gateway.at
+
+
+@pytest.mark.parametrize("holder", ["gateway:api", "spare:db:1"])
+def test_a_container_with_an_id_that_is_reserved_today_keeps_its_address(holder: str) -> None:
+    """Earlier releases accepted such ids."""
+    world = World(address_range="10.0.0.0/28", checked=False)
+    lease = leased(answer(world, "h3", Allocate(holder, None, 20_000)))
+    world.run_for(5_000)
+
+    taken = answer(world, "h1", CheckGateway(lease.at))
+    left = answer(world, "h3", Leave(20_000))
+
+    assert isinstance(taken, InUseError)
+    assert f"1 leases are held here: {holder}" in str(left)

@@ -28,7 +28,7 @@ from ringipam.core.wire.members import Standing
 from ringipam.core.wire.rounds import LeaveConfirmed, LeaveNotice
 from ringipam.errors import FencedError, NotReadyError, PeerError, RequestError, RequestTimeoutError
 from ringipam.model.address import Range
-from ringipam.model.lease import ACTIVE, GATEWAY, Lease, is_configured_spare, spare_pool
+from ringipam.model.lease import ACTIVE, Lease, is_configured_spare, is_gateway_id, spare_pool
 
 SEGMENTS_MAX = 10_000
 GIFTS_MAX = 256
@@ -306,4 +306,4 @@ class Leaving(Part):
 
 def _is_used(lease: Lease) -> bool:
     """Whether something may need a lease. Without containers, no gateway is used."""
-    return lease.state == ACTIVE if spare_pool(lease.id) else not lease.id.startswith(GATEWAY)
+    return lease.state == ACTIVE if spare_pool(lease.id) and lease.state else not is_gateway_id(lease.id)

@@ -11,7 +11,7 @@ from sortedcontainers import SortedDict
 from ringipam.core.ring.intervals import Intervals, covering_ranges, difference, merged, to_ranges
 from ringipam.core.space.possession import RANGES_PER_MESSAGE_MAX
 from ringipam.model.address import ALL_ADDRESSES, Range
-from ringipam.model.lease import BLOCK, GATEWAY, STATIC, Lease, as_claimed, group_id, is_device, is_own_gateway
+from ringipam.model.lease import BLOCK, STATIC, Lease, as_claimed, group_id, is_device, is_gateway_id, is_own_gateway
 
 if TYPE_CHECKING:
     from ringipam.core.state import State
@@ -89,7 +89,7 @@ class Holders:
         is_mine = self._me in self._strangers.peers_with(address)
         for lease in leases:
             is_claim = as_claimed(lease).class_ == STATIC and not lease.via
-            if not lease.id.startswith(GATEWAY) and not (is_claim and (is_mine or not lease.foreign)):
+            if not is_gateway_id(lease.id) and not (is_claim and (is_mine or not lease.foreign)):
                 return Holder(lease.id, lease.host, lease)
             is_here = self._is_only_name(lease.host) or lease.lease in self._leases.by_number
             if is_own_gateway(lease) and not (is_here or is_mine):
