@@ -303,8 +303,9 @@ class Possession:
 
         Nothing is issued there until an operator resolves it, or the peer that reported it claims the address.
         """
-        if len(self.conflicts) >= CONFLICTS_MAX:
-            start, end = self.ring.contiguous_range(start)
+        if len(self.conflicts) >= CONFLICTS_MAX and (whole := self._ranges.of(start)) is not None:
+            around = self.ring.contiguous_range(start)  # all addresses, if no owner is known yet
+            start, end = max(around.start, whole.start), max(end, min(around.end, whole.range.end))
         for known in self.conflicts_within(start, end):
             if not {*peers} <= {*known.peers}:  # a further party has to be heard, too (S34)
                 wider = self.conflicts[known.start, known.end] = known._replace(
