@@ -201,7 +201,7 @@ def _addresses_of(process: Path) -> set[int]:
     """Return the addresses in the network namespace of a process, or none if it has ended."""
     files = (process / "net" / name for name in ("fib_trie", "if_inet6"))
     try:
-        text = "".join(file.read_text() for file in files if file.exists())
+        text = "".join(file.read_text(errors="replace") for file in files if file.exists())
     except OSError:
         return set()
     return set(map(parse_address, listed_addresses(text)))

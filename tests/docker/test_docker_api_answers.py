@@ -91,6 +91,21 @@ async def test_a_container_that_docker_has_lost_keeps_its_address_while_it_runs(
         assert address not in await host.held()
 
 
+async def test_an_interface_whose_name_is_not_utf_8_hides_no_address(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The kernel allows such names, and any container on the host can have one."""
+    async with hosting(tmp_path) as host:
+        address = await host.give("10.32.5.7")
+        on_the_cable(monkeypatch, tmp_path / "proc", address)
+        (tmp_path / "proc/4514/net/if_inet6").write_bytes(b"0" * 31 + b"1 01 80 10 80     b\xfcro\n")
+        await host.driver.release_address(NET, address)
+
+        await host.look()
+
+        assert address in await host.held()
+
+
 async def test_an_address_on_the_cable_of_a_container_is_in_use_until_the_container_ends(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
