@@ -7,6 +7,7 @@ from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager
 from datetime import UTC, datetime
 from pathlib import Path
+from unittest.mock import AsyncMock
 
 import pytest
 import trio
@@ -17,6 +18,7 @@ from trio.testing import MockClock
 from ringipam.api.leases import Allocate, AllocateAll, ClaimAddress, Leased, Release
 from ringipam.errors import NotFoundError, StoreError
 from ringipam.model.address import parse_address, parse_cidr
+from ringipam.runtimes.watch import watcher as watcher_module
 from ringipam.runtimes.watch.watcher import CHECK_INTERVAL_S, GRACE_S, RETRY_S, Watcher, open_watcher
 
 C = "c0ffee" + "0" * 58
@@ -271,6 +273,20 @@ async def test_whoever_asks_while_the_address_is_being_released_gets_a_lease_tha
     assert isinstance(answer, Leased)
     assert answer.new
     assert [*slow.leases] == [answer.lease.lease] != [before]
+
+
+async def test_a_stopped_container_with_a_claimed_address_causes_no_search_of_all_processes(
+    clock: MockClock, engine: FakeEngine, book: FakeNode, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """It can stay for months, and each such container is checked every minute."""
+    monkeypatch.setattr(watcher_module, "addresses_in_containers", search := AsyncMock(return_value=set()))
+    engine.states[C] = "exited"
+    await book.ask(Allocate(C, None, 1_000, "static"))
+    async with watching(book, engine):
+        await trio.sleep(LONG)
+
+    assert search.await_count == 0
+    assert held(book) == {C}
 
 
 async def test_a_claimed_address_goes_with_the_container_and_not_before(

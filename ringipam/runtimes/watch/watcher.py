@@ -252,7 +252,7 @@ class _Watch:
     async def _end_grace(self, container: str, end_s: float) -> None:
         """Release the leases of a container if it is still stopped. Claimed ones stay until it is removed."""
         leases = await self._leases_of(container)
-        if not leases or await self._is_in_use(container, leases):
+        if not any(lease.class_ == "container" for lease in leases) or await self._is_in_use(container, leases):
             return  # if it has leases, a later check finds it again
         state = await self._state(container)
         if state is not None and time.time() - state.ended_s < GRACE_S - CLOCKS_DIFFER_S:
