@@ -10,9 +10,10 @@ from test_holder_rings import MAC, give_up, two_rings
 from ringipam.api.cluster import AddRange, Apply
 from ringipam.api.host import LookAround
 from ringipam.api.leases import Allocate, Leased
+from ringipam.core.space.needs import BRIDGE, FOUND, HAD, OFFERED, OWN, TALKS, read_needs, write_needs
 from ringipam.features.machines.requests import AddressMachine, PutMachine, RemoveMachine
-from ringipam.model.address import parse_cidr
-from ringipam.model.plan import Plan, Pool
+from ringipam.model.address import parse_address, parse_cidr
+from ringipam.model.plan import DOCUMENT_LENGTH_MAX, Plan, Pool
 from sim.cluster import World
 from sim.features.machines.daemon import Servers
 
@@ -64,3 +65,14 @@ def test_no_container_gets_it_until_the_machine_has_had_to_ask_again(removed_on:
     world.run_for(OFFERED_MS)
     look_around(world)
     assert address in issued(world)
+
+
+def test_a_host_with_many_of_them_tells_no_more_than_a_message_holds() -> None:
+    uses = OWN, "its name server", "its next hop", TALKS, HAD, FOUND, BRIDGE
+    first = parse_address("10.0.0.1")
+    others = {first + 2 * number: use for number, use in enumerate(uses)}
+
+    text = write_needs([others, dict.fromkeys(range(first + 100, first + 700, 2), OFFERED)])
+
+    assert len(text) <= DOCUMENT_LENGTH_MAX
+    assert others.items() < read_needs(text).items()

@@ -26,7 +26,8 @@ OFFERED = "the address of a machine in its former ring"
 """The machine may have it by DHCP, also after it was removed, and this ring has no pool that says so (S38)."""
 HAD_MS = 7 * 86_400_000
 """How long such an address is kept for the host. After a restart, this begins anew."""
-LENGTH_MAX = 1_800
+LENGTH_MAX = 1_900
+"""A document holds 2,000 characters."""
 COUNT_MAX = 10_000
 
 
@@ -38,7 +39,7 @@ def write_needs(parts: Iterable[Mapping[int, str]]) -> str:
         for use in sorted(set(needs.values())):
             for start, end in to_ranges(sorted(address for address, its in needs.items() if its == use)):
                 text = f"{address_text(start)}-{address_text(end - 1)}" if end - start > 1 else address_text(start)
-                left -= len(text) + 1
+                left -= len(text) + 1 + (0 if use in found else len(f'"{use}":"",'))
                 if left > 0:
                     found.setdefault(use, []).append(text)
     return json.encode({use: " ".join(texts) for use, texts in found.items()}).decode() if found else ""
