@@ -94,7 +94,8 @@ class Kernel:
             if self.at(f"{task}/ns/net") == namespace:
                 files = (Path(task, "net", name) for name in ("fib_trie", "if_inet6"))
                 with suppress(OSError):  # the thread has ended
-                    if found := listed_addresses("".join(file.read_text() for file in files if file.exists())):
+                    text = "".join(file.read_text(errors="replace") for file in files if file.exists())
+                    if found := listed_addresses(text):
                         return found
         return frozenset()
 
