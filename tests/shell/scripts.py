@@ -14,6 +14,7 @@ from pathlib import Path
 import trio
 from world import PORT, World, simulated
 
+from ringipam import features
 from ringipam.api.cluster import Prime
 from ringipam.api.leases import Allocate, ClaimAddress, Leased, LeaseList, Leases, Release
 from ringipam.api.request import Answer, Verb
@@ -160,6 +161,7 @@ def in_the_simulator(script: Script) -> Outcome:
 def in_the_shell(script: Script, seed: int) -> Outcome:
     async def main(nursery: trio.Nursery, directory: Path) -> Outcome:
         world = World(Rng(seed), len(script.hosts), script.address_range, directory, nursery)
+        world.features = features.rules()  # as in the simulator
         world.network.delay_us = (0, 0)
         endpoints = {name: format_endpoint(host.address, PORT) for name, host in world.hosts.items()}
         for name, host in world.hosts.items():

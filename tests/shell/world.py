@@ -290,6 +290,7 @@ class World:
         self.rng = rng.fork()
         self.network = Network(rng.fork())
         self.nursery = nursery
+        self.features: Sequence[Feature] = ()
         self.marks: Counter[str] = Counter()
         self.watchers: list[Watcher] = []
         self.violations: list[str] = []
@@ -337,7 +338,7 @@ class World:
         )
         try:
             with life.scope:
-                async with open_node(life.config, outside) as life.node:
+                async with open_node(life.config, outside, features=self.features) as life.node:
                     await life.stop.wait()
                     life.node = None
         except* StoreError as group:
