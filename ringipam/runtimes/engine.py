@@ -22,7 +22,7 @@ from msgspec.json import decode
 from ringipam.errors import RequestError
 from ringipam.model.address import Cidr, enclosing, parse_address, parse_interface
 from ringipam.runtimes.apiclient import ApiClient, ApiError, RefusedError
-from ringipam.runtimes.cni.netns import PROC, listed_addresses
+from ringipam.runtimes.cni.netns import PROC, addresses_seen_by
 
 CONTAINER_ID = re.compile(r"[0-9a-f]{64}")
 STOPPED = frozenset({"exited", "stopped", "dead"})
@@ -198,13 +198,7 @@ def _addresses_in_containers() -> set[int]:
 
 
 def _addresses_of(process: Path) -> set[int]:
-    """Return the addresses in the network namespace of a process, or none if it has ended."""
-    files = (process / "net" / name for name in ("fib_trie", "if_inet6"))
-    try:
-        text = "".join(file.read_text(errors="replace") for file in files if file.exists())
-    except OSError:
-        return set()
-    return set(map(parse_address, listed_addresses(text)))
+    return set(map(parse_address, addresses_seen_by(process)))
 
 
 def read_event(line: bytes) -> tuple[str, str]:

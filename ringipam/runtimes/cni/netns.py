@@ -5,7 +5,6 @@ from __future__ import annotations
 import os
 import re
 from collections.abc import Iterator
-from contextlib import suppress
 from dataclasses import dataclass
 from ipaddress import IPv6Address
 from pathlib import Path
@@ -91,12 +90,8 @@ class Kernel:
     def addresses_in(self, namespace: str) -> frozenset[str]:
         """Return the addresses in a namespace, or none if no thread is seen in it."""
         for _, task in self._tasks():
-            if self.at(f"{task}/ns/net") == namespace:
-                files = (Path(task, "net", name) for name in ("fib_trie", "if_inet6"))
-                with suppress(OSError):  # the thread has ended
-                    text = "".join(file.read_text(errors="replace") for file in files if file.exists())
-                    if found := listed_addresses(text):
-                        return found
+            if self.at(f"{task}/ns/net") == namespace and (found := addresses_seen_by(Path(task))):
+                return found
         return frozenset()
 
     def names_process(self, path: str) -> bool:
@@ -120,6 +115,15 @@ class Kernel:
             except (FileNotFoundError, ProcessLookupError):
                 continue
             yield from ((process, f"{place}/{thread}") for thread in threads)
+
+
+def addresses_seen_by(process: Path) -> frozenset[str]:
+    """Return the addresses in the network namespace of a process or thread in /proc, or none if it has ended."""
+    files = (process / "net" / name for name in ("fib_trie", "if_inet6"))
+    try:
+        return listed_addresses("".join(file.read_text(errors="replace") for file in files if file.exists()))
+    except OSError:
+        return frozenset()
 
 
 def listed_addresses(text: str) -> frozenset[str]:
