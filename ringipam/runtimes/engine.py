@@ -174,16 +174,17 @@ class Engine:
             raise
 
 
-async def addresses_in_containers() -> set[int]:
-    """Return the addresses in the network namespaces of all processes that the daemon sees, except in its own.
+async def addresses_in_containers() -> dict[int, str]:
+    """Return the addresses in the network namespaces that the daemon sees, except its own, each with a process there.
 
-    An engine whose data was deleted knows no containers, but they can go on running.
+    An engine whose data was deleted knows no containers, but they can go on running. One that is killed as it starts a
+    container can leave `runc init` behind, which has the address and answers for it.
     """
     return await trio.to_thread.run_sync(_addresses_in_containers)
 
 
-def _addresses_in_containers() -> set[int]:
-    found: set[int] = set()
+def _addresses_in_containers() -> dict[int, str]:
+    found: dict[int, str] = {}
     seen: set[int] = set()
     for process in (PROC / "self", *PROC.glob("[0-9]*")):
         with suppress(OSError):  # it has ended
@@ -193,7 +194,7 @@ def _addresses_in_containers() -> set[int]:
             addresses = _addresses_of(process) if process.name != "self" else set()
             if (process / "net/fib_trie").exists():  # otherwise another process has to show this namespace
                 seen.add(namespace)
-            found |= addresses
+            found |= dict.fromkeys(addresses, f"process {process.name}")
     return found
 
 

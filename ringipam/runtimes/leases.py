@@ -2,13 +2,17 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+import logging
+from collections.abc import Iterable, Sequence
 
 import trio
 
 from ringipam.model.lease import Lease
+from ringipam.runtimes.engine import addresses_in_containers
 from ringipam.server.questions import leases_of, release
 from ringipam.server.routes import Asker
+
+_log = logging.getLogger(__name__)
 
 
 class RuntimeLeases:
@@ -20,13 +24,26 @@ class RuntimeLeases:
     def __init__(self, asker: Asker, via: str) -> None:
         self.asker = asker
         self._via = via
+        self._users: dict[str, str] = {}
+        """Number of a lease → the process for which it was kept, so that the log says that once."""
 
     async def of(self, holder: str | None = None) -> list[Lease]:
         """Return the leases of `holder`, or of all holders."""
         return [lease for lease in await leases_of(self.asker, holder) if lease.via == self._via]
 
+    async def in_use(self, leases: Sequence[Lease]) -> list[Lease]:
+        """Return those of `leases` whose address a process still has, although its engine knows no container for it."""
+        users = await addresses_in_containers() if leases else {}
+        found = [lease for lease in leases if lease.at in users]
+        for lease in found:
+            if self._users.get(lease.lease) != (user := users[lease.at]):
+                self._users[lease.lease] = user
+                _log.info("kept %s: its container is gone, but %s still has that address", lease.interface, user)
+        return found
+
     async def release(self, lease: Lease) -> bool:
         """Release a lease by its number (safety.md S22). Returns False if it was released already."""
+        self._users.pop(lease.lease, None)
         return await release(self.asker, lease.id, lease.lease)
 
 

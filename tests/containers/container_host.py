@@ -313,7 +313,7 @@ def in_model(engine_api: Callable[[Path], object]) -> Any:
     with ExitStack() as stack:
         for place, name, value in (
             (trio.to_thread, "run_sync", inline),
-            (engine, "_addresses_in_containers", set),
+            (engine, "_addresses_in_containers", dict),
             (cni_plugin, "caller_process", lambda: 7),
             (tombstones, "TICK_NS", 1 << 62),
             (tombstones, "CHECK_INTERVAL_S", 20),

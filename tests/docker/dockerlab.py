@@ -12,6 +12,7 @@ import http.client
 import itertools
 import json
 import os
+import re
 import shutil
 import signal
 import socket
@@ -181,6 +182,16 @@ class Host:
     def kill(self, pid: str) -> None:
         """Kill a process, by the id that it has on this host."""
         run(*self._enter("kill", "-9", pid, processes=True))
+
+    def unstarted(self) -> dict[str, set[str]]:
+        """Return the processes that runc has prepared for containers and not started, with their IPv4 addresses."""
+        found = {}
+        for process in Path(f"/proc/{self._pid}/root/proc").glob("[0-9]*"):
+            with contextlib.suppress(OSError, CommandError):  # it has ended
+                if (process / "cmdline").read_bytes().endswith(b"runc\0init\0"):
+                    shown = run(*self._enter("nsenter", "-t", process.name, "-n", "ip", "-4", "addr", processes=True))
+                    found[process.name] = set(re.findall(r"inet (?!127\.)([0-9.]+)", shown))
+        return found
 
     # ── Docker ───────────────────────────────────────────────────────────────────────────────────
 

@@ -14,6 +14,7 @@ import threading
 import time
 from collections.abc import Callable, Iterator
 from functools import partial
+from itertools import chain
 
 import pytest
 from dockerlab import DIES_ON_CALL, IMAGE, NEVER_ANSWERS, CommandError, DockerLab, Host, missing, until
@@ -38,6 +39,8 @@ def host(machine: Host) -> Iterator[Host]:
         machine.start_ringipam()
     if containers := machine.docker("ps", "-aq").split():
         machine.docker("rm", "-f", *containers)
+    for process in machine.unstarted():
+        machine.kill(process)
     machine.docker("network", "prune", "-f")
     until(f"nothing is leased: {machine.leases()}", lambda: not machine.leases())
 
@@ -59,9 +62,9 @@ def real_address(host: Host, name: str) -> str:
 def assert_only_what_runs_is_leased(host: Host) -> None:
     until("Docker answers", lambda: host.docker("info", "-f", "x"))
     host.wait_for_reconciliation()
-    found = running(host)
-    assert len(set(found.values())) == len(found)
-    assert host.endpoints() == set(found.values())
+    found = [*running(host).values(), *chain.from_iterable(host.unstarted().values())]
+    assert len(set(found)) == len(found)
+    assert host.endpoints() == set(found)
 
 
 def in_background(work: Callable[[], object]) -> threading.Thread:
@@ -298,3 +301,36 @@ def test_docker_is_killed_at_any_moment_of_lives_of_containers(host: Host) -> No
     host.end_docker()
     host.start_docker()
     assert_only_what_runs_is_leased(host)
+
+
+KILLS_DOCKER = """#!/bin/sh
+runc "$@" || exit
+case " $* " in *" create "*) kill -9 "$(cat /run/docker.pid)";; esac
+"""
+"""A runtime that kills Docker after a container has got its address, and before it is started."""
+
+
+def test_a_process_that_a_killed_docker_leaves_behind_keeps_its_address_until_it_ends(host: Host) -> None:
+    runtime = host.directory / "kills-docker"
+    runtime.write_text(KILLS_DOCKER)
+    runtime.chmod(0o755)
+    options = ("--live-restore", "--add-runtime", f"kills={runtime}")
+    host.end_docker()
+    host.start_docker(*options)
+    with pytest.raises(CommandError):
+        host.container("half", "net", "--runtime", "kills")
+    host.end_docker(signal.SIGKILL)
+    host.start_docker(*options)
+    host.docker("rm", "-f", "half")
+    [(process, [address])] = host.unstarted().items()
+
+    until("the log names the process", lambda: f"but process {process} still has that address" in host.log)
+
+    assert host.endpoints() == {address}
+    host.container("other", "net")
+    host.docker("exec", "other", "ping", "-c", "1", "-W", "5", address)
+    host.kill(process)
+    until("the address is released", lambda: address not in host.endpoints())
+    host.docker("rm", "-f", "other")
+    host.end_docker()
+    host.start_docker()

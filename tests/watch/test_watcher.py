@@ -18,7 +18,6 @@ from trio.testing import MockClock
 from ringipam.api.leases import Allocate, AllocateAll, ClaimAddress, Leased, Release
 from ringipam.errors import NotFoundError, StoreError
 from ringipam.model.address import parse_address, parse_cidr
-from ringipam.runtimes.watch import watcher as watcher_module
 from ringipam.runtimes.watch.watcher import CHECK_INTERVAL_S, GRACE_S, RETRY_S, Watcher, open_watcher
 
 C = "c0ffee" + "0" * 58
@@ -279,7 +278,7 @@ async def test_a_stopped_container_with_a_claimed_address_causes_no_search_of_al
     clock: MockClock, engine: FakeEngine, book: FakeNode, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """It can stay for months, and each such container is checked every minute."""
-    monkeypatch.setattr(watcher_module, "addresses_in_containers", search := AsyncMock(return_value=set()))
+    monkeypatch.setattr("ringipam.runtimes.leases.addresses_in_containers", search := AsyncMock(return_value={}))
     engine.states[C] = "exited"
     await book.ask(Allocate(C, None, 1_000, "static"))
     async with watching(book, engine):

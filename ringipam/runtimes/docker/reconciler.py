@@ -155,9 +155,9 @@ class Reconciler:
     async def _release_forgotten(self, unknown: Sequence[Lease]) -> None:
         """Release what Docker has not known in any check of the last `GRACE_S` seconds, and no container has."""
         due = self._abandoned.update(unknown, GRACE_S)
-        in_use = await addresses_in_containers() if any(lease.role == ENDPOINT for lease in due) else set()
+        in_use = await self._leases.in_use([lease for lease in due if lease.role == ENDPOINT])
         for lease in due:
-            if lease.role == ENDPOINT and lease.at in in_use:
+            if lease in in_use:
                 continue
             if lease.role in GATEWAYS:
                 asked_s = self._driver.gateways.get((lease.block, lease.at), -GRACE_S)
@@ -184,7 +184,7 @@ class Reconciler:
         """Lease addresses again that Docker has released although running containers have them."""
         forgotten = set(snapshot.unknown_addresses)
         unlisted = released - snapshot.addresses  # Docker may not know the container either
-        if unlisted and (in_use := unlisted & await addresses_in_containers()):
+        if unlisted and (in_use := unlisted.intersection(await addresses_in_containers())):
             forgotten |= in_use - {lease.at for lease in await leases_of(self._leases.asker)}  # or CNI's by now
         if not forgotten:
             return

@@ -29,7 +29,7 @@ from ringipam.api.request import Answer, Verb
 from ringipam.errors import RingIpamError
 from ringipam.model.lease import SHORT_ID_LENGTH, Lease
 from ringipam.runtimes.apiclient import ApiError, RefusedError
-from ringipam.runtimes.engine import STOPPED, Engine, State, addresses_in_containers, read_event
+from ringipam.runtimes.engine import STOPPED, Engine, State, read_event
 from ringipam.runtimes.leases import RuntimeLeases
 from ringipam.runtimes.watch.sightings import FILE, SeenContainers
 from ringipam.server.routes import Asker
@@ -286,7 +286,7 @@ class _Watch:
         """Return whether something still runs in the network of a container that has ended."""
         if container in await self._engine.joined_networks():
             return True
-        return not (await addresses_in_containers()).isdisjoint(lease.at for lease in leases)
+        return bool(await self._leases.in_use(leases))
 
     async def _leases_of(self, container: str) -> list[Lease]:
         return [lease for name in _names(container) for lease in await self._leases.of(name)]
