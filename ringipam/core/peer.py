@@ -114,7 +114,7 @@ class Peer:
         self._parts: tuple[Part, ...] = (
             *(links, election, self._spreading, searches, demand, allocator, self.releases, self._donor),
             *(self.confirmations, lasting, listings, pledges, outcomes, self._rounds, self._leaving, rejoins),
-            *(disputes, resolutions, replication, self._recovery, Brought(state, stored, searches, lasting)),
+            *(disputes, resolutions, replication, self._recovery, Brought(state, stored, searches, lasting, disputes)),
             *(self.planner, usage, self.explaining, self._lookout, Views(state, *shown, self.planner, usage, added)),
             *added,
         )

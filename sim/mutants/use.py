@@ -206,6 +206,12 @@ TESTED = (
     ),
     caught_by_tests(
         "S36",
+        "kept-before-the-owner-knows",
+        "Later hosts leave a user to the first one, which has failed before it told the owner of the address.",
+        Edit(Brought._is_announced, "if self._has(kept) and", "if False and"),
+    ),
+    caught_by_tests(
+        "S36",
         "leaves-with-the-last-record",
         "A host leaves although no other one knows a user that it has brought.",
         Edit(Leaving._check, "self._check_lasting(verb)", "pass"),

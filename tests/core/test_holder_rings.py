@@ -355,6 +355,43 @@ def test_hosts_that_know_a_user_keep_it_if_the_host_that_came_first_is_dead() ->
     assert str(lease.address) not in allocate_all(world, *STAYS), "h4 and h6 knew that ann has it"
 
 
+def first_host_keeps_bob_while_the_owner_is_off() -> World:
+    world, _ = two_rings()
+    leased(answer(world, "h5", ClaimAddress("user:bob", FAR[2], 27, 5_000)))
+    world.run_for(5_000)
+    world.crash("h3")
+    world.run_for(12_000)
+    give_up(world, ["h5"])
+    assert "user:bob" in [lease.id for lease in world.hosts["h5"].disk.durable.leases.values()]
+    return world
+
+
+def test_s36_a_user_keeps_the_address_if_the_first_host_fails_before_it_has_told_the_owner() -> None:
+    world = first_host_keeps_bob_while_the_owner_is_off()
+    world.crash("h5")
+    world.restart("h3")
+    world.run_for(12_000)
+
+    give_up(world, ["h4", "h6"])
+
+    assert "10.0.0.22" not in allocate_all(world, *STAYS)
+    assert "10.0.0.22" in str(answer(world, "h1", Leases("user:bob")))
+
+
+def test_a_user_that_was_released_before_its_owner_knew_of_it_is_not_brought_again() -> None:
+    world = first_host_keeps_bob_while_the_owner_is_off()
+    world.crash("h5")
+    world.restart("h5")
+    world.run_for(5_000)
+    assert isinstance(answer(world, "h5", Release("user:bob")), LeaseList)
+    world.restart("h3")
+    world.run_for(12_000)
+
+    give_up(world, ["h4", "h6"])
+
+    assert answer(world, "h1", Leases("user:bob", cluster=True)) == LeaseList(())
+
+
 def test_a_new_machine_does_not_get_the_address_of_a_brought_one_with_its_name() -> None:
     world, _ = two_rings()
     metal = Plan(pool={"metal": Pool("10.0.0.16/29")})

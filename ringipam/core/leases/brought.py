@@ -5,8 +5,9 @@ All hosts of the old ring know these leases, and the first one that comes asks f
     brought ── nobody has the address ────────────────────────▶ a lasting lease again
        └────── somebody has it, or its owner cannot be asked ──▶ a conflict
 
-In a conflict, the host keeps the lease as one of its own, until an operator has resolved it. It says so in a shared
-document, so that hosts that come later do not raise the conflict again while it is a member.
+In a conflict, the host keeps the lease as one of its own, until an operator has resolved it. Once the owner of the
+address knows that, the host says so in a shared document. Hosts that come later then do not raise the conflict again
+while it is a member.
 """
 
 from __future__ import annotations
@@ -22,6 +23,7 @@ from ringipam.core.leases.lasting import Lasting
 from ringipam.core.members.rejoin import BROUGHT, brought
 from ringipam.core.members.shared import KEPT
 from ringipam.core.part import Part
+from ringipam.core.space.disputes import Disputes
 from ringipam.core.space.search import Searches, Waiter
 from ringipam.core.state import State
 from ringipam.errors import RequestError
@@ -35,15 +37,19 @@ ASKED_MAX = 64
 
 
 class Brought(Part):
-    def __init__(self, state: State, stored: Stored, searches: Searches, lasting: Lasting) -> None:
+    def __init__(self, state: State, stored: Stored, searches: Searches, lasting: Lasting, disputes: Disputes) -> None:
         super().__init__(state)
         self._searches = searches
         self._lasting = lasting
+        self._disputes = disputes
         data = json.decode(stored.meta.get(BROUGHT) or "[]")
         listed = chain.from_iterable(data.values()) if isinstance(data, dict) else data  # older data has them by host
         self._leases = list(map(Lease.from_json, listed))
+        self._kept = {lease.lease for lease in self._leases if self._has(lease)}
+        """The numbers of those that this host keeps as its own."""
         for lease in self._leases:
-            self.use.reserve(lease)
+            if lease.lease not in self._kept:
+                self.use.reserve(lease)
         self._asked: dict[int, Waiter] = {}
         """Address → the search for it."""
 
@@ -63,6 +69,8 @@ class Brought(Part):
 
     def _is_settled(self, brought: Lease) -> bool:
         """Take the next step for a lease. Returns whether there is none left."""
+        if brought.lease in self._kept:
+            return self._is_announced(brought)
         lease = self._lasting.as_here(brought)
         known = self.register.changes.get(lease.at)
         is_lasting = known is not None and (
@@ -86,12 +94,29 @@ class Brought(Part):
             self._lasting.issue(lease)
             self._lasting.confirm(lease, self.effects.now + CONFIRM_MS)
         elif self._is_out_of_reach(lease, waiter):
+            self._stop(lease.at)
             self._insist_on(lease)
+            return self._is_announced(lease)
         else:
             if waiter is None and len(self._asked) < ASKED_MAX:
                 self._asked[lease.at] = self._searches.add_waiter(Range(*lease.span), 1, exact=True)
             return False
         self._stop(lease.at)
+        return True
+
+    def _has(self, lease: Lease) -> bool:
+        rival = self.history.rivals.get(lease.at)
+        return lease.lease in self.leases.by_number or (rival is not None and rival.lease == lease.lease)
+
+    def _is_announced(self, kept: Lease) -> bool:
+        """Tell later hosts to leave a lease to this one, once its owner knows of it or it has ended (S36).
+
+        If this host failed before, nobody would keep the owner from issuing the address.
+        """
+        if self._has(kept) and not self._disputes.is_known_to_owner(kept.at):
+            return False
+        with suppress(RequestError):  # with too many documents, later hosts keep the lease, too
+            self.shared.change({f"{KEPT}{kept.lease}": self.me})
         return True
 
     def _is_free(self, lease: Lease) -> bool:
@@ -116,8 +141,7 @@ class Brought(Part):
     def _insist_on(self, lease: Lease) -> None:
         """Keep a lease even if somebody else has the address. Then that is a conflict."""
         self.use.end_reservation(lease.at)
-        with suppress(RequestError):  # with too many documents, later hosts keep the lease, too
-            self.shared.change({f"{KEPT}{lease.lease}": self.me})
+        self._kept.add(lease.lease)
         # An operator has to release it here, and finds this host in the list.
         lease = lease if is_device(lease) else replace(lease, host=self.settings.name)
         rival = self.leases.at(lease.at)

@@ -117,6 +117,12 @@ class Disputes(Part):
         if number == message.number:
             self.acknowledged_by[owner] = self.effects.now, ranges
 
+    def is_known_to_owner(self, address: int) -> bool:
+        """Whether the owner of an address that is leased here has stored that."""
+        owner = self.possession.ring.at(address).owner
+        _, ranges = self.acknowledged_by.get(owner, (0, ()))
+        return owner == self.me or any(start <= address < end for start, end in ranges)
+
     def raised(self, holder: str, dispute: Dispute) -> None:
         """Another host has leases in this peer's ranges. Store a conflict for them, then confirm."""
         check_ranges(dispute.ranges, ALL_ADDRESSES)
