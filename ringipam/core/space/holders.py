@@ -66,6 +66,19 @@ class Holders:
         unleased = (at for at in self.configured if start <= at < end and self._register.at(at) is None)
         return list(to_ranges(sorted(unleased)))
 
+    def against_offer(self, address: int) -> str:
+        """Why a DHCP server must not begin to offer the address of a machine, or "" (S30).
+
+        The lease can be from a host that was removed without knowing it. Then the address may have another holder, whom
+        only its owner knows. A takeover stores the leases that it finds under its own claim, as does a confirmation.
+        """
+        change = self._register.changes[address]
+        if (other := self._leases.at(address) or self._leases.block_over(address)) is not None:
+            return f"{other.id} has it too: run `ringipam conflicts`"
+        if change.claim.epoch < self._possession.ring.at(address).epoch:
+            return f"a host that was removed gave it to {change.lease.id}: ask for that address again"
+        return ""
+
     def is_meant(self, lease: Lease) -> bool:
         """Whether a request on this host for the id of a lease is about that lease.
 

@@ -58,6 +58,8 @@ class Dhcp(Users):
         """Address → the MAC address to which the server offers it."""
         self._changed: set[int] = set()
         """Addresses for which that may be different now."""
+        self._doubted: dict[int, str] = {}
+        """Address → why the server does not begin to offer it. That is asked again with each answer."""
         self._served: dict[str, Pool] = {}
         """The pools that the server was told to serve."""
         self._is_new = True
@@ -204,6 +206,8 @@ class Dhcp(Users):
 
     def _changes(self) -> dict[int, str]:
         """Return the addresses for which the server has to change something: address → MAC address, or "" for none."""
+        self._changed.update(self._doubted)
+        self._doubted.clear()
         # If an interface gets another address, it loses the one that it had.
         macs = {self._offered.get(address, "") for address in self._changed}
         macs |= set(map(offered_mac, map(self.register.at, self._changed)))
@@ -215,12 +219,20 @@ class Dhcp(Users):
             self._offered.pop(address, None)
             if mac:
                 self._offered[address] = mac
+        if self._doubted:
+            first, doubt = min(self._doubted.items())
+            self.effects.warn("offer", f"this host does not offer {address_text(first)} by DHCP, as {doubt}")
+        else:
+            self.effects.warnings.pop("offer", None)
         return changes
 
     def _entry(self, address: int) -> str:
         """The MAC address to which the server offers an address, or ""."""
         mac = offered_mac(self.register.at(address))
         if not mac or not self._is_served(address) or address in self.register.only_here:
+            return ""
+        if doubt := self._doubt(address, mac):
+            self._doubted[address] = doubt
             return ""
         # A server offers an interface one address in each network. After a partition, that is the one that it got here.
         # If two hosts were asked at the same moment, all servers offer the older one.
@@ -229,11 +241,17 @@ class Dhcp(Users):
         kept = [one for one in rivals if self._offered.get(one.at) == mac and one.since.timestamp() < settled_s]
         return mac if address == (kept or rivals)[0].at else ""
 
+    def _doubt(self, address: int, mac: str) -> str:
+        """Why the server does not begin to offer an address, or "". A machine that has got it here keeps it."""
+        return "" if self._offered.get(address) == mac else self.use.against_offer(address)
+
     def _is_served(self, address: int) -> bool:
         return any(address in pool.subnet.range for pool in self._served.values())
 
     def _rival(self, address: int) -> str:
         """Why the server does not offer an address that an interface should get, or ""."""
+        if address in self._doubted:
+            return f"does not offer {address_text(address)} by DHCP, as {self._doubted[address]}"
         mac = offered_mac(self.register.at(address)) if address not in self._offered else ""
         rivals = [one.at for one in self._rivals(address, mac)]
         # The oldest one is not offered yet while it waits for its copies, but it keeps the others out.
@@ -243,5 +261,5 @@ class Dhcp(Users):
     def _rivals(self, address: int, mac: str) -> list[Lease]:
         """The leases that the server could offer an interface in the network of an address, oldest first."""
         network = next((one for one in self._networks if address in one.range), None)
-        served = (one for one in self.register.of_mac(mac) if self._is_served(one.at))
+        served = (one for one in self.register.of_mac(mac) if self._is_served(one.at) and not self._doubt(one.at, mac))
         return [one for one in served if network is not None and one.at in network.range]

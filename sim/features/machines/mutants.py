@@ -5,6 +5,7 @@ from __future__ import annotations
 from ringipam.core.leases.confirmations import Confirmations
 from ringipam.core.leases.lasting import Lasting
 from ringipam.core.members.rejoin import Rejoins
+from ringipam.core.space.holders import Holders
 from ringipam.features.machines.dhcp import Dhcp
 from ringipam.features.machines.notice import Notice
 from sim.mutants.mutant import Edit, caught_by_tests
@@ -33,6 +34,18 @@ TESTED = (
         "offered-before-it-is-copied",
         "A server offers a new address that only its own host has stored.",
         Edit(Lasting.issue, "self.register.note_only_here(lease.at)", "pass"),
+    ),
+    caught_by_tests(
+        "S30",
+        "offered-beside-a-container",
+        "A server begins to offer an address that a container on its own host has.",
+        Edit(Holders.against_offer, "self._leases.at(address) or self._leases.block_over(address)", "None"),
+    ),
+    caught_by_tests(
+        "S30",
+        "offered-for-a-removed-host",
+        "A server begins to offer an address that a host has issued after its removal.",
+        Edit(Holders.against_offer, "if change.claim.epoch <", "if False and change.claim.epoch <"),
     ),
     caught_by_tests(
         "S30",

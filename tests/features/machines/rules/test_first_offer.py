@@ -7,7 +7,8 @@ from holders import answer, leased
 from test_holder_rings import give_up, two_rings
 
 from ringipam.api.cluster import Apply, RemovePeers
-from ringipam.api.leases import ClaimAddress, Release
+from ringipam.api.leases import ClaimAddress, Leased, Release
+from ringipam.api.views import ShowStatus
 from ringipam.core.leases.register import ONLY_HERE
 from ringipam.errors import NotReadyError
 from ringipam.features.machines.requests import PutMachine
@@ -65,6 +66,83 @@ def test_s30_it_is_offered_once_the_others_have_stored_it(restarts: bool) -> Non
     world.run_for(45_000)
 
     assert servers.offers == {"h1": {address: MAC}, "h2": {address: MAC}}
+
+
+def removed_by_mistake(servers: Servers, host: str) -> int:
+    """A host is cut off and removed. It has just given a machine one of its addresses."""
+    world, address = servers.world, SPAN.start + 3
+    world.run_for(20_000)
+    leased(answer(world, host, ClaimAddress("makes-it-the-owner", address, SPAN.prefix_len, 5_000)))
+    answer(world, host, Release("makes-it-the-owner"))
+    answer(world, host, PutMachine("m1", MAC))
+    world.run_for(5_000)
+    world.network.cut_between([host], sorted(world.hosts.keys() - {host}))
+    world.ask(host, ClaimAddress("machine:m1", address, SPAN.prefix_len, 8_000))
+    world.run_for(20_000)
+    assert isinstance(answer(world, "h3", RemovePeers((world.hosts[host].settings.peer,), 30_000, off=True)), dict)
+    world.run_for(5_000)
+    return address
+
+
+def hear_of_the_lease(servers: Servers, address: int) -> None:
+    world = servers.world
+    change = world.hosts["h4"].disk.durable.register[address]
+    world.network.mend_all()
+    world.run_for(30_000)
+    assert world.hosts["h1"].disk.durable.register[address] == change
+
+
+@pytest.mark.parametrize("holder", ["h1", "h3"])
+def test_s30_an_address_that_a_removed_host_gave_is_not_offered_beside_its_new_holder(holder: str) -> None:
+    servers = begin(1)
+    address = removed_by_mistake(servers, "h4")
+    leased(answer(servers.world, holder, ClaimAddress("container", address, SPAN.prefix_len, 5_000)))
+
+    hear_of_the_lease(servers, address)
+    again = answer(servers.world, "h2", ClaimAddress("machine:m1", address, SPAN.prefix_len, 8_000))
+
+    assert not isinstance(again, Leased)
+    assert servers.offers == {"h1": {}, "h2": {}}
+
+
+def test_an_address_that_a_removed_host_gave_is_offered_once_somebody_asks_for_it_again() -> None:
+    servers = begin(1)
+    world, address = servers.world, removed_by_mistake(servers, "h4")
+    hear_of_the_lease(servers, address)
+    assert "a host that was removed gave it to machine:m1" in str(answer(world, "h1", ShowStatus()))
+
+    leased(answer(world, "h2", ClaimAddress("machine:m1", address, SPAN.prefix_len, 8_000)))
+
+    assert servers.offers == {"h1": {address: MAC}, "h2": {address: MAC}}
+    assert "does not offer" not in str(answer(world, "h1", ShowStatus()))
+
+
+def test_an_address_that_a_removed_host_gave_holds_back_no_other_offer() -> None:
+    servers = begin(1)
+    world, address = servers.world, removed_by_mistake(servers, "h4")
+    leased(answer(world, "h1", ClaimAddress("machine:m1", address + 1, SPAN.prefix_len, 8_000)))
+
+    hear_of_the_lease(servers, address)
+
+    assert servers.offers == {"h1": {address + 1: MAC}, "h2": {address + 1: MAC}}
+
+
+def test_s30_a_server_offers_no_address_while_a_container_on_its_host_has_it() -> None:
+    (world, _), address = two_rings(), SPAN.start + 3
+    leased(answer(world, "h4", ClaimAddress("container", address, SPAN.prefix_len, 8_000)))
+    answer(world, "h1", PutMachine("m1", MAC))
+    leased(answer(world, "h1", ClaimAddress("machine:m1", address, SPAN.prefix_len, 8_000)))
+    give_up(world)
+    servers = Servers(world, world.stream("faults"), "h4")
+    answer(world, "h1", Apply(Plan(pool={POOL: Pool(str(SPAN), announce=("dhcp",))})))
+    world.run_for(30_000)
+    assert servers.offers["h4"] == {}
+    assert "as container has it too" in str(answer(world, "h4", ShowStatus()))
+
+    answer(world, "h4", Release("container"))
+    world.run_for(10_000)
+
+    assert servers.offers["h4"] == {address: MAC}
 
 
 def test_a_confirmed_address_is_offered_by_a_host_that_restarts_while_it_is_cut_off() -> None:
