@@ -16,7 +16,7 @@ from ringipam.errors import RequestError
 from sim.mutants import applied
 
 CPU_SECONDS_MAX = 60
-"""The tests of one mutant may take that long, as a mutant can make a test run forever."""
+"""One test may take that long, as a mutant can make it run forever. All tests together take longer."""
 
 
 class _Tests:
@@ -29,6 +29,10 @@ class _Tests:
     @pytest.hookimpl(trylast=True)
     def pytest_collection_modifyitems(self, items: list[pytest.Item]) -> None:
         items.sort(key=lambda item: self.seconds.get(item.nodeid, 0))
+
+    def pytest_runtest_logstart(self) -> None:
+        if signal.getsignal(signal.SIGPROF) is _too_long:
+            signal.setitimer(signal.ITIMER_PROF, CPU_SECONDS_MAX)
 
     def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
         if report.when == "call":
@@ -58,8 +62,7 @@ def _first_failure(tests: _Tests, arguments: Sequence[str], name: str) -> str:
 
 def _limit_time() -> None:
     signal.signal(signal.SIGPROF, _too_long)
-    signal.setitimer(signal.ITIMER_PROF, CPU_SECONDS_MAX)
 
 
 def _too_long(_signal: int, _frame: FrameType | None) -> None:
-    raise TimeoutError(f"the tests take more than {CPU_SECONDS_MAX} s")
+    raise TimeoutError(f"the test takes more than {CPU_SECONDS_MAX} s")

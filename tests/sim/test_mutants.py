@@ -3,9 +3,13 @@
 from __future__ import annotations
 
 import json
+import os
+import subprocess
+import sys
 from contextlib import suppress
 from dataclasses import replace
 from itertools import chain
+from pathlib import Path
 
 import pytest
 
@@ -155,6 +159,36 @@ def test_the_command_explores_for_mutants_that_seeds_seldom_show(capsys: pytest.
     assert main(["mutants", "gone-before-the-heirs-have-it", "--jobs", "1"]) == 0
 
     assert "found by exploration" in capsys.readouterr().out
+
+
+BUSY = """
+import time, pytest
+
+@pytest.mark.parametrize("number", range({count}))
+def test_busy(number):
+    end = time.process_time() + {seconds}
+    while time.process_time() < end:
+        pass
+"""
+CHECKS = """
+import sim.mutants.tested as module
+module.CPU_SECONDS_MAX = 1
+print(dict(module.tested(["donor-keeps-what-it-grants"], ["test_busy.py", "-p", "no:schemathesis"], 1)))
+"""
+
+
+@pytest.mark.parametrize(("count", "seconds", "caught"), [(5, 0.25, False), (1, 1.25, True)])
+def test_a_mutant_is_caught_by_one_test_that_does_not_end_and_not_by_many_that_do(
+    tmp_path: Path, count: int, seconds: float, caught: bool
+) -> None:
+    (tmp_path / "test_busy.py").write_text(BUSY.format(count=count, seconds=seconds))
+    environment = {**os.environ, "PYTHONPATH": str(Path(__file__).parents[2])}
+
+    done = subprocess.run(
+        [sys.executable, "-c", CHECKS], cwd=tmp_path, env=environment, capture_output=True, check=True
+    )
+
+    assert (b"test_busy" in done.stdout) is caught
 
 
 def test_the_command_refuses_names_of_no_mutant(capsys: pytest.CaptureFixture[str]) -> None:
