@@ -150,6 +150,8 @@ def _mutant(text: str) -> str:
 
 def _plan(options: argparse.Namespace, seed: int) -> Plan:
     plan = Plan(seed, options.nodes, options.seconds, options.faults, copies=options.copies)
+    if options.mixed and options.features:
+        raise RequestError("--mixed cannot be combined with --features, as the latest release lacks their rules")
     released = str(RELEASED) if options.mixed else ""
     return replace(plan, released=released, features=options.features, mutant=options.mutant or "")
 

@@ -204,3 +204,8 @@ def test_the_release_keeps_documents_of_an_unknown_kind_and_passes_them_on() -> 
         peer = world.hosts[name].peer
         assert peer is not None
         assert peer.shared.contents["shelf/pods"] == '{"shelf":3}'
+
+
+def test_the_command_refuses_features_that_the_latest_release_lacks(capsys: pytest.CaptureFixture[str]) -> None:
+    assert main(["run", "--seed", "1", "--mixed", "--features"]) == 2
+    assert "cannot be combined" in capsys.readouterr().err
