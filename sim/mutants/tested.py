@@ -44,7 +44,7 @@ class _Tests:
 def tested(names: Sequence[str], arguments: Sequence[str], jobs: int) -> Iterator[tuple[str, str]]:
     """Each mutant with the first test that fails on it, or "". The arguments are for pytest.
 
-    Raises RequestError if a test fails on the sound core.
+    Raises RequestError if a test fails on the sound core, or if pytest itself fails.
     """
     tests = _Tests()
     if failed := _first_failure(tests, arguments, ""):
@@ -57,7 +57,9 @@ def tested(names: Sequence[str], arguments: Sequence[str], jobs: int) -> Iterato
 def _first_failure(tests: _Tests, arguments: Sequence[str], name: str) -> str:
     with applied(name), contextlib.redirect_stdout(io.StringIO()):
         status = pytest.main(["-x", "-q", "--tb=no", "-p", "no:cacheprovider", *arguments], plugins=[tests])
-    return tests.failed or (f"pytest ended with {status!r}" if status else "")
+    if status and not tests.failed:
+        raise RequestError(f"the tests could not be run: pytest ended with {status!r}")
+    return tests.failed
 
 
 def _limit_time() -> None:
