@@ -38,7 +38,7 @@ routes to the same prefix have priority, and ours never replaces them."""
 
 NEW_ROUTE, DELETE_ROUTE, GET_ROUTE = 24, 25, 26
 SO_RCVBUFFORCE = 33
-DESTINATION, DEVICE, GATEWAY, PRIORITY, SOURCE, TABLE, VIA = 1, 4, 5, 6, 7, 15, 18
+DESTINATION, DEVICE, GATEWAY, PRIORITY, SOURCE, HOPS, TABLE, VIA = 1, 4, 5, 6, 7, 9, 15, 18
 MAIN = 254
 UNICAST, LOCAL, UNREACHABLE = 1, 2, 7
 LINK, NOWHERE = 253, 255
@@ -53,10 +53,15 @@ UNUSED = parse_cidr("192.0.2.0/32")
 
 HEAD = struct.Struct("=BBBBBBBBI")
 """struct rtmsg: family, two prefix lengths, TOS, table, protocol, scope, type, flags."""
+HOP = struct.Struct("=HBBi")
+"""struct rtnexthop: length with its attributes, flags, weight, device."""
 
 
 class Route(NamedTuple):
-    """Without a gateway, a route leads to the network of `device`. Without a device, its addresses are unreachable."""
+    """Without a gateway, a route leads to the network of `device`. Without a device, its addresses are unreachable.
+
+    Of several next hops, it has the first one.
+    """
 
     destination: Cidr
     device: int = 0
@@ -122,6 +127,9 @@ def _read(entry: bytes) -> Route:
     told = attributes(entry, HEAD.size)
     start = read_address(told[DESTINATION]) if DESTINATION in told else IPV4 if family == socket.AF_INET else 0
     device = 0 if kind == UNREACHABLE else number_in(told, DEVICE)
+    if hops := told.get(HOPS):
+        size, _, _, device = HOP.unpack_from(hops)
+        told |= attributes(hops[:size], HOP.size)
     return Route(Cidr(start, length), device, _gateway(told), owner, number_in(told, PRIORITY))
 
 
