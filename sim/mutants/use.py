@@ -172,7 +172,13 @@ TESTED = (
         "S32",
         "routes-ignore-brought-leases",
         "An address is chosen by routes although a member has brought a lease of it.",
-        Edit(Records._found, "if not lease.ticket", "if False"),
+        Edit(Records._found, "if not lease.ticket or", "if"),
+    ),
+    caught_by_tests(
+        "S32",
+        "routes-ignore-members",
+        "An address is chosen by routes although a member that answers has it.",
+        Edit(Records._found, " or lease.host in heard", ""),
     ),
     caught_by_tests(
         "S34",

@@ -12,6 +12,7 @@ from ringipam.core.leases.finder import Vacancy, in_use, is_address
 from ringipam.core.leases.repeated import relabelled
 from ringipam.core.part import Part, Verbs
 from ringipam.core.peer import Peer
+from ringipam.core.settings import name_of
 from ringipam.core.state import State
 from ringipam.core.waiting import Waiting
 from ringipam.errors import InUseError, NotFoundError, NotReadyError, OutOfRangeError, RequestError
@@ -72,13 +73,19 @@ class Records(Part):
         self.effects.reply(request, self._allocator.told(leased))
 
     def _check(self, request: int, verb: RecordLease, *, is_searching: bool) -> None:
-        """End a dry run. A member can have the address without a ticket, for example from a ring that it gave up."""
+        """End a dry run. A member can have the address although no route leads to it.
+
+        It has no ticket if it is from a ring that was given up, and routing daemons can lose routes.
+        """
         if is_searching:
             self.effects.reply(request, LeaseChecked(is_searching=True))
         else:
             self._checks.add(request, verb)
             self._explaining.find_leases(verb.address, ASK_MS, partial(self._found, request, verb.address))
 
-    def _found(self, request: int, address: int, leases: list[Lease], _: set[str]) -> None:
-        refusals = (in_use(address, lease.id, lease.host) for lease in leases if not lease.ticket)
+    def _found(self, request: int, address: int, leases: list[Lease], silent: set[str]) -> None:
+        """A host that is silent and whose routes are gone may be off. Its addresses with a ticket are free then."""
+        heard = {name_of(peer) for peer in self.members.others() if peer not in silent}
+        held = (lease for lease in leases if not lease.ticket or lease.host in heard)
+        refusals = (in_use(address, lease.id, lease.host) for lease in held)
         self._checks.answer(request, next(refusals, LeaseChecked(is_searching=False)))

@@ -8,6 +8,7 @@ import signal
 import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from threading import Barrier
@@ -138,6 +139,15 @@ def test_a_container_is_reached_although_ptp_adds_a_route_of_its_own(site: Site)
     until("it is free again", lambda: address not in site.routed(second), 15)
 
 
+def test_the_route_that_ptp_adds_for_an_ipv6_address_is_passed_on(site: Site) -> None:
+    first, second, _ = site.hosts
+    run(*first.inside, "ip", "route", "add", "fd60::8", "dev", "br0")
+
+    until("other hosts have a route to it", lambda: run(*second.inside, "ip", "-6", "route", "show", "fd60::8"), 15)
+
+    run(*first.inside, "ip", "route", "del", "fd60::8", "dev", "br0")
+
+
 def test_r6_a_requested_address_is_refused_where_a_route_leads_elsewhere(site: Site) -> None:
     first, second, _ = site.hosts
     first.cli("claim", "wanted", "10.60.0.50/25")
@@ -226,12 +236,35 @@ def test_a_host_that_has_lost_its_data_and_its_socket_keeps_the_addresses_of_its
     until("nothing is left to do", lambda: not first.view("status")["warnings"])
 
 
+@contextmanager
+def silent(host: Host) -> Iterator[None]:
+    """Let a host answer no member during the block."""
+    assert host.daemon is not None
+    host.daemon.send_signal(signal.SIGSTOP)
+    try:
+        yield
+    finally:
+        host.daemon.send_signal(signal.SIGCONT)
+
+
+def test_a_member_keeps_its_address_although_its_routes_do_not_arrive(site: Site) -> None:
+    first, second, _ = site.hosts
+    with site.daemons.frozen(second.namespace):
+        first.cli("claim", "early", "10.60.1.8/25")
+
+        _, refusal = second.fails("claim", "late", "10.60.1.8/25")
+
+    first.cli("release", "early")
+    assert "in use by early on h1" in refusal
+
+
 def test_hosts_without_a_routing_daemon_learn_later_who_was_first(site: Site) -> None:
     first, second, _ = site.hosts
     site.daemons.pause(second.namespace)
     until("no routes arrive", lambda: not site.routed(second))
     first.cli("claim", "early", "10.60.0.60/25")
-    second.cli("claim", "late", "10.60.0.60/25")
+    with silent(first):
+        second.cli("claim", "late", "10.60.0.60/25")
 
     site.daemons.resume(second.namespace)
 
@@ -245,8 +278,9 @@ def test_hosts_without_a_routing_daemon_learn_later_who_was_first(site: Site) ->
 def test_where_routes_are_slower_than_settle_the_later_host_tells(site: Site) -> None:
     hosts = site.hosts[:2]
     with site.daemons.frozen(hosts[1].namespace):
-        for host in hosts:
-            host.cli("claim", f"hasty{host.number}", "10.60.1.9/25")
+        hosts[0].cli("claim", "hasty1", "10.60.1.9/25")
+        with silent(hosts[0]):
+            hosts[1].cli("claim", "hasty2", "10.60.1.9/25")
 
     def told() -> list[Host]:
         return [host for host in hosts if any("restart hasty" in one for one in host.view("status")["warnings"])]
@@ -261,8 +295,9 @@ def test_while_a_routing_daemon_flaps_one_host_tells_of_each_address_that_both_h
     first, second, _ = site.hosts
     for number in range(4):
         site.daemons.pause(second.namespace)
-        for host in (first, second):
-            host.cli("claim", f"flap{number}-{host.name}", f"10.60.1.{20 + number}/25", check=False)
+        first.cli("claim", f"flap{number}-{first.name}", f"10.60.1.{20 + number}/25", check=False)
+        with silent(first):
+            second.cli("claim", f"flap{number}-{second.name}", f"10.60.1.{20 + number}/25", check=False)
         site.daemons.resume(second.namespace)
 
     both = {

@@ -20,16 +20,18 @@ from test_holder_routes import (
     site,
 )
 
-from ringipam.api.leases import ClaimAddress
+from ringipam.api.cluster import Apply
+from ringipam.api.leases import Allocate, ClaimAddress
 from ringipam.api.request import Answer, Verb
 from ringipam.api.views import ShowStatus
-from ringipam.errors import InUseError, StoreError
+from ringipam.errors import InUseError, NoSpaceError, StoreError
 from ringipam.features.by_routes.holdings import Holdings
 from ringipam.features.by_routes.host import ByRoutesAsker
 from ringipam.features.by_routes.requests import RecordLease
 from ringipam.features.by_routes.tickets import new_ticket
-from ringipam.model.address import parse_address
-from ringipam.model.plan import Group
+from ringipam.model.address import parse_address, parse_cidr
+from ringipam.model.lease import TICKET
+from ringipam.model.plan import Group, Plan
 
 ADDRESS = parse_address("10.60.0.9")
 
@@ -130,3 +132,44 @@ def test_status_names_a_container_whose_address_a_group_got_in_a_partition() -> 
     world.run_for(15_000)
 
     assert "10.60.0.9 of web is also an address of the group db" in str(answer(world, "h2", ShowStatus())["warnings"])
+
+
+@pytest.mark.root
+def test_an_address_whose_routes_are_missing_is_not_chosen_while_its_member_answers() -> None:
+    async def play() -> None:
+        world, network = site(), parse_cidr("10.61.0.0/30")
+        address = network.start + 1
+        leased(answer(world, "h3", RecordLease("", "web", address, 30, "container", {TICKET: "1"})))
+        world.run_for(5_000)
+        async with daemon(world, "h2") as asker:
+            with pytest.raises(InUseError, match="in use by web on h3"):
+                await asker.ask(ClaimAddress("named", address, 30, 20_000, settle_ms=100))
+            assert leased(await asker.ask(Allocate("new", network, 20_000, settle_ms=100))).at != address
+            with pytest.raises(NoSpaceError):
+                await asker.ask(Allocate("last", network, 20_000, settle_ms=100))
+
+            world.crash("h3")
+            world.run_for(20_000)
+            assert leased(await asker.ask(ClaimAddress("moved", address, 30, 20_000, settle_ms=100))).at == address
+
+    in_own_network(play)
+
+
+@pytest.mark.feature("virtual")
+@pytest.mark.root
+@pytest.mark.parametrize(("address", "hop"), [("10.61.0.9/24", "10.99.0."), ("fd61::9/64", "fe80::")])
+def test_a_group_gets_no_address_to_which_a_route_with_several_next_hops_leads(address: str, hop: str) -> None:
+    async def play() -> None:
+        for command in (
+            "link add up0 up type veth peer name up1",
+            "link set up1 up",
+            "route add 10.99.0.0/25 dev up0",
+            f"route add {address.partition('/')[0]} proto bird nexthop via {hop}2 dev up0 nexthop via {hop}3 dev up0",
+        ):
+            subprocess.run(["ip", *command.split()], check=True)
+
+        async with daemon(site(), "h2") as asker:
+            with pytest.raises(InUseError, match="a route leads to it"):
+                await asker.ask(Apply(Plan(group={"web": Group((address,))})))
+
+    in_own_network(play)
