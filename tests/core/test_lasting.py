@@ -331,6 +331,7 @@ def test_a_late_request_to_end_a_lease_does_not_end_the_next_one() -> None:
 
     assert solo.stored.register[first.at].lease.id == "user:ann"
     assert solo.stored.register[first.at].held
+    assert not solo.stored.register[first.at].lease.is_ending
 
 
 def test_a_late_request_does_not_end_a_lease_that_was_confirmed_again_since() -> None:
@@ -344,6 +345,7 @@ def test_a_late_request_does_not_end_a_lease_that_was_confirmed_again_since() ->
     solo.receive("b.00000000bbbb", ChangeLasting(1, lease.at, lease.lease, known, release=True))
 
     assert solo.stored.register[lease.at].held
+    assert not solo.stored.register[lease.at].lease.is_ending
 
 
 def test_a_release_whose_caller_has_gone_does_not_end_a_lease_that_was_confirmed_since() -> None:

@@ -17,13 +17,18 @@ NETWORK = parse_cidr("10.60.0.0/30")
 
 
 @pytest.mark.root
-@pytest.mark.parametrize("holder", ["user:bob", "container"])
-def test_an_address_that_a_member_has_brought_is_not_chosen_although_no_route_leads_to_it(holder: str) -> None:
+@pytest.mark.parametrize(("holder", "is_down"), [("user:bob", False), ("container", False), ("container", True)])
+def test_an_address_that_a_member_has_brought_is_not_chosen_although_no_route_leads_to_it(
+    holder: str, is_down: bool
+) -> None:
     world, _ = two_rings()
     assert isinstance(answer(world, "h4", AddRange(NETWORK, 10_000)), dict)
     brought = leased(answer(world, "h4", Allocate(holder, NETWORK, 10_000)))
     world.run_for(5_000)
     give_up(world)
+    if is_down:  # only a copy tells of the lease
+        world.crash("h4")
+        world.run_for(20_000)
 
     async def play() -> None:
         async with daemon(world, "h2") as asker:
