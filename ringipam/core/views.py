@@ -350,9 +350,9 @@ class Views(Part):
                 f" whatever `ringipam list` does not show under its id, then run `ringipam remove-peer {again} --off`"
             )
         return (
-            f"shown by {conflict.source}; nothing is issued there. If two containers use an address, `ringipam release`"
-            " one of them. Then `ringipam conflicts resolve` it: first with --take on the host whose container keeps"
-            " it, then on the others"
+            f"shown by {conflict.source}; nothing is issued there. If two containers or networks use an address, remove"
+            " one of them and `ringipam release` it. Then `ringipam conflicts resolve` the address: first with --take"
+            " on the host that keeps it, then on the others"
         )
 
 
