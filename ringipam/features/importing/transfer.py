@@ -13,6 +13,7 @@ from __future__ import annotations
 
 import signal
 import threading
+import time
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from typing import TYPE_CHECKING, TypeVar
@@ -40,6 +41,8 @@ BATCH = 500
 """Few enough for one request even if the network is searched for each address."""
 BATCH_SIZE_MAX = 400_000
 """In bytes. The daemon takes bodies of 512 KB."""
+SKEW_S = 1
+"""How far the dates of the daemon may lag behind the clock."""
 SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 NOTHING = "Nothing was imported"
 REMAINS = "a part of the import may remain: repeat the command to complete it, or with --dry-run to see what is missing"
@@ -165,7 +168,7 @@ def _make_or_undo(
 ) -> None:
     # Not the list of `cluster`: while the question was open, somebody may have claimed an address of the file.
     earlier = {lease.lease for lease in daemon.leases()}
-    begun = Changes()
+    begun, began_s = Changes(), int(time.time())
     try:
         _make(daemon, cluster, changes, begun, timeout, check)
     except KeyboardInterrupt:
@@ -173,7 +176,7 @@ def _make_or_undo(
         raise
     except RingIpamError as error:
         try:
-            outcome = _undo(daemon, cluster, begun, earlier)
+            outcome = _undo(daemon, cluster, begun, earlier, began_s)
         except RingIpamError as failed:
             raise type(failed)(f"{error.message}. Undoing failed too ({failed.message}), so {REMAINS}") from None
         except KeyboardInterrupt:
@@ -234,10 +237,11 @@ def _check_machines(daemon: Client, changes: Changes) -> None:
             raise RequestError(f"the machine {one['machine']} was added meanwhile, with {one['mac']}")
 
 
-def _undo(daemon: Client, cluster: Cluster, changes: Changes, earlier: set[str]) -> str:
+def _undo(daemon: Client, cluster: Cluster, changes: Changes, earlier: set[str], began_s: int) -> str:
     """Remove what the import has begun to make, and what exists now. Its answers do not tell that: one may be lost.
 
-    Leases with the numbers in `earlier` stay. Returns a sentence that says what remains.
+    Leases with the numbers in `earlier` stay. So do those from before `began_s`: a host that has lost its data can get
+    them back at any time. Returns a sentence that says what remains.
     """
     wanted = {(step.claim.id, step.claim.address) for step in changes.steps}
 
@@ -245,11 +249,13 @@ def _undo(daemon: Client, cluster: Cluster, changes: Changes, earlier: set[str])
         holder = ANONYMOUS if lease.id == str(lease.address) else lease.id
         return lease.lease not in earlier and lease.host == cluster.host and (holder, lease.interface) in wanted
 
-    made = [MadeLease(lease.id, lease.lease) for lease in daemon.leases() if is_made(lease)]
+    found = list(filter(is_made, daemon.leases()))
+    made = [MadeLease(lease.id, lease.lease) for lease in found if lease.since.timestamp() >= began_s - SKEW_S]
+    nothing = NOTHING if len(made) == len(found) else f"{NOTHING}, but older leases of some addresses have come back"
     for _, leases in _batches(made, "undoing addresses"):
         daemon.undo_batch(leases=leases)
     if not (changes.pools or changes.machines or changes.groups):
-        return NOTHING
+        return nothing
     listed = daemon.perform(Leases, cluster=True)
     if not cluster.is_whole or listed.unreachable or listed.copied:
         return (
@@ -272,7 +278,7 @@ def _undo(daemon: Client, cluster: Cluster, changes: Changes, earlier: set[str])
             plan[kind] = {name: one for name, one in plan[kind].items() if not _is_as_made(one, new.get(name))}
     if plan != now["plan"]:
         daemon.apply(plan, based_on=now["version"])
-    return "No address was imported. New pools in which others have got addresses stay" if used else NOTHING
+    return "No address was imported. New pools in which others have got addresses stay" if used else nothing
 
 
 def _is_as_made(settings: dict[str, object], made: dict[str, object] | None) -> bool:

@@ -28,7 +28,7 @@ from ringipam.api.leases import Copied, LeaseList
 from ringipam.features.importing.changes import decide
 from ringipam.features.importing.formats import read
 from ringipam.features.importing.found import Choices
-from ringipam.features.importing.transfer import look_at
+from ringipam.features.importing.transfer import SKEW_S, look_at
 from ringipam.node.boot_id import BOOT_ID, boot_id
 
 SAMPLES = Path(__file__).parent / "samples"
@@ -192,6 +192,29 @@ def test_undoing_keeps_what_was_claimed_while_the_question_was_open(
     def hesitate(*_: object) -> None:
         client.claim("printer", "10.34.0.5/24")
         client.claim("other", "10.34.0.7/24")
+
+    monkeypatch.setattr("ringipam.features.importing.cli.confirm", hesitate)
+
+    assert "is in use by other" in run("import", tmp_path / "file").err
+    assert {lease.id for lease in client.leases()} == {"printer", "other"}
+
+
+def test_undoing_keeps_a_lease_that_has_come_back_from_a_replica_meanwhile(
+    launch: Launch, run: Run, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    _, client = launch()
+    (tmp_path / "file").write_text("ip,name\n10.34.0.5/24,printer\n10.34.0.6/24,camera\n10.34.0.7/24,nas\n")
+    listed = Client.leases
+
+    def list_without_the_printer(daemon: Client) -> list[Lease]:
+        monkeypatch.setattr(Client, "leases", listed)
+        return [lease for lease in listed(daemon) if lease.id != "printer"]
+
+    def hesitate(*_: object) -> None:
+        client.claim("printer", "10.34.0.5/24")
+        client.claim("other", "10.34.0.7/24")
+        time.sleep(SKEW_S + 1)
+        monkeypatch.setattr(Client, "leases", list_without_the_printer)
 
     monkeypatch.setattr("ringipam.features.importing.cli.confirm", hesitate)
 
