@@ -57,5 +57,6 @@ MUTANTS = (
         "outdated-plans-are-applied",
         "An operator overwrites a plan that was changed since they have seen it.",
         Edit(Planner.apply, 'if verb.based_on not in ("", self._version()):', "if False:"),
+        Edit(Planner._store, 'if verb.based_on not in ("", self._version()):', "if False:"),
     ),
 )

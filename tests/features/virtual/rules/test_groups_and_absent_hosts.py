@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 from dataclasses import replace
+from itertools import product
 
 import pytest
 from group_daemons import Daemons
 from holders import answer, apply
+from msgspec.structs import replace as changed
 from test_holder_absences import cut_off, remove
 from test_holder_groups import WEB, Mode, ring_with_daemons
 from test_holder_meetings import leased
@@ -15,6 +17,7 @@ from ringipam.api.cluster import Apply
 from ringipam.api.leases import Allocate, ClaimAddress
 from ringipam.core.wire.gossip import Members
 from ringipam.core.wire.links import Envelope
+from ringipam.core.wire.space import SpaceRequest
 from ringipam.errors import InUseError
 from ringipam.features.virtual.requests import ShowGroups
 from ringipam.features.virtual.voters import FirstVoters
@@ -59,30 +62,39 @@ def test_with_verify_a_removed_host_that_is_switched_on_brings_up_no_group() -> 
 
 
 def test_a_deleted_group_keeps_its_address_for_a_newcomer_of_which_gossip_has_not_told_the_owner_yet() -> None:
-    """h3 joins h2 during a partition, and is cut off from it before that ends."""
-    world = World(hosts=2, init="consensus=2", copies=1, checked=False)
-    newcomer = world.add_host("h3", "observer", ["h2"])
+    """h5 joins h3 and h4 during a partition, and is cut off from them before that ends.
+
+    Each side has two members, as a host that has lost all links confirms nothing before it has heard every member.
+    """
+    world = World(hosts=4, init="consensus=4", copies=1, checked=False)
+    newcomer = world.add_host("h5", "observer", ["h3"])
     daemons = Daemons(world)
     daemons.shared.add(WEB)
     leased(world, "h1", Allocate("first", None, 9_000))
     apply(world, "h1", web=Group(("10.0.0.20/24",), prefer="h1", mode="available"))
     world.run_for(10_000)
-    cut_off(world, "h1")
+    world.network.cut_between(["h1", "h2"], ["h3", "h4", "h5"])
     apply(world, "h1")
+    world.network.unsaid = frozenset({SpaceRequest})  # the ring would name it as an owner
     newcomer.start()
     world.run_for(15_000)
-    world.cut("h2", "h3")
+    cut_off(world, "h5")
     world.run_for(55_000)
 
-    def lose_member_lists(source: str, _: str, message: object, *__: object) -> None:
-        if source == "h1" and isinstance(message, Envelope) and isinstance(message.body, Members):
-            world.network.unsaid = frozenset({Members})
+    send = world.network.send
 
-    world.network.on_send = lose_member_lists
-    world.mend("h1", "h2")
+    def lose_news_of_the_newcomer(link: int, message: object) -> None:
+        if isinstance(message, Envelope) and isinstance(body := message.body, Members):
+            told = tuple(one for one in body.members if one.peer != newcomer.settings.peer)
+            message = changed(message, body=changed(body, members=told))
+        send(link, message)
+
+    world.network.send = lose_news_of_the_newcomer
+    for one, other in product(("h1", "h2"), ("h3", "h4")):
+        world.mend(one, other)
     world.run_for(14_000)
 
-    assert daemons.up(WEB) == ["h3"]
+    assert daemons.up(WEB) == ["h5"]
     assert isinstance(answer(world, "h1", ClaimAddress("c1", WEB, 24, 5_000, is_new=True)), InUseError)
 
 
