@@ -182,6 +182,12 @@ TESTED = (
     ),
     caught_by_tests(
         "S34",
+        "take-frees-a-whole-block",
+        "`--take` lets a block issue the address of a container on a host that is cut off.",
+        Edit(Resolutions._unsettled, "difference(single, untold)", "difference(self.use.leased(*piece), untold)"),
+    ),
+    caught_by_tests(
+        "S34",
         "take-knows-no-owner",
         "`--take` takes an address from an owner that this host does not know yet, and so has not told.",
         Edit(Resolutions._check_takeable, "if not all(claim.owner", "if False and not all(claim.owner"),
@@ -251,6 +257,7 @@ TESTED = (
         "second-change-of-mode-does-not-wait",
         "A mode that changes again while it is being confirmed holds without a word of the hosts that are cut off.",
         Edit(Lasting.confirm, "if first != users.labels(changed) and", "if False and"),
+        Edit(Confirmations._objection_to, "if not have_stopped and self.users_of", "if False and self.users_of"),
     ),
     caught_by_tests(
         "V6",

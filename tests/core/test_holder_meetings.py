@@ -81,6 +81,42 @@ def test_a_forgotten_block_in_conflict_outlives_the_removal_of_the_old_peer() ->
     assert not {*map(address_text, range(*block.span))} & allocate_all(world, *world.hosts).keys()
 
 
+def block_taken_over(*, is_released: bool) -> World:
+    """A container of the ring that stays has an address in a block of h5. Its host is cut off when h5 takes that."""
+    world, _ = two_rings()
+    block = parse_cidr("10.0.0.12/30")
+    leased(world, "h2", ClaimAddress("stays", ip("10.0.0.13"), 27, 9_000))
+    leased(world, "h5", AllocateBlock("net", 30, block, 9_000))
+    give_up(world)
+    world.run_for(20_000)
+    if is_released:
+        answer(world, "h2", Release("stays"))
+    world.network.cut_between(["h2"], sorted(world.hosts.keys() - {"h2"}))
+    assert isinstance(answer(world, "h5", Resolve(*block.range, take=True)), dict)
+    world.run_for(60_000)
+    return world
+
+
+def test_s34_a_block_that_is_taken_over_issues_no_address_before_the_other_host_was_heard() -> None:
+    world = block_taken_over(is_released=False)
+    inside = ClaimAddress("new", ip("10.0.0.13"), 30, 5_000, is_new=True)
+    assert not isinstance(answer(world, "h5", inside), Leased)
+
+    world.network.mend_all()
+    world.run_for(90_000)
+
+    assert not isinstance(answer(world, "h5", inside), Leased), "it still has the address"
+
+
+def test_a_block_that_is_taken_over_issues_its_addresses_once_the_other_host_has_not_objected() -> None:
+    world = block_taken_over(is_released=True)
+
+    world.network.mend_all()
+    world.run_for(90_000)
+
+    assert leased(world, "h5", ClaimAddress("new", ip("10.0.0.13"), 30, 5_000, is_new=True))
+
+
 def test_a_block_is_not_taken_over_while_a_user_has_an_address_in_it() -> None:
     world, _ = two_rings()
     user = leased(world, "h2", ClaimAddress("user:ann", ip("10.0.0.13"), 27, 9_000))

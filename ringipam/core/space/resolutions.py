@@ -3,7 +3,8 @@
 An operator can be wrong, or resolve a conflict here while a host that has the address is cut off. So the addresses stay
 in conflict until everybody who reported them has been heard again, and did not repeat the report, or was removed. A
 removal counts only if the host has reported nothing since. If the host has become a new peer, that one is heard, too.
-A takeover is only for addresses that are leased on the host that takes them. It ends their conflict at once.
+A takeover is only for addresses that are leased on the host that takes them. It ends their conflict at once,
+but not that of the addresses in a block that no container has.
 """
 
 from __future__ import annotations
@@ -16,7 +17,7 @@ from msgspec import UNSET
 from ringipam.api.cluster import Resolve, ResolvedReport
 from ringipam.core.members.links import Links
 from ringipam.core.part import Messages, Part, Verbs
-from ringipam.core.ring.intervals import Intervals, difference
+from ringipam.core.ring.intervals import Intervals, difference, merged
 from ringipam.core.settings import name_of
 from ringipam.core.space.disputes import REPEAT_MS, TELL_INTERVAL_MS, Disputes
 from ringipam.core.state import State
@@ -25,6 +26,7 @@ from ringipam.core.wire.members import Ping, Standing
 from ringipam.core.wire.space import Dispute
 from ringipam.errors import FencedError, NotFoundError, NotReadyError, RequestError
 from ringipam.model.address import Range, address_text
+from ringipam.model.lease import BLOCK
 
 SILENT_MS = REPEAT_MS + 2 * TELL_INTERVAL_MS
 """A host that has the address repeats its report within this time."""
@@ -204,7 +206,8 @@ class Resolutions(Part):
         """The addresses that stay in conflict after a takeover, with the peers that have to be heard.
 
         Their owner withholds only what it knows to be leased here, and may be issuing the rest. A removed peer issues
-        nothing, but its host may still use them.
+        nothing, but its host may still use them. So may any host use an address of a block that no container here has:
+        the operator has only said that no two containers have one address.
         """
         for piece in doubtful:
             owners = list(filter(self._may_issue, self.possession.ring.owners(*piece)))
@@ -212,8 +215,8 @@ class Resolutions(Part):
             untold = [part for owner in owners for part in self._untold(owner, piece)]
             running = (one for one in peers if self.members.gone(one) and not self._agrees(one, self.effects.now))
             if parties := sorted({*owners, *filter(self._may_issue, peers), *running}):
-                settled = difference(self.use.leased(*piece), untold)
-                yield from ((part, parties) for part in difference([piece], settled))
+                single = merged(sorted(one.span for one in self.use.leases_within(*piece) if one.class_ != BLOCK))
+                yield from ((part, parties) for part in difference([piece], difference(single, untold)))
 
     def _take(self, doubtful: Intervals) -> None:
         """Become the owner of the addresses that are in use here. The new epoch has priority over all earlier claims.
