@@ -15,6 +15,7 @@ class ObstaclesReport(Report):
     recovering: Annotated[bool, about("Whether this host may have had leases that it does not know now.")]
     devices: Annotated[list[str], about("The addresses of the devices that the host `devices_of` has claimed.")]
     withheld: Annotated[list[list[str]], about("First and last address of each span that the host keeps unleased.")]
+    now: Annotated[int, about("The time with which this host dates a lease now, in seconds since 1970.")]
 
 
 @served("GET /v1/import/obstacles", "import_obstacles", "read")

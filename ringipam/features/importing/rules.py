@@ -50,7 +50,8 @@ class Ground(Part):
         held = self.register.held_within() if verb.devices_of else ()
         devices = [str(one.address) for one in held if is_device(one) and one.host == verb.devices_of]
         obstacle = self._lasting.obstacle()
-        report = ObstaclesReport(own, pools, obstacle, copies, others, recovering, devices, self._withheld())
+        now = int(self.effects.date().timestamp())
+        report = ObstaclesReport(own, pools, obstacle, copies, others, recovering, devices, self._withheld(), now)
         self.effects.reply(request, report)
 
     def _withheld(self) -> list[list[str]]:

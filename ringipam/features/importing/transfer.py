@@ -13,7 +13,6 @@ from __future__ import annotations
 
 import signal
 import threading
-import time
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from typing import TYPE_CHECKING, TypeVar
@@ -41,8 +40,6 @@ BATCH = 500
 """Few enough for one request even if the network is searched for each address."""
 BATCH_SIZE_MAX = 400_000
 """In bytes. The daemon takes bodies of 512 KB."""
-SKEW_S = 1
-"""How far the dates of the daemon may lag behind the clock."""
 SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 NOTHING = "Nothing was imported"
 REMAINS = "a part of the import may remain: repeat the command to complete it, or with --dry-run to see what is missing"
@@ -168,7 +165,7 @@ def _make_or_undo(
 ) -> None:
     # Not the list of `cluster`: while the question was open, somebody may have claimed an address of the file.
     earlier = {lease.lease for lease in daemon.leases()}
-    begun, began_s = Changes(), int(time.time())
+    begun, began_s = Changes(), daemon.import_obstacles()["now"]
     try:
         _make(daemon, cluster, changes, begun, timeout, check)
     except KeyboardInterrupt:
@@ -250,12 +247,12 @@ def _undo(daemon: Client, cluster: Cluster, changes: Changes, earlier: set[str],
         return lease.lease not in earlier and lease.host == cluster.host and (holder, lease.interface) in wanted
 
     found = list(filter(is_made, daemon.leases()))
-    made = [MadeLease(lease.id, lease.lease) for lease in found if lease.since.timestamp() >= began_s - SKEW_S]
-    nothing = NOTHING if len(made) == len(found) else f"{NOTHING}, but older leases of some addresses have come back"
+    made = [MadeLease(lease.id, lease.lease) for lease in found if lease.since.timestamp() >= began_s]
+    older = ". Some of its addresses have older leases, which stay" if len(made) < len(found) else ""
     for _, leases in _batches(made, "undoing addresses"):
         daemon.undo_batch(leases=leases)
     if not (changes.pools or changes.machines or changes.groups):
-        return nothing
+        return NOTHING + older
     listed = daemon.perform(Leases, cluster=True)
     if not cluster.is_whole or listed.unreachable or listed.copied:
         return (
@@ -278,7 +275,7 @@ def _undo(daemon: Client, cluster: Cluster, changes: Changes, earlier: set[str],
             plan[kind] = {name: one for name, one in plan[kind].items() if not _is_as_made(one, new.get(name))}
     if plan != now["plan"]:
         daemon.apply(plan, based_on=now["version"])
-    return "No address was imported. New pools in which others have got addresses stay" if used else nothing
+    return ("No address was imported. New pools in which others have got addresses stay" if used else NOTHING) + older
 
 
 def _is_as_made(settings: dict[str, object], made: dict[str, object] | None) -> bool:

@@ -28,7 +28,7 @@ from ringipam.api.leases import Copied, LeaseList
 from ringipam.features.importing.changes import decide
 from ringipam.features.importing.formats import read
 from ringipam.features.importing.found import Choices
-from ringipam.features.importing.transfer import SKEW_S, look_at
+from ringipam.features.importing.transfer import look_at
 from ringipam.node.boot_id import BOOT_ID, boot_id
 
 SAMPLES = Path(__file__).parent / "samples"
@@ -213,12 +213,12 @@ def test_undoing_keeps_a_lease_that_has_come_back_from_a_replica_meanwhile(
     def hesitate(*_: object) -> None:
         client.claim("printer", "10.34.0.5/24")
         client.claim("other", "10.34.0.7/24")
-        time.sleep(SKEW_S + 1)
+        time.sleep(1)  # leases are dated to the second
         monkeypatch.setattr(Client, "leases", list_without_the_printer)
 
     monkeypatch.setattr("ringipam.features.importing.cli.confirm", hesitate)
 
-    assert "is in use by other" in run("import", tmp_path / "file").err
+    assert "have older leases, which stay" in run("import", tmp_path / "file").err
     assert {lease.id for lease in client.leases()} == {"printer", "other"}
 
 
