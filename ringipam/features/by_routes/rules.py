@@ -84,8 +84,11 @@ class Records(Part):
             self._explaining.find_leases(verb.address, ASK_MS, partial(self._found, request, verb.address))
 
     def _found(self, request: int, address: int, leases: list[Lease], silent: set[str]) -> None:
-        """A host that is silent and whose routes are gone may be off. Its addresses with a ticket are free then."""
-        heard = {name_of(peer) for peer in self.members.others() if peer not in silent}
+        """A host that is silent and whose routes are gone may be off. Its addresses with a ticket are free then.
+
+        The replica of a former peer has the name of its host, and can list leases that have ended.
+        """
+        heard = set(map(name_of, self.members.others())) - set(map(name_of, silent))
         held = (lease for lease in leases if not lease.ticket or lease.host in heard)
         refusals = (in_use(address, lease.id, lease.host) for lease in held)
         self._checks.answer(request, next(refusals, LeaseChecked(is_searching=False)))

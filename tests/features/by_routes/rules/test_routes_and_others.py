@@ -21,13 +21,13 @@ from test_holder_routes import (
 )
 
 from ringipam.api.cluster import Apply
-from ringipam.api.leases import Allocate, ClaimAddress
+from ringipam.api.leases import Allocate, ClaimAddress, LeaseList, Release
 from ringipam.api.request import Answer, Verb
 from ringipam.api.views import ShowStatus
 from ringipam.errors import InUseError, NoSpaceError, StoreError
 from ringipam.features.by_routes.holdings import Holdings
 from ringipam.features.by_routes.host import ByRoutesAsker
-from ringipam.features.by_routes.requests import RecordLease
+from ringipam.features.by_routes.requests import LeaseChecked, RecordLease
 from ringipam.features.by_routes.tickets import new_ticket
 from ringipam.model.address import parse_address, parse_cidr
 from ringipam.model.lease import TICKET
@@ -153,6 +153,19 @@ def test_an_address_whose_routes_are_missing_is_not_chosen_while_its_member_answ
             assert leased(await asker.ask(ClaimAddress("moved", address, 30, 20_000, settle_ms=100))).at == address
 
     in_own_network(play)
+
+
+def test_the_replica_of_a_former_peer_does_not_keep_an_address_that_its_host_has_released() -> None:
+    world = site()
+    leased(answer(world, "h3", RecordLease("", "web", ADDRESS, 25, "container", {TICKET: "1"})))
+    world.run_for(10_000)
+    lose_data(world, "h3")
+    world.run_for(30_000)
+
+    assert isinstance(answer(world, "h3", Release("web")), LeaseList)
+
+    checked = answer(world, "h2", RecordLease("", "new", ADDRESS, 25, "container", {}, is_named=True, dry_run=True))
+    assert checked == LeaseChecked(is_searching=False)
 
 
 @pytest.mark.feature("virtual")
