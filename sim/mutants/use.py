@@ -220,7 +220,7 @@ TESTED = (
         "S36",
         "kept-before-the-owner-knows",
         "Later hosts leave a user to the first one, which has failed before it told the owner of the address.",
-        Edit(Brought._is_announced, "if self._has(kept) and", "if False and"),
+        Edit(Brought._dismiss_others, "if self._has(kept) and", "if False and"),
     ),
     caught_by_tests(
         "S36",

@@ -378,12 +378,34 @@ def test_s36_a_user_keeps_the_address_if_the_first_host_fails_before_it_has_told
     assert "10.0.0.22" in str(answer(world, "h1", Leases("user:bob")))
 
 
+def test_s36_so_it_does_if_that_host_fails_after_the_others_have_come() -> None:
+    world = first_host_keeps_bob_while_the_owner_is_off()
+    give_up(world, ["h4", "h6"])
+    world.crash("h5")
+    world.run_for(12_000)
+
+    world.restart("h3")
+    world.run_for(12_000)
+
+    assert "10.0.0.22" not in allocate_all(world, *STAYS)
+
+
+def test_a_user_is_in_no_conflict_with_itself_if_all_hosts_come_while_the_owner_is_off() -> None:
+    world = first_host_keeps_bob_while_the_owner_is_off()
+    give_up(world, ["h4", "h6"])
+
+    world.restart("h3")
+    world.run_for(60_000)
+
+    assert not [host for host in world.hosts if "10.0.0.22" in in_doubt(world, host)]
+    assert leased(answer(world, "h1", Allocate("user:bob", None, 5_000))).at == FAR[2]
+
+
 def test_a_user_that_was_released_before_its_owner_knew_of_it_is_not_brought_again() -> None:
     world = first_host_keeps_bob_while_the_owner_is_off()
+    assert isinstance(answer(world, "h5", Release("user:bob")), LeaseList)
     world.crash("h5")
     world.restart("h5")
-    world.run_for(5_000)
-    assert isinstance(answer(world, "h5", Release("user:bob")), LeaseList)
     world.restart("h3")
     world.run_for(12_000)
 

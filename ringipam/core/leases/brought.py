@@ -3,11 +3,11 @@
 All hosts of the old ring know these leases, and the first one that comes asks for all of them:
 
     brought ── nobody has the address ────────────────────────▶ a lasting lease again
-       └────── somebody has it, or its owner cannot be asked ──▶ a conflict
+       └────── somebody has it, or its owner cannot be asked ──▶ kept, untold ── the owner knows ──▶ kept
 
-In a conflict, the host keeps the lease as one of its own, until an operator has resolved it. Once the owner of the
-address knows that, the host says so in a shared document. Hosts that come later then do not raise the conflict again
-while it is a member.
+A kept lease is one of the host's own, and a conflict until the owner grants the address or an operator has resolved it.
+The host says so in a shared document, so that hosts that come later do not raise the conflict again while it is a
+member. While the owner is untold, they stand by, and one of them keeps the lease if that host fails.
 """
 
 from __future__ import annotations
@@ -34,6 +34,8 @@ CHECK_MS = 1_000
 CONFIRM_MS = 10_000
 ASKED_MAX = 64
 """How many addresses are asked for at the same time."""
+UNTOLD = " untold"
+"""It follows the keeper in its document, until the owner of the address knows of the lease."""
 
 
 class Brought(Part):
@@ -45,10 +47,8 @@ class Brought(Part):
         data = json.decode(stored.meta.get(BROUGHT) or "[]")
         listed = chain.from_iterable(data.values()) if isinstance(data, dict) else data  # older data has them by host
         self._leases = list(map(Lease.from_json, listed))
-        self._kept = {lease.lease for lease in self._leases if self._has(lease)}
-        """The numbers of those that this host keeps as its own."""
         for lease in self._leases:
-            if lease.lease not in self._kept:
+            if not self._is_keeper(lease):
                 self.use.reserve(lease)
         self._asked: dict[int, Waiter] = {}
         """Address → the search for it."""
@@ -69,15 +69,18 @@ class Brought(Part):
 
     def _is_settled(self, brought: Lease) -> bool:
         """Take the next step for a lease. Returns whether there is none left."""
-        if brought.lease in self._kept:
-            return self._is_announced(brought)
+        if self._is_keeper(brought):
+            return self._dismiss_others(brought)
         lease = self._lasting.as_here(brought)
         known = self.register.changes.get(lease.at)
         is_lasting = known is not None and (
             known.lease.lease == lease.lease or (known.held and known.lease.id == lease.id)
         )
-        keeper = self.shared.contents.get(f"{KEPT}{lease.lease}")
-        if is_lasting or (keeper is not None and not self.members.gone(keeper)):
+        keeper, untold, _ = self.shared.contents.get(f"{KEPT}{lease.lease}", "").partition(UNTOLD)
+        if untold and not is_lasting and self.members.reachable(keeper) and not self.members.gone(keeper):
+            self._stop(lease.at)
+            return False
+        if is_lasting or (keeper and not untold and not self.members.gone(keeper)):
             self._stop(lease.at)  # another host was faster
             self.use.end_reservation(lease.at)
             return True
@@ -96,7 +99,7 @@ class Brought(Part):
         elif self._is_out_of_reach(lease, waiter):
             self._stop(lease.at)
             self._insist_on(lease)
-            return self._is_announced(lease)
+            return self._dismiss_others(lease)
         else:
             if waiter is None and len(self._asked) < ASKED_MAX:
                 self._asked[lease.at] = self._searches.add_waiter(Range(*lease.span), 1, exact=True)
@@ -108,16 +111,23 @@ class Brought(Part):
         rival = self.history.rivals.get(lease.at)
         return lease.lease in self.leases.by_number or (rival is not None and rival.lease == lease.lease)
 
-    def _is_announced(self, kept: Lease) -> bool:
-        """Tell later hosts to leave a lease to this one, once its owner knows of it or it has ended (S36).
+    def _is_keeper(self, lease: Lease) -> bool:
+        """Whether this host keeps a lease as its own, or did until it was released."""
+        return self._has(lease) or self.shared.contents.get(f"{KEPT}{lease.lease}") == f"{self.me}{UNTOLD}"
 
-        If this host failed before, nobody would keep the owner from issuing the address.
+    def _dismiss_others(self, kept: Lease) -> bool:
+        """Let later hosts forget a kept lease, once its owner knows of it or it has ended. Returns whether they may.
+
+        If this host failed before, nobody would keep the owner from issuing the address (S36).
         """
         if self._has(kept) and not self._disputes.is_known_to_owner(kept.at):
             return False
-        with suppress(RequestError):  # with too many documents, later hosts keep the lease, too
-            self.shared.change({f"{KEPT}{kept.lease}": self.me})
+        self._publish(kept, self.me)
         return True
+
+    def _publish(self, kept: Lease, keeper: str) -> None:
+        with suppress(RequestError):  # with too many documents, later hosts keep the lease, too
+            self.shared.change({f"{KEPT}{kept.lease}": keeper})
 
     def _is_free(self, lease: Lease) -> bool:
         """End the reservation, which counts as a holder, and return whether nobody else has the address."""
@@ -141,7 +151,7 @@ class Brought(Part):
     def _insist_on(self, lease: Lease) -> None:
         """Keep a lease even if somebody else has the address. Then that is a conflict."""
         self.use.end_reservation(lease.at)
-        self._kept.add(lease.lease)
+        self._publish(lease, f"{self.me}{UNTOLD}")
         # An operator has to release it here, and finds this host in the list.
         lease = lease if is_device(lease) else replace(lease, host=self.settings.name)
         rival = self.leases.at(lease.at)
