@@ -175,7 +175,7 @@ class Engine:
 
 
 async def addresses_in_containers() -> dict[int, str]:
-    """Return the addresses in the network namespaces that the daemon sees, except its own, each with a process there.
+    """Return the addresses in the network namespaces that the daemon sees, except its own, each with a process id.
 
     An engine whose data was deleted knows no containers, but they can go on running. One that is killed as it starts a
     container can leave `runc init` behind, which has the address and answers for it.
@@ -194,7 +194,7 @@ def _addresses_in_containers() -> dict[int, str]:
             addresses = _addresses_of(process) if process.name != "self" else set()
             if (process / "net/fib_trie").exists():  # otherwise another process has to show this namespace
                 seen.add(namespace)
-            found |= dict.fromkeys(addresses, f"process {process.name}")
+            found |= dict.fromkeys(addresses, process.name)
     return found
 
 

@@ -24,7 +24,7 @@ class RuntimeLeases:
     def __init__(self, asker: Asker, via: str) -> None:
         self.asker = asker
         self._via = via
-        self._users: dict[str, str] = {}
+        self._kept_for: dict[str, str] = {}
         """Number of a lease → the process for which it was kept, so that the log says that once."""
 
     async def of(self, holder: str | None = None) -> list[Lease]:
@@ -33,17 +33,19 @@ class RuntimeLeases:
 
     async def in_use(self, leases: Sequence[Lease]) -> list[Lease]:
         """Return those of `leases` whose address a process still has, although its engine knows no container for it."""
-        users = await addresses_in_containers() if leases else {}
-        found = [lease for lease in leases if lease.at in users]
+        processes = await addresses_in_containers() if leases else {}
+        found = [lease for lease in leases if lease.at in processes]
         for lease in found:
-            if self._users.get(lease.lease) != (user := users[lease.at]):
-                self._users[lease.lease] = user
-                _log.info("kept %s: its container is gone, but %s still has that address", lease.interface, user)
+            if self._kept_for.get(lease.lease) != (process := processes[lease.at]):
+                self._kept_for[lease.lease] = process
+                _log.info(
+                    "kept %s: its container is gone, but process %s still has that address", lease.interface, process
+                )
         return found
 
     async def release(self, lease: Lease) -> bool:
         """Release a lease by its number (safety.md S22). Returns False if it was released already."""
-        self._users.pop(lease.lease, None)
+        self._kept_for.pop(lease.lease, None)
         return await release(self.asker, lease.id, lease.lease)
 
 
