@@ -309,7 +309,8 @@ def test_nobody_takes_an_address_as_outside_in_a_range_that_was_perhaps_added(ki
     assert not isinstance(answer(world, "h1", verbs[kind]), Leased)
 
 
-def test_a_group_that_changes_to_majority_brings_no_new_address_up_without_the_voters() -> None:
+@pytest.mark.parametrize("new", ["192.0.2.2", "10.0.0.20"])
+def test_a_group_that_changes_to_majority_brings_no_new_address_up_without_the_voters(new: str) -> None:
     """h3 has the group in the old mode, and learns of the new mode and of the new address at once."""
     world, daemons = ring_with_daemons()
     daemons.shared.add(ip("192.0.2.1"))
@@ -317,7 +318,7 @@ def test_a_group_that_changes_to_majority_brings_no_new_address_up_without_the_v
     world.run_for(10_000)
     apply(world, "h3", web=Group(("192.0.2.1/24",), prefer="h3", mode="available"))
     for prefer in ("h2", "h1"):  # the later change wins
-        apply(world, "h1", web=Group(("192.0.2.2/24",), prefer=prefer, mode="majority"))
+        apply(world, "h1", web=Group((f"{new}/24",), prefer=prefer, mode="majority"))
     world.run_for(15_000)
     assert daemons.up(ip("192.0.2.1")) == ["h3"]
 
@@ -325,7 +326,7 @@ def test_a_group_that_changes_to_majority_brings_no_new_address_up_without_the_v
 
     for _ in range(200):
         world.run_for(50)
-        assert daemons.up(ip("192.0.2.2")) == ["h1"]
+        assert daemons.up(ip(new)) == ["h1"]
 
 
 def test_a_change_to_majority_waits_for_all_although_the_one_to_available_was_not_confirmed_yet() -> None:
