@@ -59,7 +59,7 @@ MUTANTS = (
     _mutant(
         "takeover-keeps-old-claims",
         "After a takeover, a late change by the former owner still replaces the adopted lease.",
-        Edit(Possession._apply_change, "self._register.put(change._replace(claim=new))", "pass"),
+        Edit(Possession._apply_change, "self._register.put(change._replace(claim=new, lease=lease))", "pass"),
     ),
     _mutant(
         "outcome-tells-only-what-was-taken",

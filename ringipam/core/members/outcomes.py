@@ -7,9 +7,11 @@ from collections.abc import Sequence
 from ringipam.core.durable import DropRound, PutRound, Round, Stored
 from ringipam.core.exchange import REPEAT_MS
 from ringipam.core.members.pledges import Pledges
+from ringipam.core.members.spreading import CHANGES_PAGE, pages
 from ringipam.core.part import Messages, Part
 from ringipam.core.space.possession import RANGES_PER_MESSAGE_MAX
 from ringipam.core.state import State
+from ringipam.core.wire.leases import StoreLasting
 from ringipam.core.wire.rounds import QueryRound, RangeStored, RoundOver
 from ringipam.model.address import Range
 
@@ -78,7 +80,15 @@ class Outcomes(Part):
     def announce(self, epoch: int, peers: Sequence[str]) -> None:
         outcome = self._outcome(epoch)
         for peer in peers:
-            self.effects.send(peer, outcome)
+            self._tell(peer, outcome)
+
+    def _tell(self, peer: str, outcome: RoundOver) -> None:
+        """A DHCP server first gets the leases that a takeover has found. It would doubt them otherwise (S30)."""
+        if outcome.done and peer in self.shared.dhcp:
+            changes = (self.register.changes[lease.at] for lease in self.register.of_machines())
+            for page in pages([one for one in changes if one.claim.epoch == outcome.epoch], CHANGES_PAGE):
+                self.effects.send(peer, StoreLasting(0, (), page))
+        self.effects.send(peer, outcome)
 
     def drop(self, epoch: int) -> None:
         del self._rounds[epoch]
@@ -98,4 +108,4 @@ class Outcomes(Part):
         # A fenced peer may have lost the record of a round. Its removal releases the members (safety.md S23).
         found = self._rounds.get(query.epoch)
         if not self.history.on_hold and (found is None or found.done):
-            self.effects.send(member, self._outcome(query.epoch))
+            self._tell(member, self._outcome(query.epoch))

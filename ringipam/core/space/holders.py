@@ -70,7 +70,7 @@ class Holders:
         """Why a DHCP server must not begin to offer the address of a machine, or "" (S30).
 
         The lease can be from a host that was removed without knowing it. Then the address may have another holder, whom
-        only its owner knows. A takeover stores the leases that it finds under its own claim, as does a confirmation.
+        only its owner knows. Such a lease has an older epoch than the ring, until its owner confirms it.
         """
         change = self._register.changes[address]
         if (other := self._leases.at(address) or self._leases.block_over(address)) is not None:

@@ -35,6 +35,7 @@ from ringipam.core.wire.limits import COUNTER_MAX
 from ringipam.core.wire.space import Rest
 from ringipam.errors import PeerError
 from ringipam.model.address import ALL_ADDRESSES, Cidr, Range
+from ringipam.model.lease import MAC_LABEL, WITHHELD
 
 RUMOUR_SEGMENTS_MAX = 500
 """Larger changes are left to anti-entropy, which sends only what the other side lacks."""
@@ -219,7 +220,11 @@ class Possession:
             # A takeover stores lasting leases under its own claim: the former owner cannot change them any more (S29).
             # Not those that have ended, as that would also end a later lease which the takeover has missed.
             for change in [change for change in self._register.within(start, end) if change.held]:
-                self._register.put(change._replace(claim=new))
+                lease = change.lease
+                if lease.class_ == "machine" and lease.mac and change.claim.epoch < old.epoch:
+                    # The takeover before has missed it. No server may offer it until its owner confirms it (S30).
+                    lease = lease.changed({MAC_LABEL: "", WITHHELD: lease.mac})
+                self._register.put(change._replace(claim=new, lease=lease))
         if new.owner != self._me:
             if mine:
                 self.follower.lost(start, end)

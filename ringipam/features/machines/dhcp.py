@@ -59,7 +59,7 @@ class Dhcp(Users):
         self._changed: set[int] = set()
         """Addresses for which that may be different now."""
         self._doubted: dict[int, str] = {}
-        """Address → why the server does not begin to offer it. That is asked again with each answer."""
+        """Address → why the server does not begin to offer it. Each answer to the daemon checks them again."""
         self._served: dict[str, Pool] = {}
         """The pools that the server was told to serve."""
         self._is_new = True

@@ -4,8 +4,10 @@ from __future__ import annotations
 
 from ringipam.core.leases.confirmations import Confirmations
 from ringipam.core.leases.lasting import Lasting
+from ringipam.core.members.outcomes import Outcomes
 from ringipam.core.members.rejoin import Rejoins
 from ringipam.core.space.holders import Holders
+from ringipam.core.space.possession import Possession
 from ringipam.features.machines.dhcp import Dhcp
 from ringipam.features.machines.notice import Notice
 from sim.mutants.mutant import Edit, caught_by_tests
@@ -46,6 +48,18 @@ TESTED = (
         "offered-for-a-removed-host",
         "A server begins to offer an address that a host has issued after its removal.",
         Edit(Holders.against_offer, "if change.claim.epoch <", "if False and change.claim.epoch <"),
+    ),
+    caught_by_tests(
+        "S30",
+        "takeover-overtakes-its-leases",
+        "A server doubts a confirmed lease, as it has heard only of the takeover that has found it.",
+        Edit(Outcomes._tell, "if outcome.done and", "if False and"),
+    ),
+    caught_by_tests(
+        "S30",
+        "second-takeover-confirms",
+        "A lease that one takeover has missed is offered after the next one.",
+        Edit(Possession._apply_change, "and change.claim.epoch < old.epoch", "and False"),
     ),
     caught_by_tests(
         "S30",

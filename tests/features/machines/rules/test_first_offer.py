@@ -13,6 +13,7 @@ from ringipam.core.leases.register import ONLY_HERE
 from ringipam.errors import NotReadyError
 from ringipam.features.machines.requests import PutMachine
 from ringipam.model.address import parse_cidr
+from ringipam.model.config import parse_init
 from ringipam.model.plan import Plan, Pool
 from sim.features.machines.daemon import POOL, SPAN, Servers, begin
 
@@ -99,10 +100,33 @@ def test_s30_an_address_that_a_removed_host_gave_is_not_offered_beside_its_new_h
     leased(answer(servers.world, holder, ClaimAddress("container", address, SPAN.prefix_len, 5_000)))
 
     hear_of_the_lease(servers, address)
+    servers.world.crash("h2")
+    servers.world.restart("h2")
+    servers.world.run_for(20_000)
     again = answer(servers.world, "h2", ClaimAddress("machine:m1", address, SPAN.prefix_len, 8_000))
 
     assert not isinstance(again, Leased)
     assert servers.offers == {"h1": {}, "h2": {}}
+
+
+@pytest.mark.parametrize("has_container", [True, False])
+def test_s30_after_a_second_takeover_it_is_offered_only_if_nobody_else_has_it(has_container: bool) -> None:
+    servers = begin(1)
+    world, address = servers.world, removed_by_mistake(servers, "h4")
+    leased(answer(world, "h3", ClaimAddress("container", address, SPAN.prefix_len, 5_000)))
+    if not has_container:
+        answer(world, "h3", Release("container"))
+    hear_of_the_lease(servers, address)
+    old = world.hosts["h3"].settings.peer
+    world.crash("h3")
+    world.lose_disk(world.hosts["h3"], parse_init("observer", ()))
+    world.restart("h3")
+    world.run_for(30_000)
+
+    assert isinstance(answer(world, "h1", RemovePeers((old,), 30_000, off=True)), dict)
+    world.run_for(60_000)
+
+    assert servers.offers["h1"] == servers.offers["h2"] == ({} if has_container else {address: MAC})
 
 
 def test_an_address_that_a_removed_host_gave_is_offered_once_somebody_asks_for_it_again() -> None:
@@ -115,6 +139,25 @@ def test_an_address_that_a_removed_host_gave_is_offered_once_somebody_asks_for_i
 
     assert servers.offers == {"h1": {address: MAC}, "h2": {address: MAC}}
     assert "does not offer" not in str(answer(world, "h1", ShowStatus()))
+
+
+def test_a_machine_keeps_its_offer_after_a_removal_whose_coordinator_fails_at_once() -> None:
+    servers = begin(1)
+    world, address = servers.world, SPAN.start + 3
+    world.run_for(20_000)
+    answer(world, "h4", PutMachine("m1", MAC))
+    leased(answer(world, "h4", ClaimAddress("machine:m1", address, SPAN.prefix_len, 8_000)))
+    world.crash("h4")
+    world.run_for(20_000)
+    assert isinstance(answer(world, "h3", RemovePeers((world.hosts["h4"].settings.peer,), 30_000, off=True)), dict)
+    world.run_for(100)
+
+    for host in ("h3", "h1"):
+        world.crash(host)
+    world.restart("h1")
+    world.run_for(30_000)
+
+    assert servers.offers["h1"] == {address: MAC}
 
 
 def test_an_address_that_a_removed_host_gave_holds_back_no_other_offer() -> None:
