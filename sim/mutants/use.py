@@ -188,6 +188,12 @@ TESTED = (
     ),
     caught_by_tests(
         "S34",
+        "take-hears-only-the-owner",
+        "`--take` lets a block issue an address that a silent host has reported to its former owner.",
+        Edit(Resolutions._unsettled, "peers.update(self.members.others())", "pass"),
+    ),
+    caught_by_tests(
+        "S34",
         "take-knows-no-owner",
         "`--take` takes an address from an owner that this host does not know yet, and so has not told.",
         Edit(Resolutions._check_takeable, "if not all(claim.owner", "if False and not all(claim.owner"),

@@ -19,6 +19,7 @@ from ringipam.core.rng import Rng
 from ringipam.errors import InUseError
 from ringipam.features.machines.requests import AddressMachine, PutMachine, RemoveMachine
 from ringipam.model.address import address_text, parse_cidr
+from ringipam.model.config import parse_init
 from ringipam.model.lease import Lease
 from ringipam.model.plan import Group, Plan, Pool
 from sim.cluster import World
@@ -115,6 +116,29 @@ def test_a_block_that_is_taken_over_issues_its_addresses_once_the_other_host_has
     world.run_for(90_000)
 
     assert leased(world, "h5", ClaimAddress("new", ip("10.0.0.13"), 30, 5_000, is_new=True))
+
+
+def test_s34_a_block_that_is_taken_over_also_waits_for_a_host_that_only_its_former_owner_has_heard() -> None:
+    world, _ = two_rings()
+    block, address, h2 = parse_cidr("10.0.0.12/30"), ip("10.0.0.13"), world.hosts["h2"]
+    leased(world, "h2", ClaimAddress("stays", address, 27, 9_000))
+    leased(world, "h5", AllocateBlock("net", 30, block, 9_000))
+    world.run_for(SOON_MS)
+    old = h2.settings.peer
+    world.crash("h2")
+    world.lose_disk(h2, parse_init("observer", ()))
+    world.restart("h2")
+    world.run_for(20_000)
+    give_up(world)
+    assert isinstance(answer(world, "h1", RemovePeers((old,), 10_000, off=True)), dict)
+    world.run_for(20_000)
+    assert world.owner_of("10.0.0.13") == "h1"
+    world.crash("h2")
+
+    assert isinstance(answer(world, "h5", Resolve(*block.range, take=True)), dict)
+    world.run_for(90_000)
+
+    assert not isinstance(answer(world, "h5", ClaimAddress("new", address, 30, 5_000, is_new=True)), Leased)
 
 
 def test_a_block_is_not_taken_over_while_a_user_has_an_address_in_it() -> None:

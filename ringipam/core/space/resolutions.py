@@ -207,11 +207,14 @@ class Resolutions(Part):
 
         Their owner withholds only what it knows to be leased here, and may be issuing the rest. A removed peer issues
         nothing, but its host may still use them. So may any host use an address of a block that no container here has:
-        the operator has only said that no two containers have one address.
+        the operator has only said that no two containers have one address. Only its former owner knows who has reported
+        it, so every member is heard.
         """
         for piece in doubtful:
             owners = list(filter(self._may_issue, self.possession.ring.owners(*piece)))
             peers = {peer for one in self.possession.conflicts_within(*piece) for peer in one.peers}
+            if any(self.leases.blocks_within(*piece)) and set(self.possession.ring.owners(*piece)) != {self.me}:
+                peers.update(self.members.others())
             untold = [part for owner in owners for part in self._untold(owner, piece)]
             running = (one for one in peers if self.members.gone(one) and not self._agrees(one, self.effects.now))
             if parties := sorted({*owners, *filter(self._may_issue, peers), *running}):
