@@ -20,7 +20,7 @@ import trio
 from msgspec.structs import replace
 
 from ringipam.api.leases import Leased, Leases, Release
-from ringipam.errors import NotReadyError, RequestTimeoutError, StoreError
+from ringipam.errors import InUseError, NotReadyError, RequestTimeoutError, StoreError
 from ringipam.features.by_routes.choices import leftovers, replaced_tickets
 from ringipam.features.by_routes.requests import RecordLease
 from ringipam.features.by_routes.table import Table, route_to
@@ -126,6 +126,9 @@ class Holdings:
             with trio.move_on_after(settle_s):
                 await self._closing.wait()
                 raise NotReadyError("this host is shutting down: repeat the request")
+            if wanted.lease and await self._has_a_member(wanted):
+                self._withdraw(address)
+                return None
             numbers = table.numbers().get(ticket.address, set())
             is_elsewhere = bool(leads_elsewhere(table.netlink, address))
             has_changed = table.network_changes != network_changes
@@ -148,6 +151,14 @@ class Holdings:
                 self._failed.add(ticket.held)
             self._withdraw(address)
             raise
+
+    async def _has_a_member(self, wanted: RecordLease) -> bool:
+        """Whether a member has got an address while this host was off. Its routes can be late."""
+        try:
+            await answer_to(self._asker, replace(wanted, dry_run=True))
+        except InUseError:
+            return True
+        return False
 
     def end(self, leases: Iterable[Lease]) -> None:
         """Withdraw the routes of leases that were released."""

@@ -29,4 +29,4 @@ class RecordLease(Request[Leased | LeaseChecked], frozen=True):
     is_new: bool = True
     """The holder does not use the address yet."""
     dry_run: bool = False
-    """Only check a new lease. Answered with `LeaseChecked`."""
+    """Only check a new lease, or that no member has the address of an old one. Answered with `LeaseChecked`."""

@@ -64,6 +64,9 @@ class Records(Part):
                 return
             claim = Allocate(verb.id, None, 0, verb.class_, verb.labels)
             leased = self._allocator.issue(claim, Vacancy(verb.address, enclosing(verb.address, verb.prefix_len)))
+        elif verb.lease and verb.dry_run:
+            self._check(request, verb, is_searching=False)
+            return
         elif verb.lease and lease is not None:
             self.leases.asked[lease.lease] = self.effects.now  # it may be for a new container with the same id
             wanted = relabelled(lease, verb.class_, verb.labels)

@@ -155,6 +155,24 @@ def test_an_address_whose_routes_are_missing_is_not_chosen_while_its_member_answ
     in_own_network(play)
 
 
+@pytest.mark.root
+def test_after_a_reboot_an_address_that_a_member_has_got_is_given_up_although_its_routes_are_late() -> None:
+    async def play() -> None:
+        world = site()
+        async with daemon(world, "h2") as asker:
+            await asker.ask(ClaimAddress("web", ADDRESS, 25, 20_000, settle_ms=100))
+        flush()
+        leased(answer(world, "h3", RecordLease("", "db", ADDRESS, 25, "container", {TICKET: "1"})))
+
+        async with daemon(world, "h2", boot="other") as asker:
+            await pass_time(world, 15)
+
+            assert ADDRESS not in routed()
+            assert (await lease(asker, "web")).at != ADDRESS
+
+    in_own_network(play)
+
+
 def test_the_replica_of_a_former_peer_does_not_keep_an_address_that_its_host_has_released() -> None:
     world = site()
     leased(answer(world, "h3", RecordLease("", "web", ADDRESS, 25, "container", {TICKET: "1"})))
