@@ -120,7 +120,8 @@ class Brought(Part):
 
         If this host failed before, nobody would keep the owner from issuing the address (S36).
         """
-        if self._has(kept) and not self._disputes.is_known_to_owner(kept.at):
+        owner = self.possession.ring.at(kept.at).owner
+        if self._has(kept) and owner != self.me and self._disputes.untold(owner, kept.span):
             return False
         self._publish(kept, self.me)
         return True

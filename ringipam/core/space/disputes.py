@@ -10,6 +10,7 @@ from collections.abc import Iterable
 from ringipam.core.durable import Conflict
 from ringipam.core.members.links import Links
 from ringipam.core.part import Messages, Part
+from ringipam.core.ring.intervals import difference
 from ringipam.core.settings import name_of
 from ringipam.core.space.possession import check_ranges
 from ringipam.core.space.search import TEMPORARY, Searches, Waiter
@@ -117,11 +118,10 @@ class Disputes(Part):
         if number == message.number:
             self.acknowledged_by[owner] = self.effects.now, ranges
 
-    def is_known_to_owner(self, address: int) -> bool:
-        """Whether the owner of an address that is leased here has stored that."""
-        owner = self.possession.ring.at(address).owner
-        _, ranges = self.acknowledged_by.get(owner, (0, ()))
-        return owner == self.me or any(start <= address < end for start, end in ranges)
+    def untold(self, owner: str, piece: Range) -> list[Range]:
+        """The addresses of an owner that it does not know to be leased here."""
+        _, told = self.acknowledged_by.get(owner, (0, ()))
+        return difference(self.possession.ring.ranges_of(owner, *piece), told)
 
     def raised(self, holder: str, dispute: Dispute) -> None:
         """Another host has leases in this peer's ranges. Store a conflict for them, then confirm."""

@@ -181,20 +181,16 @@ class Resolutions(Part):
         if not all(claim.owner for part in managed for claim in ring.columns(*part)[1]):
             raise NotReadyError("this host has not heard yet who owns it: try again when it reaches the others")
         carried = (piece for stray in sorted(self._disputes.strays) for piece in doubtful.within(*stray))
-        unaware = [owner for piece in carried for owner in ring.owners(*piece) if self._untold(owner, piece)]
+        untold = self._disputes.untold
+        unaware = [owner for piece in carried for owner in ring.owners(*piece) if untold(owner, piece)]
         unaware += [
             owner
             for piece in doubtful
             for owner in ring.owners(*piece)
-            if not self.members.reachable(owner) and self._untold(owner, piece)  # others are heard afterwards
+            if not self.members.reachable(owner) and untold(owner, piece)  # others are heard afterwards
         ]
         if owner := next(filter(self._may_issue, unaware), ""):
             raise NotReadyError(f"{name_of(owner)} owns it, and does not know yet that it is in doubt: try again")
-
-    def _untold(self, owner: str, piece: Range) -> list[Range]:
-        """The addresses of an owner that it does not know to be leased here."""
-        _, told = self._disputes.acknowledged_by.get(owner, (0, ()))
-        return difference(self.possession.ring.ranges_of(owner, *piece), told)
 
     def _may_issue(self, peer: str) -> bool:
         """This host's former peer issues nothing. Any other member may, even if it is unreachable."""
@@ -215,7 +211,7 @@ class Resolutions(Part):
             peers = {peer for one in self.possession.conflicts_within(*piece) for peer in one.peers}
             if any(self.leases.blocks_within(*piece)) and set(self.possession.ring.owners(*piece)) != {self.me}:
                 peers.update(self.members.others())
-            untold = [part for owner in owners for part in self._untold(owner, piece)]
+            untold = [part for owner in owners for part in self._disputes.untold(owner, piece)]
             running = (one for one in peers if self.members.gone(one) and not self._agrees(one, self.effects.now))
             if parties := sorted({*owners, *filter(self._may_issue, peers), *running}):
                 single = merged(sorted(one.span for one in self.use.leases_within(*piece) if one.class_ != BLOCK))
