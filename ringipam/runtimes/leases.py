@@ -31,8 +31,8 @@ class RuntimeLeases:
         """Return the leases of `holder`, or of all holders."""
         return [lease for lease in await leases_of(self.asker, holder) if lease.via == self._via]
 
-    async def in_use(self, leases: Sequence[Lease]) -> list[Lease]:
-        """Return those of `leases` whose address a process still has, although its engine knows no container for it."""
+    async def in_use(self, leases: Sequence[Lease]) -> set[int]:
+        """Return the addresses of `leases` that a process still has, although its engine has no container for them."""
         processes = await addresses_in_containers() if leases else {}
         found = [lease for lease in leases if lease.at in processes]
         for lease in found:
@@ -41,7 +41,7 @@ class RuntimeLeases:
                 _log.info(
                     "kept %s: its container is gone, but process %s still has that address", lease.interface, process
                 )
-        return found
+        return {lease.at for lease in found}
 
     async def release(self, lease: Lease) -> bool:
         """Release a lease by its number (safety.md S22). Returns False if it was released already."""

@@ -157,7 +157,7 @@ class Reconciler:
         due = self._abandoned.update(unknown, GRACE_S)
         in_use = await self._leases.in_use([lease for lease in due if lease.role == ENDPOINT])
         for lease in due:
-            if lease in in_use:
+            if lease.role == ENDPOINT and lease.at in in_use:
                 continue
             if lease.role in GATEWAYS:
                 asked_s = self._driver.gateways.get((lease.block, lease.at), -GRACE_S)
