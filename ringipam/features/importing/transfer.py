@@ -257,7 +257,7 @@ def _undo(daemon: Client, cluster: Cluster, changes: Changes, earlier: set[str],
     if not cluster.is_whole or listed.unreachable or listed.copied:
         return (
             "No address was imported. New pools, machines and groups stay, as a host that could not be reached may"
-            " have imported them too: repeat the command when all hosts are back"
+            f" have imported them too: repeat the command when all hosts are back{older}"
         )
     subnets = {name: parse_cidr(pool["cidr"]) for name, pool in changes.pools.items()}
     pools, known = Subnets(subnets.values()), {one.lease for one in cluster.leases} | {one.lease for one in made}
