@@ -6,12 +6,22 @@ import shutil
 import signal
 import subprocess
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import AbstractContextManager, contextmanager
 from pathlib import Path
 
 from lab import entering, until
 
 EXAMPLES = Path(__file__).parents[2] / "docs/examples"
+
+
+@contextmanager
+def stopped(process: subprocess.Popen) -> Iterator[None]:
+    """Let a process do nothing during the block."""
+    process.send_signal(signal.SIGSTOP)
+    try:
+        yield
+    finally:
+        process.send_signal(signal.SIGCONT)
 
 
 class Daemons:
@@ -58,15 +68,9 @@ class Daemons:
     def resume(self, namespace: str) -> None:
         self._running.append(subprocess.Popen(self._commands[namespace]))
 
-    @contextmanager
-    def frozen(self, namespace: str) -> Iterator[None]:
+    def frozen(self, namespace: str) -> AbstractContextManager[None]:
         """Let the daemon of a host neither publish nor learn a route during the block."""
-        daemon = self._last(namespace)
-        daemon.send_signal(signal.SIGSTOP)
-        try:
-            yield
-        finally:
-            daemon.send_signal(signal.SIGCONT)
+        return stopped(self._last(namespace))
 
     def _last(self, namespace: str) -> subprocess.Popen[bytes]:
         (daemon,) = [one for one in self._running if one.args == self._commands[namespace]]

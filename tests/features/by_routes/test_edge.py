@@ -8,14 +8,13 @@ import signal
 import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from threading import Barrier
 
 import pytest
 from lab import Host, Lab, run, until
-from routingdaemons import Daemons
+from routingdaemons import Daemons, stopped
 
 pytestmark = [pytest.mark.root, pytest.mark.skipif(shutil.which("bird") is None, reason="needs bird")]
 
@@ -236,17 +235,6 @@ def test_a_host_that_has_lost_its_data_and_its_socket_keeps_the_addresses_of_its
     until("nothing is left to do", lambda: not first.view("status")["warnings"])
 
 
-@contextmanager
-def silent(host: Host) -> Iterator[None]:
-    """Let a host answer no member during the block."""
-    assert host.daemon is not None
-    host.daemon.send_signal(signal.SIGSTOP)
-    try:
-        yield
-    finally:
-        host.daemon.send_signal(signal.SIGCONT)
-
-
 def test_a_member_keeps_its_address_although_its_routes_do_not_arrive(site: Site) -> None:
     first, second, _ = site.hosts
     with site.daemons.frozen(second.namespace):
@@ -263,7 +251,7 @@ def test_hosts_without_a_routing_daemon_learn_later_who_was_first(site: Site) ->
     site.daemons.pause(second.namespace)
     until("no routes arrive", lambda: not site.routed(second))
     first.cli("claim", "early", "10.60.0.60/25")
-    with silent(first):
+    with stopped(first.daemon):
         second.cli("claim", "late", "10.60.0.60/25")
 
     site.daemons.resume(second.namespace)
@@ -279,7 +267,7 @@ def test_where_routes_are_slower_than_settle_the_later_host_tells(site: Site) ->
     hosts = site.hosts[:2]
     with site.daemons.frozen(hosts[1].namespace):
         hosts[0].cli("claim", "hasty1", "10.60.1.9/25")
-        with silent(hosts[0]):
+        with stopped(hosts[0].daemon):
             hosts[1].cli("claim", "hasty2", "10.60.1.9/25")
 
     def told() -> list[Host]:
@@ -296,7 +284,7 @@ def test_while_a_routing_daemon_flaps_one_host_tells_of_each_address_that_both_h
     for number in range(4):
         site.daemons.pause(second.namespace)
         first.cli("claim", f"flap{number}-{first.name}", f"10.60.1.{20 + number}/25", check=False)
-        with silent(first):
+        with stopped(first.daemon):
             second.cli("claim", f"flap{number}-{second.name}", f"10.60.1.{20 + number}/25", check=False)
         site.daemons.resume(second.namespace)
 

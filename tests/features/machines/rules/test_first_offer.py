@@ -20,20 +20,20 @@ from sim.features.machines.daemon import POOL, SPAN, Servers, begin
 MAC = "02:00:5e:10:00:01"
 
 
-def asked_just_after_a_cut() -> tuple[Servers, int]:
-    """The host of a server gives a machine one of its own addresses. It has not noticed yet that it is cut off."""
+def asked_just_after_a_cut(host: str = "h1") -> tuple[Servers, int]:
+    """A host gives a machine one of its own addresses. It has not noticed yet that it is cut off. h1 has a server."""
     servers = begin(1)
     world, address = servers.world, SPAN.start + 3
     world.run_for(20_000)
-    leased(answer(world, "h1", ClaimAddress("makes-h1-the-owner", address, SPAN.prefix_len, 5_000)))
-    answer(world, "h1", Release("makes-h1-the-owner"))
-    answer(world, "h1", PutMachine("m1", MAC))
+    leased(answer(world, host, ClaimAddress("makes-it-the-owner", address, SPAN.prefix_len, 5_000)))
+    answer(world, host, Release("makes-it-the-owner"))
+    answer(world, host, PutMachine("m1", MAC))
     world.run_for(5_000)
-    for other in ("h2", "h3", "h4"):
-        world.network.cut("h1", other)
-    world.ask("h1", ClaimAddress("machine:m1", address, SPAN.prefix_len, 8_000))
+    for other in sorted(world.hosts.keys() - {host}):
+        world.network.cut(host, other)
+    world.ask(host, ClaimAddress("machine:m1", address, SPAN.prefix_len, 8_000))
     world.run_for(1_000)
-    assert world.hosts["h1"].disk.durable.register[address].held
+    assert world.hosts[host].disk.durable.register[address].held
     return servers, address
 
 
@@ -69,20 +69,14 @@ def test_s30_it_is_offered_once_the_others_have_stored_it(restarts: bool) -> Non
     assert servers.offers == {"h1": {address: MAC}, "h2": {address: MAC}}
 
 
-def removed_by_mistake(servers: Servers, host: str) -> int:
-    """A host is cut off and removed. It has just given a machine one of its addresses."""
-    world, address = servers.world, SPAN.start + 3
-    world.run_for(20_000)
-    leased(answer(world, host, ClaimAddress("makes-it-the-owner", address, SPAN.prefix_len, 5_000)))
-    answer(world, host, Release("makes-it-the-owner"))
-    answer(world, host, PutMachine("m1", MAC))
+def removed_by_mistake() -> tuple[Servers, int]:
+    """h4 is cut off and removed. It has just given a machine one of its addresses."""
+    servers, address = asked_just_after_a_cut("h4")
+    world = servers.world
+    world.run_for(19_000)
+    assert isinstance(answer(world, "h3", RemovePeers((world.hosts["h4"].settings.peer,), 30_000, off=True)), dict)
     world.run_for(5_000)
-    world.network.cut_between([host], sorted(world.hosts.keys() - {host}))
-    world.ask(host, ClaimAddress("machine:m1", address, SPAN.prefix_len, 8_000))
-    world.run_for(20_000)
-    assert isinstance(answer(world, "h3", RemovePeers((world.hosts[host].settings.peer,), 30_000, off=True)), dict)
-    world.run_for(5_000)
-    return address
+    return servers, address
 
 
 def hear_of_the_lease(servers: Servers, address: int) -> None:
@@ -95,8 +89,7 @@ def hear_of_the_lease(servers: Servers, address: int) -> None:
 
 @pytest.mark.parametrize("holder", ["h1", "h3"])
 def test_s30_an_address_that_a_removed_host_gave_is_not_offered_beside_its_new_holder(holder: str) -> None:
-    servers = begin(1)
-    address = removed_by_mistake(servers, "h4")
+    servers, address = removed_by_mistake()
     leased(answer(servers.world, holder, ClaimAddress("container", address, SPAN.prefix_len, 5_000)))
 
     hear_of_the_lease(servers, address)
@@ -111,8 +104,8 @@ def test_s30_an_address_that_a_removed_host_gave_is_not_offered_beside_its_new_h
 
 @pytest.mark.parametrize("has_container", [True, False])
 def test_s30_after_a_second_takeover_it_is_offered_only_if_nobody_else_has_it(has_container: bool) -> None:
-    servers = begin(1)
-    world, address = servers.world, removed_by_mistake(servers, "h4")
+    servers, address = removed_by_mistake()
+    world = servers.world
     leased(answer(world, "h3", ClaimAddress("container", address, SPAN.prefix_len, 5_000)))
     if not has_container:
         answer(world, "h3", Release("container"))
@@ -130,8 +123,8 @@ def test_s30_after_a_second_takeover_it_is_offered_only_if_nobody_else_has_it(ha
 
 
 def test_an_address_that_a_removed_host_gave_is_offered_once_somebody_asks_for_it_again() -> None:
-    servers = begin(1)
-    world, address = servers.world, removed_by_mistake(servers, "h4")
+    servers, address = removed_by_mistake()
+    world = servers.world
     hear_of_the_lease(servers, address)
     assert "a host that was removed gave it to machine:m1" in str(answer(world, "h1", ShowStatus()))
 
@@ -161,8 +154,8 @@ def test_a_machine_keeps_its_offer_after_a_removal_whose_coordinator_fails_at_on
 
 
 def test_an_address_that_a_removed_host_gave_holds_back_no_other_offer() -> None:
-    servers = begin(1)
-    world, address = servers.world, removed_by_mistake(servers, "h4")
+    servers, address = removed_by_mistake()
+    world = servers.world
     leased(answer(world, "h1", ClaimAddress("machine:m1", address + 1, SPAN.prefix_len, 8_000)))
 
     hear_of_the_lease(servers, address)
