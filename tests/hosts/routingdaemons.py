@@ -66,7 +66,9 @@ class Daemons:
         self._running.remove(daemon)
 
     def resume(self, namespace: str) -> None:
-        self._running.append(subprocess.Popen(self._commands[namespace]))
+        """Start the daemon of a host, unless it is running."""
+        if all(one.args != self._commands[namespace] for one in self._running):
+            self._running.append(subprocess.Popen(self._commands[namespace]))
 
     def frozen(self, namespace: str) -> AbstractContextManager[None]:
         """Let the daemon of a host neither publish nor learn a route during the block."""

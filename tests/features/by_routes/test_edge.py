@@ -13,7 +13,7 @@ from tempfile import TemporaryDirectory
 from threading import Barrier
 
 import pytest
-from lab import Host, Lab, run, until
+from lab import Host, Lab, leases_of, run, until
 from routingdaemons import Daemons, stopped
 
 pytestmark = [pytest.mark.root, pytest.mark.skipif(shutil.which("bird") is None, reason="needs bird")]
@@ -34,7 +34,13 @@ settle = 0.05
 cidr = "10.60.2.0/25"
 unique_by = "routes"
 settle = 30
+
+[pool.named]
+cidr = "10.60.3.0/25"
+unique_by = "routes"
+settle = 3
 """
+"""Hosts choose at random, and only in `edge`. An address that a test names lies in another pool."""
 COPIED_S = 3.0
 """By then, other hosts have a copy of each lease."""
 EACH = 20
@@ -76,7 +82,7 @@ class Site(Lab):
 
 
 @pytest.fixture(scope="module")
-def site() -> Iterator[Site]:
+def shared_site() -> Iterator[Site]:
     with TemporaryDirectory() as name:
         directory = Path(name)
         directory.chmod(0o755)  # for the users of routing daemons
@@ -97,6 +103,19 @@ def site() -> Iterator[Site]:
                 yield lab
             finally:
                 lab.daemons.stop()
+
+
+@pytest.fixture
+def site(shared_site: Site) -> Site:
+    """The site with all its daemons and without leases, also after a test that has failed."""
+    for host in shared_site.hosts:
+        shared_site.daemons.resume(host.namespace)
+        if host.daemon is None:
+            host.launch("--routes", "off", *shared_site.peers_of(host))
+        for lease in leases_of(host):
+            host.http("DELETE", f"/v1/leases/{lease['id']}")
+    until("no route is left", lambda: not any(map(shared_site.routed, shared_site.hosts)), 60)
+    return shared_site
 
 
 def allocate(host: Host, holder: str) -> str:
@@ -149,15 +168,15 @@ def test_the_route_that_ptp_adds_for_an_ipv6_address_is_passed_on(site: Site) ->
 
 def test_r6_a_requested_address_is_refused_where_a_route_leads_elsewhere(site: Site) -> None:
     first, second, _ = site.hosts
-    first.cli("claim", "wanted", "10.60.0.50/25")
-    until("the second host knows it", lambda: "10.60.0.50" in site.routed(second))
+    first.cli("claim", "wanted", "10.60.3.50/25")
+    until("the second host knows it", lambda: "10.60.3.50" in site.routed(second))
 
-    status, error = second.fails("claim", "other", "10.60.0.50/25")
+    status, error = second.fails("claim", "other", "10.60.3.50/25")
 
-    assert (status, "10.60.0.50 is in use: a route leads to it" in error) == (1, True)
-    assert first.cli("lookup", "wanted").strip() == "10.60.0.50/25"
-    assert any("10.60.0.50/32" in line for line in first.cli("routes").splitlines())
-    assert "wanted" in first.cli("why", "10.60.0.50")
+    assert (status, "10.60.3.50 is in use: a route leads to it" in error) == (1, True)
+    assert first.cli("lookup", "wanted").strip() == "10.60.3.50/25"
+    assert any("10.60.3.50/32" in line for line in first.cli("routes").splitlines())
+    assert "wanted" in first.cli("why", "10.60.3.50")
     first.cli("release", "wanted")
 
 
@@ -194,19 +213,19 @@ def test_after_a_restart_a_host_takes_its_addresses_again_unless_another_one_has
     first, second, _ = site.hosts
     assert isinstance(second, RestartingHost)
     kept = allocate(second, "kept")
-    second.cli("claim", "lost", "10.60.0.70/25")
+    second.cli("claim", "lost", "10.60.3.70/25")
     second.stop(signal.SIGKILL)
     for family in "-4", "-6":
         run(*second.inside, "ip", family, "route", "flush", "proto", "201")
-    until("the address is free", lambda: first.cli("claim", "new", "10.60.0.70/25", check=False), 30)
-    until("the new one is known", lambda: "10.60.0.70" in site.routed(second))
+    until("the address is free", lambda: first.cli("claim", "new", "10.60.3.70/25", check=False), 30)
+    until("the new one is known", lambda: "10.60.3.70" in site.routed(second))
 
     second.launch_again("--routes", "off", *site.peers_of(second))
 
-    until("the first address is back", lambda: site.routed(first) == {kept, "10.60.0.70"}, 30)
+    until("the first address is back", lambda: site.routed(first) == {kept, "10.60.3.70"}, 30)
     second.cli("release", "kept")  # before the host has decided that it may keep the address
     until("the other one is released", lambda: second.cli("lookup", "lost", check=False) == "")
-    until("the released one does not come back", lambda: site.routed(second) == {"10.60.0.70"})
+    until("the released one does not come back", lambda: site.routed(second) == {"10.60.3.70"})
     first.cli("release", "new")
 
 
@@ -250,9 +269,9 @@ def test_hosts_without_a_routing_daemon_learn_later_who_was_first(site: Site) ->
     first, second, _ = site.hosts
     site.daemons.pause(second.namespace)
     until("no routes arrive", lambda: not site.routed(second))
-    first.cli("claim", "early", "10.60.0.60/25")
+    first.cli("claim", "early", "10.60.3.60/25")
     with stopped(first.daemon):
-        second.cli("claim", "late", "10.60.0.60/25")
+        second.cli("claim", "late", "10.60.3.60/25")
 
     site.daemons.resume(second.namespace)
 
