@@ -137,6 +137,26 @@ def test_it_rests_with_a_host_that_has_joined_since(seed: int) -> None:
     assert lease.at not in [found.lease.at for found in claimed if isinstance(found, Leased)]
 
 
+def test_it_rests_with_a_newcomer_that_learns_of_the_plan_first_and_the_pool_has_gone() -> None:
+    world, lease = removed()
+    apply(world, "h1")
+    world.network.unsaid = frozenset([StoreLasting])
+    world.add_host("new", "observer", ["h1"]).start()
+    world.run_for(10_000)
+    world.network.unsaid = frozenset()
+    world.run_for(15_000)
+    owner = world.hosts[world.owner_of(str(lease.address))]
+    world.orders.kill(owner)
+    world.run_for(12_000)
+    removal = answer(world, "new", RemovePeers((owner.settings.peer,), 20_000, off=True))
+    assert isinstance(removal, dict), removal
+    world.run_for(60_000)
+
+    claimed = [answer(world, "new", Allocate(f"c{number}", SPAN, 2_000)) for number in range(6)]
+
+    assert lease.at not in [found.lease.at for found in claimed if isinstance(found, Leased)]
+
+
 def test_two_machines_that_got_one_name_in_a_partition_keep_their_addresses() -> None:
     servers = begin(1)
     world = servers.world

@@ -284,10 +284,11 @@ class Use(Holders):
     def _note_offer(self, ended: Registration) -> None:
         """A machine was removed, and may use its address until it has to ask the DHCP server again (S38).
 
-        Every host counts from when it learns that, as any can become the owner.
+        Every host counts from when it learns that, as any can become the owner. One that is catching up cannot
+        tell whether the pool had DHCP back then.
         """
-        may_lack_pools = not self._shared.compared and bool(self._members.others())
-        if ended.lease.class_ == "machine" and (ended.address in self._shared.pools.had_dhcp or may_lack_pools):
+        is_catching_up = not (self._shared.compared and self._register.compared) and bool(self._members.others())
+        if ended.lease.class_ == "machine" and (ended.address in self._shared.pools.had_dhcp or is_catching_up):
             self._offered[ended.address] = self._effects.now + self._settings.offered_ms
             self._effects.change(PutMeta(f"{OFFERED}{address_text(ended.address)}", "1"))
 

@@ -8,6 +8,7 @@ from ringipam.core.members.outcomes import Outcomes
 from ringipam.core.members.rejoin import Rejoins
 from ringipam.core.space.holders import Holders
 from ringipam.core.space.possession import Possession
+from ringipam.core.space.use import Use
 from ringipam.features.machines.dhcp import Dhcp
 from ringipam.features.machines.notice import Notice
 from sim.mutants.mutant import Edit, caught_by_tests
@@ -24,6 +25,12 @@ TESTED = (
         "brought-machine-does-not-rest",
         "The address of a brought machine is issued right after its removal, as the ring lacks its pool.",
         Edit(Rejoins._offered, "*held, ", ""),
+    ),
+    caught_by_tests(
+        "S38",
+        "newcomer-trusts-the-plan-of-today",
+        "A newcomer issues the address of a machine that was just removed, as its pool has no DHCP any more.",
+        Edit(Use._note_offer, " and self._register.compared", ""),
     ),
     caught_by_tests(
         "M4",
