@@ -174,6 +174,7 @@ def test_more_hosts_than_were_announced_form_no_ring_and_say_so(make_lab: Callab
     first.launch("--init", "consensus=2")
     for host in others:
         host.launch("--init", "consensus=2", first.endpoint)
+    until("the first host knows both others", lambda: sum(one["linked"] for one in first.view("peers")["peers"]) == 2)
 
     status, why = first.fails("allocate", "c1", "--timeout", "10")
 

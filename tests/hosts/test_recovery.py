@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import shutil
 import signal
-import time
+import sqlite3
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
 
 import pytest
 from lab import Host, Lab, assert_no_address_twice, fill, leases_of, until
@@ -32,9 +33,8 @@ def test_200_containers_keep_their_addresses_while_the_others_fill_the_range(
         h1.cli("release", f"early-{number}")
     for number in range(CONTAINERS):
         h1.allocate(f"c{number}")
-    until("two others have copies", lambda: len(h1.view("status")["copies"]["hosts"]) == 2)
-    time.sleep(1.5)  # the last leases are copied within a second
     held = addresses(h1)
+    until("two others have copies", lambda: sum(held.items() <= copied_to(host).items() for host in others) >= 2)
 
     h1.stop(signal.SIGKILL)
     shutil.rmtree(h1.data)
@@ -49,6 +49,11 @@ def test_200_containers_keep_their_addresses_while_the_others_fill_the_range(
     assert h1.view("conflicts") == {"conflicts": []}
     assert h1.allocate("c7").split("/")[0] == held["c7"], "the container is given its own address again"
     assert assert_no_address_twice(lab.hosts) > CONTAINERS + 300
+
+
+def copied_to(host: Host) -> dict[str, str]:
+    with closing(sqlite3.connect(f"file:{host.data / 'ringipam.db'}?mode=ro", uri=True)) as data:
+        return dict(data.execute("SELECT id, address FROM copies"))
 
 
 def addresses(host: Host) -> dict[str, str]:
