@@ -178,7 +178,7 @@ TESTED = (
         "S32",
         "routes-ignore-members",
         "An address is chosen by routes although a member that answers has it.",
-        Edit(Records._found, " or lease.host in heard", ""),
+        Edit(Records._found, " or lease.lease in theirs", ""),
     ),
     caught_by_tests(
         "S34",

@@ -91,6 +91,16 @@ class Explaining(Part):
             self.members.others(), query, timeout_ms, partial(self._found, self._leases_at(address), done)
         )
 
+    def find_with_hosts(self, address: int, timeout_ms: int, done: Callable[[list[Lease], set[str]], None]) -> None:
+        """As `find_leases`, but `done` also gets the numbers of those that another host has reported as its own."""
+
+        def found(inquiry: Exchange[AddressFound]) -> None:
+            answers = inquiry.answers.items()
+            theirs = {one.lease for peer, answer in answers for one in answer.leases if one.host == name_of(peer)}
+            done(_leases(inquiry, self._leases_at(address)), theirs)
+
+        self._inquiries.ask(self.members.others(), partial(AddressQuery, address=address), timeout_ms, found)
+
     def _found(self, own: list[Lease], done: Found, inquiry: Exchange[AddressFound]) -> None:
         done(_leases(inquiry, own), set(inquiry.silent))
 

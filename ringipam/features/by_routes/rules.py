@@ -12,7 +12,6 @@ from ringipam.core.leases.finder import Vacancy, in_use, is_address
 from ringipam.core.leases.repeated import relabelled
 from ringipam.core.part import Part, Verbs
 from ringipam.core.peer import Peer
-from ringipam.core.settings import name_of
 from ringipam.core.state import State
 from ringipam.core.waiting import Waiting
 from ringipam.errors import InUseError, NotFoundError, NotReadyError, OutOfRangeError, RequestError
@@ -84,14 +83,13 @@ class Records(Part):
             self.effects.reply(request, LeaseChecked(is_searching=True))
         else:
             self._checks.add(request, verb)
-            self._explaining.find_leases(verb.address, ASK_MS, partial(self._found, request, verb.address))
+            self._explaining.find_with_hosts(verb.address, ASK_MS, partial(self._found, request, verb.address))
 
-    def _found(self, request: int, address: int, leases: list[Lease], silent: set[str]) -> None:
+    def _found(self, request: int, address: int, leases: list[Lease], theirs: set[str]) -> None:
         """A host that is silent and whose routes are gone may be off. Its addresses with a ticket are free then.
 
-        The replica of a former peer has the name of its host, and can list leases that have ended.
+        So these count only if their host reports them: a replica can list leases that have ended.
         """
-        heard = set(map(name_of, self.members.others())) - set(map(name_of, silent))
-        held = (lease for lease in leases if not lease.ticket or lease.host in heard)
+        held = (lease for lease in leases if not lease.ticket or lease.lease in theirs)
         refusals = (in_use(address, lease.id, lease.host) for lease in held)
         self._checks.answer(request, next(refusals, LeaseChecked(is_searching=False)))

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import subprocess
+from dataclasses import replace
 
 import pytest
 import trio
@@ -183,6 +184,30 @@ def test_the_replica_of_a_former_peer_does_not_keep_an_address_that_its_host_has
     assert isinstance(answer(world, "h3", Release("web")), LeaseList)
 
     checked = answer(world, "h2", RecordLease("", "new", ADDRESS, 25, "container", {}, is_named=True, dry_run=True))
+    assert checked == LeaseChecked(is_searching=False)
+
+
+def test_a_member_keeps_its_address_although_its_former_peer_is_silent() -> None:
+    world = site()
+    lose_data(world, "h3")
+    world.run_for(30_000)
+    leased(answer(world, "h3", RecordLease("", "web", ADDRESS, 25, "container", {TICKET: "1"})))
+
+    checked = answer(world, "h2", RecordLease("", "new", ADDRESS, 25, "container", {}, is_named=True, dry_run=True))
+
+    assert isinstance(checked, InUseError)
+
+
+def test_a_host_does_not_take_its_own_lease_for_that_of_a_namesake() -> None:
+    world = site()
+    twin = world.add_host("twin", "observer", ["h1"])
+    twin.settings = replace(twin.settings, peer=twin.settings.peer.replace("twin", "h2"))
+    twin.start()
+    world.run_for(30_000)
+    lease = leased(answer(world, "h2", RecordLease("", "web", ADDRESS, 25, "container", {TICKET: "1"})))
+
+    checked = answer(world, "h2", RecordLease(lease.lease, "web", ADDRESS, 25, "container", {}, dry_run=True))
+
     assert checked == LeaseChecked(is_searching=False)
 
 
