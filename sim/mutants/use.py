@@ -230,6 +230,18 @@ TESTED = (
     ),
     caught_by_tests(
         "S36",
+        "waiting-host-keeps-no-user",
+        "Nobody keeps a user whose first host has failed, as the others wait for that to confirm their data.",
+        Edit(Brought._check, "self.history.hold_passes", "self.history.on_hold"),
+    ),
+    caught_by_tests(
+        "S36",
+        "old-disk-keeps-no-user",
+        "The others leave a brought user to a host whose old disk lacks the lease.",
+        Edit(Brought._check, "self._insist_on(lease)", "pass"),
+    ),
+    caught_by_tests(
+        "S36",
         "leaves-with-the-last-record",
         "A host leaves although no other one knows a user that it has brought.",
         Edit(Leaving._check, "self._check_lasting(verb)", "pass"),

@@ -378,11 +378,57 @@ def test_s36_a_user_keeps_the_address_if_the_first_host_fails_before_it_has_told
     assert "10.0.0.22" in str(answer(world, "h1", Leases("user:bob")))
 
 
-def test_s36_so_it_does_if_that_host_fails_after_the_others_have_come() -> None:
+@pytest.mark.parametrize("returns", [False, True])
+def test_s36_so_it_does_if_that_host_fails_after_the_others_have_come(returns: bool) -> None:
+    """Only one host may keep the lease, or the user would be in conflict with itself."""
     world = first_host_keeps_bob_while_the_owner_is_off()
     give_up(world, ["h4", "h6"])
     world.crash("h5")
+    world.run_for(15_000)
+    if returns:
+        world.restart("h5")
+        world.run_for(10_000)
+
+    world.restart("h3")
+    world.run_for(60_000)
+
+    assert "10.0.0.22" not in allocate_all(world, *STAYS)
+    assert leased(answer(world, "h1", Allocate("user:bob", None, 5_000))).at == FAR[2]
+
+
+def test_s36_so_it_does_if_the_others_wait_for_that_host_to_confirm_their_data() -> None:
+    world = first_host_keeps_bob_while_the_owner_is_off()
+    give_up(world, ["h4", "h6"])
+    for name in GIVEN_UP:
+        world.hosts[name].settings = replace(world.hosts[name].settings, verify=True)
+        world.crash(name)
+    world.restart("h4")
+    world.restart("h6")
+    world.run_for(30_000)
+
+    world.restart("h3")
     world.run_for(12_000)
+
+    assert "10.0.0.22" not in allocate_all(world, *STAYS)
+
+
+def test_s36_so_it_does_if_that_host_returns_with_a_disk_from_before_it_kept_the_lease() -> None:
+    world, _ = two_rings()
+    leased(answer(world, "h5", ClaimAddress("user:bob", FAR[2], 27, 5_000)))
+    world.run_for(5_000)
+    world.crash("h3")
+    world.run_for(12_000)
+    first = world.hosts["h5"]
+    answer(world, "h5", Connect("h1:6783"))
+    world.run_for(3_000)
+    answer(world, "h5", Rejoin())
+    earlier = first.disk.read()
+    give_up(world, ["h4", "h6"])
+    world.crash("h5")
+    first.disk.durable = earlier
+    world.went_back(first, earlier, "restored")
+    world.restart("h5")
+    world.run_for(30_000)
 
     world.restart("h3")
     world.run_for(12_000)

@@ -7,7 +7,8 @@ All hosts of the old ring know these leases, and the first one that comes asks f
 
 A kept lease is one of the host's own, and a conflict until the owner grants the address or an operator has resolved it.
 The host says so in a shared document, so that hosts that come later do not raise the conflict again while it is a
-member. While the owner is untold, they stand by, and one of them keeps the lease if that host fails.
+member. While the owner is untold, they stand by, and keep the lease if that host fails. Of several that do, the one
+in the document goes on.
 """
 
 from __future__ import annotations
@@ -58,9 +59,14 @@ class Brought(Part):
             self.timers.every(CHECK_MS, self._check)
 
     def _check(self) -> None:
+        for lease in self._leases if self.possession.complete() else ():
+            if self._is_keeper(lease) and lease in self.use.reserved(*lease.span):
+                self._insist_on(lease)  # the others rely on this host, whose disk is from before it kept the lease
         is_known = self.shared.compared or not self.members.others()
         must_wait = self.settings.copies and self._lasting.obstacle()  # without copies, gossip alone spreads the leases
-        if not self.possession.complete() or not is_known or self.history.on_hold or must_wait:
+        # With `--on-restart verify`, a host can wait for days, and for just the host that had kept a lease.
+        is_stopped = self.history.fenced or self.history.recovering or self.history.hold_passes
+        if not self.possession.complete() or not is_known or is_stopped or must_wait:
             return
         left = [lease for lease in self._leases if not self._is_settled(lease)]
         if left != self._leases:
@@ -69,6 +75,11 @@ class Brought(Part):
 
     def _is_settled(self, brought: Lease) -> bool:
         """Take the next step for a lease. Returns whether there is none left."""
+        keeper, untold, _ = self.shared.contents.get(f"{KEPT}{brought.lease}", "").partition(UNTOLD)
+        stands_by = untold and keeper != self.me and self.members.reachable(keeper) and not self.members.gone(keeper)
+        is_only_lease = brought.lease in self.leases.by_number and brought.at not in self.history.rivals
+        if stands_by and is_only_lease and self._is_untold(brought):
+            self.use.reserve(brought)  # if two hosts told the owner, the holder would be in conflict with itself
         if self._is_keeper(brought):
             return self._dismiss_others(brought)
         lease = self._lasting.as_here(brought)
@@ -76,8 +87,7 @@ class Brought(Part):
         is_lasting = known is not None and (
             known.lease.lease == lease.lease or (known.held and known.lease.id == lease.id)
         )
-        keeper, untold, _ = self.shared.contents.get(f"{KEPT}{lease.lease}", "").partition(UNTOLD)
-        if untold and not is_lasting and self.members.reachable(keeper) and not self.members.gone(keeper):
+        if stands_by and not is_lasting:
             self._stop(lease.at)
             return False
         if is_lasting or (keeper and not untold and not self.members.gone(keeper)):
@@ -120,11 +130,14 @@ class Brought(Part):
 
         If this host failed before, nobody would keep the owner from issuing the address (S36).
         """
-        owner = self.possession.ring.at(kept.at).owner
-        if self._has(kept) and owner != self.me and self._disputes.untold(owner, kept.span):
+        if self._has(kept) and self._is_untold(kept):
             return False
         self._publish(kept, self.me)
         return True
+
+    def _is_untold(self, kept: Lease) -> bool:
+        owner = self.possession.ring.at(kept.at).owner
+        return owner != self.me and bool(self._disputes.untold(owner, kept.span))
 
     def _publish(self, kept: Lease, keeper: str) -> None:
         with suppress(RequestError):  # with too many documents, later hosts keep the lease, too
@@ -143,7 +156,7 @@ class Brought(Part):
         refusals = waiter.refused.values() if waiter is not None else ()
         is_refused = any(denied.holder != lease.id for denied in refusals)
         owner = self.possession.ring.at(lease.at).owner
-        return is_refused or owner == self.me or not self.members.reachable(owner)
+        return is_refused or owner == self.me or not self.members.reachable(owner) or bool(self.history.on_hold)
 
     def _stop(self, address: int) -> None:
         if (waiter := self._asked.pop(address, None)) is not None:

@@ -214,8 +214,7 @@ class Use(Holders):
         """Replace the leases of this host, which is about to become a new peer. Their addresses are not free here."""
         kept = {lease.lease: lease for lease in leases}
         for lease in [lease for lease in self._leases if lease.lease not in kept]:
-            self._leases.remove(lease)
-            self._effects.change(DropLease(lease.lease))
+            self._drop(lease)
         for lease in kept.values():
             self._effects.change(PutLease(lease))
 
@@ -226,12 +225,15 @@ class Use(Holders):
 
     def share(self, lease: Lease) -> None:
         """Let all hosts know a lease that only this one knew. It has to be confirmed (core/leases/lasting.py)."""
-        self._leases.remove(lease)
-        self._effects.change(DropLease(lease.lease))
+        self._drop(lease)
         known = self._register.changes.get(lease.at)
         claim, number = self._possession.ring.at(lease.at), known.number + 1 if known else 1
         self._register.put(Registration(lease.at, claim, number, lease, held=True))
         self._effects.retry_requests = True
+
+    def _drop(self, lease: Lease) -> None:
+        self._leases.remove(lease)
+        self._effects.change(DropLease(lease.lease))
 
     def _take(self, lease: Lease) -> None:
         address = lease.at
@@ -261,9 +263,8 @@ class Use(Holders):
     def end(self, lease: Lease) -> bool:
         """Delete a lease of this host. Returns whether this host may issue its addresses again."""
         start, end = lease.span
-        self._leases.remove(lease)
+        self._drop(lease)
         self._strangers.begins(start)
-        self._effects.change(DropLease(lease.lease))
         self._effects.emit(LeaseEnded(lease, self._effects.now + self._effects.behind_ms))
         for rival in list(self._history.rivals.values()):
             if exclude_each_other(rival, lease) and not any(
@@ -392,7 +393,9 @@ class Use(Holders):
                 self.await_host(address)
 
     def reserve(self, lease: Lease) -> None:
-        """Give an address to nobody else, if this host gets it."""
+        """Give an address to nobody else, if this host gets it. The lease is not one of this host, or no more."""
+        if (own := self._leases.by_number.get(lease.lease)) is not None:
+            self._drop(own)
         self._reserved[lease.at] = lease
         self._withhold(*lease.span)
 
@@ -463,8 +466,7 @@ class Use(Holders):
         if container is not None and not exclude_each_other(container, change.lease):
             container = None
         if change.held and container is not None and _stands_for(change.lease, container):
-            self._leases.remove(container)
-            self._effects.change(DropLease(container.lease))
+            self._drop(container)
         elif change.held and container is not None:
             self._add_conflict(change, container)
         if not change.held:
