@@ -1,0 +1,153 @@
+"""One host keeps the lease of a user from another ring while the owner of the address is off (S36)."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+import pytest
+from holders import allocate_all, answer, in_doubt, leased
+from solo import ip
+from test_holder_rings import FAR, GIVEN_UP, STAYS, give_up, two_rings
+
+from ringipam.api.cluster import Connect, Rejoin, RemovePeers, Resolve
+from ringipam.api.leases import Allocate, ClaimAddress, Leased, LeaseList, Leases, Release
+from sim.cluster import World
+
+
+@pytest.mark.parametrize("holder", ["container", "user:bob"])
+def test_an_owner_that_was_off_while_two_rings_were_joined_issues_no_address_that_was_brought(holder: str) -> None:
+    """The owner has heard every member, also the one with the lease, before it issues."""
+    world, _ = two_rings()
+    address = ip("10.0.0.22")
+    leased(answer(world, "h5", ClaimAddress(holder, address, 27, 5_000)))
+    world.run_for(5_000)
+    world.crash("h3")
+    give_up(world)
+    world.run_for(30_000)
+
+    world.restart("h3")
+    asked = [world.ask("h3", Allocate(f"boot{number}", None, 10_000)) for number in range(4)]
+    world.run_for(20_000)
+
+    assert address not in [one.answer.lease.at for one in asked if isinstance(one.answer, Leased)]
+
+
+def test_hosts_that_know_a_user_keep_it_if_the_host_that_came_first_is_dead() -> None:
+    world, lease = two_rings()
+    leased(answer(world, "h1", ClaimAddress("container", lease.at, 27, 5_000)))
+    give_up(world, ["h5"])
+    world.crash("h5")
+    world.run_for(12_000)
+    assert isinstance(answer(world, "h1", RemovePeers((world.hosts["h5"].settings.peer,), 10_000, off=True)), dict)
+
+    give_up(world, ["h4", "h6"])
+    answer(world, "h1", Release("container"))
+    answer(world, "h1", Resolve(lease.at, lease.at + 1))
+    world.run_for(65_000)
+
+    assert str(lease.address) not in allocate_all(world, *STAYS), "h4 and h6 knew that ann has it"
+
+
+def first_host_keeps_bob_while_the_owner_is_off() -> World:
+    world, _ = two_rings()
+    leased(answer(world, "h5", ClaimAddress("user:bob", FAR[2], 27, 5_000)))
+    world.run_for(5_000)
+    world.crash("h3")
+    world.run_for(12_000)
+    give_up(world, ["h5"])
+    assert "user:bob" in [lease.id for lease in world.hosts["h5"].disk.durable.leases.values()]
+    return world
+
+
+def test_s36_a_user_keeps_the_address_if_the_first_host_fails_before_it_has_told_the_owner() -> None:
+    world = first_host_keeps_bob_while_the_owner_is_off()
+    world.crash("h5")
+    world.restart("h3")
+    world.run_for(12_000)
+
+    give_up(world, ["h4", "h6"])
+
+    assert "10.0.0.22" not in allocate_all(world, *STAYS)
+    assert "10.0.0.22" in str(answer(world, "h1", Leases("user:bob")))
+
+
+@pytest.mark.parametrize("returns", [False, True])
+def test_s36_so_it_does_if_that_host_fails_after_the_others_have_come(returns: bool) -> None:
+    """Only one host may keep the lease, or the user would be in conflict with itself."""
+    world = first_host_keeps_bob_while_the_owner_is_off()
+    give_up(world, ["h4", "h6"])
+    world.crash("h5")
+    world.run_for(15_000)
+    if returns:
+        world.restart("h5")
+        world.run_for(10_000)
+
+    world.restart("h3")
+    world.run_for(60_000)
+
+    assert "10.0.0.22" not in allocate_all(world, *STAYS)
+    assert leased(answer(world, "h1", Allocate("user:bob", None, 5_000))).at == FAR[2]
+
+
+def test_s36_so_it_does_if_the_others_wait_for_that_host_to_confirm_their_data() -> None:
+    world = first_host_keeps_bob_while_the_owner_is_off()
+    give_up(world, ["h4", "h6"])
+    for name in GIVEN_UP:
+        world.hosts[name].settings = replace(world.hosts[name].settings, verify=True)
+        world.crash(name)
+    world.restart("h4")
+    world.restart("h6")
+    world.run_for(30_000)
+
+    world.restart("h3")
+    world.run_for(12_000)
+
+    assert "10.0.0.22" not in allocate_all(world, *STAYS)
+
+
+def test_s36_so_it_does_if_that_host_returns_with_a_disk_from_before_it_kept_the_lease() -> None:
+    world, _ = two_rings()
+    leased(answer(world, "h5", ClaimAddress("user:bob", FAR[2], 27, 5_000)))
+    world.run_for(5_000)
+    world.crash("h3")
+    world.run_for(12_000)
+    first = world.hosts["h5"]
+    answer(world, "h5", Connect("h1:6783"))
+    world.run_for(3_000)
+    answer(world, "h5", Rejoin())
+    earlier = first.disk.read()
+    give_up(world, ["h4", "h6"])
+    world.crash("h5")
+    first.disk.durable = earlier
+    world.went_back(first, earlier, "restored")
+    world.restart("h5")
+    world.run_for(30_000)
+
+    world.restart("h3")
+    world.run_for(12_000)
+
+    assert "10.0.0.22" not in allocate_all(world, *STAYS)
+
+
+def test_a_user_is_in_no_conflict_with_itself_if_all_hosts_come_while_the_owner_is_off() -> None:
+    world = first_host_keeps_bob_while_the_owner_is_off()
+    give_up(world, ["h4", "h6"])
+
+    world.restart("h3")
+    world.run_for(60_000)
+
+    assert not [host for host in world.hosts if "10.0.0.22" in in_doubt(world, host)]
+    assert leased(answer(world, "h1", Allocate("user:bob", None, 5_000))).at == FAR[2]
+
+
+def test_a_user_that_was_released_before_its_owner_knew_of_it_is_not_brought_again() -> None:
+    world = first_host_keeps_bob_while_the_owner_is_off()
+    assert isinstance(answer(world, "h5", Release("user:bob")), LeaseList)
+    world.crash("h5")
+    world.restart("h5")
+    world.restart("h3")
+    world.run_for(12_000)
+
+    give_up(world, ["h4", "h6"])
+
+    assert answer(world, "h1", Leases("user:bob", cluster=True)) == LeaseList(())
