@@ -238,7 +238,7 @@ TESTED = (
         "S36",
         "old-disk-keeps-no-user",
         "The others leave a brought user to a host whose old disk lacks the lease.",
-        Edit(Brought._check, "self._insist_on(lease)", "pass"),
+        Edit(Brought._check, "self._insist_on(self._lasting.as_here(lease))", "pass"),
     ),
     caught_by_tests(
         "S36",

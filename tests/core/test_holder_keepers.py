@@ -11,6 +11,7 @@ from test_holder_rings import FAR, GIVEN_UP, STAYS, give_up, two_rings
 
 from ringipam.api.cluster import Connect, Rejoin, RemovePeers, Resolve
 from ringipam.api.leases import Allocate, ClaimAddress, Leased, LeaseList, Leases, Release
+from ringipam.core.members.shared import KEPT
 from sim.cluster import World
 
 
@@ -71,33 +72,11 @@ def test_s36_a_user_keeps_the_address_if_the_first_host_fails_before_it_has_told
     assert "10.0.0.22" in str(answer(world, "h1", Leases("user:bob")))
 
 
-@pytest.mark.parametrize("returns", [False, True])
-def test_s36_so_it_does_if_that_host_fails_after_the_others_have_come(returns: bool) -> None:
-    """Only one host may keep the lease, or the user would be in conflict with itself."""
+def test_s36_so_it_does_if_that_host_fails_after_the_others_have_come() -> None:
     world = first_host_keeps_bob_while_the_owner_is_off()
     give_up(world, ["h4", "h6"])
     world.crash("h5")
     world.run_for(15_000)
-    if returns:
-        world.restart("h5")
-        world.run_for(10_000)
-
-    world.restart("h3")
-    world.run_for(60_000)
-
-    assert "10.0.0.22" not in allocate_all(world, *STAYS)
-    assert leased(answer(world, "h1", Allocate("user:bob", None, 5_000))).at == FAR[2]
-
-
-def test_s36_so_it_does_if_the_others_wait_for_that_host_to_confirm_their_data() -> None:
-    world = first_host_keeps_bob_while_the_owner_is_off()
-    give_up(world, ["h4", "h6"])
-    for name in GIVEN_UP:
-        world.hosts[name].settings = replace(world.hosts[name].settings, verify=True)
-        world.crash(name)
-    world.restart("h4")
-    world.restart("h6")
-    world.run_for(30_000)
 
     world.restart("h3")
     world.run_for(12_000)
@@ -105,7 +84,66 @@ def test_s36_so_it_does_if_the_others_wait_for_that_host_to_confirm_their_data()
     assert "10.0.0.22" not in allocate_all(world, *STAYS)
 
 
-def test_s36_so_it_does_if_that_host_returns_with_a_disk_from_before_it_kept_the_lease() -> None:
+@pytest.mark.parametrize("taker", GIVEN_UP)
+def test_a_user_that_several_hosts_have_kept_has_the_address_again_once_one_of_them_takes_it(taker: str) -> None:
+    """The operator follows docs/operations/two-rings.md."""
+    world = first_host_keeps_bob_while_the_owner_is_off()
+    give_up(world, ["h4", "h6"])
+    world.crash("h5")
+    world.run_for(15_000)
+    world.restart("h5")
+    world.restart("h3")
+    world.run_for(30_000)
+
+    for host in GIVEN_UP:
+        if host != taker:
+            assert isinstance(answer(world, host, Release("user:bob", FAR[2])), LeaseList)
+    assert isinstance(answer(world, taker, Resolve(FAR[2], FAR[2] + 1, take=True)), dict)
+    world.run_for(3_000)
+    for host in world.hosts:
+        if "10.0.0.22" in in_doubt(world, host):
+            assert isinstance(answer(world, host, Resolve(FAR[2], FAR[2] + 1)), dict)
+    world.run_for(90_000)
+
+    assert not [host for host in world.hosts if "10.0.0.22" in in_doubt(world, host)]
+    assert leased(answer(world, "h1", Allocate("user:bob", None, 5_000))).at == FAR[2]
+
+
+def test_s36_so_it_does_if_that_host_returns_as_the_next_one_fails() -> None:
+    world = first_host_keeps_bob_while_the_owner_is_off()
+    give_up(world, ["h4", "h6"])
+    world.crash("h5")
+    world.run_for(15_000)
+    world.crash("h6")
+    world.restart("h5")
+    world.run_for(3_000)
+
+    world.restart("h3")
+    asked = [world.ask("h3", Allocate(f"boot{number}", None, 10_000)) for number in range(10)]
+    world.run_for(20_000)
+
+    assert FAR[2] not in [one.answer.lease.at for one in asked if isinstance(one.answer, Leased)]
+
+
+@pytest.mark.parametrize("owner_ms", [0, 30_000])
+def test_s36_so_it_does_if_the_others_wait_for_that_host_to_confirm_their_data(owner_ms: int) -> None:
+    world = first_host_keeps_bob_while_the_owner_is_off()
+    give_up(world, ["h4", "h6"])
+    for name in GIVEN_UP:
+        world.hosts[name].settings = replace(world.hosts[name].settings, verify=True)
+        world.crash(name)
+    world.restart("h4")
+    world.restart("h6")
+    world.run_for(owner_ms)
+
+    world.restart("h3")
+    world.run_for(30_000)
+
+    assert "10.0.0.22" not in allocate_all(world, *STAYS)
+
+
+@pytest.mark.parametrize("restarts_again", [False, True])
+def test_s36_so_it_does_if_that_host_returns_with_a_disk_from_before_it_kept_the_lease(restarts_again: bool) -> None:
     world, _ = two_rings()
     leased(answer(world, "h5", ClaimAddress("user:bob", FAR[2], 27, 5_000)))
     world.run_for(5_000)
@@ -121,6 +159,10 @@ def test_s36_so_it_does_if_that_host_returns_with_a_disk_from_before_it_kept_the
     first.disk.durable = earlier
     world.went_back(first, earlier, "restored")
     world.restart("h5")
+    if restarts_again:
+        assert world.run_until(lambda: any(name.startswith(KEPT) for name in first.disk.durable.documents), 10_000)
+        world.crash("h5")
+        world.restart("h5")
     world.run_for(30_000)
 
     world.restart("h3")

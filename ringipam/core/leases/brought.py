@@ -7,8 +7,8 @@ All hosts of the old ring know these leases, and the first one that comes asks f
 
 A kept lease is one of the host's own, and a conflict until the owner grants the address or an operator has resolved it.
 The host says so in a shared document, so that hosts that come later do not raise the conflict again while it is a
-member. While the owner is untold, they stand by, and keep the lease if that host fails. Of several that do, the one
-in the document goes on.
+member. While the owner is untold, they stand by, and keep the lease if that host fails. No host gives a kept lease up
+for another one, which could fail too. If two have kept it, the conflict stays until an operator has resolved it.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from itertools import chain
 from msgspec import json
 from msgspec.structs import replace
 
-from ringipam.core.durable import Stored
+from ringipam.core.durable import DropMeta, PutMeta, Stored
 from ringipam.core.leases.lasting import Lasting
 from ringipam.core.members.rejoin import BROUGHT, brought
 from ringipam.core.members.shared import KEPT
@@ -37,6 +37,8 @@ ASKED_MAX = 64
 """How many addresses are asked for at the same time."""
 UNTOLD = " untold"
 """It follows the keeper in its document, until the owner of the address knows of the lease."""
+HAS_KEPT = "kept "
+"""A key in `meta` begins with it for each lease that is kept and untold. The value is the peer that has kept it."""
 
 
 class Brought(Part):
@@ -48,6 +50,8 @@ class Brought(Part):
         data = json.decode(stored.meta.get(BROUGHT) or "[]")
         listed = chain.from_iterable(data.values()) if isinstance(data, dict) else data  # older data has them by host
         self._leases = list(map(Lease.from_json, listed))
+        self._kept = {one.lease for one in self._leases if stored.meta.get(f"{HAS_KEPT}{one.lease}") == self.me}
+        """The numbers of the leases that this peer has kept. If it no longer has one of them, that was released."""
         for lease in self._leases:
             if not self._is_keeper(lease):
                 self.use.reserve(lease)
@@ -60,11 +64,12 @@ class Brought(Part):
 
     def _check(self) -> None:
         for lease in self._leases if self.possession.complete() else ():
-            if self._is_keeper(lease) and lease in self.use.reserved(*lease.span):
-                self._insist_on(lease)  # the others rely on this host, whose disk is from before it kept the lease
+            if self._published(lease) == (self.me, True) and not self._is_keeper(lease):
+                # The others rely on this host, whose disk is from before it kept the lease.
+                self._insist_on(self._lasting.as_here(lease))
         is_known = self.shared.compared or not self.members.others()
         must_wait = self.settings.copies and self._lasting.obstacle()  # without copies, gossip alone spreads the leases
-        # With `--on-restart verify`, a host can wait for days, and for just the host that had kept a lease.
+        # A long hold does not stop this: with `--on-restart verify`, this host may be waiting for a failed keeper.
         is_stopped = self.history.fenced or self.history.recovering or self.history.hold_passes
         if not self.possession.complete() or not is_known or is_stopped or must_wait:
             return
@@ -75,11 +80,6 @@ class Brought(Part):
 
     def _is_settled(self, brought: Lease) -> bool:
         """Take the next step for a lease. Returns whether there is none left."""
-        keeper, untold, _ = self.shared.contents.get(f"{KEPT}{brought.lease}", "").partition(UNTOLD)
-        stands_by = untold and keeper != self.me and self.members.reachable(keeper) and not self.members.gone(keeper)
-        is_only_lease = brought.lease in self.leases.by_number and brought.at not in self.history.rivals
-        if stands_by and is_only_lease and self._is_untold(brought):
-            self.use.reserve(brought)  # if two hosts told the owner, the holder would be in conflict with itself
         if self._is_keeper(brought):
             return self._dismiss_others(brought)
         lease = self._lasting.as_here(brought)
@@ -87,10 +87,11 @@ class Brought(Part):
         is_lasting = known is not None and (
             known.lease.lease == lease.lease or (known.held and known.lease.id == lease.id)
         )
-        if stands_by and not is_lasting:
+        keeper, is_untold = self._published(lease)
+        if is_untold and not is_lasting and self.members.reachable(keeper) and not self.members.gone(keeper):
             self._stop(lease.at)
             return False
-        if is_lasting or (keeper and not untold and not self.members.gone(keeper)):
+        if is_lasting or (keeper and not is_untold and not self.members.gone(keeper)):
             self._stop(lease.at)  # another host was faster
             self.use.end_reservation(lease.at)
             return True
@@ -123,7 +124,7 @@ class Brought(Part):
 
     def _is_keeper(self, lease: Lease) -> bool:
         """Whether this host keeps a lease as its own, or did until it was released."""
-        return self._has(lease) or self.shared.contents.get(f"{KEPT}{lease.lease}") == f"{self.me}{UNTOLD}"
+        return self._has(lease) or lease.lease in self._kept
 
     def _dismiss_others(self, kept: Lease) -> bool:
         """Let later hosts forget a kept lease, once its owner knows of it or it has ended. Returns whether they may.
@@ -133,11 +134,18 @@ class Brought(Part):
         if self._has(kept) and self._is_untold(kept):
             return False
         self._publish(kept, self.me)
+        self._kept.discard(kept.lease)
+        self.effects.change(DropMeta(f"{HAS_KEPT}{kept.lease}"))
         return True
 
     def _is_untold(self, kept: Lease) -> bool:
         owner = self.possession.ring.at(kept.at).owner
         return owner != self.me and bool(self._disputes.untold(owner, kept.span))
+
+    def _published(self, lease: Lease) -> tuple[str, bool]:
+        """Return the peer that has said that it keeps a lease, or "", and whether the owner was untold then."""
+        keeper, untold, _ = self.shared.contents.get(f"{KEPT}{lease.lease}", "").partition(UNTOLD)
+        return keeper, bool(untold)
 
     def _publish(self, kept: Lease, keeper: str) -> None:
         with suppress(RequestError):  # with too many documents, later hosts keep the lease, too
@@ -156,7 +164,7 @@ class Brought(Part):
         refusals = waiter.refused.values() if waiter is not None else ()
         is_refused = any(denied.holder != lease.id for denied in refusals)
         owner = self.possession.ring.at(lease.at).owner
-        return is_refused or owner == self.me or not self.members.reachable(owner) or bool(self.history.on_hold)
+        return is_refused or owner == self.me or not self.members.reachable(owner)
 
     def _stop(self, address: int) -> None:
         if (waiter := self._asked.pop(address, None)) is not None:
@@ -166,6 +174,8 @@ class Brought(Part):
         """Keep a lease even if somebody else has the address. Then that is a conflict."""
         self.use.end_reservation(lease.at)
         self._publish(lease, f"{self.me}{UNTOLD}")
+        self._kept.add(lease.lease)
+        self.effects.change(PutMeta(f"{HAS_KEPT}{lease.lease}", self.me))
         # An operator has to release it here, and finds this host in the list.
         lease = lease if is_device(lease) else replace(lease, host=self.settings.name)
         rival = self.leases.at(lease.at)

@@ -92,7 +92,7 @@ class Explaining(Part):
         )
 
     def find_with_hosts(self, address: int, timeout_ms: int, done: Callable[[list[Lease], set[str]], None]) -> None:
-        """As `find_leases`, but `done` also gets the numbers of those that another host has reported as its own."""
+        """As `find_leases`, but `done` also gets the number of each lease that names the host that reported it."""
 
         def found(inquiry: Exchange[AddressFound]) -> None:
             answers = inquiry.answers.items()

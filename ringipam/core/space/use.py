@@ -393,9 +393,7 @@ class Use(Holders):
                 self.await_host(address)
 
     def reserve(self, lease: Lease) -> None:
-        """Give an address to nobody else, if this host gets it. The lease is not one of this host, or no more."""
-        if (own := self._leases.by_number.get(lease.lease)) is not None:
-            self._drop(own)
+        """Give an address to nobody else, if this host gets it."""
         self._reserved[lease.at] = lease
         self._withhold(*lease.span)
 

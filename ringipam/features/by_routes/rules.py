@@ -88,7 +88,7 @@ class Records(Part):
     def _found(self, request: int, address: int, leases: list[Lease], theirs: set[str]) -> None:
         """A host that is silent and whose routes are gone may be off. Its addresses with a ticket are free then.
 
-        So these count only if their host reports them: a replica can list leases that have ended.
+        So a lease with a ticket counts only if its host reports it: a replica can list leases that have ended.
         """
         held = (lease for lease in leases if not lease.ticket or lease.lease in theirs)
         refusals = (in_use(address, lease.id, lease.host) for lease in held)

@@ -40,7 +40,7 @@ cidr = "10.60.3.0/25"
 unique_by = "routes"
 settle = 3
 """
-"""Hosts choose at random, and only in `edge`. An address that a test names lies in another pool."""
+"""Tests allocate only from `edge`, where hosts choose at random. An address that a test names lies in another pool."""
 COPIED_S = 3.0
 """By then, other hosts have a copy of each lease."""
 EACH = 20
