@@ -152,6 +152,12 @@ TESTED = (
     ),
     caught_by_tests(
         "S34",
+        "winner-hears-of-no-tie",
+        "The owner whose claim wins goes on to issue an address that others know to be granted twice.",
+        Edit(Possession._note_ties, "if owner != self._me and", "if False and"),
+    ),
+    caught_by_tests(
+        "S34",
         "only-the-first-reporter-counts",
         "A conflict waits only for the first host that has reported it.",
         Edit(Possession.add_conflict, "if not {*peers} <= {*known.peers}:", "if False:"),

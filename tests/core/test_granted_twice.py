@@ -7,14 +7,17 @@ from holders import answer, in_doubt, leased
 from test_replicas import world_of
 
 from ringipam.api.cluster import RemovePeers, Resolve
-from ringipam.api.leases import Allocate, ClaimAddress, Release
+from ringipam.api.leases import Allocate, ClaimAddress, Leased, Release
 from ringipam.api.views import ShowConflicts
 from ringipam.model.address import address_text
 from sim.cluster import World
 
 
-def granted_twice(first: str, second: str) -> tuple[World, int]:
-    """h3 grants an address to `first` for ann, and forgets that. Then it grants it to `second` for bob."""
+def granted_apart(first: str, second: str) -> tuple[World, int, str]:
+    """h3 grants an address to `first` for ann, and forgets that. Then it grants it to `second` for bob.
+
+    The two cannot reach each other. Also returns the peer of h3.
+    """
     world = world_of(hosts=5, copies=1, checked=False)
     donor = world.hosts["h3"]
     assert donor.peer is not None
@@ -32,9 +35,15 @@ def granted_twice(first: str, second: str) -> tuple[World, int]:
     world.restart("h3")
     world.run_for(15_000)
     leased(answer(world, second, ClaimAddress("user:bob", address, 24, 20_000)))
+    return world, address, peer
+
+
+def granted_twice(first: str, second: str) -> tuple[World, int]:
+    """The two sides meet, and the former peer of h3 is removed."""
+    world, address, peer = granted_apart(first, second)
     world.network.mend_all()
     world.run_for(30_000)
-    assert donor.settings.peer != peer
+    assert world.hosts["h3"].settings.peer != peer
     answer(world, "h3", RemovePeers((peer,), 20_000, off=True))
     world.run_for(10_000)
     return world, address
@@ -63,6 +72,25 @@ def test_the_conflict_names_the_user_that_lost_its_lease_and_lasts_until_it_is_r
     resolve("h1")
     resolve("h2", "h3", "h4", "h5")
     assert not any(in_doubt(world, host) for host in world.hosts)
+
+
+@pytest.mark.parametrize("meets", ["h3", "h5"])
+def test_the_host_that_keeps_the_address_hears_of_both_grants_as_soon_as_any_host_has(meets: str) -> None:
+    """The claim of h2 wins, so no rumour brings it the other one. Yet only h2 can still issue the address."""
+    world, address, _ = granted_apart("h1", "h2")
+    answer(world, "h2", Release("user:bob"))
+    world.network.mend_all()
+    world.network.cut_between(["h1", "h4"], [host for host in ("h2", "h3", "h5") if host != meets])
+    disks = [host.disk for host in world.hosts.values()]
+    for _ in range(3_000):
+        if any(disk.durable.conflicts for disk in disks):
+            break
+        world.run_for(10)
+
+    world.run_for(50)
+
+    assert not isinstance(answer(world, "h2", ClaimAddress("web", address, 24, 0)), Leased), "ann has it"
+    assert in_doubt(world, "h2") == [address_text(address)]
 
 
 def test_a_removed_host_that_is_switched_on_does_not_report_a_user_that_was_released_since() -> None:

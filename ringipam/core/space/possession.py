@@ -29,8 +29,8 @@ from ringipam.core.ring.intervals import Intervals, difference
 from ringipam.core.ring.ring import Changed, Ring
 from ringipam.core.settings import Settings
 from ringipam.core.space.ranges import Ranges
+from ringipam.core.wire import gossip
 from ringipam.core.wire.claims import Segment
-from ringipam.core.wire.gossip import RangeFingerprint, Rumour
 from ringipam.core.wire.limits import COUNTER_MAX
 from ringipam.core.wire.space import Rest
 from ringipam.errors import PeerError
@@ -49,7 +49,7 @@ RANGES_PER_MESSAGE_MAX = 10_000
 """At most this many ranges are listed in one message."""
 
 
-def check_ranges(ranges: Iterable[tuple[int, ...] | Segment | RangeFingerprint], within: Range) -> None:
+def check_ranges(ranges: Iterable[tuple[int, ...] | Segment | gossip.RangeFingerprint], within: Range) -> None:
     """Raise PeerError unless the ranges lie inside `within`, in order and without overlaps."""
     reached, last = within
     for start, end, *_ in ranges:
@@ -160,7 +160,7 @@ class Possession:
         segments: Iterable[Segment],
         source: str,
         rests: tuple[Rest, ...] | None = None,
-        rumour: Rumour | None = None,
+        rumour: gossip.Rumour | None = None,
     ) -> None:
         """Join `segments` into the ring, store the difference, update free space and conflicts, and spread the news.
 
@@ -173,9 +173,8 @@ class Possession:
         joined = self.ring.join(segments if source == self._me else self._inside_ranges(segments))
         if source != self._me:
             self._check_own_writes(joined.changed)
-        for start, end, old, new in joined.ties:
-            if old.owner != new.owner:
-                self._overwritten(start, end, (old.owner, new.owner, new.writer), source)
+        if joined.ties:
+            self._note_ties(joined.ties, source)
         if not joined:
             return
         self.ring_changes += 1
@@ -190,6 +189,20 @@ class Possession:
             self._members.rumours.add(rumour, source)
         elif len(joined.segments) <= RUMOUR_SEGMENTS_MAX:
             self._members.spread(joined.segments, (), source)
+
+    def _note_ties(self, ties: tuple[Changed, ...], source: str) -> None:
+        """Record a conflict where two owners have claims of one version, and send the one that wins the other claim.
+
+        That owner would go on to issue the addresses, as rumours carry only claims that have won (S34).
+        """
+        lost: dict[str, list[Segment]] = {}
+        for start, end, old, new in ties:
+            if old.owner != new.owner:
+                self._overwritten(start, end, (old.owner, new.owner, new.writer), source)
+                lost.setdefault(max(old, new).owner, []).append(Segment(start, end, min(old, new)))
+        for owner, segments in lost.items():
+            if owner != self._me and not self._members.gone(owner):
+                self._effects.send(owner, gossip.Ranges(tuple(segments[:RUMOUR_SEGMENTS_MAX]), answer=False))
 
     def _inside_ranges(self, segments: Iterable[Segment]) -> Iterator[Segment]:
         """Drop the parts of owned segments that lie outside the cluster's ranges.
