@@ -103,7 +103,7 @@ class Peer:
         self._leaving = Leaving(state, self.releases, self._donor, self._rounds, pledges)
         rejoins = Rejoins(state, links, election)
         self.disputes = disputes = Disputes(state, links, searches)
-        resolutions = Resolutions(state, links, disputes)
+        resolutions = Resolutions(state, links, disputes, lasting.share)
         self.replication = replication = Replication(state, links, stored)
         self._recovery = Recovery(state, links, listings, rejoins)
         self.explaining = Explaining(state)

@@ -236,6 +236,18 @@ TESTED = (
     ),
     caught_by_tests(
         "S36",
+        "taken-user-is-not-shared",
+        "Other hosts that keep the same user renew the conflict before the host that took the address tells them.",
+        Edit(Resolutions.resolve, "self._share()", "pass"),
+    ),
+    caught_by_tests(
+        "S36",
+        "released-user-is-kept-again",
+        "A host brings a user again that was released there before the owner knew of it.",
+        Edit(Brought._is_keeper, " or lease.lease in self._kept_here", ""),
+    ),
+    caught_by_tests(
+        "S36",
         "waiting-host-keeps-no-user",
         "Nobody keeps a user whose first host has failed, as the others wait for that to confirm their data.",
         Edit(Brought._check, "self.history.hold_passes", "self.history.on_hold"),

@@ -72,7 +72,7 @@ def test_s36_a_user_keeps_the_address_if_the_first_host_fails_before_it_has_told
     assert "10.0.0.22" in str(answer(world, "h1", Leases("user:bob")))
 
 
-def test_s36_so_it_does_if_that_host_fails_after_the_others_have_come() -> None:
+def test_s36_a_user_keeps_the_address_if_the_first_host_fails_after_the_others_have_come() -> None:
     world = first_host_keeps_bob_while_the_owner_is_off()
     give_up(world, ["h4", "h6"])
     world.crash("h5")
@@ -84,32 +84,7 @@ def test_s36_so_it_does_if_that_host_fails_after_the_others_have_come() -> None:
     assert "10.0.0.22" not in allocate_all(world, *STAYS)
 
 
-@pytest.mark.parametrize("taker", GIVEN_UP)
-def test_a_user_that_several_hosts_have_kept_has_the_address_again_once_one_of_them_takes_it(taker: str) -> None:
-    """The operator follows docs/operations/two-rings.md."""
-    world = first_host_keeps_bob_while_the_owner_is_off()
-    give_up(world, ["h4", "h6"])
-    world.crash("h5")
-    world.run_for(15_000)
-    world.restart("h5")
-    world.restart("h3")
-    world.run_for(30_000)
-
-    for host in GIVEN_UP:
-        if host != taker:
-            assert isinstance(answer(world, host, Release("user:bob", FAR[2])), LeaseList)
-    assert isinstance(answer(world, taker, Resolve(FAR[2], FAR[2] + 1, take=True)), dict)
-    world.run_for(3_000)
-    for host in world.hosts:
-        if "10.0.0.22" in in_doubt(world, host):
-            assert isinstance(answer(world, host, Resolve(FAR[2], FAR[2] + 1)), dict)
-    world.run_for(90_000)
-
-    assert not [host for host in world.hosts if "10.0.0.22" in in_doubt(world, host)]
-    assert leased(answer(world, "h1", Allocate("user:bob", None, 5_000))).at == FAR[2]
-
-
-def test_s36_so_it_does_if_that_host_returns_as_the_next_one_fails() -> None:
+def test_s36_a_user_keeps_the_address_if_the_first_host_returns_as_the_next_one_fails() -> None:
     world = first_host_keeps_bob_while_the_owner_is_off()
     give_up(world, ["h4", "h6"])
     world.crash("h5")
@@ -126,7 +101,7 @@ def test_s36_so_it_does_if_that_host_returns_as_the_next_one_fails() -> None:
 
 
 @pytest.mark.parametrize("owner_ms", [0, 30_000])
-def test_s36_so_it_does_if_the_others_wait_for_that_host_to_confirm_their_data(owner_ms: int) -> None:
+def test_s36_a_user_keeps_the_address_if_the_others_wait_for_the_first_host_to_confirm_data(owner_ms: int) -> None:
     world = first_host_keeps_bob_while_the_owner_is_off()
     give_up(world, ["h4", "h6"])
     for name in GIVEN_UP:
@@ -143,7 +118,7 @@ def test_s36_so_it_does_if_the_others_wait_for_that_host_to_confirm_their_data(o
 
 
 @pytest.mark.parametrize("restarts_again", [False, True])
-def test_s36_so_it_does_if_that_host_returns_with_a_disk_from_before_it_kept_the_lease(restarts_again: bool) -> None:
+def test_s36_a_user_keeps_the_address_if_the_first_host_returns_with_an_old_disk(restarts_again: bool) -> None:
     world, _ = two_rings()
     leased(answer(world, "h5", ClaimAddress("user:bob", FAR[2], 27, 5_000)))
     world.run_for(5_000)
@@ -171,6 +146,40 @@ def test_s36_so_it_does_if_that_host_returns_with_a_disk_from_before_it_kept_the
     assert "10.0.0.22" not in allocate_all(world, *STAYS)
 
 
+def resolve_where_listed(world: World) -> None:
+    world.run_for(60_000)
+    for name, host in world.hosts.items():
+        if host.up and "10.0.0.22" in in_doubt(world, name):
+            assert isinstance(answer(world, name, Resolve(FAR[2], FAR[2] + 1)), dict)
+    world.run_for(60_000)
+
+
+@pytest.mark.parametrize("wait_ms", [30_000, 32_200])
+@pytest.mark.parametrize(("taker", "first_is_back"), [("h6", False), ("h4", True), ("h5", True)])
+def test_a_user_that_several_hosts_have_kept_has_the_address_again_once_one_of_them_takes_it(
+    taker: str, first_is_back: bool, wait_ms: int
+) -> None:
+    """The operator follows docs/operations/two-rings.md, at any moment between the reports of the other hosts."""
+    world = first_host_keeps_bob_while_the_owner_is_off()
+    give_up(world, ["h4", "h6"])
+    world.crash("h5")
+    world.run_for(15_000)
+    if first_is_back:
+        world.restart("h5")
+    world.restart("h3")
+    world.run_for(wait_ms)
+
+    assert isinstance(answer(world, taker, Resolve(FAR[2], FAR[2] + 1, take=True)), dict)
+    resolve_where_listed(world)
+    if not first_is_back:
+        assert not [name for name, host in world.hosts.items() if host.up and "10.0.0.22" in in_doubt(world, name)]
+        world.restart("h5")
+        resolve_where_listed(world)
+
+    assert not [host for host in world.hosts if "10.0.0.22" in in_doubt(world, host)]
+    assert leased(answer(world, "h1", Allocate("user:bob", None, 5_000))).at == FAR[2]
+
+
 def test_a_user_is_in_no_conflict_with_itself_if_all_hosts_come_while_the_owner_is_off() -> None:
     world = first_host_keeps_bob_while_the_owner_is_off()
     give_up(world, ["h4", "h6"])
@@ -193,3 +202,23 @@ def test_a_user_that_was_released_before_its_owner_knew_of_it_is_not_brought_aga
     give_up(world, ["h4", "h6"])
 
     assert answer(world, "h1", Leases("user:bob", cluster=True)) == LeaseList(())
+
+
+def test_a_release_holds_on_a_host_that_has_kept_the_user_as_a_former_peer() -> None:
+    world = first_host_keeps_bob_while_the_owner_is_off()
+    first = world.hosts["h5"]
+    earlier, peer = first.disk.read(), first.settings.peer
+    answer(world, "h5", Allocate("later", None, 5_000))
+    world.run_for(5_000)
+    world.crash("h5")
+    world.run_for(15_000)
+    first.disk.durable = earlier
+    world.went_back(first, earlier, "restored")
+    world.restart("h5")
+    world.run_for(30_000)
+    assert first.settings.peer != peer
+
+    assert isinstance(answer(world, "h5", Release("user:bob", FAR[2])), LeaseList)
+    world.run_for(10_000)
+
+    assert "user:bob" not in [lease.id for lease in first.disk.durable.leases.values()]

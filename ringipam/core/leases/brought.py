@@ -37,8 +37,8 @@ ASKED_MAX = 64
 """How many addresses are asked for at the same time."""
 UNTOLD = " untold"
 """It follows the keeper in its document, until the owner of the address knows of the lease."""
-HAS_KEPT = "kept "
-"""A key in `meta` begins with it for each lease that is kept and untold. The value is the peer that has kept it."""
+KEPT_HERE = "kept "
+"""A key in `meta` begins with it for each lease that this host has kept, until the owner knows of it."""
 
 
 class Brought(Part):
@@ -50,8 +50,8 @@ class Brought(Part):
         data = json.decode(stored.meta.get(BROUGHT) or "[]")
         listed = chain.from_iterable(data.values()) if isinstance(data, dict) else data  # older data has them by host
         self._leases = list(map(Lease.from_json, listed))
-        self._kept = {one.lease for one in self._leases if stored.meta.get(f"{HAS_KEPT}{one.lease}") == self.me}
-        """The numbers of the leases that this peer has kept. If it no longer has one of them, that was released."""
+        self._kept_here = {one.lease for one in self._leases if f"{KEPT_HERE}{one.lease}" in stored.meta}
+        """The numbers of these leases. If this host no longer has one of them, that was released."""
         for lease in self._leases:
             if not self._is_keeper(lease):
                 self.use.reserve(lease)
@@ -64,7 +64,9 @@ class Brought(Part):
 
     def _check(self) -> None:
         for lease in self._leases if self.possession.complete() else ():
-            if self._published(lease) == (self.me, True) and not self._is_keeper(lease):
+            if self._has(lease):
+                self._note_kept(lease)  # a new peer has the leases of its former one, but not its `meta`
+            elif self._published(lease) == (self.me, True) and not self._is_keeper(lease):
                 # The others rely on this host, whose disk is from before it kept the lease.
                 self._insist_on(self._lasting.as_here(lease))
         is_known = self.shared.compared or not self.members.others()
@@ -124,7 +126,12 @@ class Brought(Part):
 
     def _is_keeper(self, lease: Lease) -> bool:
         """Whether this host keeps a lease as its own, or did until it was released."""
-        return self._has(lease) or lease.lease in self._kept
+        return self._has(lease) or lease.lease in self._kept_here
+
+    def _note_kept(self, lease: Lease) -> None:
+        if lease.lease not in self._kept_here:
+            self._kept_here.add(lease.lease)
+            self.effects.change(PutMeta(f"{KEPT_HERE}{lease.lease}", "1"))
 
     def _dismiss_others(self, kept: Lease) -> bool:
         """Let later hosts forget a kept lease, once its owner knows of it or it has ended. Returns whether they may.
@@ -134,8 +141,8 @@ class Brought(Part):
         if self._has(kept) and self._is_untold(kept):
             return False
         self._publish(kept, self.me)
-        self._kept.discard(kept.lease)
-        self.effects.change(DropMeta(f"{HAS_KEPT}{kept.lease}"))
+        self._kept_here.discard(kept.lease)
+        self.effects.change(DropMeta(f"{KEPT_HERE}{kept.lease}"))
         return True
 
     def _is_untold(self, kept: Lease) -> bool:
@@ -174,8 +181,7 @@ class Brought(Part):
         """Keep a lease even if somebody else has the address. Then that is a conflict."""
         self.use.end_reservation(lease.at)
         self._publish(lease, f"{self.me}{UNTOLD}")
-        self._kept.add(lease.lease)
-        self.effects.change(PutMeta(f"{HAS_KEPT}{lease.lease}", self.me))
+        self._note_kept(lease)
         # An operator has to release it here, and finds this host in the list.
         lease = lease if is_device(lease) else replace(lease, host=self.settings.name)
         rival = self.leases.at(lease.at)

@@ -211,12 +211,12 @@ class Lasting(Part):
                 self.register.note_copied(address)
         self.timers.every(REPAIR_MS, self._repair)
         self.timers.every(REPAIR_MS, self.use.forget_old)
-        self.timers.every(SHARE_MS, self._share)
+        self.timers.every(SHARE_MS, self.share)
 
     def _unmanaged(self) -> list[Pool]:
         return [pool for pool in self.pools.all.values() if not pool.managed] if self.settings.copies else []
 
-    def _share(self) -> None:
+    def share(self) -> None:
         """Let all hosts know leases that must outlive this host.
 
         They were brought from another ring, or claimed for devices.

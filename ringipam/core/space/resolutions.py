@@ -9,7 +9,7 @@ but not that of the addresses in a block that no container has.
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from typing import NamedTuple
 
 from msgspec import UNSET
@@ -50,8 +50,10 @@ class _Probes(NamedTuple):
 
 
 class Resolutions(Part):
-    def __init__(self, state: State, links: Links, disputes: Disputes) -> None:
+    def __init__(self, state: State, links: Links, disputes: Disputes, share: Callable[[], None]) -> None:
         super().__init__(state)
+        self._share = share
+        """Lets all hosts know the leases of users, machines and devices that only this host has."""
         self._links = links
         self._probes: dict[str, _Probes] = {}
         """Those of peers that are running although they were removed. Nobody keeps track of their health."""
@@ -91,6 +93,7 @@ class Resolutions(Part):
                 self.possession.add_conflict(*part, (self.me, *unheard), unheard[0], why)
                 self._resolved[part] = _Resolution(self.effects.now, frozenset(unheard))
             self._return(list(doubtful))
+            self._share()  # at once: others that keep the same user report it again, until they know its lease (S36)
         else:
             for conflict in self.possession.conflicts_within(*within):
                 piece = Range(*conflict[:2]).intersect(within)
