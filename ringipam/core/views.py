@@ -44,7 +44,7 @@ from ringipam.core.space.usage import Usage
 from ringipam.core.state import State
 from ringipam.core.wire.members import Health, Member, Standing
 from ringipam.model.address import ALL_ADDRESSES, Cidr, Range, address_text
-from ringipam.model.lease import LASTING, STATIC, is_device
+from ringipam.model.lease import LASTING, STATIC, Lease, is_device
 
 S = TypeVar("S", bound=ShareReport)
 
@@ -333,17 +333,10 @@ class Views(Part):
                 f"{name_of(removed)} was removed while it was running: run `ringipam rejoin` there, and then `ringipam"
                 f" conflicts resolve`. If it has rejoined, or is off for good, {remove}"
             )
-        for address, rival in self.history.rivals.items():
-            if conflict.start <= address < conflict.end and rival.class_ in LASTING and not self.leases.at(address):
-                return (
-                    f"{rival.id} was given it too, and has no lease now. Give it another address, then run"
-                    " `ringipam conflicts resolve ADDRESS` here, and afterwards on the others"
-                )
-            if conflict.start <= address < conflict.end:
-                return (
-                    f"{rival.id} had it before the data of this host was lost, or in another ring, and may still use"
-                    " it. Restart one of the two, then run `ringipam conflicts resolve ADDRESS --take` here"
-                )
+        rivals = [one for at, one in sorted(self.history.rivals.items()) if conflict.start <= at < conflict.end]
+        if rivals:
+            further = ", ".join(f"{one.id} ({one.address})" for one in rivals[1:])
+            return self._advice_for(rivals[0]) + (f". First do the same for {further}" if further else "")
         if again := next(filter(self.shared.has_run_again, conflict.peers), ""):
             return (
                 f"{again} has run again from another data directory, and may have given it to something else here. Stop"
@@ -353,6 +346,17 @@ class Views(Part):
             f"shown by {conflict.source}; nothing is issued there. If two containers or networks use an address, remove"
             " one of them and `ringipam release` it. Then `ringipam conflicts resolve` the address: first with --take"
             " on the host that keeps it, then on the others"
+        )
+
+    def _advice_for(self, rival: Lease) -> str:
+        if rival.class_ in LASTING and not self.leases.at(rival.at):
+            return (
+                f"{rival.id} was given it too, and has no lease now. Give it another address, then run"
+                " `ringipam conflicts resolve ADDRESS` here, and afterwards on the others"
+            )
+        return (
+            f"{rival.id} had it before the data of this host was lost, or in another ring, and may still use"
+            " it. Restart one of the two, then run `ringipam conflicts resolve ADDRESS --take` here"
         )
 
 

@@ -18,6 +18,7 @@ from ringipam.core.members.rejoin import Rejoins
 from ringipam.core.members.scopes import Scopes
 from ringipam.core.members.spreading import Spreading
 from ringipam.core.settings import Settings
+from ringipam.core.space.disputes import Disputes
 from ringipam.core.space.donor import Donor
 from ringipam.core.space.holders import Holders
 from ringipam.core.space.lookout import Lookout
@@ -429,9 +430,21 @@ TESTED = (
     ),
     caught_by_tests(
         "S32",
+        "owner-forgets-its-replaced-user",
+        "A host whose claim wins does not notice that the lease of another owner replaces that of its user.",
+        Edit(Use._keep_replaced, "(is_contested or is_mine)", "is_contested"),
+    ),
+    caught_by_tests(
+        "S34",
+        "take-knows-no-user",
+        "`--take` replaces the lease that the owner gave to a user while it was cut off.",
+        Edit(Disputes.raised, "if change.held]", "if False]"),
+    ),
+    caught_by_tests(
+        "S32",
         "replaced-user-is-forgotten",
         "Of two users that got one address from two owners, nothing shows the one whose lease was replaced.",
-        Edit(Use._keep_replaced, "if is_contested and", "if False and"),
+        Edit(Use._keep_replaced, "if (is_contested or is_mine) and", "if False and"),
     ),
     caught_by_tests(
         "S32",

@@ -9,8 +9,32 @@ from test_replicas import world_of
 from ringipam.api.cluster import RemovePeers, Resolve
 from ringipam.api.leases import Allocate, ClaimAddress, Leased, Release
 from ringipam.api.views import ShowConflicts
+from ringipam.core.durable import Stored
 from ringipam.model.address import address_text
 from sim.cluster import World
+
+
+def parted(first: str, second: str) -> tuple[World, int, Stored]:
+    """`first`, h3 and h4 are on one side of a partition. Also returns an address of h3, and a copy of its disk."""
+    world = world_of(hosts=5, copies=1, checked=False)
+    donor = world.hosts["h3"]
+    assert donor.peer is not None
+    assert donor.peer.ring is not None
+    address = next(iter(donor.peer.ring.ranges_of(donor.settings.peer)))[0] + 9
+    earlier = donor.disk.read()
+    world.network.cut_between([first, "h3", "h4"], [second, "h5"])
+    world.run_for(15_000)
+    return world, address, earlier
+
+
+def swap_sides(world: World, earlier: Stored, first: str = "h1", second: str = "h2") -> None:
+    """h3 gets its earlier disk, and starts on the other side."""
+    world.crash("h3")
+    world.went_back(world.hosts["h3"], earlier, "its disk was put back")
+    world.network.mend_all()
+    world.network.cut_between([first, "h4"], [second, "h3", "h5"])
+    world.restart("h3")
+    world.run_for(15_000)
 
 
 def granted_apart(first: str, second: str) -> tuple[World, int, str]:
@@ -18,22 +42,10 @@ def granted_apart(first: str, second: str) -> tuple[World, int, str]:
 
     The two cannot reach each other. Also returns the peer of h3.
     """
-    world = world_of(hosts=5, copies=1, checked=False)
-    donor = world.hosts["h3"]
-    assert donor.peer is not None
-    assert donor.peer.ring is not None
-    address = next(iter(donor.peer.ring.ranges_of(donor.settings.peer)))[0] + 9
-    earlier, peer = donor.disk.read(), donor.settings.peer
-    world.network.cut_between([first, "h3", "h4"], [second, "h5"])
-    world.run_for(15_000)
+    world, address, earlier = parted(first, second)
+    peer = world.hosts["h3"].settings.peer
     leased(answer(world, first, ClaimAddress("user:ann", address, 24, 20_000)))
-
-    world.crash("h3")
-    world.went_back(donor, earlier, "its disk was put back")
-    world.network.mend_all()
-    world.network.cut_between([first, "h4"], [second, "h3", "h5"])
-    world.restart("h3")
-    world.run_for(15_000)
+    swap_sides(world, earlier, first, second)
     leased(answer(world, second, ClaimAddress("user:bob", address, 24, 20_000)))
     return world, address, peer
 
@@ -91,6 +103,45 @@ def test_the_host_that_keeps_the_address_hears_of_both_grants_as_soon_as_any_hos
 
     assert not isinstance(answer(world, "h2", ClaimAddress("web", address, 24, 0)), Leased), "ann has it"
     assert in_doubt(world, "h2") == [address_text(address)]
+
+
+@pytest.mark.parametrize("is_released", [False, True])
+def test_a_user_is_named_if_its_host_keeps_the_address_and_loses_the_lease(is_released: bool) -> None:
+    """h1 has merged ranges since it gave the lease. So its claim is the latest, and that of its lease is not."""
+    world, address, earlier = parted("h1", "h2")
+    leased(answer(world, "h1", ClaimAddress("user:ann", address, 24, 20_000)))
+    for at in range(address + 1, address + 5):
+        leased(answer(world, "h4", ClaimAddress("short", at, 24, 20_000)))
+        answer(world, "h4", Release("short"))
+        leased(answer(world, "h1", ClaimAddress(f"web{at}", at, 24, 20_000)))
+        world.run_for(12_000)
+    swap_sides(world, earlier)
+    leased(answer(world, "h2", ClaimAddress("short", address, 24, 20_000)))
+    answer(world, "h2", Release("short"))
+    leased(answer(world, "h5", ClaimAddress("user:bob", address, 24, 20_000)))
+    if is_released:
+        answer(world, "h5", Release("user:bob"))
+
+    world.network.mend_all()
+    world.run_for(60_000)
+
+    assert not isinstance(answer(world, "h1", ClaimAddress("web", address, 24, 5_000)), Leased)
+    assert "user:ann" in str(answer(world, "h1", ShowConflicts()))
+
+
+def test_a_conflict_over_several_addresses_names_every_user_that_lost_its_lease() -> None:
+    world, address, earlier = parted("h1", "h2")
+    for at in address, address + 1:
+        leased(answer(world, "h1", ClaimAddress(f"user:first{at}", at, 24, 20_000)))
+    swap_sides(world, earlier)
+    for at in address, address + 1:
+        leased(answer(world, "h2", ClaimAddress(f"user:second{at}", at, 24, 20_000)))
+
+    world.network.mend_all()
+    world.run_for(60_000)
+
+    shown = str(answer(world, "h1", ShowConflicts()))
+    assert [at for at in (address, address + 1) if f"user:first{at}" not in shown] == []
 
 
 def test_a_removed_host_that_is_switched_on_does_not_report_a_user_that_was_released_since() -> None:

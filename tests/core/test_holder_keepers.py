@@ -12,6 +12,7 @@ from test_holder_rings import FAR, GIVEN_UP, STAYS, give_up, two_rings
 from ringipam.api.cluster import Connect, Rejoin, RemovePeers, Resolve
 from ringipam.api.leases import Allocate, ClaimAddress, Leased, LeaseList, Leases, Release
 from ringipam.core.members.shared import KEPT
+from ringipam.errors import NotReadyError
 from sim.cluster import World
 
 
@@ -222,3 +223,28 @@ def test_a_release_holds_on_a_host_that_has_kept_the_user_as_a_former_peer() -> 
     world.run_for(10_000)
 
     assert "user:bob" not in [lease.id for lease in first.disk.durable.leases.values()]
+
+
+@pytest.mark.parametrize("wait_ms", [1_350, 1_650, 3_300, 3_600])
+def test_s34_take_drops_no_user_to_whom_the_owner_has_given_the_address_while_it_was_cut_off(wait_ms: int) -> None:
+    """The operator repeats the command until the owner is back."""
+    world, _ = two_rings()
+    leased(answer(world, "h5", ClaimAddress("user:bob", FAR[2], 27, 5_000)))
+    world.run_for(5_000)
+    world.network.cut_between(["h2", "h3"], ["h1", *GIVEN_UP])
+    world.run_for(15_000)
+    leased(answer(world, "h3", ClaimAddress("user:eve", FAR[2], 27, 5_000)))
+    give_up(world)
+    world.crash("h5")
+    world.run_for(15_000 + wait_ms)
+
+    world.network.mend_all()
+    for _ in range(100):
+        world.run_for(100)
+        said = answer(world, "h4", Resolve(FAR[2], FAR[2] + 1, take=True))
+        if not isinstance(said, NotReadyError):
+            break
+    world.run_for(60_000)
+
+    assert "user:eve and user:bob both have" in str(said)
+    assert "10.0.0.22" in str(answer(world, "h3", Leases("user:eve")))

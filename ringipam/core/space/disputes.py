@@ -9,12 +9,14 @@ from collections.abc import Iterable
 
 from ringipam.core.durable import Conflict
 from ringipam.core.members.links import Links
+from ringipam.core.members.spreading import CHANGES_PAGE, pages
 from ringipam.core.part import Messages, Part
 from ringipam.core.ring.intervals import difference
 from ringipam.core.settings import name_of
 from ringipam.core.space.possession import check_ranges
 from ringipam.core.space.search import TEMPORARY, Searches, Waiter
 from ringipam.core.state import State
+from ringipam.core.wire.leases import StoreLasting
 from ringipam.core.wire.space import Denial, Dispute, Disputed
 from ringipam.model.address import ALL_ADDRESSES, Cidr, Range
 
@@ -124,7 +126,10 @@ class Disputes(Part):
         return difference(self.possession.ring.ranges_of(owner, *piece), told)
 
     def raised(self, holder: str, dispute: Dispute) -> None:
-        """Another host has leases in this peer's ranges. Store a conflict for them, then confirm."""
+        """Another host has leases in this peer's ranges. Store a conflict for them, then confirm.
+
+        The lasting leases of these addresses go ahead, as that host may take them over once it has the answer (S34).
+        """
         check_ranges(dispute.ranges, ALL_ADDRESSES)
         self.members.note_running(holder)
         for start, end in dispute.ranges:
@@ -134,6 +139,9 @@ class Disputes(Part):
                 self.possession.end_conflict(start, end, dispute.continues)
             for piece in self.possession.ring.ranges_of(self.me, start, end):
                 self.possession.add_conflict(*piece, (self.me, holder), holder)
+        lasting = [change for piece in dispute.ranges for change in self.register.within(*piece) if change.held]
+        for page in pages(lasting, CHANGES_PAGE):
+            self.effects.send(holder, StoreLasting(0, (), page))
         self.effects.send(holder, Disputed(dispute.number))
 
     # ── carried leases ───────────────────────────────────────────────────────────────────────────

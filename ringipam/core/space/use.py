@@ -438,7 +438,8 @@ class Use(Holders):
         if before.claim.epoch != change.claim.epoch:
             return  # a takeover has adopted the lease, which may have been released since
         is_contested = before.claim.stamp == change.claim.stamp or change.address in self._possession.in_conflict
-        if is_contested and before.lease.id != change.lease.id:
+        is_mine = self._possession.ring.at(change.address).owner == self._me and not self._history.fenced
+        if (is_contested or is_mine) and before.lease.id != change.lease.id:
             self._add_conflict(change, before.lease)
             self._history.add_rival(before.lease)
 
