@@ -350,8 +350,9 @@ class Views(Part):
 
     def _advice_for(self, rival: Lease) -> str:
         if rival.class_ in LASTING and not self.leases.at(rival.at):
+            restart = " and restart it if it has this one by DHCP," if rival.class_ == "machine" else ""
             return (
-                f"{rival.id} was given it too, and has no lease now. Give it another address, then run"
+                f"{rival.id} was given it too, and has no lease now. Give it another address,{restart} then run"
                 " `ringipam conflicts resolve ADDRESS` here, and afterwards on the others"
             )
         return (

@@ -10,6 +10,7 @@ from ringipam.api.cluster import RemovePeers, Resolve
 from ringipam.api.leases import Allocate, ClaimAddress, Leased, Release
 from ringipam.api.views import ShowConflicts
 from ringipam.core.durable import Stored
+from ringipam.features.machines.requests import PutMachine
 from ringipam.model.address import address_text
 from sim.cluster import World
 
@@ -142,6 +143,21 @@ def test_a_conflict_over_several_addresses_names_every_user_that_lost_its_lease(
 
     shown = str(answer(world, "h1", ShowConflicts()))
     assert [at for at in (address, address + 1) if f"user:first{at}" not in shown] == []
+
+
+def test_the_advice_for_a_machine_that_lost_its_lease_says_that_dhcp_outlasts_it() -> None:
+    world, address, earlier = parted("h1", "h2")
+    assert answer(world, "h1", PutMachine("m1", "02:00:00:00:00:01")) is None
+    leased(answer(world, "h1", ClaimAddress("machine:m1", address, 24, 20_000)))
+    swap_sides(world, earlier)
+    leased(answer(world, "h2", ClaimAddress("user:bob", address, 24, 20_000)))
+
+    world.network.mend_all()
+    world.run_for(60_000)
+
+    [conflict] = answer(world, "h1", ShowConflicts())["conflicts"]
+    assert conflict["advice"].startswith("machine:m1 ")
+    assert "restart it if it has this one by DHCP" in conflict["advice"]
 
 
 def test_a_removed_host_that_is_switched_on_does_not_report_a_user_that_was_released_since() -> None:
