@@ -51,7 +51,7 @@ class Brought(Part):
         listed = chain.from_iterable(data.values()) if isinstance(data, dict) else data  # older data has them by host
         self._leases = list(map(Lease.from_json, listed))
         self._kept_here = {one.lease for one in self._leases if f"{KEPT_HERE}{one.lease}" in stored.meta}
-        """The numbers of these leases. If this host no longer has one of them, that was released."""
+        """The numbers of the leases that this host has kept. If it no longer has one of them, that was released."""
         for lease in self._leases:
             if not self._is_keeper(lease):
                 self.use.reserve(lease)
