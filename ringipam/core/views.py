@@ -336,7 +336,13 @@ class Views(Part):
         rivals = [one for at, one in sorted(self.history.rivals.items()) if conflict.start <= at < conflict.end]
         if rivals:
             further = ", ".join(f"{one.id} ({one.address})" for one in rivals[1:])
-            return self._advice_for(rivals[0]) + (f". First do the same for {further}" if further else "")
+            machines = ", ".join(one.id for one in rivals if one.class_ == "machine")
+            sentences = (
+                self._advice_for(rivals[0]),
+                further and f"First do the same for {further}",
+                machines and f"Before you resolve it, restart {machines}: an address from DHCP outlasts its lease",
+            )
+            return ". ".join(filter(None, sentences))
         if again := next(filter(self.shared.has_run_again, conflict.peers), ""):
             return (
                 f"{again} has run again from another data directory, and may have given it to something else here. Stop"
@@ -350,9 +356,8 @@ class Views(Part):
 
     def _advice_for(self, rival: Lease) -> str:
         if rival.class_ in LASTING and not self.leases.at(rival.at):
-            restart = " and restart it if it has this one by DHCP," if rival.class_ == "machine" else ""
             return (
-                f"{rival.id} was given it too, and has no lease now. Give it another address,{restart} then run"
+                f"{rival.id} was given it too, and has no lease now. Give it another address, then run"
                 " `ringipam conflicts resolve ADDRESS` here, and afterwards on the others"
             )
         return (

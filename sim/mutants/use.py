@@ -441,6 +441,18 @@ TESTED = (
         Edit(Disputes.raised, "if change.held]", "if False]"),
     ),
     caught_by_tests(
+        "S34",
+        "take-trusts-a-former-owner",
+        "`--take` relies on the answer of a host that has granted the address to another one.",
+        Edit(Disputes.raised, 'not in ("", self.me)]', "in ()]"),
+    ),
+    caught_by_tests(
+        "S34",
+        "claim-ends-the-conflict-of-a-user",
+        "A claim by the other host ends the conflict that names a user who has lost its lease.",
+        Edit(Possession.end_conflict, "if source and any(", "if False and any("),
+    ),
+    caught_by_tests(
         "S32",
         "replaced-user-is-forgotten",
         "Of two users that got one address from two owners, nothing shows the one whose lease was replaced.",

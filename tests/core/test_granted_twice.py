@@ -130,6 +130,27 @@ def test_a_user_is_named_if_its_host_keeps_the_address_and_loses_the_lease(is_re
     assert "user:ann" in str(answer(world, "h1", ShowConflicts()))
 
 
+@pytest.mark.parametrize("is_resolved", [False, True])
+def test_a_claim_by_the_other_host_does_not_end_the_conflict_that_names_a_user(is_resolved: bool) -> None:
+    world, address, earlier = parted("h1", "h2")
+    leased(answer(world, "h1", ClaimAddress("user:ann", address, 24, 20_000)))
+    leased(answer(world, "h4", ClaimAddress("short", address + 1, 24, 20_000)))
+    answer(world, "h4", Release("short"))
+    leased(answer(world, "h1", ClaimAddress("db", address + 1, 24, 20_000)))
+    world.run_for(12_000)
+    swap_sides(world, earlier)
+    leased(answer(world, "h5", ClaimAddress("user:bob", address, 24, 20_000)))
+    world.network.mend_all()
+    world.run_for(60_000)
+    answer(world, "h5", Release("user:bob"))
+    if is_resolved:
+        answer(world, "h5", Resolve(address, address + 1))
+        world.run_for(60_000)
+
+    assert not isinstance(answer(world, "h5", ClaimAddress("web", address, 24, 5_000)), Leased)
+    assert "user:ann" in str(answer(world, "h1", ShowConflicts()))
+
+
 def test_a_conflict_over_several_addresses_names_every_user_that_lost_its_lease() -> None:
     world, address, earlier = parted("h1", "h2")
     for at in address, address + 1:
@@ -145,19 +166,22 @@ def test_a_conflict_over_several_addresses_names_every_user_that_lost_its_lease(
     assert [at for at in (address, address + 1) if f"user:first{at}" not in shown] == []
 
 
-def test_the_advice_for_a_machine_that_lost_its_lease_says_that_dhcp_outlasts_it() -> None:
+@pytest.mark.parametrize("holders", [["machine:m1"], ["user:ann", "machine:m1"], ["machine:m1", "user:ann"]])
+def test_the_advice_for_a_machine_that_lost_its_lease_says_that_dhcp_outlasts_it(holders: list[str]) -> None:
     world, address, earlier = parted("h1", "h2")
     assert answer(world, "h1", PutMachine("m1", "02:00:00:00:00:01")) is None
-    leased(answer(world, "h1", ClaimAddress("machine:m1", address, 24, 20_000)))
+    for at, holder in enumerate(holders, address):
+        leased(answer(world, "h1", ClaimAddress(holder, at, 24, 20_000)))
     swap_sides(world, earlier)
-    leased(answer(world, "h2", ClaimAddress("user:bob", address, 24, 20_000)))
+    for at, _ in enumerate(holders, address):
+        leased(answer(world, "h2", ClaimAddress(f"user:bob{at}", at, 24, 20_000)))
 
     world.network.mend_all()
     world.run_for(60_000)
 
     [conflict] = answer(world, "h1", ShowConflicts())["conflicts"]
-    assert conflict["advice"].startswith("machine:m1 ")
-    assert "restart it if it has this one by DHCP" in conflict["advice"]
+    assert conflict["advice"].startswith(f"{holders[0]} ")
+    assert "Before you resolve it, restart machine:m1: an address from DHCP outlasts its lease" in conflict["advice"]
 
 
 def test_a_removed_host_that_is_switched_on_does_not_report_a_user_that_was_released_since() -> None:

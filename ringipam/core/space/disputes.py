@@ -13,9 +13,10 @@ from ringipam.core.members.spreading import CHANGES_PAGE, pages
 from ringipam.core.part import Messages, Part
 from ringipam.core.ring.intervals import difference
 from ringipam.core.settings import name_of
-from ringipam.core.space.possession import check_ranges
+from ringipam.core.space.possession import RUMOUR_SEGMENTS_MAX, check_ranges
 from ringipam.core.space.search import TEMPORARY, Searches, Waiter
 from ringipam.core.state import State
+from ringipam.core.wire.gossip import Ranges
 from ringipam.core.wire.leases import StoreLasting
 from ringipam.core.wire.space import Denial, Dispute, Disputed
 from ringipam.model.address import ALL_ADDRESSES, Cidr, Range
@@ -128,7 +129,8 @@ class Disputes(Part):
     def raised(self, holder: str, dispute: Dispute) -> None:
         """Another host has leases in this peer's ranges. Store a conflict for them, then confirm.
 
-        The lasting leases of these addresses go ahead, as that host may take them over once it has the answer (S34).
+        That host may take them over once it has the answer. So their lasting leases go ahead, and the claims of those
+        that have another owner by now (S34).
         """
         check_ranges(dispute.ranges, ALL_ADDRESSES)
         self.members.note_running(holder)
@@ -142,6 +144,10 @@ class Disputes(Part):
         lasting = [change for piece in dispute.ranges for change in self.register.within(*piece) if change.held]
         for page in pages(lasting, CHANGES_PAGE):
             self.effects.send(holder, StoreLasting(0, (), page))
+        segments = (segment for piece in dispute.ranges for segment in self.possession.ring.segments(*piece))
+        granted = [segment for segment in segments if segment.claim.owner not in ("", self.me)]
+        for claims in pages(granted, RUMOUR_SEGMENTS_MAX):
+            self.effects.send(holder, Ranges(claims, answer=False))
         self.effects.send(holder, Disputed(dispute.number))
 
     # ── carried leases ───────────────────────────────────────────────────────────────────────────
