@@ -357,12 +357,12 @@ class Views(Part):
     def _advice_for(self, rival: Lease) -> str:
         if rival.class_ in LASTING and not self.leases.at(rival.at):
             return (
-                f"{rival.id} was given it too, and has no lease now. Give it another address, then run"
+                f"{rival.id} was given {rival.address} too, and has no lease now. Give it another address, then run"
                 " `ringipam conflicts resolve ADDRESS` here, and afterwards on the others"
             )
         return (
-            f"{rival.id} had it before the data of this host was lost, or in another ring, and may still use"
-            " it. Restart one of the two, then run `ringipam conflicts resolve ADDRESS --take` here"
+            f"{rival.id} had {rival.address} before the data of this host was lost, or in another ring, and may still"
+            " use it. Restart one of the two, then run `ringipam conflicts resolve ADDRESS --take` here"
         )
 
 

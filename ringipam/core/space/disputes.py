@@ -129,8 +129,8 @@ class Disputes(Part):
     def raised(self, holder: str, dispute: Dispute) -> None:
         """Another host has leases in this peer's ranges. Store a conflict for them, then confirm.
 
-        That host may take them over once it has the answer. So their lasting leases go ahead, and the claims of those
-        that have another owner by now (S34).
+        That host may take them over once it has the answer. So it is first sent their lasting leases, and the claims
+        of those that have another owner by now (S34).
         """
         check_ranges(dispute.ranges, ALL_ADDRESSES)
         self.members.note_running(holder)
