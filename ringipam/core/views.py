@@ -29,6 +29,7 @@ from ringipam.api.views import (
 )
 from ringipam.core.durable import Conflict
 from ringipam.core.leases.allocator import Allocator
+from ringipam.core.leases.book import is_nameless
 from ringipam.core.leases.replication import Replication
 from ringipam.core.members.election import FOUNDED_ALONE, Election
 from ringipam.core.members.leaving import Leaving
@@ -44,7 +45,7 @@ from ringipam.core.space.usage import Usage
 from ringipam.core.state import State
 from ringipam.core.wire.members import Health, Member, Standing
 from ringipam.model.address import ALL_ADDRESSES, Cidr, Range, address_text
-from ringipam.model.lease import LASTING, STATIC, Lease, is_device
+from ringipam.model.lease import BLOCK, LASTING, STATIC, Lease, is_device
 
 S = TypeVar("S", bound=ShareReport)
 
@@ -328,14 +329,8 @@ class Views(Part):
                 f"resolved by hand; it is issued again once {' and '.join(waits_for)} was heard and did not object. If"
                 f" that host is off for good, {remove}"
             )
-        if removed:
-            return (
-                f"{name_of(removed)} was removed while it was running: run `ringipam rejoin` there, and then `ringipam"
-                f" conflicts resolve`. If it has rejoined, or is off for good, {remove}"
-            )
-        rivals = [one for at, one in sorted(self.history.rivals.items()) if conflict.start <= at < conflict.end]
-        if rivals:
-            further = ", ".join(f"{one.id} ({one.address})" for one in rivals[1:])
+        if rivals := self.history.rivals_within(conflict.start, conflict.end):  # nothing else names them
+            further = ", ".join(f"{_holder_of(one)} ({_addresses_of(one)})" for one in rivals[1:])
             machines = ", ".join(one.id for one in rivals if one.class_ == "machine")
             sentences = (
                 self._advice_for(rivals[0]),
@@ -343,6 +338,11 @@ class Views(Part):
                 machines and f"Before you resolve it, restart {machines}: an address from DHCP outlasts its lease",
             )
             return ". ".join(filter(None, sentences))
+        if removed:
+            return (
+                f"{name_of(removed)} was removed while it was running: run `ringipam rejoin` there, and then `ringipam"
+                f" conflicts resolve`. If it has rejoined, or is off for good, {remove}"
+            )
         if again := next(filter(self.shared.has_run_again, conflict.peers), ""):
             return (
                 f"{again} has run again from another data directory, and may have given it to something else here. Stop"
@@ -360,10 +360,19 @@ class Views(Part):
                 f"{rival.id} was given {rival.address} too, and has no lease now. Give it another address, then run"
                 " `ringipam conflicts resolve ADDRESS` here, and afterwards on the others"
             )
+        restart = "what has an address there and does not belong to it" if rival.class_ == BLOCK else "one of the two"
         return (
-            f"{rival.id} had {rival.address} before the data of this host was lost, or in another ring, and may still"
-            " use it. Restart one of the two, then run `ringipam conflicts resolve ADDRESS --take` here"
+            f"{_holder_of(rival)} had {_addresses_of(rival)} before the data of this host was lost, or in another ring,"
+            f" and may still use it. Restart {restart}, then run `ringipam conflicts resolve ADDRESS --take` here"
         )
+
+
+def _holder_of(lease: Lease) -> str:
+    return "another container" if is_nameless(lease) else lease.id
+
+
+def _addresses_of(lease: Lease) -> str:
+    return str(lease.block if lease.class_ == BLOCK else lease.address)
 
 
 def _state_of(member: Member) -> str:

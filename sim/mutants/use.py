@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from ringipam.core.leases.allocator import Allocator
+from ringipam.core.leases.book import takes_place_of
 from ringipam.core.leases.brought import Brought
 from ringipam.core.leases.confirmations import Confirmations
 from ringipam.core.leases.explaining import Explaining
@@ -42,7 +43,7 @@ MUTANTS = (
         "conflict-ends-unheard",
         0,
         "A conflict ends although the host that reported it was not heard since.",
-        Edit(Resolutions._check, "if all(self._agrees", "if True or all(self._agrees"),
+        Edit(Resolutions._check, "elif all(self._agrees", "elif True or all(self._agrees"),
     ),
     one_user(
         "no-time-to-object",
@@ -444,13 +445,43 @@ TESTED = (
         "S34",
         "take-trusts-a-former-owner",
         "`--take` relies on the answer of a host that has granted the address to another one.",
-        Edit(Disputes.raised, 'not in ("", self.me)]', "in ()]"),
+        Edit(Disputes._tell, "answer=True", "answer=False"),
+    ),
+    caught_by_tests(
+        "S34",
+        "take-trusts-an-old-answer",
+        "`--take` relies on what an owner has confirmed before it got the address back.",
+        Edit(Disputes.untold, "if claim == one.claim", "if True"),
+    ),
+    caught_by_tests(
+        "S34",
+        "part-of-a-block-resolves-it",
+        "A block without a lease is forgotten when the conflict over one of its addresses is resolved.",
+        Edit(Resolutions._return, "if not difference(", "if True or difference("),
+    ),
+    caught_by_tests(
+        "S34",
+        "resolved-for-a-later-holder",
+        "An operator's word also counts for a holder without a lease who became known only afterwards.",
+        Edit(Resolutions._check, "if any(rival not in", "if False and any(rival not in"),
+    ),
+    caught_by_tests(
+        "S27",
+        "address-names-a-container",
+        "Two containers of Docker with one address count as one that was restarted, as that is their id.",
+        Edit(takes_place_of, "and not is_nameless(lost)", ""),
+    ),
+    caught_by_tests(
+        "S27",
+        "second-interface-is-a-restart",
+        "A container without a lease counts as restarted when it gets another interface.",
+        Edit(takes_place_of, "for key in SAME", "for key in ()"),
     ),
     caught_by_tests(
         "S34",
         "claim-ends-the-conflict-of-a-user",
         "A claim by the other host ends the conflict that names a user who has lost its lease.",
-        Edit(Possession.end_conflict, "if source and any(", "if False and any("),
+        Edit(Possession.end_conflict, "if source and self._history", "if False and self._history"),
     ),
     caught_by_tests(
         "S32",

@@ -250,16 +250,19 @@ def test_s34_take_drops_no_user_to_whom_the_owner_has_given_the_address_while_it
     assert "10.0.0.22" in str(answer(world, "h3", Leases("user:eve")))
 
 
-@pytest.mark.parametrize("wait_ms", [4_250, 4_750])
-def test_s34_take_does_not_rely_on_a_former_owner_that_has_granted_the_address_while_it_was_cut_off(
-    wait_ms: int,
-) -> None:
-    """h3 returns alone. It does not know that h2 has given the address to eve."""
+def granted_while_cut_off(seed: int) -> tuple[World, int]:
+    """h3 has granted an address to h2, and only h7 knows that. In the other ring, bob has it."""
     stays, address = (*STAYS, "h7"), ip("10.0.0.29")
     side = {name: ring for ring in (stays, GIVEN_UP) for name in ring}
     inits = {**dict.fromkeys(STAYS, "seed=h1,h2,h3"), "h7": "observer", **dict.fromkeys(GIVEN_UP, "consensus=3")}
     world = World(
-        1, list(side), "10.0.0.0/27", inits.get, copies=1, checked=False, dial=lambda own: sorted({*side[own]} - {own})
+        seed,
+        list(side),
+        "10.0.0.0/27",
+        inits.get,
+        copies=1,
+        checked=False,
+        dial=lambda own: sorted({*side[own]} - {own}),
     )
     for name in "h1", "h4":
         leased(answer(world, name, Allocate("first", None, 10_000)))
@@ -270,17 +273,46 @@ def test_s34_take_does_not_rely_on_a_former_owner_that_has_granted_the_address_w
     world.run_for(15_000)
     leased(answer(world, "h2", ClaimAddress("short", address, 27, 5_000)))
     answer(world, "h2", Release("short"))
+    return world, address
+
+
+def part(world: World, *hosts: str) -> None:
+    world.network.mend_all()
+    world.network.cut_between(hosts, [name for name in world.hosts if name not in hosts])
+
+
+@pytest.mark.parametrize("seed", [19, 20])
+def test_s34_take_does_not_rely_on_a_former_owner_that_has_granted_the_address_while_it_was_cut_off(seed: int) -> None:
+    """h3 returns alone. It does not know that h2 has given the address to eve."""
+    world, address = granted_while_cut_off(seed)
     world.network.cut_between(["h3"], ["h2", "h7"])
     world.run_for(15_000)
     leased(answer(world, "h2", ClaimAddress("user:eve", address, 27, 5_000)))
     give_up(world)
-    world.run_for(15_000 + wait_ms)
+    world.run_for(15_000)
 
-    world.network.mend_all()
-    world.network.cut_between(["h2", "h7"], ["h1", "h3", *GIVEN_UP])
+    part(world, "h2", "h7")
     for _ in range(1_000):
         world.run_for(10)
         said = answer(world, "h4", Resolve(address, address + 1, take=True))
         assert isinstance(said, NotReadyError)
 
     assert "h2 owns it" in str(said)
+
+
+@pytest.mark.parametrize("seed", [3, 11])
+def test_s34_take_does_not_rely_on_what_an_owner_has_confirmed_before_it_got_the_address_back(seed: int) -> None:
+    world, address = granted_while_cut_off(seed)
+    give_up(world)
+    world.run_for(15_000)
+    part(world, "h2", "h7")
+    world.run_for(20_000)
+    part(world, "h2", "h3", "h7")
+    world.run_for(20_000)
+    leased(answer(world, "h3", ClaimAddress("short", address, 27, 5_000)))
+    answer(world, "h3", Release("short"))
+    part(world, "h3", "h7")
+    world.run_for(30_000)
+    leased(answer(world, "h3", ClaimAddress("user:eve", address, 27, 5_000)))
+
+    assert isinstance(answer(world, "h4", Resolve(address, address + 1, take=True)), NotReadyError)

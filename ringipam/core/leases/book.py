@@ -12,7 +12,8 @@ from ringipam.core.ring.intervals import Intervals
 from ringipam.core.wire.leases import LeaseSpan
 from ringipam.errors import NotFoundError
 from ringipam.model.address import Range, to_address
-from ringipam.model.lease import BLOCK, LASTING, Lease, LeaseFilter, spare_pool
+from ringipam.model.attachment import SAME
+from ringipam.model.lease import BLOCK, LASTING, STATIC, Lease, LeaseFilter, spare_pool
 
 DIGEST_SIZE = 8
 SCANNED_MAX = 2_000
@@ -65,6 +66,24 @@ def no_such_lease(verb: Release) -> NotFoundError:
     if verb.address is not None:
         return NotFoundError(f"{verb.id} does not hold {to_address(verb.address)}")
     return NotFoundError(f"no addresses for {verb.id}")
+
+
+def is_nameless(lease: Lease) -> bool:
+    """Whether the id is just the address, as with Docker. It then does not tell one container from another."""
+    return lease.id == str(lease.address)
+
+
+def takes_place_of(new: Lease, lost: Lease) -> bool:
+    """Whether a new lease shows that the holder of a lost one was restarted, and no longer uses its address.
+
+    A claim or another interface only adds an address.
+    """
+    return (
+        (new.id, new.subnet) == (lost.id, lost.subnet)
+        and STATIC not in (new.class_, lost.class_)
+        and all(new.labels.get(key) == lost.labels.get(key) for key in SAME)
+        and not is_nameless(lost)
+    )
 
 
 def exclude_each_other(one: Lease, other: Lease) -> bool:

@@ -12,7 +12,7 @@ from functools import partial
 
 from msgspec.structs import replace
 
-from ringipam.core.leases.book import exclude_each_other
+from ringipam.core.leases.book import exclude_each_other, takes_place_of
 from ringipam.core.leases.listing import Found, Listings
 from ringipam.core.leases.repeated import merged
 from ringipam.core.members.history import Sought
@@ -27,8 +27,8 @@ from ringipam.core.wire.leases import ReplicaInfo
 from ringipam.core.wire.members import Health, Standing
 from ringipam.errors import RequestError
 from ringipam.model.address import ALL_ADDRESSES
-from ringipam.model.attachment import BOOT, SAME
-from ringipam.model.lease import BLOCK, STATIC, Lease, spare_pool
+from ringipam.model.attachment import BOOT
+from ringipam.model.lease import BLOCK, Lease, spare_pool
 
 INTERVAL_MS = 1_000
 HOLD_MS = 5_000
@@ -323,15 +323,9 @@ class Recovery(Part):
     def _is_missing(self, lease: Lease) -> bool:
         """Whether a lease is still needed, after this host has worked without it.
 
-        It is not if its container has got another address in its place; a claim or another interface only adds one.
-        Spare addresses were taken down, and outside the ranges the routes decide.
+        It is not if its container has got another address in its place. Spare addresses were taken down, and outside
+        the ranges the routes decide.
         """
         if spare_pool(lease.id) or (lease.ticket and self.ranges.of(lease.at) is None):
             return False
-        return lease.class_ == STATIC or not any(
-            one.lease >= lease.lease
-            and one.subnet == lease.subnet
-            and one.class_ != STATIC
-            and all(one.labels.get(key) == lease.labels.get(key) for key in SAME)
-            for one in self.leases.of(lease.id)
-        )
+        return not any(one.lease >= lease.lease and takes_place_of(one, lease) for one in self.leases.of(lease.id))

@@ -212,6 +212,10 @@ class History:
         text = f"{lease.address} may be used twice here: {lease.id} was given it too"
         self._effects.log("error", text)
 
+    def rivals_within(self, start: int, end: int) -> list[Lease]:
+        """The rivals that have an address of `[start, end)`, also inside a block, in order."""
+        return [one for _, one in sorted(self.rivals.items()) if one.span.start < end and start < one.span.end]
+
     def end_rival(self, lease: Lease) -> None:
         """It has its lease again, or another address, or an operator has resolved the conflict."""
         del self.rivals[lease.at]

@@ -16,6 +16,7 @@ from ringipam.core.settings import name_of
 from ringipam.core.space.possession import RUMOUR_SEGMENTS_MAX, check_ranges
 from ringipam.core.space.search import TEMPORARY, Searches, Waiter
 from ringipam.core.state import State
+from ringipam.core.wire.claims import Segment
 from ringipam.core.wire.gossip import Ranges
 from ringipam.core.wire.leases import StoreLasting
 from ringipam.core.wire.space import Denial, Dispute, Disputed
@@ -40,8 +41,10 @@ class Disputes(Part):
         links.owes_report = self._owes_report
         self._searches = searches
         self._number = self.history.boot << 32
-        self._told: dict[str, tuple[int, tuple[Range, ...]]] = {}
-        """Owner → the number of the last dispute, and its ranges."""
+        self._told: dict[str, tuple[int, tuple[Range, ...], list[Segment]]] = {}
+        """Owner → the number of the last dispute, its ranges, and the claims that the owner had there."""
+        self._withheld: dict[str, list[Segment]] = {}
+        """Owner → its claims in the last dispute that it has confirmed. It stored no conflict for any other (S34)."""
         self.acknowledged_by: dict[str, tuple[int, tuple[Range, ...]]] = {}
         """Owner → when it last confirmed a dispute, and the ranges."""
         self._tell_ms = self.effects.now
@@ -101,7 +104,12 @@ class Disputes(Part):
             told_ms, known = self.acknowledged_by.get(owner, (0, ()))
             if known != ranges or told_ms + REPEAT_MS <= self.effects.now:
                 self._number += 1
-                self._told[owner] = self._number, ranges
+                segments = (segment for piece in ranges for segment in self.possession.ring.segments(*piece))
+                claims = [segment for segment in segments if segment.claim.owner == owner]
+                self._told[owner] = self._number, ranges, claims
+                # The owner may not have got these claims yet, or may have granted them on. Then it sends newer ones.
+                for page in pages(() if self.history.fenced else claims, RUMOUR_SEGMENTS_MAX):
+                    self.effects.send(owner, Ranges(page, answer=True))
                 self.effects.send(owner, Dispute(self._number, ranges, self.history.continues))
 
     def _owes_report(self, owner: str) -> bool:
@@ -117,20 +125,26 @@ class Disputes(Part):
         return is_owed
 
     def acknowledged(self, owner: str, message: Disputed) -> None:
-        number, ranges = self._told.get(owner, (0, ()))
+        number, ranges, claims = self._told.get(owner, (0, (), []))
         if number == message.number:
             self.acknowledged_by[owner] = self.effects.now, ranges
+            self._withheld[owner] = claims
 
     def untold(self, owner: str, piece: Range) -> list[Range]:
         """The addresses of an owner that it does not know to be leased here."""
-        _, told = self.acknowledged_by.get(owner, (0, ()))
+        told = [
+            Range(start, end)
+            for one in self._withheld.get(owner, ())
+            if one.start < piece.end and piece.start < one.end
+            for start, end, claim in self.possession.ring.segments(one.start, one.end)
+            if claim == one.claim
+        ]
         return difference(self.possession.ring.ranges_of(owner, *piece), told)
 
     def raised(self, holder: str, dispute: Dispute) -> None:
         """Another host has leases in this peer's ranges. Store a conflict for them, then confirm.
 
-        That host may take them over once it has the answer. So it is first sent their lasting leases, and the claims
-        of those that have another owner by now (S34).
+        That host may take them over once it has the answer. So it is first sent their lasting leases (S34).
         """
         check_ranges(dispute.ranges, ALL_ADDRESSES)
         self.members.note_running(holder)
@@ -144,10 +158,6 @@ class Disputes(Part):
         lasting = [change for piece in dispute.ranges for change in self.register.within(*piece) if change.held]
         for page in pages(lasting, CHANGES_PAGE):
             self.effects.send(holder, StoreLasting(0, (), page))
-        segments = (segment for piece in dispute.ranges for segment in self.possession.ring.segments(*piece))
-        granted = [segment for segment in segments if segment.claim.owner not in ("", self.me)]
-        for claims in pages(granted, RUMOUR_SEGMENTS_MAX):
-            self.effects.send(holder, Ranges(claims, answer=False))
         self.effects.send(holder, Disputed(dispute.number))
 
     # ── carried leases ───────────────────────────────────────────────────────────────────────────

@@ -26,7 +26,7 @@ from ringipam.core.wire.members import Ping, Standing
 from ringipam.core.wire.space import Dispute
 from ringipam.errors import FencedError, NotFoundError, NotReadyError, RequestError
 from ringipam.model.address import Range, address_text
-from ringipam.model.lease import BLOCK
+from ringipam.model.lease import BLOCK, Lease
 
 SILENT_MS = REPEAT_MS + 2 * TELL_INTERVAL_MS
 """A host that has the address repeats its report within this time."""
@@ -39,6 +39,8 @@ class _Resolution(NamedTuple):
     since_ms: int
     parties: frozenset[str]
     """The peers that took part in them, apart from this one."""
+    rivals: list[Lease]
+    """The holders without a lease that the operator could know of."""
 
 
 class _Probes(NamedTuple):
@@ -91,7 +93,7 @@ class Resolutions(Part):
             for part, unheard in unsettled.items():
                 why = f"it was resolved by hand, and {', '.join(map(name_of, unheard))} must be heard first"
                 self.possession.add_conflict(*part, (self.me, *unheard), unheard[0], why)
-                self._resolved[part] = _Resolution(self.effects.now, frozenset(unheard))
+                self._note_resolved(part, frozenset(unheard))
             self._return(list(doubtful))
             self._share()  # at once: others that keep the same user report it again, until they know its lease (S36)
         else:
@@ -99,12 +101,15 @@ class Resolutions(Part):
                 piece = Range(*conflict[:2]).intersect(within)
                 parties = frozenset({conflict.source, *conflict.peers} - {"", self.me})
                 if piece is not None:
-                    self._resolved[piece] = _Resolution(self.effects.now, parties)
+                    self._note_resolved(piece, parties)
             self._check()
         start, end = min(start for start, _ in doubtful), max(end for _, end in doubtful)
         self.effects.log("warning", f"the conflict over {self.ranges.describe(start, end)} was resolved by hand")
         resolved = [address_text(start), address_text(end - 1)]
         self.effects.reply(request, ResolvedReport(resolved, self.waits_for(start, end) or UNSET))
+
+    def _note_resolved(self, piece: Range, parties: frozenset[str]) -> None:
+        self._resolved[piece] = _Resolution(self.effects.now, parties, self.history.rivals_within(*piece))
 
     def _check_holders(self, doubtful: Intervals) -> None:
         """Raise an error if this host itself knows two holders of an address."""
@@ -159,15 +164,18 @@ class Resolutions(Part):
 
     def _check(self) -> None:
         for piece, one in list(self._resolved.items()):
-            if all(self._agrees(peer, one.since_ms) for peer in one.parties):
+            if any(rival not in one.rivals for rival in self.history.rivals_within(*piece)):
+                del self._resolved[piece]
+            elif all(self._agrees(peer, one.since_ms) for peer in one.parties):
                 del self._resolved[piece]
                 self.possession.end_conflict(*piece)
                 self._return([piece])
 
     def _return(self, pieces: list[Range]) -> None:
         for piece in pieces:
-            for rival in [one for at, one in self.history.rivals.items() if piece.start <= at < piece.end]:
-                self.history.end_rival(rival)
+            for rival in self.history.rivals_within(*piece):
+                if not difference(list(self.possession.in_conflict.within(*rival.span)), pieces):  # all of a block
+                    self.history.end_rival(rival)
             self.possession.return_after_rest(*piece)
         self.effects.retry_requests = True
 

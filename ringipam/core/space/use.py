@@ -25,7 +25,7 @@ from typing import TYPE_CHECKING
 
 from ringipam.core.durable import DropLease, DropMeta, PutLease, PutMeta, Stored
 from ringipam.core.events import LeaseEnded
-from ringipam.core.leases.book import exclude_each_other
+from ringipam.core.leases.book import exclude_each_other, takes_place_of
 from ringipam.core.ring.intervals import difference, merged
 from ringipam.core.ring.quarantine import Resting
 from ringipam.core.ring.space import Space
@@ -195,10 +195,7 @@ class Use(Holders):
     def begin(self, lease: Lease) -> None:
         """Store a new lease of this host. Its address was free, claimed, or is known from a copy."""
         for rival in self._history.rivals.values():
-            # It has its lease again, or was restarted. A container can have several addresses in one subnet.
-            if rival is lease or (
-                lease.at not in self._history.rivals and (rival.id, rival.subnet) == (lease.id, lease.subnet)
-            ):
+            if rival is lease or (lease.at not in self._history.rivals and takes_place_of(lease, rival)):
                 self._history.end_rival(rival)
                 break
         self._take(lease)
