@@ -29,7 +29,6 @@ from ringipam.api.views import (
 )
 from ringipam.core.durable import Conflict
 from ringipam.core.leases.allocator import Allocator
-from ringipam.core.leases.book import is_nameless
 from ringipam.core.leases.replication import Replication
 from ringipam.core.members.election import FOUNDED_ALONE, Election
 from ringipam.core.members.leaving import Leaving
@@ -45,7 +44,7 @@ from ringipam.core.space.usage import Usage
 from ringipam.core.state import State
 from ringipam.core.wire.members import Health, Member, Standing
 from ringipam.model.address import ALL_ADDRESSES, Cidr, Range, address_text
-from ringipam.model.lease import BLOCK, LASTING, STATIC, Lease, is_device
+from ringipam.model.lease import BLOCK, LASTING, STATIC, Lease, is_device, is_nameless
 
 S = TypeVar("S", bound=ShareReport)
 

@@ -319,6 +319,11 @@ def lasting_class(holder: str) -> str:
     return kind if colon and name and kind in LASTING else ""
 
 
+def is_nameless(lease: Lease) -> bool:
+    """Whether the id is just the address, as with Docker. It then does not tell one container from another."""
+    return lease.id == str(lease.address)
+
+
 def is_device(lease: Lease) -> bool:
     """Whether an address was claimed for a device, and is known to all hosts."""
     return lease.class_ == DEVICE and not lasting_class(lease.id)

@@ -184,13 +184,13 @@ def test_the_advice_for_a_machine_that_lost_its_lease_says_that_dhcp_outlasts_it
     assert "Before you resolve it, restart machine:m1: an address from DHCP outlasts its lease" in conflict["advice"]
 
 
-@pytest.mark.parametrize("seed", range(1, 5))
-def test_a_user_is_named_although_the_donor_was_removed_and_runs_again(seed: int) -> None:
+@pytest.mark.parametrize("wait_ms", [300, 600, 900, 1_200])
+def test_a_user_is_named_although_the_donor_was_removed_and_runs_again(wait_ms: int) -> None:
     world, address, peer = granted_apart("h1", "h2")
     leased(answer(world, "h3", ClaimAddress("service", address - 5, 24, 20_000)))
     world.crash("h3")
     world.network.mend_all()
-    world.run_for(20_000 + seed * 300)
+    world.run_for(20_000 + wait_ms)
     assert isinstance(answer(world, "h1", RemovePeers((peer,), 20_000, off=True)), dict)
 
     world.restart("h3")

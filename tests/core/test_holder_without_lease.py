@@ -53,6 +53,7 @@ def test_a_container_stays_named_if_it_only_gets_a_further_address() -> None:
 
 def test_a_container_is_no_longer_named_once_it_was_restarted() -> None:
     world, _ = issued_again(Allocate("web", None, 5_000, labels={INTERFACE: "eth0"}), "db")
+    assert advice(world).startswith("web had ")
 
     allocate(world, "web")
 

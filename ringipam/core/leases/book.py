@@ -13,7 +13,7 @@ from ringipam.core.wire.leases import LeaseSpan
 from ringipam.errors import NotFoundError
 from ringipam.model.address import Range, to_address
 from ringipam.model.attachment import SAME
-from ringipam.model.lease import BLOCK, LASTING, STATIC, Lease, LeaseFilter, spare_pool
+from ringipam.model.lease import BLOCK, LASTING, STATIC, Lease, LeaseFilter, is_nameless, spare_pool
 
 DIGEST_SIZE = 8
 SCANNED_MAX = 2_000
@@ -66,11 +66,6 @@ def no_such_lease(verb: Release) -> NotFoundError:
     if verb.address is not None:
         return NotFoundError(f"{verb.id} does not hold {to_address(verb.address)}")
     return NotFoundError(f"no addresses for {verb.id}")
-
-
-def is_nameless(lease: Lease) -> bool:
-    """Whether the id is just the address, as with Docker. It then does not tell one container from another."""
-    return lease.id == str(lease.address)
 
 
 def takes_place_of(new: Lease, lost: Lease) -> bool:

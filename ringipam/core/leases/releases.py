@@ -15,7 +15,7 @@ from ringipam.core.part import Part, Verbs
 from ringipam.core.space.demand import Demand
 from ringipam.core.state import State
 from ringipam.errors import RequestError
-from ringipam.model.lease import ACTIVE, STANDBY, Lease, lasting_class, not_listed, spare_pool
+from ringipam.model.lease import ACTIVE, STANDBY, Lease, is_nameless, lasting_class, not_listed, spare_pool
 
 SINCE_MS = 999
 """`since` is in whole seconds, so a lease may be younger by this much."""
@@ -99,7 +99,7 @@ def orphaned(leases: Iterable[Lease], verb: Reconcile, now_ms: int) -> list[Leas
         for lease in not_listed(leases, verb.live)
         if lease.class_ == "container"
         and not lease.via
-        and lease.id != str(lease.address)
+        and not is_nameless(lease)
         and lease.labels.items() >= verb.labels.items()
         and lease.since.timestamp() * 1000 <= made_ms
     ]

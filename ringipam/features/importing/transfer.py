@@ -28,7 +28,7 @@ from ringipam.features.importing.changes import Changes, Cluster, Subnets, with_
 from ringipam.features.importing.found import Remark
 from ringipam.features.importing.requests import MadeLease
 from ringipam.model.address import parse_address, parse_cidr
-from ringipam.model.lease import ANONYMOUS, BLOCK, LASTING, Lease
+from ringipam.model.lease import ANONYMOUS, BLOCK, LASTING, Lease, is_nameless
 from ringipam.terminal.output import warn
 
 if TYPE_CHECKING:
@@ -243,7 +243,7 @@ def _undo(daemon: Client, cluster: Cluster, changes: Changes, earlier: set[str],
     wanted = {(step.claim.id, step.claim.address) for step in changes.steps}
 
     def is_made(lease: Lease) -> bool:
-        holder = ANONYMOUS if lease.id == str(lease.address) else lease.id
+        holder = ANONYMOUS if is_nameless(lease) else lease.id
         return lease.lease not in earlier and lease.host == cluster.host and (holder, lease.interface) in wanted
 
     found = list(filter(is_made, daemon.leases()))
