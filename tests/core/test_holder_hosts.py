@@ -8,6 +8,8 @@ from solo import ip
 
 from ringipam.api.host import LookAround
 from ringipam.api.leases import Allocate, ClaimAddress, Leased, Release
+from ringipam.api.views import Why
+from ringipam.core.space.lookout import LASTING_MS
 from ringipam.core.space.needs import HAD, OWN
 from ringipam.core.wire.gossip import CompareMembers
 from ringipam.errors import InUseError
@@ -105,3 +107,17 @@ def test_many_addresses_outside_the_ranges_do_not_displace_what_matters(are_kept
     look = LookAround(needs={own: OWN}, kept=many) if are_kept else LookAround(needs=dict.fromkeys({own, *many}, OWN))
 
     assert told_by_h1(world, look)[own] == OWN
+
+
+@pytest.mark.parametrize("asked", ["h1", "h3"])
+def test_why_does_not_say_that_the_address_of_a_host_may_be_issued(asked: str) -> None:
+    world, address = World(checked=False), ip("10.0.0.9")
+    leased(answer(world, "h1", Allocate("first", None, 20_000)))
+    for _ in range(2):
+        answer(world, "h2", LookAround((), (), {address: OWN}, {}))
+        world.run_for(LASTING_MS + 12_000)
+    assert answer(world, asked, Why(address, 5_000))["free"] == f"it is not issued while it is used by h2, as {OWN}"
+
+    answer(world, "h2", LookAround((), (), {}, {}))
+    world.run_for(12_000)
+    assert answer(world, asked, Why(address, 5_000))["free"] == f"it is kept for h2, as {HAD}: it can only be claimed"

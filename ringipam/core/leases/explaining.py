@@ -189,6 +189,8 @@ class Explaining(Part):
             return f"it lies outside {self.ranges}" if self.ranges.all else "this host has no ring"
         if address in self.possession.in_conflict:
             return "it is in doubt: see `ringipam conflicts`"
+        if user := self.use.stranger(address):
+            return f"it is not issued while it is used by {user}"
         rest = next(iter(self.use.resting(address, address + 1)), None) if owner == self.me else None
         rests = f"it rests for {age_text(max(0, rest.until - self.effects.now) / 1000)}" if rest is not None else ""
         claimable = (
@@ -199,6 +201,8 @@ class Explaining(Part):
             return f"its pool is not managed: {claimable}"
         if address in self.ranges.excluded or (pool is not None and any(address in span for span in pool.excluded)):
             return f"it is excluded: {claimable}"
+        if (need := self.strangers.needed.get(address)) is not None:
+            return f"it is kept for {need}: {claimable}"
         if pool is not None and not pool.admits(self.members.tags(owner)):
             return f"only hosts with the tag {' or '.join(pool.hosts)} issue it, and one of them will get it"
         if owner != self.me:
