@@ -324,7 +324,11 @@ MUTANTS = (
         "S13",
         "twins-not-told",
         "A member that hears two hosts with one identity tells neither of the other.",
-        Edit(Spreading._compare_position, "self.effects.send(sender, Recall(before))", "pass"),
+        Edit(
+            Spreading._compare_position,
+            "self.effects.send(sender, replace(self._links.recall(sender), position=before))",
+            "pass",
+        ),
     ),
     _mutant(
         "S23",
@@ -354,7 +358,11 @@ MUTANTS = (
         "design, disputes",
         "owners-not-told-of-leases",
         "A removed host does not tell the new owners which of their addresses it leases.",
-        Edit(Disputes._tell, "self.effects.send(owner, Dispute(self._number, ranges, self.history.continues))", "pass"),
+        Edit(
+            Disputes._tell,
+            "self.effects.send(owner, Dispute(self._number, report.ranges, self.history.continues))",
+            "pass",
+        ),
     ),
     _mutant(
         "design, disputes",

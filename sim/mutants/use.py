@@ -11,6 +11,7 @@ from ringipam.core.leases.finder import Finder
 from ringipam.core.leases.lasting import Lasting
 from ringipam.core.leases.recovery import Recovery
 from ringipam.core.leases.repeated import asked_again, merged, relabelled
+from ringipam.core.members.history import History
 from ringipam.core.members.leaving import Leaving
 from ringipam.core.members.links import Links
 from ringipam.core.members.members import Members
@@ -270,7 +271,23 @@ TESTED = (
         "S12",
         "confirmed-before-the-report",
         "A member confirms the data of a host before it has reported its leases in the ranges of that host.",
-        Edit(Links.recall, " or self.owes_report(peer)", ""),
+        Edit(Links.recall, "self.unreported(peer)", "False, ()"),
+    ),
+    caught_by_tests(
+        "S12",
+        "confirmed-by-an-old-report",
+        "A member relies on what a host has confirmed before it got the address back.",
+        Edit(
+            Disputes._unreported,
+            "if one != self._confirmed.get(owner, _NO_REPORT)[1]",
+            "if owner not in self._confirmed",
+        ),
+    ),
+    caught_by_tests(
+        "S12",
+        "confirmed-by-an-old-ring",
+        "A member confirms a host that owns the address of one of its leases, as it has not heard of that grant.",
+        Edit(Spreading.recalled, " or awaits_report", ""),
     ),
     caught_by_tests(
         "S12",
@@ -445,7 +462,7 @@ TESTED = (
         "S34",
         "take-trusts-a-former-owner",
         "`--take` relies on the answer of a host that has granted the address to another one.",
-        Edit(Disputes._tell, "answer=True", "answer=False"),
+        Edit(Disputes._tell, "send(owner, page)", "send(owner, type(page)(page.segments, answer=False))"),
     ),
     caught_by_tests(
         "S34",
@@ -458,6 +475,18 @@ TESTED = (
         "part-of-a-block-resolves-it",
         "A block without a lease is forgotten when the conflict over one of its addresses is resolved.",
         Edit(Resolutions._return, "if not difference(", "if True or difference("),
+    ),
+    caught_by_tests(
+        "S34",
+        "one-rival-for-an-address",
+        "Of two holders that have lost their leases of one address, only the later one is named.",
+        Edit(History.add_rival, "{RIVAL}{lease.lease}", "{RIVAL}{lease.address}"),
+    ),
+    caught_by_tests(
+        "S34",
+        "rejoin-forgets-rivals",
+        "A host that rejoins forgets the holders that have lost their leases.",
+        Edit(Rejoins._finish_rejoin, "list(self.history.rivals.values())", "[]"),
     ),
     caught_by_tests(
         "S34",

@@ -300,8 +300,8 @@ def test_s34_take_does_not_rely_on_a_former_owner_that_has_granted_the_address_w
     assert "h2 owns it" in str(said)
 
 
-@pytest.mark.parametrize("seed", [3, 11])
-def test_s34_take_does_not_rely_on_what_an_owner_has_confirmed_before_it_got_the_address_back(seed: int) -> None:
+def got_back_while_cut_off(seed: int) -> tuple[World, int]:
+    """h3 has confirmed the report of bob's address while that belonged to h2, and owns it again."""
     world, address = granted_while_cut_off(seed)
     give_up(world)
     world.run_for(15_000)
@@ -311,8 +311,46 @@ def test_s34_take_does_not_rely_on_what_an_owner_has_confirmed_before_it_got_the
     world.run_for(20_000)
     leased(answer(world, "h3", ClaimAddress("short", address, 27, 5_000)))
     answer(world, "h3", Release("short"))
+    return world, address
+
+
+@pytest.mark.parametrize("seed", [3, 11])
+def test_s34_take_does_not_rely_on_what_an_owner_has_confirmed_before_it_got_the_address_back(seed: int) -> None:
+    world, address = got_back_while_cut_off(seed)
     part(world, "h3", "h7")
     world.run_for(30_000)
     leased(answer(world, "h3", ClaimAddress("user:eve", address, 27, 5_000)))
 
     assert isinstance(answer(world, "h4", Resolve(address, address + 1, take=True)), NotReadyError)
+
+
+@pytest.mark.parametrize("seed", [11, 15])
+def test_s12_an_owner_that_got_an_address_back_is_told_again_before_its_data_is_confirmed(seed: int) -> None:
+    world, address = got_back_while_cut_off(seed)
+    part(world, "h3", "h7")
+    world.run_for(30_000)
+    world.crash("h3")
+    world.network.mend_all()
+    world.run_for(20_000)
+    world.hosts["h3"].settings = replace(world.hosts["h3"].settings, verify=True)
+
+    world.restart("h3")
+
+    assert not isinstance(answer(world, "h3", ClaimAddress("web", address, 27, 10_000)), Leased)
+
+
+@pytest.mark.parametrize("seed", [1, 2])
+def test_s12_a_member_that_has_not_heard_of_a_grant_does_not_confirm_the_new_owner(seed: int) -> None:
+    """h4 still takes h2 for the owner of bob's address."""
+    world, address = got_back_while_cut_off(seed)
+    for name in "h2", "h3", "h7":
+        world.crash(name)
+    world.hosts["h3"].settings = replace(world.hosts["h3"].settings, verify=True)
+    world.network.mend_all()
+    world.run_for(20_000)
+
+    for name in "h2", "h3", "h7":
+        world.restart(name)
+
+    assert not isinstance(answer(world, "h3", ClaimAddress("web", address, 27, 10_000)), Leased)
+    leased(answer(world, "h3", Allocate("db", None, 10_000)))

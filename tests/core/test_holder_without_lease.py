@@ -3,13 +3,15 @@
 from __future__ import annotations
 
 import pytest
-from holders import answer, in_doubt, leased
+from holders import allocate_all, answer, in_doubt, leased
+from test_holder_rings import give_up, two_rings
 from test_replicas import world_of
 
-from ringipam.api.cluster import Resolve
+from ringipam.api.cluster import AddRange, Rejoin, RemovePeers, Resolve
 from ringipam.api.leases import Allocate, AllocateBlock, ClaimAddress, Leases, Release
 from ringipam.api.request import Verb
 from ringipam.api.views import ShowConflicts
+from ringipam.model.address import parse_cidr
 from ringipam.model.attachment import INTERFACE
 from ringipam.model.lease import ANONYMOUS, Lease
 from sim.cluster import World
@@ -122,3 +124,105 @@ def test_a_resolution_does_not_count_for_a_holder_that_becomes_known_after_it() 
 
     assert in_doubt(world, "h1") == [str(forgotten.address)]
     assert advice(world).startswith("web had ")
+
+
+def test_every_container_is_named_if_one_snapshot_is_put_back_twice() -> None:
+    """Only h2 knows the first container, and only h3 the second."""
+    world = world_of(hosts=4, checked=False)
+    world.crash("h4")
+    allocate(world, "early")
+    world.run_for(20_000)
+    earlier = [world.hosts["h1"].disk.read() for _ in range(2)]
+    world.crash("h3")
+    address = allocate(world, "web").at
+    for holder, witness, following in ("db", "h2", "h3"), ("cache", "h3", "h4"):
+        world.run_for(20_000)
+        world.crash("h1")
+        world.crash(witness)
+        world.went_back(world.hosts["h1"], earlier.pop(), "its disk was put back")
+        world.restart("h1")
+        world.restart(following)
+        world.run_for(4_000)
+        assert allocate(world, holder).at == address
+
+    for name in "h2", "h3":
+        world.restart(name)
+        world.run_for(40_000)
+
+    assert [holder for holder in ("web", "db") if holder not in advice(world)] == []
+
+
+def removed_by_mistake(world: World) -> None:
+    world.network.cut_between(["h1"], ["h2", "h3"])
+    world.run_for(20_000)
+    peers = world.hosts["h1"].settings.peer, world.hosts["h1"].disk.durable.meta["former"]
+    assert isinstance(answer(world, "h2", RemovePeers(peers, 20_000, off=True)), dict)
+    world.network.mend_all()
+    world.run_for(20_000)
+
+
+def test_a_container_stays_named_when_its_host_rejoins() -> None:
+    world, forgotten = issued_again(Allocate("web", None, 5_000), "db")
+    removed_by_mistake(world)
+
+    assert isinstance(answer(world, "h1", Rejoin()), dict)
+    world.run_for(30_000)
+    assert advice(world).startswith("web had ")
+
+    answer(world, "h1", Release("db"))
+    assert isinstance(answer(world, "h1", Resolve(*forgotten.span, take=True)), dict)
+    world.run_for(60_000)
+    assert leased(answer(world, "h1", Allocate("web", None, 5_000))).at == forgotten.at
+    assert str(forgotten.address) not in allocate_all(world, "h1", "h2")
+
+
+def test_a_rejoin_that_drops_the_leases_also_drops_a_container_without_one() -> None:
+    world, _ = issued_again(Allocate("web", None, 5_000), "db")
+    removed_by_mistake(world)
+
+    assert isinstance(answer(world, "h1", Rejoin(drop_leases=True)), dict)
+    world.run_for(30_000)
+
+    assert in_doubt(world, "h1") == []
+
+
+def test_a_container_stays_named_when_a_disk_that_names_it_is_put_back() -> None:
+    world, _ = issued_again(Allocate("web", None, 5_000), "db")
+    peer, earlier = world.hosts["h1"].settings.peer, world.hosts["h1"].disk.read()
+    allocate(world, "later")
+    world.run_for(4_000)
+    world.crash("h1")
+
+    world.went_back(world.hosts["h1"], earlier, "its disk was put back")
+    world.restart("h1")
+    world.run_for(30_000)
+
+    assert world.hosts["h1"].settings.peer != peer
+    assert advice(world).startswith("web had ")
+
+
+@pytest.mark.parametrize("subnet", ["10.0.0.0/27", "10.1.0.0/24"], ids=["in its ranges", "outside"])
+def test_a_container_stays_named_when_its_host_changes_to_another_ring(subnet: str) -> None:
+    world, _ = two_rings()
+    answer(world, "h5", AddRange(parse_cidr("10.1.0.0/24"), 9_000))
+    world.run_for(4_000)
+    earlier = world.hosts["h5"].disk.read()
+    forgotten = leased(answer(world, "h5", Allocate("web", parse_cidr(subnet), 5_000)))
+    world.run_for(4_000)
+    world.crash("h5")
+    world.went_back(world.hosts["h5"], earlier, "its disk was put back")
+    world.network.cut_between(["h5"], ["h4", "h6"])
+    world.restart("h5")
+    assert leased(answer(world, "h5", Allocate("db", parse_cidr(subnet), 5_000))).at == forgotten.at
+    world.network.mend_all()
+    world.run_for(30_000)
+
+    give_up(world)
+    assert "web had " in str(answer(world, "h5", ShowConflicts()))
+
+    answer(world, "h5", Release("db"))
+    assert isinstance(answer(world, "h5", Resolve(*forgotten.span, take=True)), dict)
+    world.run_for(30_000)
+    assert answer(world, "h5", Leases("web")).leases == (forgotten,)
+    assert in_doubt(world, "h5") == []
+    assert world.hosts["h5"].disk.durable.tokens == world.hosts["h1"].disk.durable.tokens

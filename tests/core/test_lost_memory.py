@@ -300,8 +300,8 @@ def test_s13_of_two_twins_each_is_told_of_the_other_by_whoever_hears_both() -> N
     one, other = Position("n1", 101, 5), Position("n2", 101, 6)
 
     assert [body for body in solo.receive(B, Ping(1, one)) if isinstance(body, Recall)] == []
-    assert Recall(one) in solo.receive(B, Ping(2, other))
-    assert Recall(other) in solo.receive(B, Ping(3, one))
+    assert Recall(one, members=2) in solo.receive(B, Ping(2, other))
+    assert Recall(other, members=2) in solo.receive(B, Ping(3, one))
 
 
 @pytest.mark.parametrize("order", [("n1", "n2"), ("n2", "n1")])

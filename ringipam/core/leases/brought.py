@@ -121,8 +121,8 @@ class Brought(Part):
         return True
 
     def _has(self, lease: Lease) -> bool:
-        rival = self.history.rivals.get(lease.at)
-        return lease.lease in self.leases.by_number or (rival is not None and rival.lease == lease.lease)
+        rivals = self.history.rivals.values()
+        return lease.lease in self.leases.by_number or any(one.lease == lease.lease for one in rivals)
 
     def _is_keeper(self, lease: Lease) -> bool:
         """Whether this host keeps a lease as its own, or did until it was released."""

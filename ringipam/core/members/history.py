@@ -79,9 +79,13 @@ class History:
         """This peer is fenced as its disk has lost data. Replicas may have its leases (core/leases/recovery.py)."""
         self.former = tuple(stored.meta.get("former", "").split())
         """Former peers of this host whose leases were restored from replicas (safety.md S27)."""
-        rivals = (Lease.from_json(json.decode(text)) for key, text in stored.meta.items() if key.startswith(RIVAL))
-        self.rivals = {lease.at: lease for lease in rivals}
-        """Leases from before the data was lost, or from another ring, whose addresses others have here, by address."""
+        self.rivals = {
+            key: Lease.from_json(json.decode(text))
+            for key, text in sorted(stored.meta.items())
+            if key.startswith(RIVAL)
+        }
+        """Leases from before the data was lost, or from another ring, whose addresses others have here, by their keys
+        in `meta`. Several can have one address."""
         self.sought = json.decode(stored.meta.get(SOUGHT, "{}"), type=dict[str, Sought])
         """Former peers of this host that are not removed yet, and who was asked for their replicas."""
         self.accounted = set(stored.meta.get(ACCOUNTED, "").split())
@@ -207,19 +211,22 @@ class History:
 
     def add_rival(self, lease: Lease) -> None:
         """Another lease has the address of this one, so two holders may use it."""
-        self.rivals[lease.at] = lease
-        self._effects.change(PutMeta(f"{RIVAL}{lease.address}", json.encode(lease.as_json()).decode()))
+        key = f"{RIVAL}{lease.lease}"
+        self.rivals[key] = lease
+        self._effects.change(PutMeta(key, json.encode(lease.as_json()).decode()))
         text = f"{lease.address} may be used twice here: {lease.id} was given it too"
         self._effects.log("error", text)
 
     def rivals_within(self, start: int, end: int) -> list[Lease]:
         """The rivals that have an address of `[start, end)`, also inside a block, in order."""
-        return [one for _, one in sorted(self.rivals.items()) if one.span.start < end and start < one.span.end]
+        found = (one for one in self.rivals.values() if one.span.start < end and start < one.span.end)
+        return sorted(found, key=lambda one: (one.at, one.lease))
 
     def end_rival(self, lease: Lease) -> None:
         """It has its lease again, or another address, or an operator has resolved the conflict."""
-        del self.rivals[lease.at]
-        self._effects.change(DropMeta(f"{RIVAL}{lease.address}"))
+        for key in [key for key, one in self.rivals.items() if one.lease == lease.lease]:
+            del self.rivals[key]
+            self._effects.change(DropMeta(key))
 
     def add_former(self, peers: Iterable[str]) -> None:
         """This host has leases at addresses of these former peers of its own."""

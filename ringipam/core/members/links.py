@@ -21,7 +21,7 @@ from ringipam.core.wire.limits import PROTOCOL_MAX, PROTOCOL_MIN
 from ringipam.core.wire.links import DuplicateIdentity, Envelope, Hello, Recall, Refused
 from ringipam.core.wire.members import Ack, Health, Member, Ping
 from ringipam.errors import NotFoundError, PeerError, RequestError
-from ringipam.model.address import Cidr
+from ringipam.model.address import Cidr, Range
 from ringipam.model.config import PORT_DEFAULT, format_endpoint, parse_endpoint
 
 REFUSALS_MAX = 100
@@ -79,8 +79,8 @@ class Links(Part):
         self._neighbours: list[str] | None = None
         """The cached neighbours in the ring `_neighbours_of`."""
         self._neighbours_of = ""
-        self.owes_report: Callable[[str], bool] = lambda _: False
-        """Returns whether a peer has yet to learn of leases of this host in its ranges (core/space/disputes.py)."""
+        self.unreported: Callable[[str], tuple[bool, tuple[Range, ...]]] = lambda _: (False, ())
+        """Returns whether a peer has yet to learn of leases here, and `Recall.unreported` (core/space/disputes.py)."""
         self._timer = self.timers.new(self._close_silent)
 
     # ── queries of other parts ───────────────────────────────────────────────────────────────────
@@ -270,9 +270,10 @@ class Links(Part):
 
     def recall(self, peer: str) -> Recall:
         """What this peer remembers of the history of `peer`."""
+        owes_report, unreported = self.unreported(peer)
         # A removed peer would issue what others own by now, until gossip tells it of its removal (safety.md S12).
-        contested = self.has_twins(peer) or self.owes_report(peer) or self.members.gone(peer)
-        return Recall(self.history.positions.get(peer), contested, len(self.members))
+        contested = self.has_twins(peer) or owes_report or self.members.gone(peer)
+        return Recall(self.history.positions.get(peer), contested, len(self.members), unreported)
 
     def _send(self, link: int, body: Body) -> None:
         """Send over a link that may not be usable."""

@@ -16,6 +16,7 @@ from ringipam.core.gossip.antientropy import compare_register
 from ringipam.core.members.election import Election
 from ringipam.core.members.links import Links
 from ringipam.core.part import Messages, Part, Verbs
+from ringipam.core.ring.intervals import Intervals, difference
 from ringipam.core.settings import name_of
 from ringipam.core.space.needs import LEFT_MACHINES
 from ringipam.core.state import State
@@ -24,7 +25,7 @@ from ringipam.core.wire.links import DuplicateIdentity
 from ringipam.core.wire.members import Health, Introduce, Introduced, Member, Standing
 from ringipam.errors import NotReadyError, RequestError
 from ringipam.model.address import ALL_ADDRESSES, address_text
-from ringipam.model.lease import FIRST_MAC, Lease, machine_of
+from ringipam.model.lease import FIRST_MAC, LASTING, Lease, machine_of
 
 AFTER_REJOIN = (
     "nothing here uses an address that `ringipam list` does not show under its id (claim it again, or stop that)"
@@ -227,11 +228,13 @@ class Rejoins(Part):
             self._rejoins.cancel(waiting)  # other requests get an error when the peer is rebuilt
         plan = self._plan(verb, self._new_peer())
         same_ring, shared = bool(self.history.fenced and self._witnesses()), self._shared_leases()
+        rivals = list(self.history.rivals.values())
         if verb.drop_leases:
             self.use.keep_only(list(self.leases.lasting.values()) if same_ring else ())  # users are no containers
             self.history.sought.clear()
             self.history.accounted.update(peer for peer in self.members.others() if name_of(peer) == self.settings.name)
-        self._begin_anew(same_ring=same_ring)
+            rivals = [one for one in rivals if same_ring and one.class_ in LASTING]
+        self._begin_anew(rivals, same_ring=same_ring)
         if self.members.me.standing is Standing.REMOVED:
             self.effects.change(PutMeta("continues", self.me))
         if not same_ring and (offered := self._offered()):
@@ -246,9 +249,20 @@ class Rejoins(Part):
         self.effects.reply(request, plan)
         self.effects.emit(Rebuild())
 
-    def _begin_anew(self, *, same_ring: bool) -> None:
-        """Become a new peer. If it stays in the `same_ring`, it must not join another one that greets it first."""
-        self.effects.change(BeginAnew(self.history.successor))
+    def _begin_anew(self, rivals: Sequence[Lease], *, same_ring: bool) -> None:
+        """Become a new peer. If it stays in the `same_ring`, it must not join another one that greets it first.
+
+        The `rivals` stay in conflict, as no other host knows these holders (S34).
+        """
+        successor = self.history.successor
+        self.effects.change(BeginAnew(successor))
+        source, in_conflict = self.me if same_ring else successor, Intervals()
+        for rival in rivals:
+            self.history.add_rival(rival)
+            for piece in difference([rival.span], list(in_conflict.within(*rival.span))):
+                in_conflict.add(*piece)
+                peers = tuple(sorted({source, successor}))
+                self.effects.change(PutConflict(Conflict(*piece, peers, self.effects.now, source)))
         if same_ring:
             self.effects.change(PutMeta("returns to", self.possession.cluster))
             self.history.accounted.update((self.me, *self.history.former))
@@ -259,12 +273,10 @@ class Rejoins(Part):
     def _finish_restoring(self, leases: Sequence[Lease], former: tuple[str, ...], rivals: Sequence[Lease]) -> None:
         self._restored, successor = None, self.history.successor
         self.use.keep_only(leases)
-        self._begin_anew(same_ring=True)
+        numbers = {lease.lease for lease in leases}
+        earlier = (one for one in self.history.rivals.values() if one.lease not in numbers)
+        self._begin_anew([*earlier, *rivals], same_ring=True)
         self.effects.change(PutMeta("former", " ".join(former)))
-        for rival in rivals:
-            peers = tuple(sorted((self.me, successor)))
-            self.effects.change(PutConflict(Conflict(*rival.span, peers, self.effects.now, self.me)))
-            self.history.add_rival(rival)
         self.effects.log(
             "warning",
             f"{self.me} lost data, and rejoins as {successor} with the {len(leases)} leases that are known",

@@ -6,6 +6,8 @@ from collections.abc import Iterator, Sequence
 from itertools import islice
 from typing import TypeVar
 
+from msgspec.structs import replace
+
 from ringipam.core.gossip.antientropy import (
     compare_register,
     find_differences,
@@ -219,7 +221,7 @@ class Spreading(Part):
         before = self._last.get(sender) or self.history.positions.get(sender)
         self._last[sender] = position
         if before is not None and (before.nonce != position.nonce or before.number > position.number):
-            self.effects.send(sender, Recall(before))
+            self.effects.send(sender, replace(self._links.recall(sender), position=before))
         self.history.note_position(sender, position, confronted=True)
 
     def _note_namesakes(self, sender: str) -> None:
@@ -247,8 +249,10 @@ class Spreading(Part):
 
     def recalled(self, sender: str, recall: Recall) -> None:
         """A peer tells which position of this peer's history it remembers (safety.md S12)."""
+        check_ranges(recall.unreported, ALL_ADDRESSES)
         self.history.confront(recall.position, sender)
-        if recall.contested or recall.members > len(self.members):
+        awaits_report = any(self.possession.ring.ranges_of(self.me, *piece) for piece in recall.unreported)
+        if recall.contested or awaits_report or recall.members > len(self.members):
             return
         if self.history.unconfirmed and not self.history.heard:
             self._cycling.within()  # others can be reached now: ask them at once

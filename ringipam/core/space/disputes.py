@@ -6,18 +6,19 @@ An operator resolves the conflicts that remain (resolutions.py).
 from __future__ import annotations
 
 from collections.abc import Iterable
+from typing import NamedTuple
 
 from ringipam.core.durable import Conflict
+from ringipam.core.gossip.antientropy import segments_in
 from ringipam.core.members.links import Links
 from ringipam.core.members.spreading import CHANGES_PAGE, pages
 from ringipam.core.part import Messages, Part
-from ringipam.core.ring.intervals import difference
+from ringipam.core.ring.intervals import difference, merged
 from ringipam.core.settings import name_of
-from ringipam.core.space.possession import RUMOUR_SEGMENTS_MAX, check_ranges
+from ringipam.core.space.possession import RANGES_PER_MESSAGE_MAX, check_ranges
 from ringipam.core.space.search import TEMPORARY, Searches, Waiter
 from ringipam.core.state import State
 from ringipam.core.wire.claims import Segment
-from ringipam.core.wire.gossip import Ranges
 from ringipam.core.wire.leases import StoreLasting
 from ringipam.core.wire.space import Denial, Dispute, Disputed
 from ringipam.model.address import ALL_ADDRESSES, Cidr, Range
@@ -35,18 +36,31 @@ REPEAT_MS = 10_000
 recorded again before the address is issued."""
 
 
+class _Report(NamedTuple):
+    """What an owner is told."""
+
+    ranges: tuple[Range, ...] = ()
+    claims: tuple[Segment, ...] = ()
+    """Those that it has there. Its answer counts for no others, as it stores conflicts only where it is the owner."""
+
+    @property
+    def owned(self) -> list[Range]:
+        return [Range(start, end) for start, end, _ in self.claims]
+
+
+_NO_REPORT = 0, _Report()
+
+
 class Disputes(Part):
     def __init__(self, state: State, links: Links, searches: Searches) -> None:
         super().__init__(state)
-        links.owes_report = self._owes_report
+        links.unreported = self._unreported
         self._searches = searches
         self._number = self.history.boot << 32
-        self._told: dict[str, tuple[int, tuple[Range, ...], list[Segment]]] = {}
-        """Owner → the number of the last dispute, its ranges, and the claims that the owner had there."""
-        self._withheld: dict[str, list[Segment]] = {}
-        """Owner → its claims in the last dispute that it has confirmed. It stored no conflict for any other (S34)."""
-        self.acknowledged_by: dict[str, tuple[int, tuple[Range, ...]]] = {}
-        """Owner → when it last confirmed a dispute, and the ranges."""
+        self._told: dict[str, tuple[int, _Report]] = {}
+        """Owner → the number of the last report, and that report."""
+        self._confirmed: dict[str, tuple[int, _Report]] = {}
+        """Owner → when it last confirmed a report, and that report."""
         self._tell_ms = self.effects.now
         self._checking = self.timers.new(self._check, CLAIM_INTERVAL_MS)
         self._interval_ms = 1_000
@@ -96,45 +110,52 @@ class Disputes(Part):
 
     # ── leases at addresses of other owners ──────────────────────────────────────────────────────
 
+    def _reports(self, running: str = "") -> dict[str, _Report]:
+        """Owner → what it has to know. Former peers of this host are left out, except for one that is `running`."""
+        reports = {}
+        for owner, ranges in self.use.leased_not_owned().items():
+            if owner and not self.members.gone(owner) and (owner == running or not self.use.is_former_peer(owner)):
+                segments = (segment for piece in ranges for segment in self.possession.ring.segments(*piece))
+                reports[owner] = _Report(ranges, tuple(one for one in segments if one.claim.owner == owner))
+        return reports
+
     def _tell(self) -> None:
         """Tell other owners which of their addresses are leased here, so that they do not issue them."""
-        for owner, ranges in self.use.leased_not_owned().items():
-            if not owner or self.members.gone(owner) or self.use.is_former_peer(owner):
-                continue
-            told_ms, known = self.acknowledged_by.get(owner, (0, ()))
-            if known != ranges or told_ms + REPEAT_MS <= self.effects.now:
+        for owner, report in self._reports().items():
+            confirmed_ms, known = self._confirmed.get(owner, _NO_REPORT)
+            if known != report or confirmed_ms + REPEAT_MS <= self.effects.now:
                 self._number += 1
-                segments = (segment for piece in ranges for segment in self.possession.ring.segments(*piece))
-                claims = [segment for segment in segments if segment.claim.owner == owner]
-                self._told[owner] = self._number, ranges, claims
+                self._told[owner] = self._number, report
                 # The owner may not have got these claims yet, or may have granted them on. Then it sends newer ones.
-                for page in pages(() if self.history.fenced else claims, RUMOUR_SEGMENTS_MAX):
-                    self.effects.send(owner, Ranges(page, answer=True))
-                self.effects.send(owner, Dispute(self._number, ranges, self.history.continues))
+                for page in segments_in(self.possession.ring, () if self.history.fenced else report.owned):
+                    self.effects.send(owner, page)
+                self.effects.send(owner, Dispute(self._number, report.ranges, self.history.continues))
 
-    def _owes_report(self, owner: str) -> bool:
-        """Whether an owner must not count this host as heard yet (S12), as it would issue addresses leased here.
+    def _unreported(self, peer: str) -> tuple[bool, tuple[Range, ...]]:
+        """Return whether a peer has yet to confirm a report, and all addresses for which some owner has to.
 
-        It is told at once.
+        Their owner must not count this host as heard, as it would issue them (S12). That may be this peer although the
+        ring here names another one. If the ring names it, it is told at once.
         """
-        ranges = self.use.leased_not_owned().get(owner, ()) if self._must_tell else ()
-        is_owed = bool(ranges) and ranges != self.acknowledged_by.get(owner, (0, ()))[1]
-        if is_owed and not self.members.gone(owner):
+        reports = self._reports(running=peer) if self._must_tell else {}
+        owed = {owner: one for owner, one in reports.items() if one != self._confirmed.get(owner, _NO_REPORT)[1]}
+        if peer in owed:
             self._tell_ms = self.effects.now
             self._checking.within()
-        return is_owed
+        addresses = tuple(merged(piece for report in owed.values() for piece in report.owned))
+        return peer in owed, addresses[:RANGES_PER_MESSAGE_MAX]
 
     def acknowledged(self, owner: str, message: Disputed) -> None:
-        number, ranges, claims = self._told.get(owner, (0, (), []))
+        number, report = self._told.get(owner, _NO_REPORT)
         if number == message.number:
-            self.acknowledged_by[owner] = self.effects.now, ranges
-            self._withheld[owner] = claims
+            self._confirmed[owner] = self.effects.now, report
 
     def untold(self, owner: str, piece: Range) -> list[Range]:
         """The addresses of an owner that it does not know to be leased here."""
+        _, report = self._confirmed.get(owner, _NO_REPORT)
         told = [
             Range(start, end)
-            for one in self._withheld.get(owner, ())
+            for one in report.claims
             if one.start < piece.end and piece.start < one.end
             for start, end, claim in self.possession.ring.segments(one.start, one.end)
             if claim == one.claim

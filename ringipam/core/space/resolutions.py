@@ -242,6 +242,6 @@ class Resolutions(Part):
             for piece in doubtful
             for start, end in used.within(*piece)
             for lo, hi, claim in self.possession.ring.segments(start, end)
-            if claim.owner != self.me
+            if claim.owner not in ("", self.me)  # nobody owns an address outside the ranges
         ]
         self.possession.join(taken, self.me)

@@ -194,10 +194,12 @@ class Use(Holders):
 
     def begin(self, lease: Lease) -> None:
         """Store a new lease of this host. Its address was free, claimed, or is known from a copy."""
-        for rival in self._history.rivals.values():
-            if rival is lease or (lease.at not in self._history.rivals and takes_place_of(lease, rival)):
-                self._history.end_rival(rival)
-                break
+        if rivals := self._history.rivals.values():
+            ended = [one for one in rivals if one.lease == lease.lease]
+            if all(one.at != lease.at for one in rivals):
+                ended = [one for one in rivals if takes_place_of(lease, one)]
+            if ended:
+                self._history.end_rival(ended[0])
         self._take(lease)
         self._leases.add(lease)
         self._effects.change(PutLease(lease))

@@ -5,7 +5,7 @@ from typing import Annotated, NamedTuple
 from msgspec import Struct
 
 from ringipam.core.wire import limits
-from ringipam.core.wire.fields import Added, Body, Cidrs, Count, PeerId, Random, Reason, Word, message
+from ringipam.core.wire.fields import Added, Body, Cidrs, Count, PeerId, Random, Reason, Spans, Word, message
 
 Cluster = Annotated[str, limits.CLUSTER_LENGTH_MAX]
 Endpoint = Annotated[str, limits.ENDPOINT_LENGTH_MAX]
@@ -84,6 +84,8 @@ class Recall(Body):
     that the receiver was removed."""
     members: Added[Count] = 0
     """How many members the sender knows. A receiver that knows fewer has yet to learn whom else it must hear."""
+    unreported: Added[Spans] = ()
+    """Addresses that the sender leases, and whose owners have not confirmed that. It may not know who owns them now."""
 
 
 @message(29)
