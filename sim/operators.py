@@ -276,7 +276,8 @@ class Operators(Orders):
             if both:
                 held.setdefault(max(start, lease.at), []).append(lease)
         self.world.mark("operators have resolved a conflict")
-        steps: list[tuple[str, Verb]] = []
+        lost = shown.get("lost_leases", ())
+        steps: list[tuple[str, Verb]] = [(name, Release(one["id"], lease=one["lease"])) for one in lost]
         for address, leases in held.items():
             # It is often easiest to give another address to a container. Groups and spare addresses are not released.
             movable = sorted(

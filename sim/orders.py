@@ -9,6 +9,8 @@ from types import UnionType
 from typing import TYPE_CHECKING
 
 from ringipam.api.cluster import AddRange, Leave, Rejoin, RemovePeers, Resolve
+from ringipam.api.leases import Release
+from ringipam.core.peer import Peer
 from ringipam.core.settings import name_of
 from ringipam.core.wire.members import Standing
 from ringipam.errors import RingIpamError
@@ -230,6 +232,8 @@ class Orders:
         if any(self._used_elsewhere(host, start, end) for start, end in doubtful):
             del self.leaving[host.name]  # it stays, as others still use addresses that it owns
             return
+        for rival in list(host.peer.state.history.rivals.values()) if isinstance(host.peer, Peer) else ():
+            self.world.ask(host.name, Release(rival.id, lease=rival.lease))
         for start, end in doubtful:
             self._ask(host.name, Resolve(start, end))
         self.leave(host, then, drop_leases=True)

@@ -134,6 +134,7 @@ class ConflictReport(Report, kw_only=True):
     leases: list[LeaseReport]
     since: str
     used_by: Annotated[str, about("What uses the address without a lease.")] | UnsetType = UNSET
+    lost_leases: Annotated[list[LeaseReport], about("Their holders may still use the address.")] | UnsetType = UNSET
     advice: str
 
     @classmethod
@@ -145,6 +146,7 @@ class ConflictReport(Report, kw_only=True):
         advice: str,
         peers: Sequence[str] = (),
         used_by: str | UnsetType = UNSET,
+        lost_leases: Iterable[Lease] = (),
     ) -> Self:
         return cls(
             first=address_text(span.start),
@@ -153,6 +155,7 @@ class ConflictReport(Report, kw_only=True):
             leases=list(map(LeaseReport.of, leases)),
             since=time_text(since),
             used_by=used_by,
+            lost_leases=list(map(LeaseReport.of, lost_leases)) or UNSET,
             advice=advice,
         )
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
+from shlex import quote
 from typing import TypeVar
 
 from ringipam.api.cluster import ShowPlan
@@ -295,6 +296,7 @@ class Views(Part):
                 self.effects.date(one.since_ms),
                 self._advice(one),
                 one.peers,
+                lost_leases=self.use.without_lease(one.start, one.end),
             )
             for one in sorted((*self.possession.conflicts.values(), *self._disputes.carried()))
         ]
@@ -328,7 +330,7 @@ class Views(Part):
                 f"resolved by hand; it is issued again once {' and '.join(waits_for)} was heard and did not object. If"
                 f" that host is off for good, {remove}"
             )
-        if rivals := self.history.rivals_within(conflict.start, conflict.end):  # nothing else names them
+        if rivals := self.use.without_lease(conflict.start, conflict.end):  # nothing else names them
             further = ", ".join(f"{_holder_of(one)} ({_addresses_of(one)})" for one in rivals[1:])
             machines = ", ".join(one.id for one in rivals if one.class_ == "machine")
             sentences = (
@@ -349,20 +351,26 @@ class Views(Part):
             )
         return (
             f"shown by {conflict.source}; nothing is issued there. If two containers or networks use an address, remove"
-            " one of them and `ringipam release` it. Then `ringipam conflicts resolve` the address: first with --take"
-            " on the host that keeps it, then on the others"
+            " one of them. Release its lease, but never one of Docker's driver, which does that itself. Then `ringipam"
+            " conflicts resolve` the address: first with --take on the host that keeps it, then on the others"
         )
 
     def _advice_for(self, rival: Lease) -> str:
-        if rival.class_ in LASTING and not self.leases.at(rival.at):
+        other, release = self.leases.at(rival.at), f"`ringipam release {quote(rival.id)} {rival.address}`"
+        if rival.class_ in LASTING and other is None:
             return (
-                f"{rival.id} was given {rival.address} too, and has no lease now. Give it another address, then run"
-                " `ringipam conflicts resolve ADDRESS` here, and afterwards on the others"
+                f"{rival.id} was given {rival.address} too, and has no lease now. Give it another address, and run"
+                f" {release} here. Then run `ringipam conflicts resolve ADDRESS` here, and afterwards on the others"
             )
-        restart = "what has an address there and does not belong to it" if rival.class_ == BLOCK else "one of the two"
+        if other is None or other.id != rival.id:
+            step = f"Stop it and run {release}, or stop and release what has taken its place"
+        elif other.via:
+            step = "Restart one container that has the address, and release nothing by hand"
+        else:
+            step = f"Stop one container that has the address, and run {release} once"
         return (
             f"{_holder_of(rival)} had {_addresses_of(rival)} before the data of this host was lost, or in another ring,"
-            f" and may still use it. Restart {restart}, then run `ringipam conflicts resolve ADDRESS --take` here"
+            f" and may still use it. {step}. Then run `ringipam conflicts resolve ADDRESS --take` here"
         )
 
 

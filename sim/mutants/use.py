@@ -472,9 +472,9 @@ TESTED = (
     ),
     caught_by_tests(
         "S34",
-        "part-of-a-block-resolves-it",
-        "A block without a lease is forgotten when the conflict over one of its addresses is resolved.",
-        Edit(Resolutions._return, "if not difference(", "if True or difference("),
+        "resolution-forgets-rivals",
+        "A holder without a lease is forgotten when its conflict is resolved, although nobody has released it.",
+        Edit(Resolutions.resolve, "self._check_rivals(within)", "pass"),
     ),
     caught_by_tests(
         "S34",
@@ -492,7 +492,7 @@ TESTED = (
         "S34",
         "resolved-for-a-later-holder",
         "An operator's word also counts for a holder without a lease who became known only afterwards.",
-        Edit(Resolutions._check, "if any(rival not in", "if False and any(rival not in"),
+        Edit(Resolutions._check, "if self.history.rivals_within(*piece):", "if False:"),
     ),
     caught_by_tests(
         "S27",

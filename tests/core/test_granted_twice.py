@@ -83,6 +83,9 @@ def test_the_conflict_names_the_user_that_lost_its_lease_and_lasts_until_it_is_r
     resolve("h2", "h3", "h4", "h5")
     assert in_doubt(world, "h2") == [shown]
     resolve("h1")
+    assert in_doubt(world, "h1") == [shown], "nobody has said that the user has given it up"
+    answer(world, "h1", Release(lost, address))
+    resolve("h1")
     resolve("h2", "h3", "h4", "h5")
     assert not any(in_doubt(world, host) for host in world.hosts)
 

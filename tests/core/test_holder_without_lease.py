@@ -11,9 +11,10 @@ from ringipam.api.cluster import AddRange, Rejoin, RemovePeers, Resolve
 from ringipam.api.leases import Allocate, AllocateBlock, ClaimAddress, Leases, Release
 from ringipam.api.request import Verb
 from ringipam.api.views import ShowConflicts
+from ringipam.errors import RequestError
 from ringipam.model.address import parse_cidr
 from ringipam.model.attachment import INTERFACE
-from ringipam.model.lease import ANONYMOUS, Lease
+from ringipam.model.lease import ANONYMOUS, VIA, Lease
 from sim.cluster import World
 
 
@@ -25,7 +26,7 @@ def advice(world: World) -> str:
     return " ".join(conflict["advice"] for conflict in answer(world, "h1", ShowConflicts())["conflicts"])
 
 
-def issued_again(first: Verb, *later: str) -> tuple[World, Lease]:
+def issued_again(first: Verb, *later: str, labels: dict[str, str] | None = None) -> tuple[World, Lease]:
     """h1 forgets the lease that `first` gets, and serves `later` while it is cut off."""
     world = world_of(hosts=3, checked=False)
     assert any(allocate(world, ANONYMOUS).at % 8 == 7 for _ in range(8)), "a block can begin at the next address"
@@ -38,7 +39,8 @@ def issued_again(first: Verb, *later: str) -> tuple[World, Lease]:
     world.network.cut_between(["h1"], ["h2", "h3"])
     world.restart("h1")
     world.run_for(4_000)
-    assert all(allocate(world, holder).at in forgotten.span for holder in later)
+    for holder in later:
+        assert leased(answer(world, "h1", Allocate(holder, None, 5_000, labels=labels or {}))).at in forgotten.span
     world.network.mend_all()
     world.run_for(30_000)
     return world, forgotten
@@ -62,17 +64,61 @@ def test_a_container_is_no_longer_named_once_it_was_restarted() -> None:
     assert "web" not in advice(world)
 
 
-def test_a_block_is_named_as_a_whole_and_gets_its_lease_back_although_one_address_was_resolved() -> None:
+def test_a_block_is_named_as_a_whole_and_no_part_of_it_is_resolved_before_it_has_its_lease_back() -> None:
     world, block = issued_again(AllocateBlock("net", 29, None, 5_000), "one", "two")
     assert advice(world).startswith(f"net had {block.block} ")
 
     answer(world, "h1", Release("one"))
-    assert isinstance(answer(world, "h1", Resolve(block.at, block.at + 1, take=True)), dict)
+    assert isinstance(answer(world, "h1", Resolve(block.at, block.at + 1, take=True)), RequestError)
     world.run_for(40_000)
     assert f"net had {block.block} " in advice(world)
 
     answer(world, "h1", Release("two"))
     assert answer(world, "h1", Leases("net")).leases == (block,)
+
+
+@pytest.mark.parametrize("take", [False, True])
+def test_no_conflict_is_resolved_before_one_of_the_two_holders_is_released(take: bool) -> None:
+    world, forgotten = issued_again(Allocate("web", None, 5_000), "db")
+
+    assert "web may still use" in str(answer(world, "h1", Resolve(*forgotten.span, take=take)))
+
+    world.run_for(60_000)
+    [conflict] = answer(world, "h1", ShowConflicts())["conflicts"]
+    assert [one["lease"] for one in conflict["lost_leases"]] == [forgotten.lease]
+    assert f"`ringipam release web {forgotten.address}`" in conflict["advice"]
+
+
+@pytest.mark.parametrize(("stopped", "running"), [("web", "db"), ("db", "web")])
+def test_the_holder_that_is_not_released_keeps_the_address(stopped: str, running: str) -> None:
+    world, forgotten = issued_again(Allocate("web", None, 5_000), "db")
+
+    assert [one.id for one in answer(world, "h1", Release(stopped, forgotten.at)).leases] == [stopped]
+    assert isinstance(answer(world, "h1", Resolve(*forgotten.span, take=True)), dict)
+
+    assert in_doubt(world, "h1") == []
+    assert allocate(world, running).at == forgotten.at
+    assert allocate(world, stopped).at != forgotten.at
+
+
+@pytest.mark.parametrize(("labels", "step"), [({VIA: "docker"}, "release nothing by hand"), ({}, "` once")])
+def test_a_release_ends_one_of_two_containers_whose_ids_are_their_address(labels: dict[str, str], step: str) -> None:
+    world, forgotten = issued_again(Allocate(ANONYMOUS, None, 5_000, labels=labels), ANONYMOUS, labels=labels)
+    assert step in advice(world)
+    assert isinstance(answer(world, "h1", Resolve(*forgotten.span, take=True)), RequestError)
+
+    answer(world, "h1", Release(forgotten.id))
+
+    assert answer(world, "h1", Leases(forgotten.id)).leases == (forgotten,)
+
+
+def test_a_holder_that_got_the_same_address_again_need_not_be_released() -> None:
+    world, forgotten = issued_again(Allocate("web", None, 5_000), "web")
+
+    assert isinstance(answer(world, "h1", Resolve(*forgotten.span, take=True)), dict)
+
+    assert in_doubt(world, "h1") == []
+    assert allocate(world, "web").at == forgotten.at
 
 
 def issued_again_before_a_late_replica(first: str, second: str) -> tuple[World, Lease]:

@@ -49,7 +49,8 @@ class Releases(Part):
     def release(self, request: int, verb: Release) -> None:
         """Release leases. Their addresses rest before they are issued again (S20, S22)."""
         leases = [lease for lease in self.leases.of(verb.id) if matches(lease, verb)]
-        if not leases and (lasting_class(verb.id) or self.register.of_all(verb.id, held=True)):
+        rivals = self._rivals(verb, leases) if self.history.rivals else []
+        if not (leases or rivals) and (lasting_class(verb.id) or self.register.of_all(verb.id, held=True)):
             verb = replace(verb, id=holder_to_end(self, verb.id))
             for lease in self.register.of(verb.id):
                 if matches(lease, verb) and (users := self.shared.machines_with(lease.at)):
@@ -57,14 +58,26 @@ class Releases(Part):
                     raise RequestError(f"{lease.address} is used by the machines {', '.join(users)}: first run {first}")
             self._lasting.release(request, verb)
             return
-        if not leases:
+        if not (leases or rivals):
             raise no_such_lease(verb)
         for lease in leases:
             if (state := lease.state) in (STANDBY, ACTIVE) and spare_pool(lease.id):
                 raise RequestError(f"{lease.address} is {state}: this host gives it up when it has one too many")
+        for rival in rivals:
+            self.history.end_rival(rival)
         for lease in leases:
             self.drop(lease)
-        self.effects.reply(request, LeaseList(tuple(leases)))
+        self.effects.reply(request, LeaseList((*leases, *rivals)))
+
+    def _rivals(self, verb: Release, leases: list[Lease]) -> list[Lease]:
+        """The lost leases that a release ends beside `leases`. Their addresses stay in conflict (S34).
+
+        It ends one holder of each address, as the containers of Docker that share an address also share their id.
+        """
+        if any(matches(lease, verb) for lease in self.register.of_all(verb.id, held=True)):
+            return []
+        found = {one.at: one for one in self.history.rivals.values() if one.id == verb.id and matches(one, verb)}
+        return [found[at] for at in sorted(found.keys() - {lease.at for lease in leases})]
 
     def reconcile(self, request: int, verb: Reconcile) -> None:
         """Release leases without a holder, in one step, so that no lease made meanwhile is released (S22)."""

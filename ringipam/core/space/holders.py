@@ -11,7 +11,17 @@ from sortedcontainers import SortedDict
 from ringipam.core.ring.intervals import Intervals, covering_ranges, difference, merged, to_ranges
 from ringipam.core.space.possession import RANGES_PER_MESSAGE_MAX
 from ringipam.model.address import ALL_ADDRESSES, Range
-from ringipam.model.lease import BLOCK, STATIC, Lease, as_claimed, group_id, is_device, is_gateway_id, is_own_gateway
+from ringipam.model.lease import (
+    BLOCK,
+    STATIC,
+    Lease,
+    as_claimed,
+    group_id,
+    is_device,
+    is_gateway_id,
+    is_nameless,
+    is_own_gateway,
+)
 
 if TYPE_CHECKING:
     from ringipam.core.state import State
@@ -126,6 +136,19 @@ class Holders:
         """All leases that cover an address of `[start, end)`: of this host, or lasting ones."""
         blocks = (lease for lease in self._leases.blocks_within(start, end) if lease.at < start)
         return [*blocks, *self._held_at(start, end)]
+
+    def without_lease(self, start: int, end: int) -> list[Lease]:
+        """The rivals in `[start, end)` that have to be released, or get their leases back, before a conflict ends.
+
+        A group is left out: its host reports the address while it is up. So is a holder with a new lease of the same
+        addresses.
+        """
+        rivals = (one for one in self._history.rivals_within(start, end) if one.class_ != "group")
+        return [
+            rival
+            for rival in rivals
+            if is_nameless(rival) or all((one.id, one.span) != (rival.id, rival.span) for one in self.held(*rival.span))
+        ]
 
     def _held_at(self, start: int, end: int) -> list[Lease]:
         """The leases whose first address lies there. Addresses inside blocks can be leased again."""

@@ -5,6 +5,9 @@ in conflict until everybody who reported them has been heard again, and did not 
 removal counts only if the host has reported nothing since. If the host has become a new peer, that one is heard, too.
 A takeover is only for addresses that are leased on the host that takes them. It ends their conflict at once,
 but not that of the addresses in a block that no container has.
+
+A holder that has lost its lease cannot object. So no conflict ends before such a *rival* is released, or has its lease
+again.
 """
 
 from __future__ import annotations
@@ -26,7 +29,7 @@ from ringipam.core.wire.members import Ping, Standing
 from ringipam.core.wire.space import Dispute
 from ringipam.errors import FencedError, NotFoundError, NotReadyError, RequestError
 from ringipam.model.address import Range, address_text
-from ringipam.model.lease import BLOCK, Lease
+from ringipam.model.lease import BLOCK, is_nameless
 
 SILENT_MS = REPEAT_MS + 2 * TELL_INTERVAL_MS
 """A host that has the address repeats its report within this time."""
@@ -39,8 +42,6 @@ class _Resolution(NamedTuple):
     since_ms: int
     parties: frozenset[str]
     """The peers that took part in them, apart from this one."""
-    rivals: list[Lease]
-    """The holders without a lease that the operator could know of."""
 
 
 class _Probes(NamedTuple):
@@ -81,9 +82,13 @@ class Resolutions(Part):
             return
         if not doubtful.size:
             raise NotFoundError("nothing is in doubt there: see `ringipam conflicts`")
+        self._check_rivals(within)
         self._check_holders(doubtful)
         if verb.take:
             self._check_takeable(doubtful)
+        for rival in self.history.rivals_within(*within):
+            self.history.end_rival(rival)
+        if verb.take:
             unsettled = dict(self._unsettled(doubtful))
             self._resolved = {
                 left: one for piece, one in self._resolved.items() for left in difference([piece], [within])
@@ -109,7 +114,13 @@ class Resolutions(Part):
         self.effects.reply(request, ResolvedReport(resolved, self.waits_for(start, end) or UNSET))
 
     def _note_resolved(self, piece: Range, parties: frozenset[str]) -> None:
-        self._resolved[piece] = _Resolution(self.effects.now, parties, self.history.rivals_within(*piece))
+        self._resolved[piece] = _Resolution(self.effects.now, parties)
+
+    def _check_rivals(self, within: Range) -> None:
+        """Raise an error if somebody may use one of these addresses without a lease (S34)."""
+        if rivals := self.use.without_lease(*within):
+            holder = "another container" if is_nameless(rivals[0]) else rivals[0].id
+            raise RequestError(f"{holder} may still use {rivals[0].address}: first do what `ringipam conflicts` says")
 
     def _check_holders(self, doubtful: Intervals) -> None:
         """Raise an error if this host itself knows two holders of an address."""
@@ -164,7 +175,7 @@ class Resolutions(Part):
 
     def _check(self) -> None:
         for piece, one in list(self._resolved.items()):
-            if any(rival not in one.rivals for rival in self.history.rivals_within(*piece)):
+            if self.history.rivals_within(*piece):
                 del self._resolved[piece]
             elif all(self._agrees(peer, one.since_ms) for peer in one.parties):
                 del self._resolved[piece]
@@ -173,9 +184,6 @@ class Resolutions(Part):
 
     def _return(self, pieces: list[Range]) -> None:
         for piece in pieces:
-            for rival in self.history.rivals_within(*piece):
-                if not difference(list(self.possession.in_conflict.within(*rival.span)), pieces):  # all of a block
-                    self.history.end_rival(rival)
             self.possession.return_after_rest(*piece)
         self.effects.retry_requests = True
 

@@ -165,9 +165,9 @@ class Holdings:
         for lease in leases:
             if lease.ticket:
                 self._ended.add(_record(lease).ticket)
-                if lease.at in self.leased:
+                if lease.at in self.leased and self.leased[lease.at].lease == lease.lease:
                     self._withdraw(lease.at)
-                else:  # it was restored a moment ago, or is being taken again
+                else:  # it was restored a moment ago, is being taken again, or another holder has the address
                     self.compare_soon()
 
     def compare_soon(self) -> None:

@@ -184,3 +184,21 @@ def test_a_repeated_request_does_not_undo_the_claim_of_a_late_replica() -> None:
             assert web.at in routed(), "other hosts would take the address"
 
     in_own_network(play)
+
+
+@pytest.mark.root
+def test_the_release_of_a_holder_without_a_lease_leaves_the_routes_of_the_other() -> None:
+    async def play() -> None:
+        world = site()
+        async with daemon(world, "h2") as asker:
+            lost = await lease(asker, "web")
+            await asker.ask(Release("web"))
+            await pass_time(world, 2)
+            await asker.ask(ClaimAddress("db", lost.at, 25, 20_000, settle_ms=100))
+            world.hosts["h2"].peer.state.history.add_rival(lost)  # as from a replica that has missed the release
+
+            assert (await asker.ask(Release("web"))).leases == (lost,)
+
+            assert lost.at in routed()
+
+    in_own_network(play)
