@@ -326,9 +326,10 @@ def _elsewhere(options: Namespace, holder: str) -> str:
     if lasting_class(holder):  # all hosts know its addresses
         return ""
     daemon = client(options)
-    here = {lease.lease for lease in daemon.lookup(holder)}
-    found = [lease for lease in daemon.perform(Leases, id=holder, cluster=True).leases if lease.lease not in here]
-    places = ", ".join(f"{lease.interface} on {lease.host}" for lease in found)
+    found = daemon.perform(Leases, id=holder, cluster=True).leases
+    # The replica of a former peer of this host also has leases that have ended here.
+    here = daemon.status()["peer"]["name"] if found else ""
+    places = ", ".join(f"{lease.interface} on {lease.host}" for lease in found if lease.host != here)
     return f"{holder} has {places}: run this command there" if places else ""
 
 

@@ -50,6 +50,10 @@ def test_200_containers_keep_their_addresses_while_the_others_fill_the_range(
     assert h1.allocate("c7").split("/")[0] == held["c7"], "the container is given its own address again"
     assert assert_no_address_twice(lab.hosts) > CONTAINERS + 300
 
+    assert "on h1: run this command there" in others[0].fails("lookup", "c7")[1]
+    h1.cli("release", "c7")
+    assert h1.fails("lookup", "c7") == (1, ""), "only the replica of its former peer still has it"
+
 
 def copied_to(host: Host) -> dict[str, str]:
     with closing(sqlite3.connect(f"file:{host.data / 'ringipam.db'}?mode=ro", uri=True)) as data:
