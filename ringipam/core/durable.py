@@ -41,7 +41,7 @@ class PutMeta(_Change):
     """A single value: `peer`, `cluster`, `boots`, `commit`, `epoch`, `fenced`, `lost`, `successor`, `former`,
     `continues`, `recovering`, `given up`, `returns to`, `dial`, `brought`, `taken`, `issued after`, `promised range`,
     `copied to`, `connected`, `forgotten`, `formerly`, `sought`, `accounted`, or one for each of many things, such as
-    `rival ADDRESS`."""
+    `rival LEASE`."""
 
     key: str
     value: str

@@ -9,7 +9,7 @@ from ringipam.api.leases import AllLeased, AllocateAll, Leased, Reconcile, Relea
 from ringipam.api.request import Verb
 from ringipam.core.durable import Change, DropLease, DropMeta, PutLease, PutMeta
 from ringipam.core.events import Effect, Event
-from ringipam.core.members.history import RIVAL
+from ringipam.core.leases.rivals import RIVAL
 from ringipam.model.lease import LASTING
 
 if TYPE_CHECKING:
@@ -75,7 +75,7 @@ def restored(changes: tuple[Change, ...]) -> set[str]:
     rivals = {change.key.removeprefix(RIVAL) for change in changes if type(change) is DropMeta}
     put = [change.lease for change in changes if type(change) is PutLease]
     ends = any(type(change) is DropLease for change in changes)
-    return {one.lease for one in put if restores(changes) or (ends and str(one.address) in rivals)}
+    return {one.lease for one in put if restores(changes) or (ends and one.lease in rivals)}
 
 
 class Violation(Exception):  # noqa: N818  the word of the field

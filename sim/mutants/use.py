@@ -11,7 +11,7 @@ from ringipam.core.leases.finder import Finder
 from ringipam.core.leases.lasting import Lasting
 from ringipam.core.leases.recovery import Recovery
 from ringipam.core.leases.repeated import asked_again, merged, relabelled
-from ringipam.core.members.history import History
+from ringipam.core.leases.rivals import Rivals
 from ringipam.core.members.leaving import Leaving
 from ringipam.core.members.links import Links
 from ringipam.core.members.members import Members
@@ -285,6 +285,12 @@ TESTED = (
     ),
     caught_by_tests(
         "S12",
+        "confirmed-without-a-ring",
+        "A member that has just rejoined confirms a host before it knows who owns the addresses of its leases.",
+        Edit(Disputes._reports, " or not self.possession.complete()", ""),
+    ),
+    caught_by_tests(
+        "S12",
         "confirmed-by-an-old-ring",
         "A member confirms a host that owns the address of one of its leases, as it has not heard of that grant.",
         Edit(Spreading.recalled, " or awaits_report", ""),
@@ -480,19 +486,19 @@ TESTED = (
         "S34",
         "one-rival-for-an-address",
         "Of two holders that have lost their leases of one address, only the later one is named.",
-        Edit(History.add_rival, "{RIVAL}{lease.lease}", "{RIVAL}{lease.address}"),
+        Edit(Rivals.add, "key = ", "for one in self.within(*lease.span): self.end(one)\n    key = "),
     ),
     caught_by_tests(
         "S34",
         "rejoin-forgets-rivals",
         "A host that rejoins forgets the holders that have lost their leases.",
-        Edit(Rejoins._finish_rejoin, "list(self.history.rivals.values())", "[]"),
+        Edit(Rejoins._finish_rejoin, "list(self.history.rivals)", "[]"),
     ),
     caught_by_tests(
         "S34",
         "resolved-for-a-later-holder",
         "An operator's word also counts for a holder without a lease who became known only afterwards.",
-        Edit(Resolutions._check, "if self.history.rivals_within(*piece):", "if False:"),
+        Edit(Resolutions._check, "if self.history.rivals.within(*piece):", "if False:"),
     ),
     caught_by_tests(
         "S27",

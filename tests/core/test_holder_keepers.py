@@ -337,6 +337,7 @@ def test_s12_an_owner_that_got_an_address_back_is_told_again_before_its_data_is_
     world.restart("h3")
 
     assert not isinstance(answer(world, "h3", ClaimAddress("web", address, 27, 10_000)), Leased)
+    leased(answer(world, "h3", Allocate("db", None, 10_000)))
 
 
 @pytest.mark.parametrize("seed", [1, 2])
@@ -354,3 +355,30 @@ def test_s12_a_member_that_has_not_heard_of_a_grant_does_not_confirm_the_new_own
 
     assert not isinstance(answer(world, "h3", ClaimAddress("web", address, 27, 10_000)), Leased)
     leased(answer(world, "h3", Allocate("db", None, 10_000)))
+
+
+@pytest.mark.parametrize("seed", range(1, 5))
+def test_s12_a_member_that_has_rejoined_and_knows_no_ring_yet_does_not_confirm_the_owner(seed: int) -> None:
+    world = World(seed, hosts=3, copies=2, init="consensus=3", checked=False)
+    web = leased(answer(world, "h1", Allocate("web", None, 9_000)))
+    world.run_for(5_000)
+    part(world, "h1")
+    world.run_for(20_000)
+    assert isinstance(answer(world, "h2", RemovePeers((world.hosts["h1"].settings.peer,), 20_000, off=True)), dict)
+    world.run_for(90_000)
+    world.crash("h2")
+    world.network.mend_all()
+    world.run_for(20_000)
+    assert isinstance(answer(world, "h1", Rejoin()), dict)
+    part(world, "h1")
+    world.run_for(10_000)
+    world.crash("h1")
+    world.network.mend_all()
+    world.hosts["h2"].settings = replace(world.hosts["h2"].settings, verify=True)
+    world.restart("h2")
+    world.run_for(10_000)
+
+    world.restart("h1")
+
+    assert not isinstance(answer(world, "h2", ClaimAddress("db", web.at, 24, 20_000)), Leased)
+    leased(answer(world, "h2", Allocate("db", None, 10_000)))

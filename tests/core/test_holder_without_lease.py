@@ -226,16 +226,18 @@ def test_a_rejoin_that_drops_the_leases_also_drops_a_container_without_one() -> 
     world, _ = issued_again(Allocate("web", None, 5_000), "db")
     removed_by_mistake(world)
 
+    assert "web" in [one["id"] for one in answer(world, "h1", Rejoin(drop_leases=True, dry_run=True))["leases"]]
     assert isinstance(answer(world, "h1", Rejoin(drop_leases=True)), dict)
     world.run_for(30_000)
 
     assert in_doubt(world, "h1") == []
 
 
-def test_a_container_stays_named_when_a_disk_that_names_it_is_put_back() -> None:
+@pytest.mark.parametrize("started", ["another", "web"])
+def test_a_disk_that_is_put_back_names_a_container_unless_that_was_restarted_since(started: str) -> None:
     world, _ = issued_again(Allocate("web", None, 5_000), "db")
     peer, earlier = world.hosts["h1"].settings.peer, world.hosts["h1"].disk.read()
-    allocate(world, "later")
+    leased(answer(world, "h1", Allocate(started, None, 5_000)))
     world.run_for(4_000)
     world.crash("h1")
 
@@ -244,7 +246,7 @@ def test_a_container_stays_named_when_a_disk_that_names_it_is_put_back() -> None
     world.run_for(30_000)
 
     assert world.hosts["h1"].settings.peer != peer
-    assert advice(world).startswith("web had ")
+    assert advice(world).startswith("web had ") == (started != "web")
 
 
 @pytest.mark.parametrize("subnet", ["10.0.0.0/27", "10.1.0.0/24"], ids=["in its ranges", "outside"])

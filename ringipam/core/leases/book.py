@@ -75,6 +75,7 @@ def takes_place_of(new: Lease, lost: Lease) -> bool:
     """
     return (
         (new.id, new.subnet) == (lost.id, lost.subnet)
+        and new.lease >= lost.lease
         and STATIC not in (new.class_, lost.class_)
         and all(new.labels.get(key) == lost.labels.get(key) for key in SAME)
         and not is_nameless(lost)

@@ -121,8 +121,7 @@ class Brought(Part):
         return True
 
     def _has(self, lease: Lease) -> bool:
-        rivals = self.history.rivals.values()
-        return lease.lease in self.leases.by_number or any(one.lease == lease.lease for one in rivals)
+        return lease.lease in self.leases.by_number or lease.lease in self.history.rivals.keys
 
     def _is_keeper(self, lease: Lease) -> bool:
         """Whether this host keeps a lease as its own, or did until it was released."""
@@ -191,4 +190,4 @@ class Brought(Part):
             self.use.begin(lease)
             self.use.compare_with_lasting(lease)
         else:
-            self.history.add_rival(lease)  # it gets its lease when the other one ends
+            self.history.rivals.add(lease)  # it gets its lease when the other one ends

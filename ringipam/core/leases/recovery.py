@@ -216,7 +216,7 @@ class Recovery(Part):
         self.rng.continue_after(self.leases.last)
         for rival in lost:
             self.possession.add_conflict(*rival.span, (self.me, peer), peer)
-            self.history.add_rival(rival)
+            self.history.rivals.add(rival)
         self.history.add_former(former)
         self.effects.log("warning", f"restored {len(new)} leases of {peer} from a copy on another host")
 
@@ -328,4 +328,4 @@ class Recovery(Part):
         """
         if spare_pool(lease.id) or (lease.ticket and self.ranges.of(lease.at) is None):
             return False
-        return not any(one.lease >= lease.lease and takes_place_of(one, lease) for one in self.leases.of(lease.id))
+        return not any(takes_place_of(one, lease) for one in self.leases.of(lease.id))

@@ -49,7 +49,7 @@ class Releases(Part):
     def release(self, request: int, verb: Release) -> None:
         """Release leases. Their addresses rest before they are issued again (S20, S22)."""
         leases = [lease for lease in self.leases.of(verb.id) if matches(lease, verb)]
-        rivals = self._rivals(verb, leases) if self.history.rivals else []
+        rivals = self._rivals(verb, leases) if self.history.rivals.keys else []
         if not (leases or rivals) and (lasting_class(verb.id) or self.register.of_all(verb.id, held=True)):
             verb = replace(verb, id=holder_to_end(self, verb.id))
             for lease in self.register.of(verb.id):
@@ -64,7 +64,7 @@ class Releases(Part):
             if (state := lease.state) in (STANDBY, ACTIVE) and spare_pool(lease.id):
                 raise RequestError(f"{lease.address} is {state}: this host gives it up when it has one too many")
         for rival in rivals:
-            self.history.end_rival(rival)
+            self.history.rivals.end(rival)
         for lease in leases:
             self.drop(lease)
         self.effects.reply(request, LeaseList((*leases, *rivals)))
@@ -76,7 +76,7 @@ class Releases(Part):
         """
         if any(matches(lease, verb) for lease in self.register.of_all(verb.id, held=True)):
             return []
-        found = {one.at: one for one in self.history.rivals.values() if one.id == verb.id and matches(one, verb)}
+        found = {one.at: one for one in self.history.rivals.of(verb.id) if matches(one, verb)}
         return [found[at] for at in sorted(found.keys() - {lease.at for lease in leases})]
 
     def reconcile(self, request: int, verb: Reconcile) -> None:

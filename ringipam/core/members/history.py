@@ -15,6 +15,7 @@ from msgspec import json
 
 from ringipam.core.durable import DropMeta, PutMeta, PutPosition, Stored
 from ringipam.core.effects import Effects
+from ringipam.core.leases.rivals import Rivals
 from ringipam.core.members.commits import CommitHistory
 from ringipam.core.settings import name_of
 from ringipam.core.wire.links import Position
@@ -26,8 +27,6 @@ COPY_MS = 5_000
 """A copy that is running dials the members again within this time, and they report it again."""
 ISSUED_AFTER = "issued after"
 """The key in `meta` of `History.issued_after`."""
-RIVAL = "rival "
-"""A key in `meta` begins with it for each of `History.rivals`."""
 SOUGHT = "sought"
 """The key in `meta` of `History.sought`."""
 ACCOUNTED = "accounted"
@@ -79,13 +78,7 @@ class History:
         """This peer is fenced as its disk has lost data. Replicas may have its leases (core/leases/recovery.py)."""
         self.former = tuple(stored.meta.get("former", "").split())
         """Former peers of this host whose leases were restored from replicas (safety.md S27)."""
-        self.rivals = {
-            key: Lease.from_json(json.decode(text))
-            for key, text in sorted(stored.meta.items())
-            if key.startswith(RIVAL)
-        }
-        """Leases from before the data was lost, or from another ring, whose addresses others have here, by their keys
-        in `meta`. Several can have one address."""
+        self.rivals = Rivals(stored, effects)
         self.sought = json.decode(stored.meta.get(SOUGHT, "{}"), type=dict[str, Sought])
         """Former peers of this host that are not removed yet, and who was asked for their replicas."""
         self.accounted = set(stored.meta.get(ACCOUNTED, "").split())
@@ -208,25 +201,6 @@ class History:
             self._effects.retry_requests = True
             by_itself = "not every host has confirmed in time that this host's data is current: it is taken to be"
             self._effects.log("info", f"{by} confirms that this host's data is current" if by else by_itself)
-
-    def add_rival(self, lease: Lease) -> None:
-        """Another lease has the address of this one, so two holders may use it."""
-        key = f"{RIVAL}{lease.lease}"
-        self.rivals[key] = lease
-        self._effects.change(PutMeta(key, json.encode(lease.as_json()).decode()))
-        text = f"{lease.address} may be used twice here: {lease.id} was given it too"
-        self._effects.log("error", text)
-
-    def rivals_within(self, start: int, end: int) -> list[Lease]:
-        """The rivals that have an address of `[start, end)`, also inside a block, in order."""
-        found = (one for one in self.rivals.values() if one.span.start < end and start < one.span.end)
-        return sorted(found, key=lambda one: (one.at, one.lease))
-
-    def end_rival(self, lease: Lease) -> None:
-        """It has its lease again, or another address, or an operator has resolved the conflict."""
-        for key in [key for key, one in self.rivals.items() if one.lease == lease.lease]:
-            del self.rivals[key]
-            self._effects.change(DropMeta(key))
 
     def add_former(self, peers: Iterable[str]) -> None:
         """This host has leases at addresses of these former peers of its own."""

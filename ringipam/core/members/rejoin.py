@@ -194,10 +194,11 @@ class Rejoins(Part):
     def _plan(self, verb: Rejoin, successor: str | None) -> RejoinReport:
         # Without such a neighbour the host changes to another ring, fenced or not.
         owns_still = bool(self.history.fenced and self._witnesses()) and not self.members.gone(self.me)
+        leases = *self.leases, *self.history.rivals, *([] if owns_still else self._shared_leases())
         return RejoinReport(
             from_=self.me,
             to=successor,
-            leases=[LeaseReport.of(one) for one in (*self.leases, *([] if owns_still else self._shared_leases()))],
+            leases=list(map(LeaseReport.of, leases)),
             becomes="dropped"
             if verb.drop_leases
             else "kept: each address is claimed from its current owner; `ringipam conflicts` lists those that another"
@@ -228,7 +229,7 @@ class Rejoins(Part):
             self._rejoins.cancel(waiting)  # other requests get an error when the peer is rebuilt
         plan = self._plan(verb, self._new_peer())
         same_ring, shared = bool(self.history.fenced and self._witnesses()), self._shared_leases()
-        rivals = list(self.history.rivals.values())
+        rivals = list(self.history.rivals)
         if verb.drop_leases:
             self.use.keep_only(list(self.leases.lasting.values()) if same_ring else ())  # users are no containers
             self.history.sought.clear()
@@ -258,7 +259,7 @@ class Rejoins(Part):
         self.effects.change(BeginAnew(successor))
         source, in_conflict = self.me if same_ring else successor, Intervals()
         for rival in rivals:
-            self.history.add_rival(rival)
+            self.history.rivals.add(rival)
             for piece in difference([rival.span], list(in_conflict.within(*rival.span))):
                 in_conflict.add(*piece)
                 peers = tuple(sorted({source, successor}))
@@ -273,9 +274,9 @@ class Rejoins(Part):
     def _finish_restoring(self, leases: Sequence[Lease], former: tuple[str, ...], rivals: Sequence[Lease]) -> None:
         self._restored, successor = None, self.history.successor
         self.use.keep_only(leases)
-        numbers = {lease.lease for lease in leases}
-        earlier = (one for one in self.history.rivals.values() if one.lease not in numbers)
-        self._begin_anew([*earlier, *rivals], same_ring=True)
+        for lease in leases:  # the old disk may have rivals that have ended since
+            self.history.rivals.end_for(lease)
+        self._begin_anew([*self.history.rivals, *rivals], same_ring=True)
         self.effects.change(PutMeta("former", " ".join(former)))
         self.effects.log(
             "warning",

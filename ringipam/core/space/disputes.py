@@ -5,7 +5,7 @@ An operator resolves the conflicts that remain (resolutions.py).
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from typing import NamedTuple
 
 from ringipam.core.durable import Conflict
@@ -41,7 +41,7 @@ class _Report(NamedTuple):
 
     ranges: tuple[Range, ...] = ()
     claims: tuple[Segment, ...] = ()
-    """Those that it has there. Its answer counts for no others, as it stores conflicts only where it is the owner."""
+    """The owner's claims in these ranges. Its answer counts for no others: it stores conflicts only as the owner."""
 
     @property
     def owned(self) -> list[Range]:
@@ -110,18 +110,18 @@ class Disputes(Part):
 
     # ── leases at addresses of other owners ──────────────────────────────────────────────────────
 
-    def _reports(self, running: str = "") -> dict[str, _Report]:
-        """Owner → what it has to know. Former peers of this host are left out, except for one that is `running`."""
-        reports = {}
+    def _reports(self) -> Iterator[tuple[str, _Report]]:
+        """What each owner has to know. The owner is "" where this host has not learned it yet."""
         for owner, ranges in self.use.leased_not_owned().items():
-            if owner and not self.members.gone(owner) and (owner == running or not self.use.is_former_peer(owner)):
+            if owner or not self.possession.complete():
                 segments = (segment for piece in ranges for segment in self.possession.ring.segments(*piece))
-                reports[owner] = _Report(ranges, tuple(one for one in segments if one.claim.owner == owner))
-        return reports
+                yield owner, _Report(ranges, tuple(one for one in segments if one.claim.owner == owner))
 
     def _tell(self) -> None:
         """Tell other owners which of their addresses are leased here, so that they do not issue them."""
-        for owner, report in self._reports().items():
+        for owner, report in self._reports():
+            if not owner or self.members.gone(owner) or self.use.is_former_peer(owner):
+                continue
             confirmed_ms, known = self._confirmed.get(owner, _NO_REPORT)
             if known != report or confirmed_ms + REPEAT_MS <= self.effects.now:
                 self._number += 1
@@ -132,14 +132,14 @@ class Disputes(Part):
                 self.effects.send(owner, Dispute(self._number, report.ranges, self.history.continues))
 
     def _unreported(self, peer: str) -> tuple[bool, tuple[Range, ...]]:
-        """Return whether a peer has yet to confirm a report, and all addresses for which some owner has to.
+        """Return whether a peer has yet to confirm a report, and the addresses of all unconfirmed reports.
 
         Their owner must not count this host as heard, as it would issue them (S12). That may be this peer although the
         ring here names another one. If the ring names it, it is told at once.
         """
-        reports = self._reports(running=peer) if self._must_tell else {}
-        owed = {owner: one for owner, one in reports.items() if one != self._confirmed.get(owner, _NO_REPORT)[1]}
-        if peer in owed:
+        reports = self._reports() if self._must_tell or not self.possession.complete() else ()
+        owed = {owner: one for owner, one in reports if one != self._confirmed.get(owner, _NO_REPORT)[1]}
+        if peer in owed and not self.members.gone(peer):
             self._tell_ms = self.effects.now
             self._checking.within()
         addresses = tuple(merged(piece for report in owed.values() for piece in report.owned))

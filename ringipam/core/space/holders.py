@@ -143,7 +143,7 @@ class Holders:
         A group is left out: its host reports the address while it is up. So is a holder with a new lease of the same
         addresses.
         """
-        rivals = (one for one in self._history.rivals_within(start, end) if one.class_ != "group")
+        rivals = (one for one in self._history.rivals.within(start, end) if one.class_ != "group")
         return [
             rival
             for rival in rivals
@@ -210,7 +210,7 @@ class Holders:
             if not owner or address in self.contested:
                 found.setdefault(owner, []).append(Range(address, address + 1))
         brought = (lease for lease in self._reserved.values() if not self._possession.ring.at(lease.at).owner)
-        for lease in chain(self._leases, self._history.rivals.values(), brought):
+        for lease in chain(self._leases, self._history.rivals, brought):
             if lease.class_ == BLOCK:
                 for claim in self._possession.ring.columns(*lease.span)[1]:
                     found.setdefault(claim.owner, []).append(Range(*lease.span))

@@ -350,7 +350,7 @@ class Possession:
         With `source`, only those that `source` reported, and of which it is the only other party. A holder that has
         lost its lease here is a party too, and only an operator can speak for it (S34).
         """
-        if source and self._history.rivals_within(start, end):
+        if source and self._history.rivals.within(start, end):
             return
         for conflict in self.conflicts_within(start, end):
             if source and (source != conflict.source or {*conflict.peers} - {self._me} != {source}):

@@ -86,8 +86,8 @@ class Resolutions(Part):
         self._check_holders(doubtful)
         if verb.take:
             self._check_takeable(doubtful)
-        for rival in self.history.rivals_within(*within):
-            self.history.end_rival(rival)
+        for rival in self.history.rivals.within(*within):
+            self.history.rivals.end(rival)
         if verb.take:
             unsettled = dict(self._unsettled(doubtful))
             self._resolved = {
@@ -166,17 +166,20 @@ class Resolutions(Part):
     def _raised(self, holder: str, dispute: Dispute) -> None:
         """A host still has addresses of which an operator said that it does not."""
         for piece in [piece for piece in self._resolved if any(piece.intersect(told) for told in dispute.ranges)]:
-            del self._resolved[piece]
-            text = f"{self.ranges.describe(*piece)} stays in doubt, as {name_of(holder)} still uses it"
-            self.effects.log("warning", text, holder, "conflict")
+            self._cancel(piece, holder)
+
+    def _cancel(self, piece: Range, holder: str) -> None:
+        del self._resolved[piece]
+        text = f"{self.ranges.describe(*piece)} stays in doubt, as {name_of(holder)} still uses it"
+        self.effects.log("warning", text, holder, "conflict")
 
     def enter(self) -> None:
         self.timers.every(CHECK_MS, self._check)
 
     def _check(self) -> None:
         for piece, one in list(self._resolved.items()):
-            if self.history.rivals_within(*piece):
-                del self._resolved[piece]
+            if self.history.rivals.within(*piece):
+                self._cancel(piece, self.me)
             elif all(self._agrees(peer, one.since_ms) for peer in one.parties):
                 del self._resolved[piece]
                 self.possession.end_conflict(*piece)

@@ -20,12 +20,11 @@ An address must never be in `space` while it is held. So only this file changes 
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Iterator, Sequence
-from functools import partial
 from typing import TYPE_CHECKING
 
 from ringipam.core.durable import DropLease, DropMeta, PutLease, PutMeta, Stored
 from ringipam.core.events import LeaseEnded
-from ringipam.core.leases.book import exclude_each_other, takes_place_of
+from ringipam.core.leases.book import exclude_each_other
 from ringipam.core.ring.intervals import difference, merged
 from ringipam.core.ring.quarantine import Resting
 from ringipam.core.ring.space import Space
@@ -194,12 +193,8 @@ class Use(Holders):
 
     def begin(self, lease: Lease) -> None:
         """Store a new lease of this host. Its address was free, claimed, or is known from a copy."""
-        if rivals := self._history.rivals.values():
-            ended = [one for one in rivals if one.lease == lease.lease]
-            if all(one.at != lease.at for one in rivals):
-                ended = [one for one in rivals if takes_place_of(lease, one)]
-            if ended:
-                self._history.end_rival(ended[0])
+        if self._history.rivals.keys:
+            self._history.rivals.end_for(lease)
         self._take(lease)
         self._leases.add(lease)
         self._effects.change(PutLease(lease))
@@ -265,10 +260,9 @@ class Use(Holders):
         self._drop(lease)
         self._strangers.begins(start)
         self._effects.emit(LeaseEnded(lease, self._effects.now + self._effects.behind_ms))
-        for rival in list(self._history.rivals.values()):
-            if exclude_each_other(rival, lease) and not any(
-                map(partial(exclude_each_other, rival), self.held(*rival.span))
-            ):
+        for rival in self._history.rivals.within(start, end):
+            is_alone = not any(exclude_each_other(rival, other) for other in self.held(*rival.span))
+            if is_alone and exclude_each_other(rival, lease) and rival.lease in self._history.rivals.keys:
                 self.begin(rival)
         return self.free(start, end, was_named=lease.class_ == STATIC or lease.is_named)
 
@@ -440,7 +434,7 @@ class Use(Holders):
         is_mine = self._possession.ring.at(change.address).owner == self._me and not self._history.fenced
         if (is_contested or is_mine) and before.lease.id != change.lease.id:
             self._add_conflict(change, before.lease)
-            self._history.add_rival(before.lease)
+            self._history.rivals.add(before.lease)
 
     def compare_with_lasting(self, lease: Lease) -> None:
         """Record a conflict if a user, machine, device or group has an address of a lease of this host."""

@@ -1,0 +1,74 @@
+"""Stores the *rivals*: leases whose addresses somebody else has on this host (safety.md S34).
+
+They come from the replica of an old disk, from a second grant, or from another ring. Their holders may still use the
+addresses, and no other host knows them. So these addresses stay in conflict as long as they have a rival. A rival ends
+when it is released, when its holder gets another address in its place, or when it gets its lease back as the other
+holder is released. Several can have one address.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from msgspec import json
+from sortedcontainers import SortedDict
+
+from ringipam.core.durable import DropMeta, PutMeta, Stored
+from ringipam.core.effects import Effects
+from ringipam.core.leases.book import takes_place_of
+from ringipam.model.lease import BLOCK, Lease
+
+RIVAL = "rival "
+"""The key of a rival in `meta` begins with this."""
+
+
+class Rivals:
+    def __init__(self, stored: Stored, effects: Effects) -> None:
+        self._effects = effects
+        self.keys: dict[str, str] = {}
+        """Number of a rival → its key in `meta`. Only for reading."""
+        self._by_address = SortedDict()
+        """First address and number → rival."""
+        self._by_id: dict[str, dict[str, Lease]] = {}
+        self._blocks: dict[str, Lease] = {}
+        for key in sorted(key for key in stored.meta if key.startswith(RIVAL)):
+            self._index(key, Lease.from_json(json.decode(stored.meta[key])))
+
+    def __iter__(self) -> Iterator[Lease]:
+        yield from self._by_address.values()
+
+    def of(self, holder: str) -> list[Lease]:
+        return list(self._by_id.get(holder, {}).values())
+
+    def within(self, start: int, end: int) -> list[Lease]:
+        """The rivals that have an address of `[start, end)`, also inside a block."""
+        if not self.keys:
+            return []
+        around = (block for block in self._blocks.values() if block.at < start < block.span.end)
+        return [*around, *(self._by_address[key] for key in self._by_address.irange((start,), (end,)))]
+
+    def add(self, lease: Lease) -> None:
+        key = self.keys.get(lease.lease, f"{RIVAL}{lease.lease}")
+        self._index(key, lease)
+        self._effects.change(PutMeta(key, json.encode(lease.as_json()).decode()))
+        self._effects.log("error", f"{lease.address} may be used twice here: {lease.id} was given it too")
+
+    def _index(self, key: str, lease: Lease) -> None:
+        self.keys[lease.lease] = key
+        self._by_address[lease.at, lease.lease] = lease
+        self._by_id.setdefault(lease.id, {})[lease.lease] = lease
+        if lease.class_ == BLOCK:
+            self._blocks[lease.lease] = lease
+
+    def end_for(self, lease: Lease) -> None:
+        """A lease begins. End the rival that it was, and those whose place it takes."""
+        for rival in self.of(lease.id):
+            if rival.lease == lease.lease or (rival.at != lease.at and takes_place_of(lease, rival)):
+                self.end(rival)
+
+    def end(self, lease: Lease) -> None:
+        del self._by_address[lease.at, lease.lease], self._by_id[lease.id][lease.lease]
+        if not self._by_id[lease.id]:
+            del self._by_id[lease.id]
+        self._blocks.pop(lease.lease, None)
+        self._effects.change(DropMeta(self.keys.pop(lease.lease)))
