@@ -22,6 +22,7 @@ from ringipam.model.lease import (
     age_text,
     check_id,
     check_mac,
+    is_nameless,
     lasting_class,
     machine_id,
     user_id,
@@ -326,11 +327,12 @@ def _elsewhere(options: Namespace, holder: str) -> str:
     if lasting_class(holder):  # all hosts know its addresses
         return ""
     daemon = client(options)
-    found = daemon.perform(Leases, id=holder, cluster=True).leases
+    # An id that is just the address can be that of another container, which must keep its lease.
+    found = [lease for lease in daemon.perform(Leases, id=holder, cluster=True).leases if not is_nameless(lease)]
     # The replica of a former peer of this host also has leases that have ended here.
     here = daemon.status()["peer"]["name"] if found else ""
     places = ", ".join(f"{lease.interface} on {lease.host}" for lease in found if lease.host != here)
-    return f"{holder} has {places}: run this command there" if places else ""
+    return f"{holder} has {places}: if you mean that one, run this command there" if places else ""
 
 
 def _as_json(leases: Iterable[Lease]) -> dict[str, object]:

@@ -480,7 +480,7 @@ TESTED = (
         "S34",
         "resolution-forgets-rivals",
         "A holder without a lease is forgotten when its conflict is resolved, although nobody has released it.",
-        Edit(Resolutions.resolve, "self._check_rivals(within)", "pass"),
+        Edit(Resolutions._objection, "self.use.without_lease(*piece)", "[]"),
     ),
     caught_by_tests(
         "S34",
@@ -497,8 +497,14 @@ TESTED = (
     caught_by_tests(
         "S34",
         "resolved-for-a-later-holder",
-        "An operator's word also counts for a holder without a lease who became known only afterwards.",
-        Edit(Resolutions._check, "if self.history.rivals.within(*piece):", "if False:"),
+        "An operator's word also counts for a holder who became known only afterwards.",
+        Edit(Resolutions._check, "if self.history.rivals.within(*piece) or self._objection(piece):", "if False:"),
+    ),
+    caught_by_tests(
+        "S27",
+        "user-proves-a-release",
+        "Recovery drops the lease of a container, as the old disk has given its address to a user.",
+        Edit(Recovery._restorable, " or not was_old", " or True"),
     ),
     caught_by_tests(
         "S27",

@@ -7,11 +7,12 @@ from holders import answer, in_doubt, leased
 from test_replicas import world_of
 
 from ringipam.api.cluster import RemovePeers, Resolve
-from ringipam.api.leases import Allocate, ClaimAddress, Leased, Release
+from ringipam.api.leases import Allocate, AllocateBlock, ClaimAddress, Leased, Release
+from ringipam.api.request import Verb
 from ringipam.api.views import ShowConflicts
 from ringipam.core.durable import Stored
 from ringipam.features.machines.requests import PutMachine
-from ringipam.model.address import address_text
+from ringipam.model.address import Cidr, address_text
 from sim.cluster import World
 
 
@@ -216,3 +217,36 @@ def test_a_removed_host_that_is_switched_on_does_not_report_a_user_that_was_rele
     world.run_for(40_000)
 
     assert in_doubt(world, "h1") == []
+
+
+@pytest.mark.parametrize("is_block", [True, False])
+def test_s34_a_resolution_does_not_count_for_a_user_that_becomes_known_after_it(is_block: bool) -> None:
+    world, address, earlier = parted("h1", "h2")
+    start, former = address // 4 * 4, world.hosts["h3"].settings.peer
+
+    def request(holder: str) -> Verb:
+        block = AllocateBlock(holder, 30, Cidr(start, 30), 20_000)
+        return block if is_block else ClaimAddress(holder, start + 1, 24, 20_000)
+
+    leased(answer(world, "h1", request("short")))
+    answer(world, "h1", Release("short"))
+    world.run_for(5_000)
+    swap_sides(world, earlier)
+    leased(answer(world, "h2", request("db")))
+    world.add_host("h6", "observer", ["h1", "h4"])
+    world.network.cut_between(["h6"], ["h2", "h3", "h5"])
+    if world.hosts["h6"].peer is None:
+        world.restart("h6")
+    world.run_for(15_000)
+    world.network.mend_all()
+    world.network.cut_between(["h1", "h6"], ["h2", "h3", "h4", "h5"])
+    world.run_for(30_000)
+    ann = leased(answer(world, "h1", ClaimAddress("user:ann", start + 1, 24, 20_000)))
+    assert "h1" in answer(world, "h2", Resolve(start, start + 4, take=is_block))["waits_for"]
+
+    world.network.mend_all()
+    world.run_for(90_000)
+    assert isinstance(answer(world, "h3", RemovePeers((former,), 20_000, off=True)), dict)
+    world.run_for(60_000)
+
+    assert in_doubt(world, "h2"), f"db and user:ann both have {ann.address}"

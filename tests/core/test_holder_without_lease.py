@@ -274,3 +274,26 @@ def test_a_container_stays_named_when_its_host_changes_to_another_ring(subnet: s
     assert answer(world, "h5", Leases("web")).leases == (forgotten,)
     assert in_doubt(world, "h5") == []
     assert world.hosts["h5"].disk.durable.tokens == world.hosts["h1"].disk.durable.tokens
+
+
+def test_a_conflict_shows_that_an_old_disk_has_given_a_user_the_address_of_a_container() -> None:
+    world = world_of(hosts=3, checked=False)
+    world.crash("h3")
+    earlier = world.hosts["h1"].disk.read()
+    world.crash("h1")
+    world.restart("h1")
+    world.run_for(8_000)
+    web = leased(answer(world, "h1", Allocate("web", None, 5_000)))
+    world.run_for(4_000)
+    world.crash("h1")
+    world.crash("h2")
+    world.went_back(world.hosts["h1"], earlier, "its disk was put back")
+    world.restart("h1")
+    world.restart("h3")
+    world.run_for(10_000)
+    assert leased(answer(world, "h1", Allocate("user:bob", None, 20_000))).at == web.at
+
+    world.restart("h2")
+    world.run_for(60_000)
+
+    assert in_doubt(world, "h1") == [str(web.address)]

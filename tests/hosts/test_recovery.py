@@ -50,9 +50,25 @@ def test_200_containers_keep_their_addresses_while_the_others_fill_the_range(
     assert h1.allocate("c7").split("/")[0] == held["c7"], "the container is given its own address again"
     assert assert_no_address_twice(lab.hosts) > CONTAINERS + 300
 
-    assert "on h1: run this command there" in others[0].fails("lookup", "c7")[1]
+    assert "on h1: if you mean that one, run this command there" in others[0].fails("lookup", "c7")[1]
     h1.cli("release", "c7")
     assert h1.fails("lookup", "c7") == (1, ""), "only the replica of its former peer still has it"
+
+
+def test_a_release_does_not_send_the_operator_to_another_container_whose_id_is_the_same_address(
+    make_lab: Callable[..., Lab],
+) -> None:
+    """Docker has released the lease of the container that was stopped to end a conflict."""
+    lab = make_lab(2, "10.32.0.0/22")
+    lab.launch_all()
+    first, second = lab.hosts
+    first.allocate("early")
+    address = second.allocate("_").partition("/")[0]
+
+    status, said = first.fails("release", address, address)
+
+    assert status == 1
+    assert "run this command there" not in said
 
 
 def copied_to(host: Host) -> dict[str, str]:

@@ -238,13 +238,17 @@ class Recovery(Part):
         copied = {lease.lease: lease for lease in leases}
         own = [self._merged(lease, copied.get(lease.lease, lease), is_newer=replaces) for lease in own]
 
+        # An old disk gives a user the address of a lease that it has forgotten, so that proves no release.
+        was_old = peer == self.me or peer in self.history.accounted
+
         def is_current(lease: Lease) -> bool:
             earlier = self._old_ring.columns(*lease.span)[1] if replaces else ()
             claims = [one for one in self.possession.ring.columns(*lease.span)[1] if one not in earlier]
             granted = any(one.writer == peer and name_of(one.owner) != self.settings.name for one in claims)
             lasting = (one for one in self.register.within(*lease.span) if one.held and one.claim.owner == peer)
             later = (one.lease for one in lasting if one.lease.lease >= lease.lease)  # a claim can become a device
-            return not granted and not any(exclude_each_other(lease, one) for one in later)
+            proofs = (one for one in later if one.lease == lease.lease or not was_old)
+            return not granted and not any(exclude_each_other(lease, one) for one in proofs)
 
         numbers = {lease.lease for lease in own}
 

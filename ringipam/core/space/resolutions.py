@@ -82,8 +82,8 @@ class Resolutions(Part):
             return
         if not doubtful.size:
             raise NotFoundError("nothing is in doubt there: see `ringipam conflicts`")
-        self._check_rivals(within)
-        self._check_holders(doubtful)
+        if objection := next(filter(None, (self._objection(Range(*piece)) for piece in doubtful)), ""):
+            raise RequestError(objection)
         if verb.take:
             self._check_takeable(doubtful)
         for rival in self.history.rivals.within(*within):
@@ -116,21 +116,17 @@ class Resolutions(Part):
     def _note_resolved(self, piece: Range, parties: frozenset[str]) -> None:
         self._resolved[piece] = _Resolution(self.effects.now, parties)
 
-    def _check_rivals(self, within: Range) -> None:
-        """Raise an error if somebody may use one of these addresses without a lease (S34)."""
-        if rivals := self.use.without_lease(*within):
+    def _objection(self, piece: Range) -> str:
+        """Why a conflict must not end although an operator says so, or "": this host knows two holders (S34)."""
+        if rivals := self.use.without_lease(*piece):
             holder = "another container" if is_nameless(rivals[0]) else rivals[0].id
-            raise RequestError(f"{holder} may still use {rivals[0].address}: first do what `ringipam conflicts` says")
-
-    def _check_holders(self, doubtful: Intervals) -> None:
-        """Raise an error if this host itself knows two holders of an address."""
-        for piece in doubtful:
-            brought = (lease for lease in self.leases.lasting.values() if lease.at in Range(*piece))
-            for lease in (*self.register.held_within(*piece), *brought):
-                own = self.leases.at(lease.at)
-                if (other := own if own not in (None, lease) else self.leases.block_over(lease.at)) is not None:
-                    both = f"{lease.id} and {other.id} both have {lease.address}"
-                    raise RequestError(f"{both}: release one of them, and resolve it then")
+            return f"{holder} may still use {rivals[0].address}: first do what `ringipam conflicts` says"
+        brought = (lease for lease in self.use.leases_within(*piece) if lease.lease in self.leases.lasting)
+        for lease in (*self.register.held_within(*piece), *brought):
+            own = self.leases.at(lease.at)
+            if (other := own if own not in (None, lease) else self.leases.block_over(lease.at)) is not None:
+                return f"{lease.id} and {other.id} both have {lease.address}: release one of them, and resolve it then"
+        return ""
 
     # ── until the others were heard ──────────────────────────────────────────────────────────────
 
@@ -178,7 +174,7 @@ class Resolutions(Part):
 
     def _check(self) -> None:
         for piece, one in list(self._resolved.items()):
-            if self.history.rivals.within(*piece):
+            if self.history.rivals.within(*piece) or self._objection(piece):
                 self._cancel(piece, self.me)
             elif all(self._agrees(peer, one.since_ms) for peer in one.parties):
                 del self._resolved[piece]
