@@ -297,7 +297,7 @@ BODIES: dict[type, st.SearchStrategy[Any]] = {
     LeaveNotice: st.builds(LeaveNotice, counts, members, segments),
     LeaveConfirmed: st.builds(LeaveConfirmed, counts, segments, st.booleans(), some(peer_ids), digests),
     Dispute: st.builds(Dispute, counts, spans, st.just("") | peer_ids),
-    Disputed: st.builds(Disputed, counts),
+    Disputed: st.builds(Disputed, counts, st.binary(max_size=16)),
 }
 if "virtual" in FEATURES:
     from ringipam.features.virtual.messages import (

@@ -128,7 +128,15 @@ def _as_new_owner(condition: str, *, held: bool) -> Edit:
     )
 
 
+ANY_VIEW = Edit(Disputes.acknowledged, "self.history.fenced or", "True or")
+
 TESTED = (
+    caught_by_tests(
+        "S34",
+        "take-trusts-a-lost-message",
+        "`--take` relies on an answer whose lasting leases or claims were lost.",
+        ANY_VIEW,
+    ),
     caught_by_tests(
         "S12",
         "removed-host-is-confirmed",
@@ -463,12 +471,14 @@ TESTED = (
         "take-knows-no-user",
         "`--take` replaces the lease that the owner gave to a user while it was cut off.",
         Edit(Disputes.raised, "if change.held]", "if False]"),
+        ANY_VIEW,
     ),
     caught_by_tests(
         "S34",
         "take-trusts-a-former-owner",
         "`--take` relies on the answer of a host that has granted the address to another one.",
         Edit(Disputes._tell, "send(owner, page)", "send(owner, type(page)(page.segments, answer=False))"),
+        ANY_VIEW,
     ),
     caught_by_tests(
         "S34",

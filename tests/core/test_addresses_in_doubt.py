@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from unittest.mock import ANY
+
 import pytest
 import test_weave_defects as weave
 from solo import ME, Solo, claim, ip
@@ -39,7 +41,7 @@ def test_an_owner_issues_nothing_that_a_fenced_host_leases_and_that_is_durable_b
 
     answers = solo.receive(B, Dispute(7, (Range(ip("10.0.0.1"), ip("10.0.0.3")),), ""))
 
-    assert answers == [Disputed(7)]
+    assert answers == [Disputed(7, ANY)]
     assert isinstance(solo.effects[0], Persist)
     solo.restart()
     assert str(solo.allocate("web").address) == "10.0.0.3"

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from unittest.mock import ANY
+
 from solo import ME, Solo, granted, ip, request
 from test_hostile_and_rare import C
 from test_weave_defects import B, conflicts, segment
@@ -89,7 +91,7 @@ def test_what_somebody_still_holds_stays_in_doubt_although_an_operator_has_resol
 
     assert resolve(solo, "10.0.0.5") == {"resolved": ["10.0.0.5"] * 2, "waits_for": ["b"]}
     assert "once b was heard" in str(conflicts(solo)[0]["advice"])
-    assert solo.receive(B, Dispute(2, (held,), "")) == [Disputed(2)]
+    assert solo.receive(B, Dispute(2, (held,), "")) == [Disputed(2, ANY)]
     solo.hear(B)
 
     assert [entry["first"] for entry in conflicts(solo)] == ["10.0.0.5"]

@@ -6,6 +6,7 @@ An operator resolves the conflicts that remain (resolutions.py).
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
+from hashlib import blake2b
 from typing import NamedTuple
 
 from ringipam.core.durable import Conflict
@@ -147,8 +148,19 @@ class Disputes(Part):
 
     def acknowledged(self, owner: str, message: Disputed) -> None:
         number, report = self._told.get(owner, _NO_REPORT)
-        if number == message.number:
+        # What the owner has sent ahead of its answer may be lost. Then it is told again (S34).
+        if number == message.number and (
+            self.history.fenced or message.view in (b"", self._view(owner, report.ranges))
+        ):
             self._confirmed[owner] = self.effects.now, report
+
+    def _view(self, owner: str, ranges: Iterable[Range]) -> bytes:
+        """A hash of what a peer owns in these ranges, and of the lasting leases there, as this host knows them."""
+        owned = [part for piece in ranges for part in self.possession.ring.ranges_of(owner, *piece)]
+        lines = (
+            f"{start} {end} {[one.lease for one in self.register.held_within(start, end)]}" for start, end in owned
+        )
+        return blake2b("\n".join(lines).encode(), digest_size=16).digest()
 
     def untold(self, owner: str, piece: Range) -> list[Range]:
         """The addresses of an owner that it does not know to be leased here."""
@@ -179,7 +191,7 @@ class Disputes(Part):
         lasting = [change for piece in dispute.ranges for change in self.register.within(*piece) if change.held]
         for page in pages(lasting, CHANGES_PAGE):
             self.effects.send(holder, StoreLasting(0, (), page))
-        self.effects.send(holder, Disputed(dispute.number))
+        self.effects.send(holder, Disputed(dispute.number, self._view(self.me, dispute.ranges)))
 
     # ── carried leases ───────────────────────────────────────────────────────────────────────────
 

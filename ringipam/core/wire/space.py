@@ -5,7 +5,7 @@ from typing import Annotated, NamedTuple
 
 from ringipam.core.wire import limits
 from ringipam.core.wire.claims import Segments
-from ringipam.core.wire.fields import HAS_ADDRESSES, Body, Check, Count, Hash, PeerOrNobody, Spans, Wide, message
+from ringipam.core.wire.fields import HAS_ADDRESSES, Added, Body, Check, Count, Hash, PeerOrNobody, Spans, Wide, message
 from ringipam.core.wire.leases import Holder
 
 
@@ -92,3 +92,5 @@ class Disputed(Body):
     """Confirms that the sender has stored dispute `number`."""
 
     number: Count
+    view: Added[Hash] = b""
+    """A hash of what the sender owns in its ranges, and of the lasting leases there. Release 65d34e1 sends none."""
