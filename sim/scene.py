@@ -281,9 +281,9 @@ class Scene:
         if len(things) <= at_most:
             return things
         ends = [self._end if thing.span.until is None else thing.span.until for thing in things]
-        last = sorted(ends)[-at_most]
-        self._notes.append(f"{what} that ended before {last / 1000:.3f} s are left out.")
-        return [thing for thing, end in zip(things, ends, strict=True) if end >= last][-at_most:]
+        kept = sorted(range(len(things)), key=ends.__getitem__)[-at_most:]
+        self._notes.append(f"{what} that ended before {ends[kept[0]] / 1000:.3f} s are left out.")
+        return [things[index] for index in sorted(kept)]
 
 
 def _parsed(recorder: Recorder, violation: str) -> dict[str, str]:
