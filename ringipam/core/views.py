@@ -335,7 +335,7 @@ class Views(Part):
             machines = ", ".join(one.id for one in rivals if one.class_ == "machine")
             sentences = (
                 self._advice_for(rivals[0]),
-                further and f"First stop and release these too: {further}",
+                further and f"Before that, run `ringipam conflicts` again for what to do about {further}",
                 machines and f"Before you resolve it, restart {machines}: an address from DHCP outlasts its lease",
             )
             return ". ".join(filter(None, sentences))

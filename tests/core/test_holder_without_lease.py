@@ -112,6 +112,16 @@ def test_a_release_ends_one_of_two_containers_whose_ids_are_their_address(labels
     assert answer(world, "h1", Leases(forgotten.id)).leases == (forgotten,)
 
 
+def test_the_advice_for_several_holders_gives_one_step_at_a_time() -> None:
+    """Whether a holder may be released by hand depends on its runtime."""
+    world = put_back_twice()
+
+    assert advice(world).startswith("web had ")
+    assert "run `ringipam conflicts` again for what to do about db" in advice(world)
+    answer(world, "h1", Release("web"))
+    assert advice(world).startswith("db had ")
+
+
 def test_a_holder_that_got_the_same_address_again_need_not_be_released() -> None:
     world, forgotten = issued_again(Allocate("web", None, 5_000), "web")
 
@@ -172,7 +182,7 @@ def test_a_resolution_does_not_count_for_a_holder_that_becomes_known_after_it() 
     assert advice(world).startswith("web had ")
 
 
-def test_every_container_is_named_if_one_snapshot_is_put_back_twice() -> None:
+def put_back_twice() -> World:
     """Only h2 knows the first container, and only h3 the second."""
     world = world_of(hosts=4, checked=False)
     world.crash("h4")
@@ -194,6 +204,11 @@ def test_every_container_is_named_if_one_snapshot_is_put_back_twice() -> None:
     for name in "h2", "h3":
         world.restart(name)
         world.run_for(40_000)
+    return world
+
+
+def test_every_container_is_named_if_one_snapshot_is_put_back_twice() -> None:
+    world = put_back_twice()
 
     assert [holder for holder in ("web", "db") if holder not in advice(world)] == []
 
