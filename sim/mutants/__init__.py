@@ -17,6 +17,7 @@ from sim.mutants import (
     lasting,
     pools,
     ranges,
+    rare,
     removal,
     replicas,
     requests,
@@ -38,7 +39,7 @@ MUTANTS: dict[str, Mutant] = {
 """Caught by a checker on some seed, or by exploration."""
 TESTED: dict[str, Mutant] = {
     mutant.name: mutant
-    for theme in (rules, replicas, lasting, pools, use, *_OF_FEATURES)
+    for theme in (rules, replicas, lasting, pools, rare, *_OF_FEATURES)
     for mutant in (theme.TESTED if hasattr(theme, "TESTED") else theme.MUTANTS)
 }
 """Caught by the unit tests."""

@@ -225,9 +225,8 @@ def test_a_release_holds_on_a_host_that_has_kept_the_user_as_a_former_peer() -> 
     assert "user:bob" not in [lease.id for lease in first.disk.durable.leases.values()]
 
 
-@pytest.mark.parametrize("wait_ms", [1_350, 1_650, 3_300, 3_600])
-def test_s34_take_drops_no_user_to_whom_the_owner_has_given_the_address_while_it_was_cut_off(wait_ms: int) -> None:
-    """The operator repeats the command until the owner is back."""
+def issued_while_cut_off(wait_ms: int) -> World:
+    """h3 has given eve the address that bob has in the other ring."""
     world, _ = two_rings()
     leased(answer(world, "h5", ClaimAddress("user:bob", FAR[2], 27, 5_000)))
     world.run_for(5_000)
@@ -237,6 +236,13 @@ def test_s34_take_drops_no_user_to_whom_the_owner_has_given_the_address_while_it
     give_up(world)
     world.crash("h5")
     world.run_for(15_000 + wait_ms)
+    return world
+
+
+@pytest.mark.parametrize("wait_ms", [1_350, 1_650, 3_300, 3_600])
+def test_s34_take_drops_no_user_to_whom_the_owner_has_given_the_address_while_it_was_cut_off(wait_ms: int) -> None:
+    """The operator repeats the command until the owner is back."""
+    world = issued_while_cut_off(wait_ms)
 
     world.network.mend_all()
     for _ in range(100):

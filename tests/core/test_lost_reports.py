@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 from holders import answer, leased
-from test_holder_keepers import granted_while_cut_off, part
-from test_holder_rings import FAR, GIVEN_UP, give_up, two_rings
+from test_holder_keepers import granted_while_cut_off, issued_while_cut_off, part
+from test_holder_rings import FAR, give_up
 
 from ringipam.api.cluster import Resolve
 from ringipam.api.leases import ClaimAddress, Leases
@@ -17,15 +17,7 @@ from ringipam.errors import NotReadyError
 
 @pytest.mark.parametrize("wait_ms", [375, 875, 1_375])
 def test_s34_take_drops_no_user_if_the_message_with_its_lease_is_lost(wait_ms: int) -> None:
-    world, _ = two_rings()
-    leased(answer(world, "h5", ClaimAddress("user:bob", FAR[2], 27, 5_000)))
-    world.run_for(5_000)
-    world.network.cut_between(["h2", "h3"], ["h1", *GIVEN_UP])
-    world.run_for(15_000)
-    leased(answer(world, "h3", ClaimAddress("user:eve", FAR[2], 27, 5_000)))
-    give_up(world)
-    world.crash("h5")
-    world.run_for(15_000 + wait_ms)
+    world = issued_while_cut_off(wait_ms)
 
     world.network.mend_all()
     world.drop_next(StoreLasting)
