@@ -7,9 +7,10 @@ import signal
 import time
 from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor, wait
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from dataclasses import dataclass
 from ipaddress import ip_address
+from pathlib import Path
 from typing import Any
 
 import grpc
@@ -51,6 +52,15 @@ class Node:
 
     def held_is(self, expected: dict[str, str]) -> None:
         until(f"held is {expected}, not {self.held()}", lambda: self.held() == expected)
+
+    def cached_results(self) -> list[Path]:
+        return list(self.machine.root("/var/lib/cni/results").glob("*"))
+
+    def delete_empty_results(self) -> None:
+        """Do what docs/containerd.md says if containerd was killed while it stored the result of an ADD."""
+        for path in self.cached_results():
+            if not path.stat().st_size:
+                path.unlink()
 
     def clear(self) -> None:
         """Stop and remove every pod."""
@@ -202,6 +212,7 @@ def test_containerd_killed_while_a_pod_starts_leaks_and_doubles_nothing(node: No
             asked.result()
         node.containerd.stop(signal.SIGKILL)
         wait([asked])
+    node.delete_empty_results()
     node.start()
 
     known = node.kubelet.sandboxes()
@@ -214,6 +225,21 @@ def test_containerd_killed_while_a_pod_starts_leaks_and_doubles_nothing(node: No
     assert node.held() == {sandbox: node.kubelet.address_of(sandbox) for sandbox in (web, again)}
     node.kubelet.stop_pod(web)
     node.kubelet.stop_pod(again)
+    assert node.held() == {}
+
+
+def test_a_pod_whose_result_containerd_has_stored_as_an_empty_file_is_released_when_that_is_deleted(node: Node) -> None:
+    web = node.kubelet.run_pod(WEB)
+    node.containerd.stop(signal.SIGKILL)
+    (result,) = [path for path in node.cached_results() if path.name == f"ring-{web}-eth0"]
+    result.write_bytes(b"")
+    node.start()
+
+    with suppress(grpc.RpcError):  # older releases of containerd fail before they call any plugin
+        node.kubelet.stop_pod(web)
+    node.delete_empty_results()
+    node.kubelet.stop_pod(web)
+
     assert node.held() == {}
 
 
