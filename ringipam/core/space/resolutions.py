@@ -114,7 +114,9 @@ class Resolutions(Part):
         self.effects.reply(request, ResolvedReport(resolved, self.waits_for(start, end) or UNSET))
 
     def _note_resolved(self, piece: Range, parties: frozenset[str]) -> None:
-        self._resolved[piece] = _Resolution(self.effects.now, parties)
+        """A repeated command does not begin the wait anew: an objection would have ended the first resolution."""
+        if piece not in self._resolved or self._resolved[piece].parties != parties:
+            self._resolved[piece] = _Resolution(self.effects.now, parties)
 
     def _objection(self, piece: Range) -> str:
         """Why a conflict must not end although an operator says so, or "": this host knows two holders (S34)."""
