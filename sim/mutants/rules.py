@@ -434,7 +434,19 @@ MUTANTS = (
         "S25",
         "votes-too-early",
         "A host without a ring votes before members of an older ring could reach it.",
-        Edit(Election.received, "and self._awaits_older_ring()", "and False"),
+        Edit(Election.received, "self._awaits_older_ring() or ", ""),
+    ),
+    _mutant(
+        "S25",
+        "votes-beside-a-known-ring",
+        "A host without a ring votes for a new one although it has met another.",
+        Edit(Election.received, " or self._links.older_ring()", ""),
+    ),
+    _mutant(
+        "S25",
+        "joins-whoever-dials-first",
+        "A host with an empty disk joins the first ring that dials it, before it has tried its PEERs.",
+        Edit(Links.greeted, "if self._must_try_peers(link, hello):", "if False:"),
     ),
     _mutant(
         "S25",

@@ -107,10 +107,35 @@ def test_a_host_that_may_have_lost_its_disk_joins_the_ring_that_calls_it_and_fou
 
     solo.link(C, cluster="thering")
     solo.wait(5_000)
+    solo.link(C, cluster="thering")  # it dials again if this host has tried its PEER first
 
     assert solo.peer.cluster == "thering"
     assert solo.stored.leases == {}
     assert waiting not in solo.answers
+
+
+def test_a_host_that_may_have_lost_its_disk_prefers_the_ring_of_its_peer_to_one_that_dials_it() -> None:
+    solo = Solo(init=None, dial=("b:1",))
+    solo.wait(60_000)
+
+    solo.link(C, cluster="another")
+    solo.wait(2_000)
+    solo.link(B, cluster="thering", dialled="b:1")
+
+    assert solo.peer.cluster == "thering"
+
+
+def test_a_host_that_has_put_off_a_ring_helps_to_form_no_other_one() -> None:
+    solo = Solo(init="consensus=3", dial=("b:1",))
+    solo.link(C, cluster="thering")
+    solo.link(B, cluster="", dialled="b:1")
+    solo.ask(Prime(100_000))
+
+    solo.wait(60_000)
+
+    assert [body for _, body in solo.sent if isinstance(body, Prepare)] == []
+    assert solo.receive(B, Prepare(Ballot(4, B), CONSENSUS)) == []
+    assert "c has a ring" in str(solo.answer(ShowStatus()))
 
 
 def test_a_host_that_no_older_ring_calls_founds_one_when_the_time_for_that_is_over() -> None:

@@ -491,3 +491,21 @@ def test_a_brought_machine_does_not_end_with_other_hardware_that_has_just_got_it
     world.run_for(35_000)
 
     assert "10.0.0.17" not in allocate_all(world, "h1", "h4")
+
+
+def test_a_host_of_the_ring_that_stays_returns_to_it_with_an_empty_disk_although_the_other_ring_dials_it() -> None:
+    world, _ = two_rings()
+    answer(world, "h4", Connect("h1:6783"))
+    world.run_for(3_000)
+    for other in ("h2", "h3"):
+        world.cut("h1", other)
+    world.crash("h1")
+    world.lose_disk(world.hosts["h1"], parse_init("observer", ()))
+    world.restart("h1")
+
+    world.run_for(4_000)
+    world.network.mend_all()
+    world.run_for(15_000)
+
+    assert world.hosts["h1"].disk.durable.meta["cluster"] == world.hosts["h2"].disk.durable.meta["cluster"]
+    assert "first-on-h1" in str(answer(world, "h1", Leases()))

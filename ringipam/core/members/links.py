@@ -29,6 +29,8 @@ REFUSAL_VALID_MS = 60_000
 """A refused host dials again every few seconds, so after this time it is gone or repaired."""
 OLDER_RING_VALID_MS = 15_000
 """After meeting a ring that it cannot join, a host does not form another one for this long."""
+PEERS_FIRST_MS = 5_000
+"""How long a host without a ring goes on trying its PEERs, once another host has offered it a ring."""
 GREETING_TIMEOUT_MS = 5_000
 
 
@@ -74,6 +76,8 @@ class Links(Part):
         self._by_peer: dict[str, int] = {}
         self.dialler = Dialler(state, stored, self._by_peer)
         self._refusals: dict[str, _Refusal] = {}
+        self._put_off: tuple[str, int] | None = None
+        """The first host that has dialled this one to offer its ring, and when."""
         self._newer: set[str] = set()
         """Peers for which this was logged: their newer messages are ignored."""
         self._neighbours: list[str] | None = None
@@ -254,6 +258,9 @@ class Links(Part):
             refusal = _Refusal(reason, alone, self.effects.now, there and not here, foreign, hello.ranges)
             self._refuse(link, hello.peer, refusal)
             return False
+        if self._must_try_peers(link, hello):
+            self.effects.emit(Close(link, "this host tries its PEERs first"))
+            return False
         self.dialler.answered(hello.peer, entry.dialled, self.address_at(link, hello))
         entry.hello = hello
         for known in [peer for peer in self._refusals if name_of(peer) == name_of(hello.peer)]:
@@ -262,6 +269,20 @@ class Links(Part):
             # The peer may have lost data. It must learn that before it gets any other message (safety.md S12).
             self._send(link, self.recall(hello.peer))
         return self._admit(link, hello)
+
+    def _must_try_peers(self, link: int, hello: Hello) -> bool:
+        """Whether a host that offers its ring has to dial again later (safety.md S25).
+
+        If this host has lost its disk, its PEERs are most likely in its former ring. Any other ring has no replica of
+        its leases, and would issue the addresses of its containers.
+        """
+        if self.possession.cluster or not hello.cluster or self.history.rejoining:
+            return False
+        peers = self.dialler.configured
+        if not peers or self._links[link].dialled or self.address_at(link, hello) in peers:
+            return False
+        self._put_off = self._put_off or (name_of(hello.peer), self.effects.now)
+        return self.effects.now < self._put_off[1] + PEERS_FIRST_MS
 
     def has_twins(self, peer: str) -> bool:
         """Whether two processes of a peer are linked. Soon one link ends, or both are told of each other (S13)."""
@@ -289,7 +310,8 @@ class Links(Part):
         """Why this host cannot join a ring that it has met, and so must not form another; "" if it met none."""
         oldest_ms = self.effects.now - OLDER_RING_VALID_MS
         recent = (refusal for refusal in self._refusals.values() if refusal.has_ring and refusal.seen_ms >= oldest_ms)
-        return next((refusal.reason for refusal in recent), "")
+        waits = self._put_off and f"{self._put_off[0]} has a ring: this host waits for a link to it, or to a PEER"
+        return next((refusal.reason for refusal in recent), waits or "")
 
     def other_ring(self) -> list[str] | None:
         """The dialled addresses at which hosts of another ring answered; None if no such host was met."""
