@@ -491,14 +491,15 @@ def test_a_user_keeps_an_address_that_a_wrong_forced_removal_has_missed(had_a_us
     assert not isinstance(answer(world, "h1", ClaimAddress("c", lease.at, 24, 5_000)), Leased)
 
 
-def test_repeating_a_resolution_does_not_keep_the_conflict_from_ending() -> None:
+@pytest.mark.parametrize("take", [False, True])
+def test_repeating_a_resolution_does_not_keep_the_conflict_from_ending(take: bool) -> None:
     world, address = conflict()
     answer(world, "h1", Release("moves"))
     answer(world, "h2", Release("stays"))
     world.network.mend_all()
 
     for _ in range(8):
-        answer(world, "h1", Resolve(address, address + 1))
+        answer(world, "h1", Resolve(address, address + 1, take=take))
         world.run_for(5_000)
 
     assert in_doubt(world, "h1") == []

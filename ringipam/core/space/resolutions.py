@@ -91,7 +91,9 @@ class Resolutions(Part):
         if verb.take:
             unsettled = dict(self._unsettled(doubtful))
             self._resolved = {
-                left: one for piece, one in self._resolved.items() for left in difference([piece], [within])
+                left: one
+                for piece, one in self._resolved.items()
+                for left in ([piece] if piece in unsettled else difference([piece], [within]))
             }
             self.possession.end_conflict(*within)
             self._take(doubtful)
