@@ -440,13 +440,13 @@ MUTANTS = (
         "S25",
         "votes-beside-a-known-ring",
         "A host without a ring votes for a new one although it has met another.",
-        Edit(Election.received, " or self._links.older_ring()", ""),
+        Edit(Election.received, " or self._links.put_off", ""),
     ),
     _mutant(
         "S25",
         "joins-whoever-dials-first",
         "A host with an empty disk joins the first ring that dials it, before it has tried its PEERs.",
-        Edit(Links.greeted, "if self._must_try_peers(link, hello):", "if False:"),
+        Edit(Links.greeted, "if self._puts_off(link, hello):", "if False:"),
     ),
     _mutant(
         "S25",

@@ -125,6 +125,38 @@ def test_a_host_that_may_have_lost_its_disk_prefers_the_ring_of_its_peer_to_one_
     assert solo.peer.cluster == "thering"
 
 
+def test_a_host_that_has_put_off_a_ring_dials_it_if_no_peer_answers() -> None:
+    """The other host may know this one only from an introduction, which it forgets once it has a ring."""
+    solo = Solo(init=None, dial=("b:1",))
+    solo.link(C, cluster="thering")
+    solo.unlink(C)
+
+    solo.wait(4_900)
+    assert solo.dialled == ["b:1"]
+    solo.wait(100)
+
+    assert solo.dialled == ["b:1", f"{C}:6783"]
+
+
+def test_a_host_joins_at_once_the_ring_that_it_forms_with_one_that_is_not_its_peer() -> None:
+    """Their common PEER has introduced them, and then failed."""
+    world = World(
+        init=lambda name: "observer" if name == "h1" else "consensus=3",
+        dial=lambda name: () if name == "h1" else ("h1",),
+        checked=False,
+    )
+    world.run_for(5_000)
+    world.crash("h1")
+    world.crash("h3")
+    world.restart("h3")
+    world.run_for(10_000)
+
+    world.ask("h2", Prime(10_000))
+    world.run_for(3_000)
+
+    assert world.hosts["h3"].has_ring
+
+
 def test_a_host_that_has_put_off_a_ring_helps_to_form_no_other_one() -> None:
     solo = Solo(init="consensus=3", dial=("b:1",))
     solo.link(C, cluster="thering")
@@ -135,7 +167,7 @@ def test_a_host_that_has_put_off_a_ring_helps_to_form_no_other_one() -> None:
 
     assert [body for _, body in solo.sent if isinstance(body, Prepare)] == []
     assert solo.receive(B, Prepare(Ballot(4, B), CONSENSUS)) == []
-    assert "c has a ring" in str(solo.answer(ShowStatus()))
+    assert "the ring of c" in str(solo.answer(ShowStatus()))
 
 
 def test_a_host_that_no_older_ring_calls_founds_one_when_the_time_for_that_is_over() -> None:

@@ -58,8 +58,9 @@ class Dialler(Part):
         self._dial()
         self.effects.reply(request, None)
 
-    def add_target(self, address: str, *, configured: bool) -> None:
-        target = self.targets.setdefault(address, _Target(configured, self.effects.now, self.settings.redial_min_ms))
+    def add_target(self, address: str, *, configured: bool, after_ms: int = 0) -> None:
+        new = _Target(configured, self.effects.now + after_ms, self.settings.redial_min_ms)
+        target = self.targets.setdefault(address, new)
         if configured:
             target.configured, target.due_ms = True, self.effects.now
         if self._idle(target):

@@ -344,7 +344,7 @@ class Election(Part):
     def received(self, sender: str, message: Prepare | Accept | StartElection) -> None:
         if self.possession.cluster:
             return  # the sender learns of the ring from our Hello
-        if isinstance(message, Prepare | Accept) and (self._awaits_older_ring() or self._links.older_ring()):
+        if isinstance(message, Prepare | Accept) and (self._awaits_older_ring() or self._links.put_off):
             return
         match message:
             case StartElection():

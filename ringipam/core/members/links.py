@@ -76,8 +76,9 @@ class Links(Part):
         self._by_peer: dict[str, int] = {}
         self.dialler = Dialler(state, stored, self._by_peer)
         self._refusals: dict[str, _Refusal] = {}
-        self._put_off: tuple[str, int] | None = None
-        """The first host that has dialled this one to offer its ring, and when."""
+        self.put_off = ""
+        """The first host whose ring this one did not join at once. This process then helps to form no other ring."""
+        self._peers_first_until_ms = 0
         self._newer: set[str] = set()
         """Peers for which this was logged: their newer messages are ignored."""
         self._neighbours: list[str] | None = None
@@ -258,7 +259,7 @@ class Links(Part):
             refusal = _Refusal(reason, alone, self.effects.now, there and not here, foreign, hello.ranges)
             self._refuse(link, hello.peer, refusal)
             return False
-        if self._must_try_peers(link, hello):
+        if self._puts_off(link, hello):
             self.effects.emit(Close(link, "this host tries its PEERs first"))
             return False
         self.dialler.answered(hello.peer, entry.dialled, self.address_at(link, hello))
@@ -270,19 +271,23 @@ class Links(Part):
             self._send(link, self.recall(hello.peer))
         return self._admit(link, hello)
 
-    def _must_try_peers(self, link: int, hello: Hello) -> bool:
-        """Whether a host that offers its ring has to dial again later (safety.md S25).
+    def _puts_off(self, link: int, hello: Hello) -> bool:
+        """Decide whether to try the PEERs before joining the ring of a host that has dialled this one (safety.md S25).
 
         If this host has lost its disk, its PEERs are most likely in its former ring. Any other ring has no replica of
-        its leases, and would issue the addresses of its containers.
+        its leases, and would issue the addresses of its containers. A host that was linked before it had a ring may
+        have formed that with this one.
         """
-        if self.possession.cluster or not hello.cluster or self.history.rejoining:
+        entry, peers = self._links[link], self.dialler.configured
+        if self.possession.cluster or not hello.cluster or self.history.rejoining or not peers:
             return False
-        peers = self.dialler.configured
-        if not peers or self._links[link].dialled or self.address_at(link, hello) in peers:
+        address = self.address_at(link, hello)
+        if entry.dialled or entry.hello is not None or address in peers:
             return False
-        self._put_off = self._put_off or (name_of(hello.peer), self.effects.now)
-        return self.effects.now < self._put_off[1] + PEERS_FIRST_MS
+        if not self.put_off:
+            self.put_off, self._peers_first_until_ms = name_of(hello.peer), self.effects.now + PEERS_FIRST_MS
+            self.dialler.add_target(address, configured=False, after_ms=PEERS_FIRST_MS)  # it may not dial again
+        return self.effects.now < self._peers_first_until_ms
 
     def has_twins(self, peer: str) -> bool:
         """Whether two processes of a peer are linked. Soon one link ends, or both are told of each other (S13)."""
@@ -310,8 +315,8 @@ class Links(Part):
         """Why this host cannot join a ring that it has met, and so must not form another; "" if it met none."""
         oldest_ms = self.effects.now - OLDER_RING_VALID_MS
         recent = (refusal for refusal in self._refusals.values() if refusal.has_ring and refusal.seen_ms >= oldest_ms)
-        waits = self._put_off and f"{self._put_off[0]} has a ring: this host waits for a link to it, or to a PEER"
-        return next((refusal.reason for refusal in recent), waits or "")
+        waits = f"this host waits for a link to the ring of {self.put_off}: if that is gone, restart this host"
+        return next((refusal.reason for refusal in recent), waits if self.put_off else "")
 
     def other_ring(self) -> list[str] | None:
         """The dialled addresses at which hosts of another ring answered; None if no such host was met."""
