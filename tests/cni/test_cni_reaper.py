@@ -335,6 +335,30 @@ async def test_a_del_without_a_namespace_keeps_the_lease_of_a_process_that_runs_
 
 
 @pytest.mark.root
+async def test_a_del_without_a_namespace_keeps_the_lease_of_a_process_that_the_daemon_has_lost_sight_of(
+    tmp_path: Path, netns: Netns, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The daemon was started by root at first, and then by the systemd unit, whose /proc hides other processes."""
+    with netns.process() as container:
+        try:
+            async with open_host(tmp_path) as cni:
+                await cni("ADD", netns=f"/proc/{container.pid}/ns/net")
+                assert "ringipam.netns-id" in (await cni.leases())[0].labels
+            (hiding := tmp_path / "proc").mkdir()
+            (hiding / "self").symlink_to("/proc/self")
+            monkeypatch.setattr("calling.machine_of", lambda _, boot: machine_of(tmp_path, boot, hiding))
+            async with open_host(tmp_path) as cni:
+                assert (await cni("DEL", netns="")).done
+                assert len(await cni.leases()) == 1
+        finally:
+            container.kill()
+
+    async with open_host(tmp_path) as cni:
+        await cni("DEL", netns="")
+        assert await cni.leases() == []
+
+
+@pytest.mark.root
 @pytest.mark.parametrize("way", ["by the number of a process", "by a mount"])
 async def test_a_path_that_leads_elsewhere_for_the_caller_is_not_judged_by_what_is_there_for_the_daemon(
     cni: Host, netns: Netns, monkeypatch: pytest.MonkeyPatch, way: str

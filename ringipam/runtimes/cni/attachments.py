@@ -70,28 +70,35 @@ class Attachments(RuntimeLeases):
         """Return the leases whose address a process still has in their namespace, unless that is the one at `netns`.
 
         A main plugin removes an interface only from the namespace that its call names. The address is compared, as the
-        kernel reuses the numbers of namespaces. If the namespace is unknown and the call names none, the process of the
-        ADD's path counts.
+        kernel reuses the numbers of namespaces. If the call names none, and the namespace is unknown or not every
+        thread can be seen, the process of the ADD's path counts too.
         """
         at, found, searches = self.machine.at, [], self._searches
         for lease in [one for one in leases if one.labels.get(BOOT, "") == self.boot]:
             if (namespace := lease.labels.get(NETNS_ID)) is None:
-                found += [lease] if not netns and self.machine.names_process(lease.labels.get(NETNS, "")) else []
+                found += [lease] if self._has_process(lease, netns) else []
                 continue
             named = at(netns) if is_quick(netns) else await trio.to_thread.run_sync(at, netns)
-            if namespace not in (named, self.host_netns) and await self._may_have_thread(namespace, searches):
+            if namespace in (named, self.host_netns):
+                continue
+            in_use = await self._in_use(searches)
+            if in_use is None and self._has_process(lease, netns):
+                found.append(lease)
+            elif in_use is None or namespace in in_use:
                 there = await trio.to_thread.run_sync(self.machine.addresses_in, namespace)
                 found += [lease] if str(lease.address) in there else []
         return found
 
-    async def _may_have_thread(self, namespace: str, searches: int) -> bool:
+    def _has_process(self, lease: Lease, netns: str) -> bool:
+        return not netns and self.machine.names_process(lease.labels.get(NETNS, ""))
+
+    async def _in_use(self, searches: int) -> set[str] | None:
         """Ask a search that is later than the first `searches`. Calls share one, as a host can have many threads."""
         async with self._searching:
             if self._searched[0] <= searches:
                 self._searches += 1
                 self._searched = self._searches, await trio.to_thread.run_sync(self.machine.in_use)
-        in_use = self._searched[1]
-        return in_use is None or namespace in in_use
+        return self._searched[1]
 
     async def without_container(self, leases: Iterable[Lease]) -> list[Lease]:
         """Return the leases whose network namespace is not at its path any more and has no thread.
