@@ -1,7 +1,7 @@
 """The requests that make or undo a batch of an import. Each is a number of ordinary requests, which share commits."""
 
 import os
-from collections.abc import Awaitable, Callable, Iterable, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
 from itertools import groupby
@@ -15,8 +15,9 @@ from ringipam.api.request import OPERATIONS, Answer, Outer, Request, Verb, serve
 from ringipam.errors import NotFoundError, RequestError, RingIpamError, error_from_code
 from ringipam.features.importing.ground import Gather, ObstaclesReport, ShowObstacles
 from ringipam.model.address import Range, enclosing, parse_interface
-from ringipam.model.attachment import NETNS, NETNS_ID, NETWORK, SEEN_FROM
+from ringipam.model.attachment import BOOT, NETNS, NETNS_ID, NETWORK, SEEN_FROM
 from ringipam.model.lease import BLOCK, GATEWAY, VIA, check_former_holder, check_id, check_new_holder
+from ringipam.node.boot_id import BOOT_ID, boot_id
 
 Ask = Callable[[Verb], Awaitable[Answer]]
 
@@ -117,10 +118,23 @@ def _request_for(claim: Claim, timeout_ms: int) -> ClaimAddress | AllocateBlock:
     (address, prefix_len), labels = parse_interface(claim.address), own_labels(claim.labels)
     if claim.class_ == BLOCK:
         return AllocateBlock(holder, prefix_len, enclosing(address, prefix_len), timeout_ms, labels)
-    if NETNS in labels and not _is_visible(labels[NETNS], labels.get(NETNS_ID, "")):
-        labels.pop(SEEN_FROM, None)  # otherwise the daemon would take the container for gone
+    if BOOT in labels or NETNS in labels:
+        labels = _as_seen_here(labels)
     same = (VIA,) if NETWORK in labels else ()  # as with a repeated ADD, an existing lease gets these labels
     return ClaimAddress(holder, address, prefix_len, timeout_ms, labels=labels, class_=claim.class_, same=same)
+
+
+def _as_seen_here(labels: Mapping[str, str]) -> dict[str, str]:
+    """Return the labels of a container without those by which the daemon would take it for gone.
+
+    If they name an earlier boot, it may have started again since they were exported, in any namespace.
+    """
+    if _is_visible(labels.get(NETNS, ""), labels.get(NETNS_ID, "")):
+        return dict(labels)
+    boot = boot_id(BOOT_ID)
+    if boot and labels.get(BOOT, boot) != boot:
+        return {key: text for key, text in labels.items() if key not in (NETNS, NETNS_ID, SEEN_FROM)} | {BOOT: boot}
+    return {key: text for key, text in labels.items() if key != SEEN_FROM or NETNS not in labels}
 
 
 def _is_visible(path: str, namespace: str) -> bool:

@@ -200,15 +200,32 @@ def test_addresses_are_handed_back_only_where_host_local_looks(launch: Launch, r
 def test_the_lease_of_a_container_that_was_restarted_is_renewed(launch: Launch, run: Run, tmp_path: Path) -> None:
     _, client = launch()
     labels = {"ringipam.via": "cni", "ringipam.network": "web", "ringipam.boot": "earlier"}
-    client.import_batch(claims=[{"id": "ours", "address": "10.44.0.2/24", "class": "container", "labels": labels}])
+    lease = client.allocate("ours", "10.44.0.0/24", labels=labels)
     (network := tmp_path / "web").mkdir()
     (network / "lock").touch()
-    (network / "10.44.0.2").write_bytes(b"ours\r\neth0")
+    (network / str(lease.address)).write_bytes(b"ours\r\neth0")
 
     assert run("import", network, "--yes").out.endswith("imported\n")
 
     assert client.lookup("ours")[0].labels["ringipam.boot"] == boot_id(BOOT_ID), "or it is released as one of a reboot"
     assert run("import", network).out.endswith("no changes\n")
+
+
+def test_a_list_from_before_a_reboot_does_not_make_a_container_look_gone(
+    launch: Launch, run: Run, tmp_path: Path
+) -> None:
+    """It may have started again with the same address, and the daemon releases the leases of an earlier boot."""
+    labels = {"ringipam.via": "cni", "ringipam.network": "web"}
+    then = {"ringipam.boot": "earlier", "ringipam.netns": "/run/netns/gone", "ringipam.netns-id": "4:4026530000"}
+    launch()[1].allocate("ours", labels=labels | then)
+    (file := tmp_path / "leases.csv").write_text(run("list", "--csv").out)
+    _, client = launch(directory="new")
+    client.prime()
+
+    assert run("import", file, "--yes").out.endswith("imported\n")
+
+    assert client.lookup("ours")[0].labels == labels | {"ringipam.boot": boot_id(BOOT_ID)}
+    assert run("import", file).out.endswith("no changes\n")
 
 
 def test_a_list_is_utf_8_under_any_locale(launch: Launch, run: Run, monkeypatch: pytest.MonkeyPatch) -> None:
