@@ -359,6 +359,26 @@ async def test_a_del_without_a_namespace_keeps_the_lease_of_a_process_that_the_d
 
 
 @pytest.mark.root
+async def test_a_del_without_a_namespace_keeps_an_address_that_is_used_elsewhere_than_its_lease_says(
+    cni: Host, netns: Netns
+) -> None:
+    """The lease was asked for without CNI, or has the labels of an earlier container from a replica."""
+    await cni("ADD", conf(ipam={"ranges": [[{"subnet": "10.1.247.0/24"}]]}), netns="/nowhere")
+    lease = await cni.node.allocate("c1", "10.1.247.0/24")
+    subprocess.run(["ip", "-n", netns.name, "link", "set", "lo", "up"], check=True)
+    subprocess.run(["ip", "-n", netns.name, "address", "add", f"{lease.address}/32", "dev", "lo"], check=True)
+    with netns.process() as container:
+        try:
+            assert (await cni("DEL", netns="")).done
+            assert await cni.leases() == [lease]
+        finally:
+            container.kill()
+
+    await cni("DEL", netns="")
+    assert await cni.leases() == []
+
+
+@pytest.mark.root
 @pytest.mark.parametrize("way", ["by the number of a process", "by a mount"])
 async def test_a_path_that_leads_elsewhere_for_the_caller_is_not_judged_by_what_is_there_for_the_daemon(
     cni: Host, netns: Netns, monkeypatch: pytest.MonkeyPatch, way: str

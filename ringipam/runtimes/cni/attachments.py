@@ -8,7 +8,7 @@ import trio
 
 from ringipam.errors import RingIpamError
 from ringipam.host.keyedlock import KeyedLock
-from ringipam.model.attachment import BOOT, INTERFACE, NETNS, NETNS_ID, NETWORK, SEEN_FROM
+from ringipam.model.attachment import ASKED_FOR, BOOT, INTERFACE, NETNS, NETNS_ID, NETWORK, SEEN_FROM
 from ringipam.model.lease import LABEL_LENGTH_MAX, VIA, Lease
 from ringipam.runtimes.cni.call import Call
 from ringipam.runtimes.cni.netns import Kernel, is_quick
@@ -71,17 +71,21 @@ class Attachments(RuntimeLeases):
 
         A main plugin removes an interface only from the namespace that its call names. The address is compared, as the
         kernel reuses the numbers of namespaces. If the call names none, and the namespace is unknown or not every
-        thread can be seen, the process of the ADD's path counts too.
+        thread can be seen, the process of the ADD's path counts too. If the labels may be those of an earlier
+        container, so does every process with the address, and every one that cannot be seen.
         """
         at, found, searches = self.machine.at, [], self._searches
         for lease in [one for one in leases if one.labels.get(BOOT, "") == self.boot]:
+            if not netns and ASKED_FOR in lease.labels and await self._may_be_anywhere(lease, searches):
+                found.append(lease)
+                continue
             if (namespace := lease.labels.get(NETNS_ID)) is None:
                 found += [lease] if self._has_process(lease, netns) else []
                 continue
             named = at(netns) if is_quick(netns) else await trio.to_thread.run_sync(at, netns)
             if namespace in (named, self.host_netns):
                 continue
-            in_use = await self._in_use(searches)
+            in_use = await self._namespaces(searches)
             if in_use is None and self._has_process(lease, netns):
                 found.append(lease)
             elif in_use is None or namespace in in_use:
@@ -89,10 +93,13 @@ class Attachments(RuntimeLeases):
                 found += [lease] if str(lease.address) in there else []
         return found
 
+    async def _may_be_anywhere(self, lease: Lease, searches: int) -> bool:
+        return await self._namespaces(searches) is None or bool(await self.in_use([lease]))
+
     def _has_process(self, lease: Lease, netns: str) -> bool:
         return not netns and self.machine.names_process(lease.labels.get(NETNS, ""))
 
-    async def _in_use(self, searches: int) -> set[str] | None:
+    async def _namespaces(self, searches: int) -> set[str] | None:
         """Ask a search that is later than the first `searches`. Calls share one, as a host can have many threads."""
         async with self._searching:
             if self._searched[0] <= searches:
