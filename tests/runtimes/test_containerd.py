@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import json
+import shutil
 import signal
 import time
 from collections.abc import Callable, Iterator
@@ -131,6 +133,22 @@ def test_a_container_in_the_foreground_keeps_its_address_over_a_restart_of_conta
     assert held(alone) == {"c": address}
     alone("tasks", "rm", "--force", "c", check=False)
     held_is(alone, {})
+
+
+def test_the_task_that_is_left_when_the_main_plugin_fails_keeps_its_lease(alone: Containerd) -> None:
+    """Without iptables, `bridge` fails when the address is on the interface already, and sends a DEL by itself."""
+    machine, network = alone.machine, conflist("a")
+    network["plugins"][0]["ipMasq"] = True
+    machine.write("/etc/cni/net.d/00-a.conflist", json.dumps(network))
+    run = (shutil.which("ctr") or "ctr", "run", "--detach", *alone.options("c"), "/bin/sleep", "1000000")
+    try:
+        with pytest.raises(AssertionError, match="iptables"):
+            machine.run("env", "PATH=/nowhere", *run)
+    finally:
+        machine.run("rm", "/etc/cni/net.d/00-a.conflist")
+
+    pid = alone("tasks", "ls").splitlines()[1].split()[1]
+    assert held(alone)["c"] in machine.run("nsenter", f"--net=/proc/{pid}/ns/net", "ip", "-o", "address")
 
 
 def test_a_container_is_not_started_again_while_its_sidecar_has_its_address(alone: Containerd) -> None:

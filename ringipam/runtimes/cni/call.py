@@ -54,6 +54,8 @@ class Call:
     stdin: bytes
     addresses: frozenset[str]
     """For an ADD, the addresses of the interfaces in CNI_NETNS. Empty if the program could not read them."""
+    undoes_add: bool
+    """The main plugin sends this DEL as its ADD has failed. It does not remove the interface then."""
 
 
 def parse_call(body: bytes) -> Call:
@@ -83,6 +85,7 @@ def parse_call(body: bytes) -> Call:
         variables["CNI_NETNS_OVERRIDE"].lower() in ("1", "true"),
         stdin,
         listed_addresses(variables["RINGIPAM_ADDRESSES"]),
+        bool(variables["RINGIPAM_FAILED_ADD"]),
     )
 
 

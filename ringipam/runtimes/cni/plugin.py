@@ -172,13 +172,15 @@ class Plugin:
     async def _delete(self, call: Call, network: NetworkConfig) -> None:
         """Release the addresses of an attachment, if it has any (SPEC: "should complete a DEL without error").
 
-        The DEL of `ctr` names no namespace, and also comes for a container that goes on. The reaper ends such a lease.
+        The DEL of `ctr` names no namespace, and also comes for a container that goes on. Nor does `ctr` end the
+        task of a failed ADD. The reaper ends such leases.
         """
+        cleared = "" if call.undoes_add else call.netns
         async with self._leases.locks.of(call.container):
             held = await self._leases.held(call, network.name)
-            if used := await self._leases.used_elsewhere(held, call.netns):
+            if used := await self._leases.used_elsewhere(held, cleared):
                 await trio.sleep(ENDING_S)
-                used = await self._leases.used_elsewhere(used, call.netns)
+                used = await self._leases.used_elsewhere(used, cleared)
             held = [lease for lease in held if lease not in used]
             await self._leases.release_all(lease for lease in held if not self._is_of_a_later_add(lease, call))
         self._exhausted.pop(network.name, None)

@@ -4,8 +4,8 @@
  * container, on hosts where nothing else of ringipam may be installed. hatch_build.py compiles it.
  *
  * The request is POST /v1/cni. Its body has every CNI_* variable as KEY=VALUE with a zero byte (for ADD also
- * RINGIPAM_ADDRESSES), another zero byte, and standard input unchanged. The program prints the body of the answer.
- * Status 200 is success, anything else is failure.
+ * RINGIPAM_ADDRESSES, for DEL perhaps RINGIPAM_FAILED_ADD), another zero byte, and standard input unchanged. The
+ * program prints the body of the answer. Status 200 is success, anything else is failure.
  *
  * A DEL must not be lost (CNI SPEC, "DEL": a plugin should complete it without error even if resources are missing).
  * If the daemon does not answer a DEL, the program stores it as a tombstone: a file with the body of the request, which
@@ -162,6 +162,34 @@ static void read_addresses(void)
     body[body_size++] = '\0';
 }
 
+/* Add RINGIPAM_FAILED_ADD if the main plugin that sends this DEL was itself started for an ADD. It then leaves the
+ * address on the container's interface. */
+static void note_failed_add(void)
+{
+    static const char adds[] = "\0CNI_COMMAND=ADD", note[] = "RINGIPAM_FAILED_ADD=1";
+    size_t at, size = 1; /* each variable follows a zero byte, as `answer` is still empty */
+    ssize_t got;
+    int fd;
+
+    text_size = 0;
+    add("/proc/");
+    add_number((unsigned long long)getppid());
+    add("/environ");
+    text[text_size] = '\0';
+    if (body_size + sizeof note >= BODY_SIZE_MAX || (fd = openat(AT_FDCWD, text, O_RDONLY | O_CLOEXEC)) < 0)
+        return;
+    while ((got = read(fd, answer + size, sizeof answer - size)) > 0)
+        size += (size_t)got;
+    close(fd);
+    for (at = 0; at + sizeof adds <= size; at++)
+        if (!answer[at] && memcmp(answer + at, adds, sizeof adds) == 0) {
+            memcpy(body + body_size, note, sizeof note);
+            body_size += sizeof note;
+            break;
+        }
+    memset(answer, 0, size);
+}
+
 /* Add every CNI_* variable, then an empty one. If a name occurs twice, the first counts, as for getenv. */
 static int read_environment(const char *command)
 {
@@ -183,6 +211,8 @@ static int read_environment(const char *command)
     }
     if (strcmp(command, "ADD") == 0)
         read_addresses();
+    if (strcmp(command, "DEL") == 0)
+        note_failed_add();
     body[body_size++] = '\0';
     input_at = body_size;
     return 0;
