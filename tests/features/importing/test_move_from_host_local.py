@@ -159,3 +159,19 @@ def test_fifty_containers_move_to_ringipam_and_back_without_a_restart(
     runtime.stop("new0")
     assert runtime.fill("again") == 2, "host-local has released what it was handed"
     assert runtime.all_answer()
+
+
+def test_a_container_whose_address_another_one_has_too_is_not_called_gone(
+    launch: Callable[..., tuple[Daemon, Client]], run: Run, runtime: Runtime, tmp_path: Path
+) -> None:
+    """The manual says to release the addresses of containers that are gone."""
+    launch()
+    runtime.ipam["subnet"] = "10.45.7.0/26"
+    runtime.start("web")
+    twin = ("address", "add", f"{runtime.running['web']}/32", "dev", "lo")
+    subprocess.run(["ip", "-n", f"{PREFIX}host", *twin], check=True)
+
+    done = run("import", tmp_path / "networks", "--yes", "--prefix-len", "26")
+
+    assert "several containers have this address" in done.out
+    assert "no running container" not in done.out

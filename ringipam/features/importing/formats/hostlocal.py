@@ -68,8 +68,10 @@ def _read_address(path: Path, sets: dict[int, int], running: Running, found: Fou
         found.note(str(path), "the file names no container, as host-local was interrupted")
         return
     seen = running.at(address)
-    if seen is None:
+    if not running.has(address):
         found.note(str(path), "no running container was seen with this address; it is taken over all the same")
+    elif seen is None:
+        found.note(str(path), "several containers have this address; it is taken over for the one that the file names")
     same = [number for number, last in sets.items() if family_of(last) == family_of(address)]
     set_ = min(same, key=lambda number: sets[number] ^ address, default=0)
     labels = running.labels(address, path.parent.name, interface.strip(), set_)

@@ -53,6 +53,9 @@ class Running:
         found = self._seen.get(address, [])
         return found[0] if len(found) == 1 else None
 
+    def has(self, address: int) -> bool:
+        return address in self._seen
+
     def labels(self, address: int, network: str, interface: str, set_: int) -> dict[str, str]:
         """Return the labels by which DEL, GC and the check for lost containers find a lease."""
         seen = self.at(address)
