@@ -16,7 +16,7 @@ from sim.mutants.mutant import Edit, Mutant, Shown, one_user
 MUTANTS = (
     one_user(
         "block-told-by-its-first-address",
-        214,
+        74,
         "The owner of a leased block learns only of its first address.",
         Edit(Holders.leased_not_owned, "Range(*lease.span)", "Range(lease.at, lease.at + 1)"),
     ),
@@ -48,7 +48,7 @@ MUTANTS = (
     ),
     one_user(
         "users-stay-behind",
-        0,
+        95,
         "A host that changes to another ring brings no leases of users, machines and devices.",
         Edit(Rejoins._finish_rejoin, "if not same_ring and not verb.drop_leases:", "if False:"),
     ),
