@@ -370,7 +370,7 @@ TESTED = (
         "S39",
         "old-disk-undoes-a-mark",
         "A host with an old disk ignores that a replica has its spare address as used.",
-        Edit(merged, "own if own.marked else copied", "own"),
+        Edit(merged, "marked = own if own.marked else copied", "return own\n        marked = own"),
     ),
     caught_by_tests(
         "S39",

@@ -49,6 +49,19 @@ def test_a_book_of_many_leases_says_what_one_says_to_which_they_were_added() -> 
     assert len(whole.blocks_within(*everywhere)) == 30
 
 
+def test_every_index_has_the_new_labels_of_a_lease() -> None:
+    leases = [lease(1, "net", "10.0.0.16", BLOCK), lease(2, "user:ann", "10.0.0.1", "user")]
+    book = LeaseBook(leases)
+
+    block, user = changed = [each.changed({"state": "new"}) for each in leases]
+    for each in changed:
+        book.replace(each)
+
+    assert list(book) == [book.at(each.at) for each in leases] == [*book.of("net"), *book.of("user:ann")] == changed
+    assert book.block_over(block.at + 1) == block
+    assert list(book.lasting.values()) == [user]
+
+
 def test_a_book_tells_the_addresses_of_both_families() -> None:
     leases = many()
 

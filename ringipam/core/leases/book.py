@@ -154,6 +154,10 @@ class LeaseBook:
         self.by_number[lease.lease] = self._by_address[lease.at] = lease
         self._by_id[lease.id] = tuple(lease if of.lease == lease.lease else of for of in self._by_id[lease.id])
         self.changed.setdefault(lease.lease, False)
+        if lease.class_ in LASTING:
+            self.lasting[lease.lease] = lease
+        if lease.class_ == BLOCK:
+            self._blocks[lease.at] = lease
 
     def remove(self, lease: Lease) -> None:
         del self.by_number[lease.lease]

@@ -13,7 +13,8 @@ from msgspec.structs import replace
 
 from ringipam.api.leases import Allocate, AllocateBlock, ClaimAddress
 from ringipam.model.attachment import ASKED_FOR, BOOT
-from ringipam.model.lease import DESCRIPTION, LABELS_MAX, NAMED, NO_LABELS, STATIC, VIA, Lease, fitted
+from ringipam.model.lease import DESCRIPTION, LABELS_MAX, MARKED, NAMED, NO_LABELS, STATIC, VIA, Lease, fitted
+from ringipam.model.marks import bits_of, mark_of
 
 
 def asked_again(lease: Lease, verb: Allocate | AllocateBlock | ClaimAddress) -> Lease:
@@ -51,7 +52,8 @@ def merged(own: Lease, copied: Lease, *, is_newer: bool, was_asked_for: bool) ->
     if own.class_ != copied.class_:
         return copied if copied.class_ == STATIC else own
     if own.marked != copied.marked:  # a spare address is in use, although no socket shows it
-        return own if own.marked else copied
+        marked = own if own.marked else copied
+        return marked.changed({MARKED: mark_of(bits_of(own.marked) | bits_of(copied.marked))})
     if was_asked_for or own.labels == copied.labels:
         return own
     later = copied if is_newer else own

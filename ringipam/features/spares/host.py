@@ -37,6 +37,7 @@ from ringipam.model.lease import (
     spare_pool,
     time_text,
 )
+from ringipam.model.marks import BY_HAND
 
 KEEP_S = 0.5
 """How soon a server on a spare address is noticed."""
@@ -352,4 +353,4 @@ class SpareKeeper:
 
 def _marks(lease: Lease) -> list[str]:
     """Return who uses a spare address without a socket on this host."""
-    return list(filter(None, (lease.marked, lease.foreign)))
+    return list(filter(None, (lease.marked and BY_HAND, lease.foreign)))

@@ -39,6 +39,7 @@ from ringipam.model.lease import (
     spare_pool,
     time_text,
 )
+from ringipam.model.marks import bits_of, mark_of
 from ringipam.model.plan import Pool
 
 STEPS = {
@@ -251,7 +252,8 @@ class Spares(Part):
             )
         if verb.on and lease.state != ACTIVE:
             lease = self._change(lease, ACTIVE)
-        self.use.relabel(lease.changed({MARKED: "by hand" if verb.on else ""}))
+        bits, bit = bits_of(lease.marked), 1 << (verb.address - lease.at)
+        self.use.relabel(lease.changed({MARKED: mark_of(bits | bit if verb.on else bits & ~bit)}))
         if verb.on:  # the disk may be old, and its replica would replace this lease (S27)
             self._allocator.told(Leased(lease, new=False))
         self.effects.reply(request, None)

@@ -14,11 +14,13 @@ from solo import Solo, ip
 from ringipam.api.cluster import Apply, Leave, Prime
 from ringipam.api.leases import Allocate, AllocateBlock, ClaimAddress, Leased, Release
 from ringipam.core.events import LeaseEnded
+from ringipam.core.leases.repeated import merged
 from ringipam.errors import NotFoundError, RequestError
 from ringipam.features.spares.requests import KeepSpares, UseSpare
 from ringipam.features.spares.rules import CONFIRM_S, RETRY_MS
 from ringipam.model.address import parse_address, parse_subnet
-from ringipam.model.lease import ACTIVE, RESERVED, STANDBY, STATE, UNALLOCATED, UNMANAGED
+from ringipam.model.lease import ACTIVE, MARKED, RESERVED, STANDBY, STATE, UNALLOCATED, UNMANAGED
+from ringipam.model.marks import bits_of, mark_of
 from ringipam.model.plan import Plan, Pool, read_plan
 from sim.cluster import World
 from sim.features.spares.daemon import NEIGHBOURS, Interfaces, run
@@ -231,6 +233,24 @@ def test_d1_a_pool_with_blocks_keeps_whole_blocks() -> None:
     assert answer.wanted == [("spare:public:1", "public", 29)]
 
 
+@pytest.mark.parametrize(("one", "other"), [(0, 1), (1, 0), (1023, 5)])
+def test_a_block_is_used_by_hand_until_that_is_ended_for_each_of_its_addresses(one: int, other: int) -> None:
+    agent = Agent(POOL)
+    agent.solo = solo = Solo("10.0.0.0/20")
+    solo.answer(Apply(Plan(pool={"public": replace(POOL, cidr="10.0.4.0/22", block=22)})))
+    solo.answer(KeepSpares(frozenset()))
+    first = solo.answer(AllocateBlock("spare:public:1", 22, None, 1_000, {STATE: RESERVED}, "public")).lease.at
+    agent.keep(confirmed=frozenset({first}))
+
+    for offset in (one, other):
+        assert solo.answer(UseSpare(first + offset)) is None
+    solo.answer(UseSpare(first + other, on=False))
+    assert agent.keep()[first] == ACTIVE
+
+    solo.answer(UseSpare(first + one, on=False))
+    assert agent.keep()[first] == STANDBY
+
+
 def test_a_block_stays_leased_while_any_of_its_addresses_is_configured() -> None:
     solo = Agent(replace(POOL, block=30)).solo
     solo.answer(KeepSpares())
@@ -324,3 +344,10 @@ def test_a_host_that_leaves_gives_a_used_address_away_only_once_it_is_off_the_in
     assert isinstance(answer(world, "h1", Leave(20_000, drop_leases=True)), dict)
 
     assert not interfaces.on["h1"]
+
+
+def test_a_block_that_a_replica_has_too_keeps_the_marks_of_both() -> None:
+    block = Agent().solo.answer(AllocateBlock("spare:public:1", 29, None, 1_000, {STATE: ACTIVE})).lease
+    own, copied = (block.changed({MARKED: mark_of(bits)}) for bits in (0b001, 0b100))
+
+    assert bits_of(merged(own, copied, is_newer=True, was_asked_for=False).marked) == 0b101
