@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Container, Iterator, Mapping
 from functools import partial
 from hashlib import blake2b
+from itertools import islice
 
 from msgspec import DecodeError, json
 from msgspec.structs import replace
@@ -35,7 +36,7 @@ from ringipam.model.plan import (
 SEARCH_MS, CHECK_MS = 3_000, 100
 """How long to search for strangers at most, and how often to look whether that is over."""
 ASK_MS, ASKED_MAX = 1_000, 64
-"""How long other hosts have to say who has an address, and about how many they are asked."""
+"""How long other hosts have to say who has an address, and about how many they are asked at a time."""
 PLANNED = POOL_PREFIX, GROUP_PREFIX, ABOUT
 """The names of documents that `apply` writes start with one of these."""
 
@@ -150,7 +151,12 @@ class Planner(Part):
             for address, *_ in group.placed
             if address not in self.shared.group_at and self.ranges.of(address) is None
         }
-        left = dict(list((wanted | virtual).items())[:ASKED_MAX])
+        self._ask_next(plan, request, iter((wanted | virtual).items()), virtual)
+
+    def _ask_next(self, plan: Plan, request: int, unasked: Iterator[tuple[int, str]], virtual: Container[int]) -> None:
+        """Ask about some of the addresses, and about the next ones if nobody has these."""
+        left = dict(islice(unasked, ASKED_MAX)) if request in self._requests.open else {}
+        is_last = len(left) < ASKED_MAX
         if not left:
             self._finish(request, plan)
 
@@ -166,8 +172,10 @@ class Planner(Part):
             if holder is not None:
                 text = f"{holder.address} cannot be {use}: {holder.id} on {holder.host} has it"
                 self._requests.answer(request, InUseError(text, holder={"id": holder.id, "host": holder.host}))
-            elif not left:
+            elif not left and is_last:
                 self._finish(request, plan)
+            elif not left:
+                self.timers.new(partial(self._ask_next, plan, request, unasked, virtual)).within()
 
         for address in list(left):
             self._explaining.find_leases(address, ASK_MS, partial(found, address))

@@ -2,17 +2,20 @@
 
 from __future__ import annotations
 
+import pytest
 from group_daemons import Daemons
 from holders import answer, leased
 from test_holder_rings import give_up, two_rings
 
 from ringipam.api.cluster import AddRange, Apply
 from ringipam.api.leases import Allocate
+from ringipam.errors import InUseError
 from ringipam.model.address import parse_cidr
 from ringipam.model.plan import Group, Plan
 
 
-def test_a_group_gets_no_address_of_a_brought_user_outside_the_ranges() -> None:
+@pytest.mark.parametrize("others", [0, 64, 200])
+def test_a_group_gets_no_address_of_a_brought_user_outside_the_ranges(others: int) -> None:
     world, _ = two_rings()
     daemons = Daemons(world)
     extra = parse_cidr("10.9.0.0/28")
@@ -21,7 +24,11 @@ def test_a_group_gets_no_address_of_a_brought_user_outside_the_ranges() -> None:
     world.run_for(5_000)
     give_up(world)
 
-    answer(world, "h5", Apply(Plan(group={"web": Group((bob.interface,), prefer="h5")})))
+    groups = {f"a{n}": Group(tuple(f"192.0.{n}.{at}/24" for at in range(1, 9))) for n in range(others // 8)}
+    plan = Plan(group=groups | {"web": Group((bob.interface,), prefer="h5")})
+    refusals = [answer(world, host, Apply(plan)) for host in ("h5", "h1")]
     world.run_for(30_000)
 
+    assert [type(one) for one in refusals] == [InUseError, InUseError]
     assert daemons.up(bob.at) == []
+    assert isinstance(answer(world, "h5", Apply(Plan(group=groups))), dict), "the other addresses are free"
