@@ -27,6 +27,8 @@ OURS = "ringipam-"
 """The names of our files start with it."""
 NEXT = ".ringipam"
 """dnsmasq ignores files that start with a dot."""
+CONFIG = ".conf"
+"""The configuration of our own server."""
 FILES_MAX = 2_000
 """With more files, they are joined into one."""
 ANSWER_S = 0.05
@@ -175,7 +177,9 @@ def _configured_directories(process: Path) -> set[Path]:
             for file in Path(path).glob("*") if name in ("conf-dir", "7") else [Path(path)]:
                 with suppress(OSError):
                     options += OPTION.findall(file.read_text(errors="replace"))
-    return {Path(path).resolve() for name, path in options if name == "dhcp-hostsdir"}
+    # The file of our own server lies in its directory, and may have been deleted with that.
+    own = {Path(path).parent.resolve() for name, path in options if name == "conf-file" and Path(path).name == CONFIG}
+    return own | {Path(path).resolve() for name, path in options if name == "dhcp-hostsdir"}
 
 
 def _description(directory: Path) -> str:

@@ -15,7 +15,7 @@ from typing import Any
 import trio
 
 from ringipam.errors import RequestError, RingIpamError
-from ringipam.features.machines.dnsmasq import ANSWER_S, READ_S, Hosts, find_readers
+from ringipam.features.machines.dnsmasq import ANSWER_S, CONFIG, READ_S, Hosts, find_readers
 from ringipam.features.machines.relay import Relay
 from ringipam.features.machines.requests import ServeDhcp
 from ringipam.features.machines.sightings import watch_use
@@ -116,6 +116,7 @@ class DhcpKeeper:
 
     async def _take_over(self) -> None:
         """End what an earlier process of the daemon has left."""
+        self._hosts.load()  # this makes the directory again, if it was deleted while our server went on
         used = {self._own}
         with suppress(FileNotFoundError):
             used.add(Path(self._note.read_text(errors="replace").replace("\0", "")))  # a power failure can damage it
@@ -130,7 +131,6 @@ class DhcpKeeper:
             former = Hosts(directory)
             if not await former.read_again([], {}) and directory != self._own:
                 await self._check_unread(former)
-        self._hosts.load()
         self._note.write_text(str(self._hosts.directory))
 
     async def _check_unread(self, former: Hosts) -> None:
@@ -208,7 +208,7 @@ class DhcpKeeper:
         program = shutil.which("dnsmasq", path=PROGRAMS)
         if program is None:
             raise OSError(0, "dnsmasq is not installed: install the package dnsmasq-base")
-        file = self._hosts.directory / ".conf"
+        file = self._hosts.directory / CONFIG
         file.write_text(config)
         options = f"--conf-file={file}", "--keep-in-foreground", "--log-facility=-"
         self._process = await trio.lowlevel.open_process([program, *options], stderr=subprocess.PIPE)

@@ -22,7 +22,8 @@ pytestmark = [
 ]
 
 
-def test_it_ends_although_the_next_daemon_has_no_data_and_no_server(tmp_path: Path) -> None:
+@pytest.mark.parametrize("lacks", ["server", "directory"])
+def test_it_ends_although_the_next_daemon_has_no_data(tmp_path: Path, lacks: str) -> None:
     """After the removal of the old peer, nobody would ask that server before an address gets another holder."""
     with Lab(tmp_path, 1, POOL) as lab:
         (host,) = lab.hosts
@@ -33,7 +34,9 @@ def test_it_ends_although_the_next_daemon_has_no_data_and_no_server(tmp_path: Pa
 
         host.stop(signal.SIGKILL)
         shutil.rmtree(host.data)
-        host.launch()
+        if lacks == "directory":
+            shutil.rmtree(host.socket.with_suffix(".dhcp"))
+        host.launch(*(("--dhcp", "own") if lacks == "directory" else ()))
 
         until("nothing is offered", lambda: not nic.boot(), 10)
 
