@@ -104,6 +104,29 @@ def test_a_dnsmasq_that_the_daemon_cannot_find_still_counts_after_a_start_withou
         until("it no longer counts", lambda: not serving(host))
 
 
+class HostThatSeesNoProcesses(Host):
+    """Its /proc hides every process that has another group, as dnsmasq has."""
+
+    def command(self, *options: str) -> list[str]:
+        hide = "unshare", "--mount", "sh", "-c", 'mount -t proc -o hidepid=invisible proc /proc && exec "$@"', "sh"
+        confined = "setpriv", "--bounding-set=-sys_ptrace", "--regid=4242", "--clear-groups"
+        return [*self.inside, *hide, *confined, *super().command(*options)[len(self.inside) :]]
+
+
+@pytest.mark.needs("setpriv")
+def test_the_own_server_forgets_a_removed_machine_although_the_daemon_cannot_see_it(tmp_path: Path) -> None:
+    with Lab(tmp_path, 1, POOL, host_type=HostThatSeesNoProcesses) as lab:
+        (host,) = lab.hosts
+        serve(lab, lab.hosts)
+        nic = Nic(host)
+        machine(host, "add", "m1", "--mac", nic.mac)
+        assert address_of(host, "m1") == nic.boot()
+
+        machine(host, "remove", "m1")
+
+        assert not nic.boot()
+
+
 class HostWithoutRawSockets(Host):
     """Without `--dhcp`, its daemon lacks the capability to ask a DHCP server."""
 
