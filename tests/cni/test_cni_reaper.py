@@ -378,6 +378,38 @@ async def test_a_del_without_a_namespace_keeps_an_address_that_is_used_elsewhere
     assert await cni.leases() == []
 
 
+@pytest.mark.parametrize(("path", "kept"), [("/proc/9999999/ns/net", 1), ("/run/netns/cni-gone", 0)])
+async def test_a_daemon_that_sees_no_process_keeps_such_a_lease_only_for_ctr(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, path: str, kept: int
+) -> None:
+    monkeypatch.setattr("calling.machine_of", lambda _, boot: machine_of(tmp_path, boot, tmp_path))
+    async with open_host(tmp_path) as cni:
+        await cni("ADD", conf(ipam={"ranges": [[{"subnet": "10.1.246.0/24"}]]}), netns=path)
+        await cni.node.allocate("c1", "10.1.246.0/24")
+
+        await cni("DEL", netns="")
+
+        assert len(await cni.leases()) == kept
+
+
+async def test_the_del_of_the_runtime_ends_a_lease_that_the_del_of_a_failed_add_has_kept(
+    cni: Host, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("ringipam.runtimes.cni.plugin.caller_process", lambda: 0)
+    with started() as container:
+        try:
+            path = f"/proc/{container.pid}/ns/net"
+            await cni("ADD", netns=path)
+
+            await cni("DEL", netns=path, RINGIPAM_FAILED_ADD="1")
+            assert len(await cni.leases()) == 1
+
+            await cni("DEL", netns=path)
+            assert await cni.leases() == []
+        finally:
+            container.kill()
+
+
 @pytest.mark.root
 @pytest.mark.parametrize("way", ["by the number of a process", "by a mount"])
 async def test_a_path_that_leads_elsewhere_for_the_caller_is_not_judged_by_what_is_there_for_the_daemon(

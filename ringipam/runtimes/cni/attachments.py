@@ -11,7 +11,7 @@ from ringipam.host.keyedlock import KeyedLock
 from ringipam.model.attachment import ASKED_FOR, BOOT, INTERFACE, NETNS, NETNS_ID, NETWORK, SEEN_FROM
 from ringipam.model.lease import LABEL_LENGTH_MAX, VIA, Lease
 from ringipam.runtimes.cni.call import Call
-from ringipam.runtimes.cni.netns import Kernel, is_quick
+from ringipam.runtimes.cni.netns import PROCESS_PATH, Kernel, is_quick
 from ringipam.runtimes.cni.requested import POD_LABELS
 from ringipam.runtimes.leases import RuntimeLeases
 from ringipam.server.routes import Asker
@@ -70,9 +70,10 @@ class Attachments(RuntimeLeases):
         """Return the leases whose address a process still has in their namespace, unless that is the one at `netns`.
 
         A main plugin removes an interface only from the namespace that its call names. The address is compared, as the
-        kernel reuses the numbers of namespaces. If the call names none, and the namespace is unknown or not every
-        thread can be seen, the process of the ADD's path counts too. If the labels may be those of an earlier
-        container, so does every process with the address, and every one that cannot be seen.
+        kernel reuses the numbers of namespaces. A call that names none has removed nothing. Then these count too:
+
+        * the process of the ADD's path, if the namespace is unknown or not every thread can be seen
+        * any process with the address, if the labels may be those of an earlier container
         """
         at, found, searches = self.machine.at, [], self._searches
         for lease in [one for one in leases if one.labels.get(BOOT, "") == self.boot]:
@@ -94,7 +95,9 @@ class Attachments(RuntimeLeases):
         return found
 
     async def _may_be_anywhere(self, lease: Lease, searches: int) -> bool:
-        return await self._namespaces(searches) is None or bool(await self.in_use([lease]))
+        """Where nothing can be seen, a container of `ctr` counts as running. Other runtimes send DEL after the end."""
+        is_of_ctr = PROCESS_PATH.fullmatch(lease.labels.get(NETNS, "")) is not None
+        return (is_of_ctr and await self._namespaces(searches) is None) or bool(await self.in_use([lease]))
 
     def _has_process(self, lease: Lease, netns: str) -> bool:
         return not netns and self.machine.names_process(lease.labels.get(NETNS, ""))

@@ -55,7 +55,7 @@ class Call:
     addresses: frozenset[str]
     """For an ADD, the addresses of the interfaces in CNI_NETNS. Empty if the program could not read them."""
     undoes_add: bool
-    """The main plugin sends this DEL as its ADD has failed. It does not remove the interface then."""
+    """The main plugin sends this DEL as its ADD has failed. It may leave the address on the interface."""
 
 
 def parse_call(body: bytes) -> Call:

@@ -12,6 +12,7 @@ from pathlib import Path
 from ringipam.node.boot_id import BOOT_ID, boot_id
 
 PROC = Path("/proc")
+PROCESS_PATH = re.compile(r"/proc/([1-9][0-9]{0,6})/ns/net")
 QUICK = ("/proc/", "/run/", "/var/run/")
 """Paths below these are in memory, so `stat` never blocks."""
 
@@ -96,7 +97,7 @@ class Kernel:
 
     def names_process(self, path: str) -> bool:
         """Return whether a path is /proc/PID/ns/net of a process that exists, even if /proc hides that."""
-        if not (named := re.fullmatch(r"/proc/([1-9][0-9]{0,6})/ns/net", path)):
+        if not (named := PROCESS_PATH.fullmatch(path)):
             return False
         try:
             os.kill(int(named[1]), 0)

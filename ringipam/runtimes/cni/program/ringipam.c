@@ -162,7 +162,7 @@ static void read_addresses(void)
     body[body_size++] = '\0';
 }
 
-/* Add RINGIPAM_FAILED_ADD if the main plugin that sends this DEL was itself started for an ADD. It then leaves the
+/* Add RINGIPAM_FAILED_ADD if the main plugin that sends this DEL was itself started for an ADD. It may leave the
  * address on the container's interface. */
 static void note_failed_add(void)
 {
