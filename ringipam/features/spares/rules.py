@@ -250,9 +250,12 @@ class Spares(Part):
             raise NotFoundError(
                 f"{address_text(verb.address)} is no spare address of this host: see `ringipam addresses`"
             )
+        bits, bit = bits_of(lease.marked), 1 << (verb.address - lease.at)
+        if not verb.on and bits and not bits & bit:
+            marked = address_text(lease.at + bits.bit_length() - 1)
+            raise RequestError(f"{address_text(verb.address)} is not marked as used, but {marked} of its block is")
         if verb.on and lease.state != ACTIVE:
             lease = self._change(lease, ACTIVE)
-        bits, bit = bits_of(lease.marked), 1 << (verb.address - lease.at)
         self.use.relabel(lease.changed({MARKED: mark_of(bits | bit if verb.on else bits & ~bit)}))
         if verb.on:  # the disk may be old, and its replica would replace this lease (S27)
             self._allocator.told(Leased(lease, new=False))

@@ -18,7 +18,7 @@ from ringipam.core.leases.repeated import merged
 from ringipam.errors import NotFoundError, RequestError
 from ringipam.features.spares.requests import KeepSpares, UseSpare
 from ringipam.features.spares.rules import CONFIRM_S, RETRY_MS
-from ringipam.model.address import parse_address, parse_subnet
+from ringipam.model.address import address_text, parse_address, parse_subnet
 from ringipam.model.lease import ACTIVE, MARKED, RESERVED, STANDBY, STATE, UNALLOCATED, UNMANAGED
 from ringipam.model.marks import bits_of, mark_of
 from ringipam.model.plan import Plan, Pool, read_plan
@@ -246,6 +246,7 @@ def test_a_block_is_used_by_hand_until_that_is_ended_for_each_of_its_addresses(o
         assert solo.answer(UseSpare(first + offset)) is None
     solo.answer(UseSpare(first + other, on=False))
     assert agent.keep()[first] == ACTIVE
+    assert f"but {address_text(first + one)} of its block" in str(solo.answer(UseSpare(first + other, on=False)))
 
     solo.answer(UseSpare(first + one, on=False))
     assert agent.keep()[first] == STANDBY
