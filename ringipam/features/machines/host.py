@@ -172,9 +172,8 @@ class DhcpKeeper:
         if answer.all or lost or self._hosts.has_many_files:
             entries.update(new)
             is_read = await self._hosts.read_again(served, lost)
-            if not is_read and self._server == DHCP_OWN:
-                await self._stop()  # /proc can hide it. It forgets the entries by starting anew, below
-            elif not is_read:
+            if not is_read:
+                await self._stop()  # /proc can hide our own server. It forgets the entries by starting anew, below
                 await self._hosts.check_unread(self._relays.values())
         elif new:
             self._hosts.add(new)

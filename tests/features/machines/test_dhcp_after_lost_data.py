@@ -127,6 +127,21 @@ def test_the_own_server_forgets_a_removed_machine_although_the_daemon_cannot_see
         assert not nic.boot()
 
 
+@pytest.mark.needs("setpriv")
+def test_no_machine_is_removed_while_the_hidden_server_of_a_killed_daemon_goes_on(tmp_path: Path) -> None:
+    with Lab(tmp_path, 1, POOL, host_type=HostThatSeesNoProcesses) as lab:
+        (host,) = lab.hosts
+        serve(lab, lab.hosts)
+        machine(host, "add", "m1", "--mac", Nic(host).mac)
+        address_of(host, "m1")
+
+        host.stop(signal.SIGKILL)
+        host.launch("--dhcp", "own")
+
+        until("status says why", lambda: told(host, "cannot find the process of dnsmasq"))
+        assert "DHCP server" in refusal(host, "machine", "remove", "m1")
+
+
 class HostWithoutRawSockets(Host):
     """Without `--dhcp`, its daemon lacks the capability to ask a DHCP server."""
 
