@@ -439,7 +439,7 @@ MUTANTS = (
     _mutant(
         "S25",
         "votes-beside-a-known-ring",
-        "A host without a ring votes for a new one although it has met another.",
+        "A host without a ring votes for a new one although it has put off another.",
         Edit(Election.received, " or self._links.put_off", ""),
     ),
     _mutant(
