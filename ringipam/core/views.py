@@ -205,7 +205,8 @@ class Views(Part):
         found += [
             f"{lease.address} of {lease.id} is also an address of the group {group}: give one of them another address"
             for address, group in self.shared.group_at.items()
-            if (lease := self.leases.at(address)) is not None and self.ranges.of(address) is None
+            if self.ranges.of(address) is None
+            for lease in (*self.use.leases_within(address, address + 1), *self.use.reserved(address, address + 1))
         ]
         if self.possession.conflicts:
             found.append(f"{len(self.possession.conflicts)} ranges are in doubt: see `ringipam conflicts`")

@@ -9,6 +9,7 @@ from test_holder_rings import give_up, two_rings
 
 from ringipam.api.cluster import AddRange, Apply
 from ringipam.api.leases import Allocate
+from ringipam.api.views import ShowStatus
 from ringipam.errors import InUseError
 from ringipam.model.address import parse_cidr
 from ringipam.model.plan import Group, Plan
@@ -32,3 +33,16 @@ def test_a_group_gets_no_address_of_a_brought_user_outside_the_ranges(others: in
     assert [type(one) for one in refusals] == [InUseError, InUseError]
     assert daemons.up(bob.at) == []
     assert isinstance(answer(world, "h5", Apply(Plan(group=groups))), dict), "the other addresses are free"
+
+
+def test_status_names_a_brought_user_outside_the_ranges_whose_address_a_group_has_already() -> None:
+    world, _ = two_rings()
+    extra = parse_cidr("10.9.0.0/28")
+    assert isinstance(answer(world, "h4", AddRange(extra, 10_000)), dict)
+    bob = leased(answer(world, "h4", Allocate("user:bob", extra, 10_000)))
+    assert isinstance(answer(world, "h1", Apply(Plan(group={"web": Group((bob.interface,))}))), dict)
+    world.run_for(5_000)
+
+    give_up(world)
+
+    assert f"{bob.address} of user:bob is also an address of the group web" in str(answer(world, "h4", ShowStatus()))
