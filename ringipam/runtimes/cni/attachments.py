@@ -75,24 +75,25 @@ class Attachments(RuntimeLeases):
         * the process of the ADD's path, if the namespace is unknown or not every thread can be seen
         * any process with the address, if the labels may be those of an earlier container
         """
-        at, found, searches = self.machine.at, [], self._searches
-        for lease in [one for one in leases if one.labels.get(BOOT, "") == self.boot]:
-            if not netns and ASKED_FOR in lease.labels and await self._may_be_anywhere(lease, searches):
-                found.append(lease)
-                continue
-            if (namespace := lease.labels.get(NETNS_ID)) is None:
-                found += [lease] if self._has_process(lease, netns) else []
-                continue
-            named = at(netns) if is_quick(netns) else await trio.to_thread.run_sync(at, netns)
-            if namespace in (named, self.host_netns):
-                continue
-            in_use = await self._namespaces(searches)
-            if in_use is None and self._has_process(lease, netns):
-                found.append(lease)
-            elif in_use is None or namespace in in_use:
-                there = await trio.to_thread.run_sync(self.machine.addresses_in, namespace)
-                found += [lease] if str(lease.address) in there else []
-        return found
+        searches = self._searches
+        of_this_boot = [one for one in leases if one.labels.get(BOOT, "") == self.boot]
+        return [lease for lease in of_this_boot if await self._is_used_elsewhere(lease, netns, searches)]
+
+    async def _is_used_elsewhere(self, lease: Lease, netns: str, searches: int) -> bool:
+        if not netns and ASKED_FOR in lease.labels and await self._may_be_anywhere(lease, searches):
+            return True
+        if (namespace := lease.labels.get(NETNS_ID)) is None:
+            return self._has_process(lease, netns)
+        at = self.machine.at
+        named = at(netns) if is_quick(netns) else await trio.to_thread.run_sync(at, netns)
+        if namespace in (named, self.host_netns):
+            return False
+        in_use = await self._namespaces(searches)
+        if in_use is None and self._has_process(lease, netns):
+            return True
+        if in_use is not None and namespace not in in_use:
+            return False
+        return str(lease.address) in await trio.to_thread.run_sync(self.machine.addresses_in, namespace)
 
     async def _may_be_anywhere(self, lease: Lease, searches: int) -> bool:
         """Where nothing can be seen, a container of `ctr` counts as running. Other runtimes send DEL after the end."""
