@@ -61,6 +61,11 @@ MUTANTS = (
         Edit(Replication._continue, "self.leases.changed[number] = False", "pass"),
     ),
     _mutant(
+        "claims-wait-for-their-copy",
+        "A claimed address is copied as late as that of a container, although its user outlasts a reboot.",
+        Edit(Replication.note_changes, "elif is_urgent:", "elif False:"),
+    ),
+    _mutant(
         "copies-not-compared",
         "After a start or a cut, replicas are taken to be complete.",
         Edit(Replication._continue, "if not copy.changed and copy.compared is not None:", "if False:"),

@@ -12,7 +12,7 @@ from solo import Solo
 
 from ringipam.api.cluster import Prime, Rejoin, RemovePeers
 from ringipam.api.host import Farewell
-from ringipam.api.leases import Allocate, ClaimAddress, Leased, LeaseList, Leases, Release
+from ringipam.api.leases import Allocate, AllocateBlock, ClaimAddress, Leased, LeaseList, Leases, Release
 from ringipam.api.request import Answer, Verb
 from ringipam.api.views import ShowConflicts, ShowStatus
 from ringipam.core.leases.replication import COPY_INTERVAL_MS
@@ -106,6 +106,27 @@ def test_a_container_that_ends_within_a_second_is_never_copied() -> None:
     world.run_for(SOON_MS)
 
     assert sent == ["long", "long"]
+
+
+@pytest.mark.parametrize("kind", ["claimed", "claimed later", "block"])
+def test_s27_a_claimed_address_or_a_block_outlives_a_disk_that_is_lost_right_after_the_answer(kind: str) -> None:
+    world = world_of()
+    [first] = allocate(world, "h2", ["printer" if kind == "claimed later" else "other"])
+    world.run_for(SOON_MS)
+    if kind == "block":
+        asked: Verb = AllocateBlock("printer", 30, None, 5_000)
+    else:
+        asked = ClaimAddress("printer", first.at + (kind == "claimed"), 24, 5_000)
+
+    told = answer(world, "h2", asked)
+    world.run_for(100)
+    world.crash("h2")
+    world.run_for(1_000)
+
+    assert isinstance(told, Leased)
+    listed = answer(world, "h1", Leases("printer", cluster=True))
+    assert isinstance(listed, LeaseList)
+    assert listed.leases == (told.lease,)
 
 
 def test_an_ended_lease_disappears_from_the_copies() -> None:

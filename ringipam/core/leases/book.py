@@ -106,6 +106,8 @@ class LeaseBook:
         self.by_number: SortedDict = SortedDict({lease.lease: lease for lease in found})
         self.changed: dict[str, bool] = {}
         """Leases that began, ended or got other labels since the last copy: number → whether it began since then."""
+        self.is_urgent = False
+        """Whether a claimed address or a block is among them. Its user outlasts a reboot, and may never ask again."""
         self.asked: dict[str, int] = {}
         """Number of a lease → when a repeated request last got it. It is not stored, as that would cost a commit."""
         self._by_id: dict[str, tuple[Lease, ...]] = {}
@@ -140,6 +142,7 @@ class LeaseBook:
         self.by_number[lease.lease] = self._by_address[address] = lease
         self._by_id[lease.id] = (*self._by_id.get(lease.id, ()), lease)
         self.changed[lease.lease] = True
+        self.is_urgent |= lease.class_ in (STATIC, BLOCK)
         if lease.class_ in LASTING:
             self.lasting[lease.lease] = lease
         if lease.class_ == BLOCK:
@@ -154,6 +157,7 @@ class LeaseBook:
         self.by_number[lease.lease] = self._by_address[lease.at] = lease
         self._by_id[lease.id] = tuple(lease if of.lease == lease.lease else of for of in self._by_id[lease.id])
         self.changed.setdefault(lease.lease, False)
+        self.is_urgent |= lease.class_ == STATIC
         if lease.class_ in LASTING:
             self.lasting[lease.lease] = lease
         if lease.class_ == BLOCK:

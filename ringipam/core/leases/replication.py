@@ -144,9 +144,12 @@ class Replication(Part):
         return [peer for peer in self._holders if self._copies[peer].is_stored]
 
     def note_changes(self) -> None:
-        """Leases have changed: copy them soon."""
+        """Leases have changed: copy them soon, or at once if one is urgent (safety.md S27)."""
+        is_urgent, self.leases.is_urgent = self.leases.is_urgent, False
         if not self._copies:
             self.leases.changed.clear()
+        elif is_urgent:
+            self._copying.within()
         elif self._copying.due_ms == NEVER:
             self._copying.after(COPY_INTERVAL_MS)
 
