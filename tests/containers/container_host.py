@@ -240,6 +240,7 @@ class Daemon:
                     open_cni(config, node, host.kernel) as (self.cni,),
                 ):
                     docker = DockerDriver(node)
+                    await docker.start()
                     self.docker = DockerPlugin(docker)
                     reconciler = Reconciler(
                         docker, engine.Engine(host.engine_socket), "ringipam", config.data_dir / ENGINE_FILE

@@ -16,6 +16,7 @@ from hypothesis import strategies as st
 from ringipam import Config, RequestError, StoreError
 from ringipam.api.leases import Allocate, ClaimAddress, Leased
 from ringipam.model.address import address_text, number_of, parse_address, parse_cidr
+from ringipam.runtimes.docker import driver
 from ringipam.runtimes.docker.pools import parse_pool_id
 from ringipam.runtimes.docker.service import open_docker
 
@@ -355,6 +356,26 @@ async def test_two_hosts_that_name_the_same_gateway_share_one_lease_of_it(tmp_pa
 
 
 # ── restarts ──────────────────────────────────────────────────────────────────────────────────────
+
+
+@pytest.mark.parametrize("is_repeated", [True, False], ids=["repeated", "forgotten"])
+async def test_a_release_from_before_the_start_does_not_end_the_lease_of_the_next_container(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, is_repeated: bool
+) -> None:
+    if not is_repeated:
+        monkeypatch.setattr(driver, "REPEAT_S", 0)
+    async with plugin(tmp_path) as docker:
+        await docker.address(NET, "10.32.5.9")
+
+    async with plugin(tmp_path) as docker:
+        await docker.node.release("10.32.5.9")  # by an operator, as the container has ended meanwhile
+        assert await docker.address(NET, "10.32.5.9") == "10.32.5.9/24"
+        if is_repeated:
+            await docker.give_back(NET, "10.32.5.9")
+            assert [lease.id for lease in await docker.leases()] == ["10.32.5.9"]
+
+        await docker.give_back(NET, "10.32.5.9")
+        assert await docker.leases() == []
 
 
 async def test_the_daemon_is_restarted_between_any_two_calls_of_a_networks_life(tmp_path: Path) -> None:

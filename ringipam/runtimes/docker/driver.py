@@ -13,7 +13,7 @@ import trio
 from msgspec.structs import replace
 
 from ringipam.api.leases import Allocate, AllocateBlock, ClaimAddress, Leased, LeaseList, Leases
-from ringipam.errors import InUseError, NoSpaceError, RequestError
+from ringipam.errors import InUseError, NoSpaceError, RequestError, RingIpamError
 from ringipam.model.address import Cidr, address_text, parse_address
 from ringipam.model.lease import ANONYMOUS, NAMED, ROLE, SHARED_GATEWAY, VIA, Lease, is_own_gateway
 from ringipam.runtimes.docker import pools
@@ -24,6 +24,8 @@ from ringipam.server.routes import Asker
 
 TIMEOUT_MS = 30_000
 """Docker itself has no timeout."""
+REPEAT_S = 30.0
+"""For so long, Docker repeats a call that has not reached the plugin."""
 UNUSED_BLOCKS_MAX = 32
 """Maximum number of blocks that were chosen for networks that do not exist yet. If a block overlaps a route of the
 host, Docker refuses it without releasing it, and asks again, endlessly."""
@@ -56,6 +58,15 @@ class Driver:
         """Gateways that Docker has released. The reconciler releases their leases if no other network uses them."""
         self.released: set[int] = set()
         """Addresses that Docker has released. The reconciler leases those again that a container still has."""
+        self._earlier: dict[int, str] = {}
+        """Address → the number of its lease at the start, until Docker has released that address."""
+        self._repeats_until_s = 0.0
+
+    async def start(self) -> None:
+        """Call this before the first call of Docker, which may still repeat releases from before."""
+        self._repeats_until_s = trio.current_time() + REPEAT_S
+        with suppress(RingIpamError):  # the daemon also starts with a failing disk
+            self._earlier = {lease.at: lease.lease for lease in await self.leases.of()}
 
     # ── pools ────────────────────────────────────────────────────────────────────────────────────
 
@@ -167,8 +178,10 @@ class Driver:
         key = (pool.subnet, address)
         if key in self.gateways:
             self.released_gateways.add(key)  # also if another host has the lease
+        # A repeated release means the earlier lease, also if somebody has ended that and the address has a new one.
+        meant = self._earlier.pop(address, "") if trio.current_time() < self._repeats_until_s else ""
         for lease in await self.leases.of(address_text(address)):
-            if lease.labels.get(POOL) == str(pool):
+            if lease.labels.get(POOL) == str(pool) and meant in ("", lease.lease):
                 self.released.add(address)
                 await self.leases.release(lease)
         for lease in await self.leases.of(pool.gateway_holder):

@@ -53,6 +53,7 @@ async def open_docker(asker: Asker, config: Config) -> AsyncIterator[Notices]:
             yield list
             return
         driver = Driver(asker)
+        await driver.start()
         reconciler = Reconciler(driver, Engine(config.docker_api), path.stem, config.data_dir / ENGINE_FILE)
         server = Server()
         async with trio.open_nursery() as nursery:
