@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import subprocess
+import sys
 import time
 from collections.abc import Callable
 from dataclasses import replace
@@ -482,6 +483,20 @@ def test_a_hidden_first_process_means_that_not_all_are_seen(tmp_path: Path) -> N
 
     (tmp_path / "1").mkdir()
     assert Kernel(tmp_path).in_use() == set()
+
+
+@pytest.mark.root
+@pytest.mark.needs("unshare")
+def test_processes_that_are_listed_but_cannot_be_read_mean_that_not_all_are_seen() -> None:
+    look = (
+        "import os; from ringipam.runtimes.cni.netns import Kernel; os.setgid(65534); os.setuid(65534); k = Kernel();"
+        " print(k.in_use(), len(k.addresses_in('0:0')))"
+    )
+    hide = 'mount -t proc -o hidepid=1 proc /proc && exec "$@"'
+
+    seen = subprocess.check_output(["unshare", "-m", "sh", "-c", hide, "sh", sys.executable, "-c", look], text=True)
+
+    assert seen.split() == ["None", "0"]
 
 
 @pytest.mark.root

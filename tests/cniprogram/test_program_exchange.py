@@ -70,17 +70,19 @@ def netns() -> Iterator[str]:
 
 @pytest.mark.root
 def test_an_add_tells_the_daemon_which_addresses_the_container_has(program: Program, netns: str) -> None:
-    env = {"CNI_NETNS": f"/run/netns/{netns}"}
+    env = {"CNI_NETNS": f"/run/netns/{netns}", "CNI_IFNAME": "eth0"}
 
-    with daemon(program.socket, *[says(answer(200, b"{}"))] * 2) as asked:
+    with daemon(program.socket, *[says(answer(200, b"{}"))] * 3) as asked:
         assert program.call("ADD", env=env).status == 0
         assert program.call("DEL", env=env).status == 0
+        assert program.call("DEL", env={**env, "CNI_IFNAME": "missing"}).status == 0
 
-    added, deleted = asked
+    added, deleted, renamed = asked
     there = listed_addresses(added.variables[b"RINGIPAM_ADDRESSES"].decode())
     assert there == {"10.32.0.9", "fd00::9"}
     assert added.stdin == CONFIG
     assert b"RINGIPAM_ADDRESSES" not in deleted.variables
+    assert listed_addresses(renamed.variables[b"RINGIPAM_ADDRESSES"].decode()) == there
 
 
 @pytest.mark.root

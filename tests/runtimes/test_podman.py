@@ -134,6 +134,18 @@ def test_a_stopped_container_holds_nothing_and_a_container_that_ended_neither(al
     assert held(alone) == {alone.id(name): alone.address(name) for name in ("stopped", "killed")}
 
 
+def test_a_container_that_has_renamed_its_interface_keeps_the_address_as_long_as_it_has_that(alone: Podman) -> None:
+    addresses = {name: alone.run(name, "--cap-add", "NET_ADMIN") for name in ("disconnected", "stopped")}
+    for name in addresses:
+        alone("exec", name, "sh", "-c", "ip link set eth0 down && ip link set eth0 name lan0 && ip link set lan0 up")
+
+    alone("network", "disconnect", "ring", "disconnected")
+    alone("stop", "--time", "0", "stopped")
+
+    assert addresses["disconnected"] in alone("exec", "disconnected", "ip", "addr")
+    assert held(alone) == {alone.id("disconnected"): addresses["disconnected"]}
+
+
 def test_a_container_removed_while_the_daemon_is_down_is_released_when_it_is_up_again(alone: Podman) -> None:
     kept, machine = alone.run("kept"), alone.machine
     alone.run("removed")

@@ -53,7 +53,8 @@ class Call:
     """CNI_NETNS_OVERRIDE: the container may have the plugin's own network namespace."""
     stdin: bytes
     addresses: frozenset[str]
-    """For an ADD, the addresses of the interfaces in CNI_NETNS. Empty if the program could not read them."""
+    """The addresses of the interfaces in CNI_NETNS, if the program could read them. For a DEL, it does so only if
+    CNI_IFNAME is not there. The main plugin then removes none of them."""
     undoes_add: bool
     """The main plugin sends this DEL as its ADD has failed. It may leave the address on the interface."""
 

@@ -115,6 +115,8 @@ class Kernel:
                 threads = os.listdir(place)
             except (FileNotFoundError, ProcessLookupError):
                 continue
+            except PermissionError:  # hidepid=noaccess. The caller must learn that there is one that it cannot read
+                threads = [process]
             yield from ((process, f"{place}/{thread}") for thread in threads)
 
 

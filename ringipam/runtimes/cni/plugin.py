@@ -26,6 +26,7 @@ from ringipam.runtimes.cni.errors import (
     cni_error,
 )
 from ringipam.runtimes.cni.issuer import Issuer, address_request
+from ringipam.runtimes.cni.leftovers import Leftovers
 from ringipam.runtimes.cni.netns import is_quick
 from ringipam.runtimes.cni.ranges import Ipam, RangeSet, range_with, read_ipam, read_sets
 from ringipam.runtimes.cni.requested import read_args, read_requested, valid_attachments
@@ -49,6 +50,7 @@ class Plugin:
 
     def __init__(self, attachments: Attachments, tombstones: Path) -> None:
         self.tombstones = Tombstones(tombstones, self.replay)
+        self.leftovers = Leftovers(attachments)
         self._leases = attachments
         self._issuer = Issuer(attachments)
         self._route_table = routetable.RouteTable(attachments)
@@ -173,16 +175,21 @@ class Plugin:
         """Release the addresses of an attachment, if it has any (SPEC: "should complete a DEL without error").
 
         The DEL of `ctr` names no namespace, and also comes for a container that goes on. Nor does `ctr` end the
-        task of a failed ADD. The reaper ends such leases.
+        task of a failed ADD, nor a main plugin remove an interface that was renamed. The reaper ends such leases.
         """
-        cleared = "" if call.undoes_add else call.netns
         async with self._leases.locks.of(call.container):
             held = await self._leases.held(call, network.name)
+            may_stay = call.undoes_add or any(str(lease.address) in call.addresses for lease in held)
+            cleared = "" if may_stay else call.netns
             if used := await self._leases.used_elsewhere(held, cleared):
                 await trio.sleep(ENDING_S)
                 used = await self._leases.used_elsewhere(used, cleared)
             held = [lease for lease in held if lease not in used]
-            await self._leases.release_all(lease for lease in held if not self._is_of_a_later_add(lease, call))
+            ended = [lease for lease in held if not self._is_of_a_later_add(lease, call)]
+            try:
+                await self._leases.release_all(ended)
+            finally:
+                self.leftovers.note(ended)
         self._exhausted.pop(network.name, None)
 
     def _is_of_a_later_add(self, lease: Lease, call: Call) -> bool:

@@ -1,4 +1,4 @@
-"""Runs the CNI plugin in the daemon: its route, the tombstones and the reaper."""
+"""Runs the CNI plugin in the daemon: its route, and the tasks that look after its leases."""
 
 from __future__ import annotations
 
@@ -61,6 +61,7 @@ async def open_cni(
         _log.warning("cannot make %s for releases while the daemon is down: %s", directory, error.strerror)
     async with trio.open_nursery() as nursery:
         nursery.start_soon(plugin.tombstones.run)
+        nursery.start_soon(plugin.leftovers.run)
         nursery.start_soon(reaper.Reaper(attachments, config.reap_after_s, check_interval_s).run)
         yield (route(plugin),)
         nursery.cancel_scope.cancel()

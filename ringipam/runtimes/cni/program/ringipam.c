@@ -3,9 +3,9 @@
  * It is plain POSIX, without standard I/O and without memory allocation, as a runtime starts it several times for each
  * container, on hosts where nothing else of ringipam may be installed. hatch_build.py compiles it.
  *
- * The request is POST /v1/cni. Its body has every CNI_* variable as KEY=VALUE with a zero byte (for ADD also
- * RINGIPAM_ADDRESSES, for DEL perhaps RINGIPAM_FAILED_ADD), another zero byte, and standard input unchanged. The
- * program prints the body of the answer. Status 200 is success, anything else is failure.
+ * The request is POST /v1/cni. Its body has every CNI_* variable as KEY=VALUE with a zero byte (and perhaps
+ * RINGIPAM_ADDRESSES and RINGIPAM_FAILED_ADD), another zero byte, and standard input unchanged. The program prints the
+ * body of the answer. Status 200 is success, anything else is failure.
  *
  * A DEL must not be lost (CNI SPEC, "DEL": a plugin should complete it without error even if resources are missing).
  * If the daemon does not answer a DEL, the program stores it as a tombstone: a file with the body of the request, which
@@ -16,6 +16,7 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <net/if.h>
 #include <poll.h>
 #include <signal.h>
 #include <stdio.h> /* declares renameat */
@@ -139,27 +140,38 @@ static int is_first_of_its_name(char **entry, size_t name_size)
     return 1;
 }
 
-/* Add RINGIPAM_ADDRESSES: the addresses in the container's network namespace, as the kernel lists them. The daemon may
- * lack the permission to read them. This process stays in that namespace, where paths lead to the same files and
- * sockets. */
-static void read_addresses(void)
+static void list_addresses(size_t end)
 {
     static const char *const lists[] = {"/proc/self/net/if_inet6", "/proc/self/net/fib_trie"};
-    const char *netns = getenv("CNI_NETNS"), name[] = "RINGIPAM_ADDRESSES=";
-    size_t at, end = body_size + ADDRESSES_SIZE_MAX;
-    int fd = netns ? openat(AT_FDCWD, netns, O_RDONLY | O_CLOEXEC) : -1;
+    const char name[] = "RINGIPAM_ADDRESSES=";
+    size_t at;
     ssize_t got;
 
-    if (end > BODY_SIZE_MAX / 2 || fd < 0 || setns(fd, NETWORK_NAMESPACE) < 0)
-        return;
     memcpy(body + body_size, name, sizeof name - 1);
     body_size += sizeof name - 1;
     for (at = 0; at < 2; at++) {
-        fd = openat(AT_FDCWD, lists[at], O_RDONLY | O_CLOEXEC);
+        int fd = openat(AT_FDCWD, lists[at], O_RDONLY | O_CLOEXEC);
+
         while ((got = read(fd, body + body_size, end - body_size)) > 0)
             body_size += (size_t)got;
     }
     body[body_size++] = '\0';
+}
+
+/* Add RINGIPAM_ADDRESSES, unless the container has the interface `unless`: the addresses in its network namespace, as
+ * the kernel lists them. The daemon may lack the permission to read them. */
+static void read_addresses(const char *unless)
+{
+    const char *netns = getenv("CNI_NETNS");
+    size_t end = body_size + ADDRESSES_SIZE_MAX;
+    int own = openat(AT_FDCWD, "/proc/self/ns/net", O_RDONLY | O_CLOEXEC);
+    int fd = netns ? openat(AT_FDCWD, netns, O_RDONLY | O_CLOEXEC) : -1;
+
+    if (end > BODY_SIZE_MAX / 2 || fd < 0 || setns(fd, NETWORK_NAMESPACE) < 0)
+        return;
+    if (!unless || !if_nametoindex(unless))
+        list_addresses(end);
+    setns(own, NETWORK_NAMESPACE); /* otherwise the daemon takes this process for one of the container */
 }
 
 /* Add RINGIPAM_FAILED_ADD if the main plugin that sends this DEL was itself started for an ADD. It may leave the
@@ -210,9 +222,11 @@ static int read_environment(const char *command)
         body_size += size;
     }
     if (strcmp(command, "ADD") == 0)
-        read_addresses();
-    if (strcmp(command, "DEL") == 0)
+        read_addresses(NULL);
+    if (strcmp(command, "DEL") == 0) {
         note_failed_add();
+        read_addresses(getenv("CNI_IFNAME")); /* a main plugin does not remove an interface that was renamed */
+    }
     body[body_size++] = '\0';
     input_at = body_size;
     return 0;

@@ -1,0 +1,72 @@
+"""Leases an address again that a DEL has released, if it stays on the container.
+
+`ptp` removes the interface only after the release has succeeded. If the plugin is killed first, or one of several
+releases fails, the address stays in use, and Podman sends no second DEL. So the daemon looks a moment after each DEL.
+Meanwhile the address rests, like any that is released. The reaper ends the new lease when the container is gone.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Iterable
+
+import trio
+
+from ringipam.api.leases import ClaimAddress
+from ringipam.errors import InUseError, OutOfRangeError, RingIpamError
+from ringipam.model.attachment import BOOT, NETNS_ID
+from ringipam.model.lease import Lease
+from ringipam.runtimes.cni.attachments import Attachments
+from ringipam.runtimes.engine import addresses_in_containers
+from ringipam.server.questions import leases_of
+
+REMOVAL_S = 2.0
+"""How long a main plugin has to remove the interface."""
+CLAIM_MS = 5_000
+
+_log = logging.getLogger(__name__)
+
+
+class Leftovers:
+    def __init__(self, attachments: Attachments) -> None:
+        self._leases = attachments
+        self._released: list[Lease] = []
+        self._has_news = trio.Event()
+
+    def note(self, leases: Iterable[Lease]) -> None:
+        """A DEL has released these leases, or has tried to."""
+        for lease in leases:
+            is_known = lease.labels.get(NETNS_ID) not in (None, self._leases.host_netns)
+            if is_known and lease.labels.get(BOOT, "") == self._leases.boot:
+                self._released.append(lease)
+                self._has_news.set()
+
+    async def run(self) -> None:
+        """Look after each DEL, until cancelled. DELs share one search, as a host can have many processes."""
+        while True:
+            await self._has_news.wait()
+            released, self._released, self._has_news = self._released, [], trio.Event()
+            await trio.sleep(REMOVAL_S)
+            seen = await addresses_in_containers()
+            for lease in (one for one in released if one.at in seen):
+                try:
+                    await self._lease_again(lease)
+                except (InUseError, OutOfRangeError) as error:
+                    _log.warning("restart the container %s, which has kept its released address: %s", lease.id, error)
+                except RingIpamError:  # the disk is full, for example
+                    self.note([lease])
+                except Exception:
+                    _log.exception("looking at the container %s after its DEL failed", lease.id)
+
+    async def _lease_again(self, lease: Lease) -> None:
+        async with self._leases.locks.of(lease.id):
+            if any(one.at == lease.at for one in await leases_of(self._leases.asker, lease.id)):
+                return  # the release has failed, or the container was added again
+            there = await trio.to_thread.run_sync(self._leases.machine.addresses_in, lease.labels[NETNS_ID])
+            if str(lease.address) in there:
+                await self._leases.asker.ask(
+                    ClaimAddress(
+                        lease.id, lease.at, lease.prefix_len, CLAIM_MS, labels=lease.labels, class_="container"
+                    )
+                )
+                _log.warning("leased %s again: the container %s still has it after its DEL", lease.address, lease.id)
