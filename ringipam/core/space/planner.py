@@ -16,6 +16,7 @@ from ringipam.core.leases.explaining import Explaining
 from ringipam.core.leases.wording import may_lack_pool
 from ringipam.core.members.naming import host_meant
 from ringipam.core.part import Part, Verbs
+from ringipam.core.settings import name_of
 from ringipam.core.state import State
 from ringipam.core.waiting import Waiting
 from ringipam.errors import FencedError, InUseError, NotReadyError, OutOfRangeError, RequestError, RingIpamError
@@ -128,12 +129,12 @@ class Planner(Part):
         else:
             self._ask_holders(plan, request)
 
-    def _finish(self, request: int, plan: Plan) -> None:
+    def _finish(self, request: int, plan: Plan, silent: set[str]) -> None:
         if (verb := self._requests.open.get(request)) is None:
             return  # it was refused, or its caller has gone
         try:
             self._check_routed(verb)  # after the hosts were asked, as they can name the container
-            self._requests.answer(request, self._store(verb, plan))
+            self._requests.answer(request, self._store(verb, plan, silent))
         except RingIpamError as error:  # there are too many names, for example
             self._requests.answer(request, error)
 
@@ -151,17 +152,23 @@ class Planner(Part):
             for address, *_ in group.placed
             if address not in self.shared.group_at and self.ranges.of(address) is None
         }
-        self._ask_next(plan, request, iter((wanted | virtual).items()), virtual)
+        self._ask_next(plan, request, iter((wanted | virtual).items()), virtual, set())
 
-    def _ask_next(self, plan: Plan, request: int, unasked: Iterator[tuple[int, str]], virtual: Container[int]) -> None:
-        """Ask about some of the addresses, and about the next ones if nobody has these."""
+    def _ask_next(
+        self, plan: Plan, request: int, unasked: Iterator[tuple[int, str]], virtual: Container[int], silent: set[str]
+    ) -> None:
+        """Ask about some of the addresses, and about the next ones if nobody has these.
+
+        `silent` collects the members that do not answer about a virtual one.
+        """
         left = dict(islice(unasked, ASKED_MAX)) if request in self._requests.open else {}
         is_last = len(left) < ASKED_MAX
         if not left:
-            self._finish(request, plan)
+            self._finish(request, plan, silent)
 
-        def found(address: int, leases: list[Lease], _: set[str]) -> None:
+        def found(address: int, leases: list[Lease], missing: set[str]) -> None:
             use = left.pop(address)
+            silent.update(missing if address in virtual else ())
             # A device that was claimed by hand can be the router.
             users = (
                 lease
@@ -173,14 +180,14 @@ class Planner(Part):
                 text = f"{holder.address} cannot be {use}: {holder.id} on {holder.host} has it"
                 self._requests.answer(request, InUseError(text, holder={"id": holder.id, "host": holder.host}))
             elif not left and is_last:
-                self._finish(request, plan)
+                self._finish(request, plan, silent)
             elif not left:
-                self.timers.new(partial(self._ask_next, plan, request, unasked, virtual)).within()
+                self.timers.new(partial(self._ask_next, plan, request, unasked, virtual, silent)).within()
 
         for address in list(left):
             self._explaining.find_leases(address, ASK_MS, partial(found, address))
 
-    def _store(self, verb: Apply, plan: Plan) -> ChangesReport:
+    def _store(self, verb: Apply, plan: Plan, silent: set[str]) -> ChangesReport:
         if verb.based_on not in ("", self._version()):
             raise RequestError("the address plan was changed meanwhile: apply yours again")
         before = {name: text for name, text in self.shared.contents.items() if name.startswith(PLANNED)}
@@ -193,7 +200,13 @@ class Planner(Part):
             self.shared.change({name: after.get(name, "") for name in changed} | self.groups.documents(verb.plan, plan))
         names = sorted({name.removeprefix(ABOUT) for name in changed} & {*before, *after})
         shown = [ChangeReport(name, _decoded(before, name), _decoded(after, name)) for name in names]
-        return ChangesReport(shown, self.groups.notes(plan, changed), self._version())
+        notes = self.groups.notes(plan, changed)
+        if hosts := ", ".join(sorted(set(map(name_of, silent)))):
+            notes.append(
+                f"{hosts} did not answer, and may know of a holder of a new virtual address outside the ranges:"
+                " read `ringipam status` there as soon as you can"
+            )
+        return ChangesReport(shown, notes, self._version())
 
     def _check_strangers(self, plan: Plan) -> None:
         """Refuse new virtual addresses that somebody else is known to use."""

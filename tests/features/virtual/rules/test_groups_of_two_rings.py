@@ -35,6 +35,17 @@ def test_a_group_gets_no_address_of_a_brought_user_outside_the_ranges(others: in
     assert isinstance(answer(world, "h5", Apply(Plan(group=groups))), dict), "the other addresses are free"
 
 
+def test_apply_names_the_hosts_that_could_not_say_who_has_a_new_address_outside_the_ranges() -> None:
+    world, _ = two_rings()
+    outside, inside = (Plan(group={"web": Group((address,))}) for address in ("10.9.0.1/28", "10.0.0.20/27"))
+    assert "did not answer" not in str(answer(world, "h1", Apply(outside, dry_run=True)))
+
+    world.crash("h3")
+
+    assert "h3 did not answer" in str(answer(world, "h1", Apply(outside, dry_run=True)))
+    assert "did not answer" not in str(answer(world, "h1", Apply(inside, dry_run=True))), "such a group gets a lease"
+
+
 def test_status_names_a_brought_user_outside_the_ranges_whose_address_a_group_has_already() -> None:
     world, _ = two_rings()
     extra = parse_cidr("10.9.0.0/28")
