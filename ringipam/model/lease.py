@@ -436,6 +436,8 @@ def check_new_holder(holder: str) -> str:
     kind, colon, _ = holder.partition(":")
     if (ours := kind + colon) in OURS:
         raise RequestError(f"ids that begin with {ours} are {OURS[ours]}")
+    if holder in ("user:", "machine:"):  # a script's variable was empty
+        raise RequestError(f"the name of the {kind} is missing after {holder}")
     return check_id(holder)
 
 

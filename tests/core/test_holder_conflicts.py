@@ -59,6 +59,13 @@ def test_an_address_in_conflict_is_not_issued_before_the_other_host_was_heard() 
     assert address_text(address) not in issued, "h2 has it, and h1 has not heard h2 since"
 
 
+def test_a_claim_of_an_address_in_conflict_says_why_it_has_waited_in_vain() -> None:
+    world, address = conflict()
+    answer(world, "h1", Release("moves"))
+
+    assert "ringipam conflicts" in str(answer(world, "h1", ClaimAddress("next", address, 27, 3_000)))
+
+
 def test_an_address_in_conflict_is_free_once_the_other_host_was_removed() -> None:
     world, address = conflict()
     answer(world, "h1", Release("moves"))

@@ -250,6 +250,21 @@ def test_a_host_that_changes_its_ring_twice_still_knows_the_users_of_the_first()
     assert not isinstance(answer(world, "h1", ClaimAddress("c", ip("10.9.0.1"), 28, 10_000, is_new=True)), Leased)
 
 
+def test_a_release_does_not_say_that_a_brought_user_outside_the_ranges_has_no_address() -> None:
+    world, _ = two_rings()
+    extra = parse_cidr("10.9.0.0/28")
+    assert isinstance(answer(world, "h4", AddRange(extra, 10_000)), dict)
+    bob = leased(answer(world, "h4", Allocate("user:bob", extra, 10_000)))
+    world.run_for(5_000)
+    give_up(world)
+
+    assert f"has {bob.address} from another ring: add its range" in str(answer(world, "h5", Release("user:bob")))
+
+    assert isinstance(answer(world, "h1", AddRange(extra, 10_000)), dict)
+    world.run_for(10_000)
+    assert isinstance(answer(world, "h5", Release("user:bob")), LeaseList)
+
+
 def test_the_range_that_status_asks_for_gives_nobody_the_address_of_a_brought_user() -> None:
     world, _ = two_rings()
     extra = parse_cidr("10.9.0.0/28")

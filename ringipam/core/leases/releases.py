@@ -14,7 +14,7 @@ from ringipam.core.leases.wording import holder_to_end
 from ringipam.core.part import Part, Verbs
 from ringipam.core.space.demand import Demand
 from ringipam.core.state import State
-from ringipam.errors import RequestError
+from ringipam.errors import NotReadyError, RequestError
 from ringipam.model.lease import ACTIVE, STANDBY, Lease, is_nameless, lasting_class, not_listed, spare_pool
 
 SINCE_MS = 999
@@ -56,6 +56,7 @@ class Releases(Part):
                 if matches(lease, verb) and (users := self.shared.machines_with(lease.at)):
                     first = f"`ringipam machine detach {users[0]} {lease.address}`"
                     raise RequestError(f"{lease.address} is used by the machines {', '.join(users)}: first run {first}")
+            self._check_brought(verb)
             self._lasting.release(request, verb)
             return
         if not (leases or rivals):
@@ -68,6 +69,17 @@ class Releases(Part):
         for lease in leases:
             self.drop(lease)
         self.effects.reply(request, LeaseList((*leases, *rivals)))
+
+    def _check_brought(self, verb: Release) -> None:
+        """Raise an error if the release means only a lease from another ring that this one does not have yet (S36)."""
+        if any(matches(lease, verb) for lease in self.register.of_all(verb.id, held=True)):
+            return
+        for lease in self.use.reserved():
+            if lease.id == verb.id and matches(lease, verb):
+                step = (
+                    "try again soon" if self.ranges.of(lease.at) else "add its range first, as `ringipam status` says"
+                )
+                raise NotReadyError(f"{lease.id} has {lease.address} from another ring: {step}")
 
     def _rivals(self, verb: Release, leases: list[Lease]) -> list[Lease]:
         """The lost leases that a release ends beside `leases`. Their addresses stay in conflict (S34).

@@ -90,6 +90,8 @@ class Obstacles:
             return "waits until another host has stored the new range"
         if possession.awaits_round(*wanted):
             return "waits for the outcome of a removal"
+        if possession.in_conflict.first(*wanted) is not None:
+            return "some are in doubt: see `ringipam conflicts`"
         use = self._state.use
         if use.space.has_strict_rest(*wanted):
             return REFUSALS[Denial.RESTING]
