@@ -39,7 +39,7 @@ MUTANTS = (
         "A DEL of a container's former life frees what it has got since.",
         RULE,
         (Edit(Plugin._delete, "if not self._is_of_a_later_add(lease, call)", ""),),
-        Shown(22),
+        Shown(55),
     ),
     Mutant(
         "add-before-tombstones",
@@ -47,7 +47,7 @@ MUTANTS = (
         "An ADD does not wait until the releases that were left as files are carried out.",
         RULE,
         (Edit(Plugin._add, "if not self.tombstones.empty:", "if False:"),),
-        Shown(1277),
+        Shown(42),
     ),
     Mutant(
         "add-of-a-running-container",
@@ -90,7 +90,7 @@ MUTANTS = (
             Edit(Reconciler.compare, "[] if self.other_engine_notice else unknown", "unknown"),
             Edit(Reconciler.compare, "unknown if its_own else []", "unknown"),
         ),
-        Shown(7),
+        Shown(54),
     ),
     Mutant(
         "watcher-trusts-one-look",
@@ -117,7 +117,7 @@ MUTANTS = (
         "The grace of a stopped container goes on after it was allocated for again.",
         RULE,
         (Edit(Watcher._mark, "watch.asked(holder)", "pass"),),
-        Shown(59),
+        Shown(49),
     ),
     Mutant(
         "watcher-misses-a-restart",
@@ -125,7 +125,7 @@ MUTANTS = (
         "A container that ran again unnoticed is taken for one that was stopped all the time.",
         RULE,
         (Edit(_Watch._end_grace, "time.time() - state.ended_s < GRACE_S - CLOCKS_DIFFER_S", "False"),),
-        Shown(70),
+        Shown(19),
     ),
     Mutant(
         "reconcile-frees-the-young",
