@@ -50,7 +50,7 @@ class DhcpKeeper:
         self._host = host
         self._nursery = nursery
         self._server = server = host.config.dhcp
-        self._own = own = host.config.socket.with_suffix(".dhcp")
+        self._own = own = host.config.socket.absolute().with_suffix(".dhcp")
         """The directory for our own server. It need not survive a restart of the host."""
         self._hosts = Hosts(own if server in (None, DHCP_OWN) else Path(server))
         self._leases = own / ".leases"

@@ -41,6 +41,25 @@ def test_it_ends_although_the_next_daemon_has_no_data(tmp_path: Path, lacks: str
         until("nothing is offered", lambda: not nic.boot(), 10)
 
 
+def test_it_offers_and_ends_also_beside_a_socket_with_a_relative_path(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    with Lab(tmp_path, 1, POOL) as lab:
+        (host,) = lab.hosts
+        monkeypatch.chdir(host.socket.parent)
+        command = host.command
+        monkeypatch.setattr(host, "command", lambda *options: command(*options, "--socket", host.socket.name))
+        serve(lab, lab.hosts)
+        nic = Nic(host)
+        machine(host, "add", "m1", "--mac", nic.mac)
+        assert address_of(host, "m1") == nic.boot()
+
+        host.stop(signal.SIGKILL)
+        host.launch()
+
+        until("nothing is offered", lambda: not nic.boot(), 10)
+
+
 @contextmanager
 def dnsmasq(directory: Path) -> Iterator[int]:
     directory.mkdir()
