@@ -70,7 +70,7 @@ MUTANTS = (
         "A host with an old disk drops the leases that it has made before it knew that.",
         ("RecoveryKeepsWhatWasTold",),
         (Edit(Recovery._restorable, "if lease.lease > latest or not replaces", "if not replaces"),),
-        shown=Shown(1, seconds=80),
+        shown=Shown(6, seconds=80),
         features=True,
     ),
     Mutant(

@@ -9,7 +9,7 @@ from sim.mutants.mutant import Edit, caught_by_tests, one_user
 MUTANTS = (
     one_user(
         "new-range-takes-routed-addresses",
-        61,
+        82,
         "A member agrees to a new range without naming the addresses that its containers have there.",
         Edit(Pledges.leased_not_possessed, "*self.use.leased_not_owned().values(), ", ""),
     ),
