@@ -112,15 +112,13 @@ class Hosts:
 
     async def check_unread(self, relays: Collection[Relay]) -> None:
         """Raise OSError if a dnsmasq answers that this daemon cannot find. It goes on offering all former entries."""
-        # It ignores a second entry for an address. So this one never changes, and differs from that of `read_again`.
-        probes = {relay: relay.network.range.end - 1 for relay in relays}
-        file = self._written(f"{PROBE_MAC},{address_text(address)}\n" for address in probes.values())
+        file = self._written(f"{probe_entry(relay)}\n" for relay in relays)
         file = file.rename(self.directory / f"{OURS}probe")
         try:
             with trio.move_on_after(SILENT_S):
-                while probes:
-                    for relay, address in probes.items():
-                        if (await relay.offers([PROBE_MAC], ANSWER_S)).get(PROBE_MAC) == address_text(address):
+                while relays:
+                    for relay in relays:
+                        if (await relay.offers([PROBE_MAC], ANSWER_S)).get(PROBE_MAC) == _probed(relay):
                             raise OSError(0, UNSEEN)
         finally:
             file.unlink(missing_ok=True)
@@ -133,6 +131,16 @@ class Hosts:
         for each in (file, *former):
             each.unlink()
         self._files = 1
+
+
+def probe_entry(relay: Relay) -> str:
+    """Return the entry by which `check_unread` knows a server."""
+    return f"{PROBE_MAC},{_probed(relay)}"
+
+
+def _probed(relay: Relay) -> str:
+    # dnsmasq ignores a second entry for an address. So this one never changes, and differs from that of `read_again`.
+    return address_text(relay.network.range.end - 1)
 
 
 def _lines(entries: Mapping[int, str]) -> Iterator[str]:

@@ -15,7 +15,7 @@ from typing import Any
 import trio
 
 from ringipam.errors import RequestError, RingIpamError
-from ringipam.features.machines.dnsmasq import ANSWER_S, CONFIG, READ_S, Hosts, find_readers
+from ringipam.features.machines.dnsmasq import ANSWER_S, CONFIG, READ_S, Hosts, find_readers, probe_entry
 from ringipam.features.machines.relay import Relay
 from ringipam.features.machines.requests import ServeDhcp
 from ringipam.features.machines.sightings import watch_use
@@ -266,6 +266,7 @@ def _config(pools: Mapping[str, Pool], served: list[Relay], directory: Path, lea
         whole = network_of(relay.network)
         lines.append(f"interface={relay.device}")
         lines.append(f"dhcp-range=set:net{number},{whole.network_address},static,{whole.netmask},{DHCP_LEASE_S}")
+        lines.append(f"dhcp-host={probe_entry(relay)}")  # it is noticed also after its directory was deleted
         within = _pools_in(relay.network, pools)
         routers = [pool.gateway for pool in within if pool.gateway][:1]
         servers = list(dict.fromkeys(one for pool in within for one in pool.dns))

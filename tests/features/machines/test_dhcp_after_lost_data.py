@@ -147,7 +147,10 @@ def test_the_own_server_forgets_a_removed_machine_although_the_daemon_cannot_see
 
 
 @pytest.mark.needs("setpriv")
-def test_no_machine_is_removed_while_the_hidden_server_of_a_killed_daemon_goes_on(tmp_path: Path) -> None:
+@pytest.mark.parametrize("is_deleted", [False, True], ids=["same directory", "deleted directory"])
+def test_no_machine_is_removed_while_the_hidden_server_of_a_killed_daemon_goes_on(
+    tmp_path: Path, is_deleted: bool
+) -> None:
     with Lab(tmp_path, 1, POOL, host_type=HostThatSeesNoProcesses) as lab:
         (host,) = lab.hosts
         serve(lab, lab.hosts)
@@ -155,6 +158,8 @@ def test_no_machine_is_removed_while_the_hidden_server_of_a_killed_daemon_goes_o
         address_of(host, "m1")
 
         host.stop(signal.SIGKILL)
+        if is_deleted:
+            shutil.rmtree(host.socket.with_suffix(".dhcp"))
         host.launch("--dhcp", "own")
 
         until("status says why", lambda: told(host, "cannot find the process of dnsmasq"))
