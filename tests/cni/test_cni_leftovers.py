@@ -9,10 +9,12 @@ from contextlib import asynccontextmanager
 import pytest
 import trio
 from calling import Host, Netns, conf
+from msgspec.structs import replace
 
 from ringipam.api.leases import ClaimAddress
 from ringipam.api.request import Answer, Verb
 from ringipam.errors import StoreError
+from ringipam.model.attachment import NETNS_ID
 from ringipam.model.lease import Lease
 from ringipam.runtimes.cni import leftovers
 
@@ -22,84 +24,80 @@ NETWORK = conf(ipam={"ranges": [[{"subnet": "10.1.248.0/24"}]]})
 
 
 @asynccontextmanager
-async def container(cni: Host, netns: Netns, name: str = "c1") -> AsyncIterator[Lease]:
-    """Run a container with an address of this network. The plugin looks after DELs meanwhile."""
-    await cni("ADD", NETWORK, name, netns.path)
+async def container(cni: Host, netns: Netns, name: str = "c1", args: str = "") -> AsyncIterator[Lease]:
+    """Run a container that keeps its address, whatever CNI is told."""
+    await cni("ADD", NETWORK, name, netns.path, args=args)
     [lease] = await cni.leases()
     subprocess.run(["ip", "-n", netns.name, "link", "set", "lo", "up"], check=True)
     subprocess.run(["ip", "-n", netns.name, "address", "add", f"{lease.address}/32", "dev", "lo"], check=True)
     with netns.process() as process:
         try:
-            async with trio.open_nursery() as nursery:
-                nursery.start_soon(cni.plugin.leftovers.run)
-                yield lease
-                nursery.cancel_scope.cancel()
+            yield lease
         finally:
             process.kill()
 
 
 async def next_lease(cni: Host) -> Lease:
+    """Let the plugin look after DELs until there is a lease."""
     with trio.fail_after(20):
-        while not (leases := await cni.leases()):
-            await trio.sleep(0.02)
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(cni.plugin.leftovers.run)
+            while not (leases := await cni.leases()):
+                await trio.sleep(0.02)
+            nursery.cancel_scope.cancel()
     return leases[0]
 
 
-@pytest.fixture(autouse=True)
-def _soon(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(leftovers, "REMOVAL_S", 0.05)
+class FailsOnce:
+    """A node whose first claim fails."""
 
-
-class FullDisk:
-    """A node that cannot store the first claim."""
-
-    def __init__(self, cni: Host) -> None:
+    def __init__(self, cni: Host, error: Exception | None) -> None:
         self._node = cni.node
-        self.has_failed = False
+        self._error = error
 
     async def ask(self, verb: Verb) -> Answer:
-        if isinstance(verb, ClaimAddress) and not self.has_failed:
-            self.has_failed = True
-            raise StoreError("the disk is full")
+        if isinstance(verb, ClaimAddress) and (error := self._error):
+            self._error = None
+            raise error
         return await self._node.ask(verb)
 
 
-@pytest.mark.parametrize("is_full", [False, True], ids=["at once", "when the disk has room"])
-async def test_an_address_that_the_main_plugin_leaves_on_a_container_is_leased_again_until_that_is_gone(
-    cni: Host, netns: Netns, is_full: bool
+@pytest.mark.parametrize("error", [None, StoreError("the disk is full"), OSError(24, "too many open files")], ids=repr)
+async def test_an_address_that_the_main_plugin_leaves_on_a_container_is_leased_again(
+    cni: Host, netns: Netns, monkeypatch: pytest.MonkeyPatch, error: Exception | None
 ) -> None:
+    monkeypatch.setattr(leftovers, "REMOVAL_S", 0.05)
     async with container(cni, netns) as before:
-        if is_full:
-            cni.attachments.asker = FullDisk(cni)
+        await cni.node.allocate("c1", "10.1.248.0/24")  # a label that says so would keep the reaper away for ever
+        cni.attachments.asker = FailsOnce(cni, error)
 
         assert (await cni("DEL", NETWORK, netns=netns.path)).done
         after = await next_lease(cni)
 
     assert after.lease != before.lease
-    assert (after.id, after.interface, after.class_, after.labels) == (
-        "c1",
-        before.interface,
-        "container",
-        before.labels,
-    )
+    assert (after.id, after.interface, after.labels) == ("c1", before.interface, before.labels)
     await cni("DEL", NETWORK, netns=netns.path)
     assert await cni.leases() == []
 
 
-async def test_an_address_that_another_namespace_has_is_not_leased_again(cni: Host, netns: Netns) -> None:
-    async with container(cni, netns) as stays:
-        other = Netns(f"{netns.name}-b")
-        other.make()
-        try:
-            await cni("DEL", NETWORK, netns=netns.path)
-            await next_lease(cni)
-            await cni.node.release("c1")
-            await cni("ADD", NETWORK, "c2", other.path, args=f"IP={stays.address}")
-            assert [lease.address for lease in await cni.leases()] == [stays.address]
+async def test_an_address_that_only_another_namespace_has_is_not_leased_again(cni: Host, netns: Netns) -> None:
+    async with container(cni, netns) as lease:
+        await cni.node.release("c1")
 
-            await cni("DEL", NETWORK, "c2", other.path)
-            await trio.sleep(1)
-        finally:
-            other.remove()
+        await cni.plugin.leftovers.check([replace(lease, labels={**lease.labels, NETNS_ID: "4:1"})])
 
         assert await cni.leases() == []
+
+
+async def test_a_new_container_with_the_same_address_and_namespace_number_causes_no_warning(
+    cni: Host, netns: Netns, caplog: pytest.LogCaptureFixture
+) -> None:
+    await cni("ADD", NETWORK, "replaced", netns.path)
+    [old] = await cni.leases()
+    await cni("DEL", NETWORK, "replaced", netns.path)
+
+    async with container(cni, netns, args=f"IP={old.address}") as new:
+        await cni.plugin.leftovers.check([old])
+
+        assert await cni.leases() == [new]
+    assert "replaced" not in caplog.text

@@ -146,6 +146,20 @@ def test_a_container_that_has_renamed_its_interface_keeps_the_address_as_long_as
     assert held(alone) == {alone.id("disconnected"): addresses["disconnected"]}
 
 
+def test_an_address_that_stays_on_a_container_after_its_release_is_leased_again(alone: Podman) -> None:
+    """Only the IPAM plugin is called, as by a `ptp` that is killed before it removes the interface."""
+    address, container = alone.run("stays"), alone.id("stays")
+    netns = alone("inspect", "--format", "{{.NetworkSettings.SandboxKey}}", "stays")
+    [before] = [lease for lease in alone.machine.leases() if lease["id"] == container]
+    network = json.dumps({"cniVersion": "0.4.0", "name": "ring", "type": "ptp", "ipam": {"type": "ringipam"}})
+    variables = "CNI_COMMAND=DEL", f"CNI_CONTAINERID={container}", f"CNI_NETNS={netns}", "CNI_IFNAME=eth0"
+
+    alone.machine.run("env", *variables, "sh", "-c", f"echo '{network}' | /opt/cni/bin/ringipam")
+
+    until("it has a lease", lambda: held(alone) == {container: address})
+    assert before not in alone.machine.leases()
+
+
 def test_a_container_removed_while_the_daemon_is_down_is_released_when_it_is_up_again(alone: Podman) -> None:
     kept, machine = alone.run("kept"), alone.machine
     alone.run("removed")

@@ -14,8 +14,8 @@ import trio
 
 from ringipam.api.leases import ClaimAddress
 from ringipam.errors import InUseError, OutOfRangeError, RingIpamError
-from ringipam.model.attachment import BOOT, NETNS_ID
-from ringipam.model.lease import Lease
+from ringipam.model.attachment import ASKED_FOR, BOOT, NETNS_ID
+from ringipam.model.lease import TICKET, Lease
 from ringipam.runtimes.cni.attachments import Attachments
 from ringipam.runtimes.engine import addresses_in_containers
 from ringipam.server.questions import leases_of
@@ -23,6 +23,8 @@ from ringipam.server.questions import leases_of
 REMOVAL_S = 2.0
 """How long a main plugin has to remove the interface."""
 CLAIM_MS = 5_000
+ENDED = ASKED_FOR, TICKET
+"""Labels that end with the released lease."""
 
 _log = logging.getLogger(__name__)
 
@@ -30,7 +32,8 @@ _log = logging.getLogger(__name__)
 class Leftovers:
     def __init__(self, attachments: Attachments) -> None:
         self._leases = attachments
-        self._released: list[Lease] = []
+        self._released: dict[str, Lease] = {}
+        """By number."""
         self._has_news = trio.Event()
 
     def note(self, leases: Iterable[Lease]) -> None:
@@ -38,35 +41,44 @@ class Leftovers:
         for lease in leases:
             is_known = lease.labels.get(NETNS_ID) not in (None, self._leases.host_netns)
             if is_known and lease.labels.get(BOOT, "") == self._leases.boot:
-                self._released.append(lease)
+                self._released[lease.lease] = lease
                 self._has_news.set()
 
     async def run(self) -> None:
-        """Look after each DEL, until cancelled. DELs share one search, as a host can have many processes."""
+        """Look after each DEL, until cancelled."""
         while True:
             await self._has_news.wait()
-            released, self._released, self._has_news = self._released, [], trio.Event()
+            released, self._released, self._has_news = self._released.values(), {}, trio.Event()
             await trio.sleep(REMOVAL_S)
-            seen = await addresses_in_containers()
-            for lease in (one for one in released if one.at in seen):
-                try:
-                    await self._lease_again(lease)
-                except (InUseError, OutOfRangeError) as error:
-                    _log.warning("restart the container %s, which has kept its released address: %s", lease.id, error)
-                except RingIpamError:  # the disk is full, for example
-                    self.note([lease])
-                except Exception:
-                    _log.exception("looking at the container %s after its DEL failed", lease.id)
+            try:
+                await self.check(released)
+            except OSError:  # too many files are open, for example
+                self.note(released)
+            except Exception:
+                _log.exception("looking at containers after their DEL failed")
+
+    async def check(self, released: Iterable[Lease]) -> None:
+        """Lease those again that their containers still have. They share one search, as processes can be many."""
+        seen = await addresses_in_containers()
+        for lease in (one for one in released if one.at in seen):
+            try:
+                await self._lease_again(lease)
+            except (InUseError, OutOfRangeError) as error:
+                _log.warning("restart the container %s, which has kept its released address: %s", lease.id, error)
+            except RingIpamError:  # the disk is full, for example
+                self.note([lease])
 
     async def _lease_again(self, lease: Lease) -> None:
+        namespace, asker = lease.labels[NETNS_ID], self._leases.asker
         async with self._leases.locks.of(lease.id):
-            if any(one.at == lease.at for one in await leases_of(self._leases.asker, lease.id)):
-                return  # the release has failed, or the container was added again
-            there = await trio.to_thread.run_sync(self._leases.machine.addresses_in, lease.labels[NETNS_ID])
-            if str(lease.address) in there:
-                await self._leases.asker.ask(
-                    ClaimAddress(
-                        lease.id, lease.at, lease.prefix_len, CLAIM_MS, labels=lease.labels, class_="container"
-                    )
-                )
-                _log.warning("leased %s again: the container %s still has it after its DEL", lease.address, lease.id)
+            if str(lease.address) not in await trio.to_thread.run_sync(self._leases.machine.addresses_in, namespace):
+                return
+            # The release may have failed. Or a new container has the address, and the number of the namespace.
+            leased = (one for one in await leases_of(asker) if one.at == lease.at)
+            if any(one.id == lease.id or one.labels.get(NETNS_ID) == namespace for one in leased):
+                return
+            labels = {key: value for key, value in lease.labels.items() if key not in ENDED}
+            await asker.ask(
+                ClaimAddress(lease.id, lease.at, lease.prefix_len, CLAIM_MS, labels=labels, class_="container")
+            )
+        _log.warning("leased %s again: the container %s still has it after its DEL", lease.address, lease.id)

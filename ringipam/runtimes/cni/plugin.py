@@ -174,8 +174,9 @@ class Plugin:
     async def _delete(self, call: Call, network: NetworkConfig) -> None:
         """Release the addresses of an attachment, if it has any (SPEC: "should complete a DEL without error").
 
-        The DEL of `ctr` names no namespace, and also comes for a container that goes on. Nor does `ctr` end the
-        task of a failed ADD, nor a main plugin remove an interface that was renamed. The reaper ends such leases.
+        A lease stays if its address does, and the reaper ends it later. The DEL of `ctr` names no namespace, and also
+        comes for a container that goes on. `ctr` leaves the task of a failed ADD. A main plugin leaves an interface
+        that was renamed.
         """
         async with self._leases.locks.of(call.container):
             held = await self._leases.held(call, network.name)

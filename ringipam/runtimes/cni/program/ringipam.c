@@ -16,7 +16,6 @@
 
 #include <errno.h>
 #include <fcntl.h>
-#include <net/if.h>
 #include <poll.h>
 #include <signal.h>
 #include <stdio.h> /* declares renameat */
@@ -140,6 +139,14 @@ static int is_first_of_its_name(char **entry, size_t name_size)
     return 1;
 }
 
+/* Not by if_nametoindex, which makes the kernel start modprobe for a missing name. */
+static int lacks_interface(const char *name)
+{
+    int all = openat(AT_FDCWD, "/proc/sys/net/ipv4/conf", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+
+    return all >= 0 && openat(all, name, O_RDONLY | O_DIRECTORY | O_CLOEXEC) < 0;
+}
+
 static void list_addresses(size_t end)
 {
     static const char *const lists[] = {"/proc/self/net/if_inet6", "/proc/self/net/fib_trie"};
@@ -169,7 +176,7 @@ static void read_addresses(const char *unless)
 
     if (end > BODY_SIZE_MAX / 2 || fd < 0 || setns(fd, NETWORK_NAMESPACE) < 0)
         return;
-    if (!unless || !if_nametoindex(unless))
+    if (!unless || lacks_interface(unless))
         list_addresses(end);
     setns(own, NETWORK_NAMESPACE); /* otherwise the daemon takes this process for one of the container */
 }
