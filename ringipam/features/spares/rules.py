@@ -250,6 +250,8 @@ class Spares(Part):
             raise NotFoundError(
                 f"{address_text(verb.address)} is no spare address of this host: see `ringipam addresses`"
             )
+        if verb.on and self.members.me.standing is Standing.LEAVING:
+            raise RequestError(f"this host is leaving the ring, and gives up {address_text(verb.address)}")
         bits, bit = bits_of(lease.marked), 1 << (verb.address - lease.at)
         if not verb.on and bits and not bits & bit:
             marked = address_text(lease.at + bits.bit_length() - 1)

@@ -347,6 +347,21 @@ def test_a_host_that_leaves_gives_a_used_address_away_only_once_it_is_off_the_in
     assert not interfaces.on["h1"]
 
 
+def test_a_host_that_is_leaving_does_not_promise_to_keep_an_address() -> None:
+    world = World(hosts=3, copies=1, checked=False)
+    interfaces = Interfaces(world, world.stream("strangers"))
+    interfaces.strangers.clear()
+    answer(world, "h1", Prime(10_000))
+    answer(world, "h1", Apply(Plan(pool={"public": replace(POOL, standby=4)})))
+    world.run_for(20_000)
+
+    leaving = world.ask("h1", Leave(20_000))
+    world.run_for(100)
+
+    assert leaving.open
+    assert "is leaving" in str(answer(world, "h1", UseSpare(min(interfaces.on["h1"]))))
+
+
 def test_a_block_that_a_replica_has_too_keeps_the_marks_of_both() -> None:
     block = Agent().solo.answer(AllocateBlock("spare:public:1", 29, None, 1_000, {STATE: ACTIVE})).lease
     own, copied = (block.changed({MARKED: mark_of(bits)}) for bits in (0b001, 0b100))
