@@ -268,7 +268,11 @@ class Release(Request[LeaseList], frozen=True):
     address: Annotated[int | None, Outer(check=parse_listed, type=str, also=Address)] = None
     lease: Annotated[
         str | None,
-        Outer("Only this lease, so that the request can be repeated safely.", lambda text: text or None, str),
+        Outer(
+            "Only this lease, so that the request can be repeated safely. Empty means any.",
+            lambda text: text or None,
+            str,
+        ),
     ] = None
 
 

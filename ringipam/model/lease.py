@@ -433,12 +433,17 @@ OURS = {
 
 def check_new_holder(holder: str) -> str:
     """Return the id of somebody who can be given an address, or raise RequestError."""
-    kind, colon, _ = holder.partition(":")
+    kind, colon, _ = check_id(holder).partition(":")
     if (ours := kind + colon) in OURS:
         raise RequestError(f"ids that begin with {ours} are {OURS[ours]}")
     if holder in ("user:", "machine:"):  # a script's variable was empty
         raise RequestError(f"the name of the {kind} is missing after {holder}")
-    return check_id(holder)
+    machine, at, mac = holder.partition("@")
+    if kind == "machine" and at and not re.fullmatch(MAC_SPELLINGS, mac.lower()):  # it would end with that machine
+        raise RequestError(
+            f"{holder[:80]!r} would be an interface of {machine[:80]!r}: a MAC address must follow the @"
+        )
+    return holder
 
 
 def check_former_holder(holder: str) -> str:
