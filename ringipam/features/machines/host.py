@@ -126,10 +126,10 @@ class DhcpKeeper:
             for reader in find_readers(directory):
                 if f"--conf-file={directory}" in Path(f"/proc/{reader}/cmdline").read_text():
                     kill(reader, signal.SIGKILL)
-            if directory == self._hosts.directory:
+            if directory == self._hosts.directory and self._server:
                 continue
             former = Hosts(directory)
-            if not await former.read_again([], {}) and directory != self._own:
+            if not await former.read_again([], {}):
                 await self._check_unread(former)
         self._note.write_text(str(self._hosts.directory))
 
@@ -138,6 +138,8 @@ class DhcpKeeper:
         try:
             await self._open_relays(is_needed=True)
         except PermissionError:
+            if former.directory == self._own:  # it is made again at each start, so deleting it would not help
+                return
             unasked = "without the capability CAP_NET_RAW, the daemon cannot ask whether its former dnsmasq still runs"
             raise OSError(0, f"{unasked}: stop it, and delete {former.directory}") from None
         await former.check_unread(self._relays.values())

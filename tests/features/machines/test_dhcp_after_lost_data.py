@@ -147,9 +147,13 @@ def test_the_own_server_forgets_a_removed_machine_although_the_daemon_cannot_see
 
 
 @pytest.mark.needs("setpriv")
-@pytest.mark.parametrize("is_deleted", [False, True], ids=["same directory", "deleted directory"])
+@pytest.mark.parametrize(
+    ("is_deleted", "options"),
+    [(False, "--dhcp own"), (True, "--dhcp own"), (False, ""), (True, "")],
+    ids=["same", "deleted directory", "without --dhcp", "without both"],
+)
 def test_no_machine_is_removed_while_the_hidden_server_of_a_killed_daemon_goes_on(
-    tmp_path: Path, is_deleted: bool
+    tmp_path: Path, is_deleted: bool, options: str
 ) -> None:
     with Lab(tmp_path, 1, POOL, host_type=HostThatSeesNoProcesses) as lab:
         (host,) = lab.hosts
@@ -160,7 +164,7 @@ def test_no_machine_is_removed_while_the_hidden_server_of_a_killed_daemon_goes_o
         host.stop(signal.SIGKILL)
         if is_deleted:
             shutil.rmtree(host.socket.with_suffix(".dhcp"))
-        host.launch("--dhcp", "own")
+        host.launch(*options.split())
 
         until("status says why", lambda: told(host, "cannot find the process of dnsmasq"))
         assert "DHCP server" in refusal(host, "machine", "remove", "m1")
