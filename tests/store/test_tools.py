@@ -379,6 +379,16 @@ def test_damaged_lines_of_the_audit_log_are_dropped_when_asked(directory: Path) 
     assert len(inspect(directory).history) == 19
 
 
+def test_a_definition_that_is_no_longer_text_is_damage_like_any_other(directory: Path, tmp_path: Path) -> None:
+    database = directory / "ringipam.db"
+    database.write_bytes(database.read_bytes().replace(b"CREATE TABLE", b"CREATE \xd4ABLE"))
+
+    assert not inspect(directory).sound
+    assert not repair(directory, datetime.now(UTC), lambda _: True, lambda _: None)
+    with pytest.raises(StoreError):
+        back_up(directory, tmp_path / "copy")
+
+
 def test_a_file_that_is_damaged_between_its_rows_is_written_anew(directory: Path) -> None:
     before = loaded(directory)
     database = directory / "ringipam.db"

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import os
 import shutil
-import sqlite3
 import tempfile
 from contextlib import suppress
 from glob import iglob
@@ -13,7 +12,7 @@ from pathlib import Path
 from ringipam.errors import StoreError
 from ringipam.model.config import DATABASE
 from ringipam.node.store import schema
-from ringipam.node.store.connection import opened, pragma
+from ringipam.node.store.connection import ERRORS, opened, pragma
 from ringipam.node.store.directory import LOG
 from ringipam.node.store.files import reporting, sync_directory
 
@@ -75,7 +74,7 @@ def _copy(database: Path, copy: Path) -> None:
             pragma(target, "journal_mode = DELETE")  # so that the copy is a single file
             if (verdict := pragma(target, "quick_check(1)")) != "ok":
                 raise StoreError(f"{database} is damaged ({verdict}): see `ringipam check`")
-    except sqlite3.Error as error:
+    except ERRORS as error:
         raise StoreError(f"cannot copy {database}: {error}") from None
     with copy.open("rb") as written:
         os.fsync(written.fileno())

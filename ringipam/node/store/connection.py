@@ -10,6 +10,8 @@ from typing import Any
 
 BUSY_S = 2.0
 """How long to wait while another program is writing to the database."""
+ERRORS = sqlite3.Error, UnicodeDecodeError
+"""What a damaged database raises. SQLite's own message can quote text that is no longer UTF-8."""
 
 
 def connect(path: Path, mode: str) -> sqlite3.Connection:

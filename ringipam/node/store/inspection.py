@@ -15,7 +15,7 @@ from ringipam.core.durable import Recorded, Stored
 from ringipam.errors import StoreError
 from ringipam.model.config import DATABASE
 from ringipam.node.store import schema
-from ringipam.node.store.connection import opened, pragma
+from ringipam.node.store.connection import ERRORS, opened, pragma
 from ringipam.node.store.directory import LOG, Directory
 from ringipam.node.store.files import reporting
 from ringipam.node.store.invariants import Breach, breaches, notes
@@ -86,7 +86,7 @@ def _inspected(database: Path) -> Inspection:
             if schema.is_earlier(db):
                 raise StoreError("an earlier release wrote the database: start the daemon once, which upgrades it")
             version = schema.version(db) if schema.is_ours(db) else 0
-        except sqlite3.Error as error:
+        except ERRORS as error:
             return Inspection(unusable=f"the database cannot be read: {error}")
         if version < 1:
             return Inspection(unusable="the file is not a ringipam database")
@@ -102,7 +102,7 @@ def _read(db: sqlite3.Connection) -> Inspection:
         pragma(db, "cell_size_check = ON")
         verdicts = [schema.changed_definitions(db)]
         verdicts += (row[0] for row in db.execute(f"PRAGMA integrity_check({COMPLAINTS_MAX})"))
-    except sqlite3.Error as error:
+    except ERRORS as error:
         verdicts = [str(error)]
     reader = _Salvager(db)
     stored = reader.state()
@@ -127,6 +127,6 @@ class _Salvager(Reader):
                         seen.add(row)
                         yield row
                 return
-            except sqlite3.Error as error:
+            except ERRORS as error:
                 if order == "ASC":
                     self.faults.append(Fault(table, None, f"only a part of it can be read: {error}"))

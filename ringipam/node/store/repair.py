@@ -18,7 +18,7 @@ from typing import NamedTuple
 from ringipam.core.durable import Change
 from ringipam.model.config import DATABASE
 from ringipam.node.store import schema
-from ringipam.node.store.connection import opened, pragma
+from ringipam.node.store.connection import ERRORS, opened, pragma
 from ringipam.node.store.directory import LOG, MARKER, Directory
 from ringipam.node.store.files import replace_file, reporting, sync_directory
 from ringipam.node.store.inspection import Inspection, inspect_locked
@@ -108,7 +108,7 @@ def _mend(path: Path, found: Inspection, ask: Ask, say: Say) -> Inspection:
             with opened(path / DATABASE, "rw") as db:
                 mend.carry_out(db)
                 pragma(db, "wal_checkpoint(TRUNCATE)")
-        except sqlite3.Error as error:
+        except ERRORS as error:
             say(f"the repair failed: {error}")
         found = inspect_locked(path)
     return found
