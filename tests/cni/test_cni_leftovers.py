@@ -15,7 +15,7 @@ from ringipam.api.leases import ClaimAddress
 from ringipam.api.request import Answer, Verb
 from ringipam.errors import StoreError
 from ringipam.model.attachment import NETNS_ID
-from ringipam.model.lease import Lease
+from ringipam.model.lease import TICKET, Lease
 from ringipam.runtimes.cni import leftovers
 
 pytestmark = pytest.mark.root
@@ -54,11 +54,13 @@ class FailsOnce:
     def __init__(self, cni: Host, error: Exception | None) -> None:
         self._node = cni.node
         self._error = error
+        self.claims: list[ClaimAddress] = []
 
     async def ask(self, verb: Verb) -> Answer:
-        if isinstance(verb, ClaimAddress) and (error := self._error):
-            self._error = None
-            raise error
+        if isinstance(verb, ClaimAddress):
+            self.claims.append(verb)
+            if self._error and len(self.claims) == 1:
+                raise self._error
         return await self._node.ask(verb)
 
 
@@ -78,6 +80,18 @@ async def test_an_address_that_the_main_plugin_leaves_on_a_container_is_leased_a
     assert (after.id, after.interface, after.labels) == ("c1", before.interface, before.labels)
     await cni("DEL", NETWORK, netns=netns.path)
     assert await cni.leases() == []
+
+
+async def test_an_address_by_routes_is_asked_for_by_routes_again(cni: Host, netns: Netns) -> None:
+    """Without a time to settle, the ring would be asked, which does not manage it."""
+    async with container(cni, netns) as lease:
+        await cni.node.release("c1")
+        node = cni.attachments.asker = FailsOnce(cni, StoreError("the disk is full"))
+
+        await cni.plugin.leftovers.check([lease.changed({TICKET: "1"})])
+
+    [claim] = node.claims
+    assert (claim.settle_ms, claim.labels) == (12_000, lease.labels)
 
 
 async def test_an_address_that_only_another_namespace_has_is_not_leased_again(cni: Host, netns: Netns) -> None:

@@ -16,6 +16,7 @@ from ringipam.api.leases import ClaimAddress
 from ringipam.errors import InUseError, OutOfRangeError, RingIpamError
 from ringipam.model.attachment import ASKED_FOR, BOOT, NETNS_ID
 from ringipam.model.lease import TICKET, Lease
+from ringipam.model.plan import SETTLE_S
 from ringipam.runtimes.cni.attachments import Attachments
 from ringipam.runtimes.engine import addresses_in_containers
 from ringipam.server.questions import leases_of
@@ -77,8 +78,15 @@ class Leftovers:
             leased = (one for one in await leases_of(asker) if one.at == lease.at)
             if any(one.id == lease.id or one.labels.get(NETNS_ID) == namespace for one in leased):
                 return
-            labels = {key: value for key, value in lease.labels.items() if key not in ENDED}
-            await asker.ask(
-                ClaimAddress(lease.id, lease.at, lease.prefix_len, CLAIM_MS, labels=labels, class_="container")
-            )
+            await asker.ask(_claim_of(lease))
         _log.warning("leased %s again: the container %s still has it after its DEL", lease.address, lease.id)
+
+
+def _claim_of(lease: Lease) -> ClaimAddress:
+    """Return the request that makes a released lease anew. An address by routes has to win a ticket again."""
+    labels = {key: value for key, value in lease.labels.items() if key not in ENDED}
+    settle_ms = round(SETTLE_S * 1000) if lease.ticket else 0
+    timeout_ms = CLAIM_MS + 3 * settle_ms
+    return ClaimAddress(
+        lease.id, lease.at, lease.prefix_len, timeout_ms, labels=labels, class_="container", settle_ms=settle_ms
+    )
