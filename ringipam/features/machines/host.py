@@ -107,6 +107,7 @@ class DhcpKeeper:
                 if isinstance(error, OSError):
                     self._fail(error.strerror or str(error))
                     await self._stop()
+                    has_begun &= self._server != DHCP_OWN or self._own.is_dir()  # the start makes it again
                 await trio.sleep(RETRY_S)
 
     def _fail(self, problem: str) -> None:

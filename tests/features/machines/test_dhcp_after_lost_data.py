@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 from dhcpclients import Nic
-from lab import Host, Lab, until
+from lab import RINGIPAM, Host, Lab, until
 from test_machines_by_dhcp import PLAN, POOL, address_of, machine, refusal, serve, serving, told
 
 from ringipam.features.machines.dnsmasq import find_readers
@@ -39,6 +39,21 @@ def test_it_ends_although_the_next_daemon_has_no_data(tmp_path: Path, lacks: str
         host.launch(*(("--dhcp", "own") if lacks == "directory" else ()))
 
         until("nothing is offered", lambda: not nic.boot(), 10)
+
+
+def test_it_starts_anew_if_its_directory_is_deleted_while_the_daemon_is_running(tmp_path: Path) -> None:
+    with Lab(tmp_path, 1, POOL) as lab:
+        (host,) = lab.hosts
+        serve(lab, lab.hosts)
+        old, new = Nic(host), Nic(host)
+        machine(host, "add", "m1", "--mac", old.mac)
+        address = address_of(host, "m1")
+
+        shutil.rmtree(host.socket.with_suffix(".dhcp"))
+        command = *RINGIPAM, "machine", "add", "--socket", str(host.socket), "m1", "--mac", new.mac
+        until("the change is confirmed", lambda: subprocess.run(command, check=False).returncode == 0, 40)
+
+        assert (old.boot(), new.boot()) == ("", address)
 
 
 def test_it_offers_and_ends_also_beside_a_socket_with_a_relative_path(
