@@ -129,6 +129,18 @@ def test_s27_a_claimed_address_or_a_block_outlives_a_disk_that_is_lost_right_aft
     assert listed.leases == (told.lease,)
 
 
+def test_s27_a_replica_learns_at_once_that_an_address_has_changed_hands() -> None:
+    world = world_of()
+    [first] = allocate(world, "h2", ["first"])
+    world.run_for(SOON_MS)
+
+    answer(world, "h2", Release("first"))
+    answer(world, "h2", ClaimAddress("second", first.at, 24, 5_000, class_="container"))
+    world.run_for(100)
+
+    assert list(copies_of(world, "h2").values()) == [{"second"}] * 2
+
+
 def test_an_ended_lease_disappears_from_the_copies() -> None:
     world = world_of()
     allocate(world, "h2", ["a", "b"])

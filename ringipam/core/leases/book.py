@@ -107,7 +107,10 @@ class LeaseBook:
         self.changed: dict[str, bool] = {}
         """Leases that began, ended or got other labels since the last copy: number → whether it began since then."""
         self.is_urgent = False
-        """Whether a claimed address or a block is among them. Its user outlasts a reboot, and may never ask again."""
+        """Whether a claimed address or a block is among them, whose user outlasts a reboot and may never ask again. Or
+        the next lease of a vacated address, for which a replica would bring back the wrong one."""
+        self._vacated: set[int] = set()
+        """The addresses of leases that have ended since the last copy, and that replicas still have."""
         self.asked: dict[str, int] = {}
         """Number of a lease → when a repeated request last got it. It is not stored, as that would cost a commit."""
         self._by_id: dict[str, tuple[Lease, ...]] = {}
@@ -142,7 +145,7 @@ class LeaseBook:
         self.by_number[lease.lease] = self._by_address[address] = lease
         self._by_id[lease.id] = (*self._by_id.get(lease.id, ()), lease)
         self.changed[lease.lease] = True
-        self.is_urgent |= lease.class_ in (STATIC, BLOCK)
+        self.is_urgent |= lease.class_ in (STATIC, BLOCK) or address in self._vacated
         if lease.class_ in LASTING:
             self.lasting[lease.lease] = lease
         if lease.class_ == BLOCK:
@@ -170,6 +173,7 @@ class LeaseBook:
         self.asked.pop(lease.lease, None)
         if not self.changed.pop(lease.lease, False):  # a lease that is not copied yet costs nothing
             self.changed[lease.lease] = False
+            self._vacated.add(lease.at)
         if len(same_id := self._by_id[lease.id]) > 1:
             self._by_id[lease.id] = tuple(other for other in same_id if other.lease != lease.lease)
         else:
@@ -177,6 +181,10 @@ class LeaseBook:
         if lease.class_ == BLOCK:
             del self._blocks[lease.at]
             self._blocked.discard(*lease.block.range)
+
+    def forget_changes(self) -> None:
+        self.changed.clear()
+        self._vacated.clear()
 
     def of(self, holder: str) -> list[Lease]:
         """The leases of one id, oldest first."""

@@ -147,7 +147,7 @@ class Replication(Part):
         """Leases have changed: copy them soon, or at once if one is urgent (safety.md S27)."""
         is_urgent, self.leases.is_urgent = self.leases.is_urgent, False
         if not self._copies:
-            self.leases.changed.clear()
+            self.leases.forget_changes()
         elif is_urgent:
             self._copying.within()
         elif self._copying.due_ms == NEVER:
@@ -166,7 +166,7 @@ class Replication(Part):
     def _copy(self) -> None:
         for copy in self._copies.values():
             copy.changed.update(dict.fromkeys(self.leases.changed))
-        self.leases.changed.clear()
+        self.leases.forget_changes()
         self._continue_all()
 
     def _continue_all(self) -> None:
