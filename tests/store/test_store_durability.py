@@ -202,6 +202,22 @@ def test_after_a_failure_the_last_commit_that_succeeded_can_still_be_read(tmp_pa
         assert set(store.last_committed().leases) == {"L00000"}
 
 
+def test_a_deleted_log_is_named_until_its_data_is_saved_and_no_backup_is_proposed(tmp_path: Path) -> None:
+    """The daemon goes on afterwards, so a start from that backup would issue addresses again."""
+    with opened(tmp_path) as store:
+        store.commit([PutLease(lease(number)) for number in range(1_000)])
+        (tmp_path / "ringipam.db-wal").unlink()
+
+        with pytest.raises(StoreError, match=r"db-wal was deleted.* do not stop") as refused:
+            store.commit([PutLease(lease(1_000))])
+        with files_cannot_grow(1), pytest.raises(StoreError, match="do not stop"):
+            store.reopen()
+        store.reopen()
+
+        assert "ringipam backup" not in refused.value.message
+        assert len(store.load().leases) == 1_000
+
+
 def test_a_commit_to_a_deleted_database_is_not_shown(tmp_path: Path) -> None:
     with opened(tmp_path) as store:
         store.commit([PutLease(lease(0))])

@@ -105,7 +105,7 @@ class Store:
     def verify_files(self) -> None:
         """Raise StoreError if the database or its log is no longer at its path, because a restart would not find it."""
         if self._directory.displaced():
-            raise self._displaced()
+            raise self._displaced() if self._directory.displaced(with_log=False) else self._without_log()
 
     def reopen(self) -> None:
         """Open the database again, as after a restart. Raises StoreError if it cannot be used.
@@ -118,8 +118,9 @@ class Store:
         if self._db is not None:
             try:
                 self._checkpoint(self._db)
-            except sqlite3.Error as error:
-                raise self._as_store_error(error) from None
+            except (sqlite3.Error, StoreError) as error:
+                failure = self._as_store_error(error)
+                raise self._without_log(f" ({failure.message})") if self._directory.displaced() else failure from None
         self._disconnect()
         self._open()
 
@@ -233,6 +234,13 @@ class Store:
             f"{self._directory.database} was deleted, moved or replaced while in use: do not stop this daemon; put the"
             " same files back or, if they are deleted, save them with"
             f" `ringipam backup FILE --data-dir {self._directory.path}`"
+        )
+
+    def _without_log(self, obstacle: str = "") -> StoreError:
+        """It proposes no backup: the daemon will issue again, so that a start from that copy would not be safe."""
+        return StoreError(
+            f"{self._directory.log} was deleted, moved or replaced while in use: do not stop this daemon before it has"
+            f" saved that file's data by itself, and says that the disk works again{obstacle}"
         )
 
     def _damaged(self, what: str) -> StoreError:
