@@ -436,9 +436,9 @@ def check_new_holder(holder: str) -> str:
     kind, colon, _ = check_id(holder).partition(":")
     if (ours := kind + colon) in OURS:
         raise RequestError(f"ids that begin with {ours} are {OURS[ours]}")
-    if holder in ("user:", "machine:"):  # a script's variable was empty
-        raise RequestError(f"the name of the {kind} is missing after {holder}")
     machine, at, mac = holder.partition("@")
+    if holder == "user:" or machine == "machine:":  # a script's variable was empty
+        raise RequestError(f"the name of the {kind} is missing after {kind}:")
     if kind == "machine" and at and not re.fullmatch(MAC_SPELLINGS, mac.lower()):  # it would end with that machine
         raise RequestError(
             f"{holder[:80]!r} would be an interface of {machine[:80]!r}: a MAC address must follow the @"

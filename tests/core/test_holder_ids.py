@@ -9,7 +9,9 @@ from ringipam.api.request import Verb
 from ringipam.errors import RequestError
 
 
-@pytest.mark.parametrize("holder", ["group:db", "gateway:10.0.0.0/24", "user:", "machine:", "machine:db@site2"])
+@pytest.mark.parametrize(
+    "holder", ["group:db", "gateway:10.0.0.0/24", "user:", "machine:", "machine:db@site2", "machine:@02:00:5e:00:00:01"]
+)
 @pytest.mark.parametrize(
     ("kind", "arguments"),
     [
