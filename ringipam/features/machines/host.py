@@ -126,7 +126,8 @@ class DhcpKeeper:
                 continue
             for reader in find_readers(directory):
                 if f"--conf-file={directory}" in Path(f"/proc/{reader}/cmdline").read_text():
-                    kill(reader, signal.SIGKILL)
+                    with suppress(PermissionError):  # `read_again` fails then, after the members know of this server
+                        kill(reader, signal.SIGKILL)
             if directory == self._hosts.directory and self._server:
                 continue
             former = Hosts(directory)

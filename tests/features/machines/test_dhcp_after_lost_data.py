@@ -185,6 +185,33 @@ def test_no_machine_is_removed_while_the_hidden_server_of_a_killed_daemon_goes_o
         assert "DHCP server" in refusal(host, "machine", "remove", "m1")
 
 
+class HostThatMayNotKill(Host):
+    """After a loss of data, its daemon runs as another user, who can still read all files and see all processes."""
+
+    def command(self, *options: str) -> list[str]:
+        rights = "+net_admin,+net_raw,+net_bind_service,+sys_ptrace,+dac_override,+fowner"
+        user = "setpriv", "--reuid=4242", f"--inh-caps={rights}", f"--ambient-caps={rights}"
+        is_later = self.socket.with_suffix(".dhcp").exists()
+        return [*self.inside, *(user if is_later else ()), *super().command(*options)[len(self.inside) :]]
+
+
+@pytest.mark.needs("setpriv")
+def test_a_new_peer_counts_as_a_server_if_it_may_not_end_that_of_the_killed_daemon(tmp_path: Path) -> None:
+    with Lab(tmp_path, 1, POOL, host_type=HostThatMayNotKill) as lab:
+        (host,) = lab.hosts
+        serve(lab, lab.hosts)
+        host.stop(signal.SIGKILL)
+        shutil.rmtree(host.data)
+
+        host.launch("--init", "alone", "--dhcp", "own")
+        host.cli("prime")
+        (tmp_path / "plan").write_text(PLAN)
+        host.cli("apply", str(tmp_path / "plan"), "--yes")
+
+        until("status says why", lambda: told(host, "CAP_KILL"))
+        until("the members would wait for it", lambda: POOL in serving(host), 30)
+
+
 class HostWithoutRawSockets(Host):
     """Without `--dhcp`, its daemon lacks the capability to ask a DHCP server."""
 
