@@ -88,17 +88,29 @@ async def test_an_address_by_routes_is_asked_for_by_routes_again(cni: Host, netn
         await cni.node.release("c1")
         node = cni.attachments.asker = FailsOnce(cni, StoreError("the disk is full"))
 
-        await cni.plugin.leftovers.check([lease.changed({TICKET: "1"})])
+        await cni.plugin.leftovers.check(lease.changed({TICKET: "1"}))
 
     [claim] = node.claims
     assert (claim.settle_ms, claim.labels) == (12_000, lease.labels)
+
+
+async def test_a_claim_that_takes_long_holds_up_no_other(
+    cni: Host, netns: Netns, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(leftovers, "REMOVAL_S", 0.05)
+    async with container(cni, netns) as lease:
+        await cni.node.release("c1")
+
+        async with cni.attachments.locks.of("slow"):
+            cni.plugin.leftovers.note([replace(lease, lease="0", id="slow"), lease])
+            assert (await next_lease(cni)).id == "c1"
 
 
 async def test_an_address_that_only_another_namespace_has_is_not_leased_again(cni: Host, netns: Netns) -> None:
     async with container(cni, netns) as lease:
         await cni.node.release("c1")
 
-        await cni.plugin.leftovers.check([replace(lease, labels={**lease.labels, NETNS_ID: "4:1"})])
+        await cni.plugin.leftovers.check(replace(lease, labels={**lease.labels, NETNS_ID: "4:1"}))
 
         assert await cni.leases() == []
 
@@ -111,7 +123,7 @@ async def test_a_new_container_with_the_same_address_and_namespace_number_causes
     await cni("DEL", NETWORK, "replaced", netns.path)
 
     async with container(cni, netns, args=f"IP={old.address}") as new:
-        await cni.plugin.leftovers.check([old])
+        await cni.plugin.leftovers.check(old)
 
         assert await cni.leases() == [new]
     assert "replaced" not in caplog.text

@@ -46,28 +46,30 @@ class Leftovers:
                 self._has_news.set()
 
     async def run(self) -> None:
-        """Look after each DEL, until cancelled."""
-        while True:
-            await self._has_news.wait()
-            released, self._released, self._has_news = self._released.values(), {}, trio.Event()
-            await trio.sleep(REMOVAL_S)
-            try:
-                await self.check(released)
-            except OSError:  # too many files are open, for example
-                self.note(released)
-            except Exception:
-                _log.exception("looking at containers after their DEL failed")
+        """Look after each DEL, until cancelled. No claim waits for another, as one by routes takes long."""
+        async with trio.open_nursery() as nursery:
+            while True:
+                await self._has_news.wait()
+                released, self._released, self._has_news = self._released.values(), {}, trio.Event()
+                await trio.sleep(REMOVAL_S)
+                try:
+                    seen = await addresses_in_containers()  # one search for all, as processes can be many
+                except OSError:  # too many files are open, for example
+                    self.note(released)
+                    continue
+                for lease in (one for one in released if one.at in seen):
+                    nursery.start_soon(self.check, lease)
 
-    async def check(self, released: Iterable[Lease]) -> None:
-        """Lease those again that their containers still have. They share one search, as processes can be many."""
-        seen = await addresses_in_containers()
-        for lease in (one for one in released if one.at in seen):
-            try:
-                await self._lease_again(lease)
-            except (InUseError, OutOfRangeError) as error:
-                _log.warning("restart the container %s, which has kept its released address: %s", lease.id, error)
-            except RingIpamError:  # the disk is full, for example
-                self.note([lease])
+    async def check(self, lease: Lease) -> None:
+        """Lease a released address again if its container still has it."""
+        try:
+            await self._lease_again(lease)
+        except (InUseError, OutOfRangeError) as error:
+            _log.warning("restart the container %s, which has kept its released address: %s", lease.id, error)
+        except (OSError, RingIpamError):  # the disk is full, for example
+            self.note([lease])
+        except Exception:
+            _log.exception("looking at containers after their DEL failed")
 
     async def _lease_again(self, lease: Lease) -> None:
         namespace, asker = lease.labels[NETNS_ID], self._leases.asker
