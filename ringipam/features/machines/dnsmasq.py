@@ -12,6 +12,7 @@ import secrets
 import signal
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from contextlib import suppress
+from hashlib import blake2b
 from itertools import islice
 from pathlib import Path
 
@@ -36,7 +37,6 @@ READ_S = 2.5
 """How long dnsmasq may take to read all files. With 10,000 machines it takes a quarter of a second."""
 SILENT_S = 0.5
 """If no server answers for so long, none is running."""
-PROBE_MAC = "02:72:69:6e:67:00"
 UNSEEN = "the daemon cannot find the process of dnsmasq: run both in the same PID namespace"
 IN_DELETE_SELF = 0x400
 OPTION = re.compile(r'^[ \t]*(dhcp-hostsdir|conf-file|conf-dir|C|7)\s*=?\s*"?(/[^\s,"]*)', re.MULTILINE)
@@ -112,13 +112,14 @@ class Hosts:
 
     async def check_unread(self, relays: Collection[Relay]) -> None:
         """Raise OSError if a dnsmasq answers that this daemon cannot find. It goes on offering all former entries."""
-        file = self._written(f"{probe_entry(relay)}\n" for relay in relays)
+        mac = _probe_mac(self.directory)
+        file = self._written(f"{entry}\n" for entry in probe_entries(self.directory, relays))
         file = file.rename(self.directory / f"{OURS}probe")
         try:
             with trio.move_on_after(SILENT_S):
                 while relays:
                     for relay in relays:
-                        if (await relay.offers([PROBE_MAC], ANSWER_S)).get(PROBE_MAC) == _probed(relay):
+                        if (await relay.offers([mac], ANSWER_S)).get(mac) == _probed(relay):
                             raise OSError(0, UNSEEN)
         finally:
             file.unlink(missing_ok=True)
@@ -133,9 +134,14 @@ class Hosts:
         self._files = 1
 
 
-def probe_entry(relay: Relay) -> str:
-    """Return the entry by which `check_unread` knows a server."""
-    return f"{PROBE_MAC},{_probed(relay)}"
+def probe_entries(directory: Path, relays: Iterable[Relay]) -> list[str]:
+    """Return the entries by which `check_unread` knows the server of a directory. Nested networks can share one."""
+    return sorted({f"{_probe_mac(directory)},{_probed(relay)}" for relay in relays})
+
+
+def _probe_mac(directory: Path) -> str:
+    # Another daemon of this host may have a server too.
+    return "02:" + blake2b(bytes(directory), digest_size=5).digest().hex(":")
 
 
 def _probed(relay: Relay) -> str:

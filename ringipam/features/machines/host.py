@@ -15,7 +15,7 @@ from typing import Any
 import trio
 
 from ringipam.errors import RequestError, RingIpamError
-from ringipam.features.machines.dnsmasq import ANSWER_S, CONFIG, READ_S, Hosts, find_readers, probe_entry
+from ringipam.features.machines.dnsmasq import ANSWER_S, CONFIG, READ_S, Hosts, find_readers, probe_entries
 from ringipam.features.machines.relay import Relay
 from ringipam.features.machines.requests import ServeDhcp
 from ringipam.features.machines.sightings import watch_use
@@ -107,7 +107,8 @@ class DhcpKeeper:
                 if isinstance(error, OSError):
                     self._fail(error.strerror or str(error))
                     await self._stop()
-                    has_begun &= self._server != DHCP_OWN or self._own.is_dir()  # the start makes it again
+                    if self._server == DHCP_OWN and not self._own.is_dir():
+                        has_begun = False  # `_take_over` makes the directory again
                 await trio.sleep(RETRY_S)
 
     def _fail(self, problem: str) -> None:
@@ -126,7 +127,7 @@ class DhcpKeeper:
                 continue
             for reader in find_readers(directory):
                 if f"--conf-file={directory}" in Path(f"/proc/{reader}/cmdline").read_text():
-                    with suppress(PermissionError):  # `read_again` fails then, after the members know of this server
+                    with suppress(PermissionError):  # `read_again` reports that, in `_carry_out` for our own server
                         kill(reader, signal.SIGKILL)
             if directory == self._hosts.directory and self._server:
                 continue
@@ -266,11 +267,12 @@ def _config(pools: Mapping[str, Pool], served: list[Relay], directory: Path, lea
         f"dhcp-hostsdir={directory}",
         "dhcp-option=option:router",  # none, unless a pool has a gateway
     ]
+    # With these, the server is noticed also after its directory was deleted.
+    lines += [f"dhcp-host={entry}" for entry in probe_entries(directory, served)]
     for number, relay in enumerate(served):
         whole = network_of(relay.network)
         lines.append(f"interface={relay.device}")
         lines.append(f"dhcp-range=set:net{number},{whole.network_address},static,{whole.netmask},{DHCP_LEASE_S}")
-        lines.append(f"dhcp-host={probe_entry(relay)}")  # it is noticed also after its directory was deleted
         within = _pools_in(relay.network, pools)
         routers = [pool.gateway for pool in within if pool.gateway][:1]
         servers = list(dict.fromkeys(one for pool in within for one in pool.dns))

@@ -34,7 +34,7 @@ class Leftovers:
     def __init__(self, attachments: Attachments) -> None:
         self._leases = attachments
         self._released: dict[str, Lease] = {}
-        """By number."""
+        """Number → a lease whose container was not looked at yet."""
         self._has_news = trio.Event()
 
     def note(self, leases: Iterable[Lease]) -> None:
@@ -46,7 +46,7 @@ class Leftovers:
                 self._has_news.set()
 
     async def run(self) -> None:
-        """Look after each DEL, until cancelled. No claim waits for another, as one by routes takes long."""
+        """Look after each DEL, until cancelled. No container waits for another, as a claim by routes takes long."""
         async with trio.open_nursery() as nursery:
             while True:
                 await self._has_news.wait()
@@ -69,7 +69,7 @@ class Leftovers:
         except (OSError, RingIpamError):  # the disk is full, for example
             self.note([lease])
         except Exception:
-            _log.exception("looking at containers after their DEL failed")
+            _log.exception("looking at the container %s after its DEL failed", lease.id)
 
     async def _lease_again(self, lease: Lease) -> None:
         namespace, asker = lease.labels[NETNS_ID], self._leases.asker

@@ -185,6 +185,36 @@ def test_no_machine_is_removed_while_the_hidden_server_of_a_killed_daemon_goes_o
         assert "DHCP server" in refusal(host, "machine", "remove", "m1")
 
 
+class SecondDaemon(Host):
+    """It runs beside that of a host, for another ring on another interface."""
+
+    name, endpoint = "second", "10.9.0.1:6790"
+
+    def command(self, *options: str) -> list[str]:
+        return [part.replace(POOL, "10.9.0.128/25") for part in super().command(*options)]
+
+
+def test_the_server_of_another_daemon_is_not_taken_for_a_hidden_one(tmp_path: Path) -> None:
+    with Lab(tmp_path, 1, POOL) as lab:
+        (host,) = lab.hosts
+        for command in ("link add x0 up type veth peer name x1", "link set x1 up", "address add 10.9.0.1/24 dev x0"):
+            subprocess.run([*host.inside, "ip", *command.split()], check=True)
+        serve(lab, lab.hosts)
+        (directory := tmp_path / "second").mkdir()
+        (plan := directory / "plan").write_text('[pool.metal]\ncidr = "10.9.0.128/25"\nannounce = ["dhcp"]\n')
+        second = SecondDaemon(lab, 1, host.namespace, directory)
+        second.launch("--dhcp", "own")
+        try:
+            second.cli("prime")
+            second.cli("apply", str(plan), "--yes")
+            until("it serves its pool", lambda: serving(second), 60)
+            machine(second, "add", "m1", "--mac", "02:00:5e:00:00:01")
+
+            assert address_of(second, "m1").startswith("10.9.0.")
+        finally:
+            second.stop()
+
+
 class HostThatMayNotKill(Host):
     """After a loss of data, its daemon runs as another user, who can still read all files and see all processes."""
 
