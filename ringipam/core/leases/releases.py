@@ -70,9 +70,12 @@ class Releases(Part):
             self.drop(lease)
         self.effects.reply(request, LeaseList((*leases, *rivals)))
 
+    def _means_lasting(self, verb: Release) -> bool:
+        return any(matches(lease, verb) for lease in self.register.of_all(verb.id, held=True))
+
     def _check_brought(self, verb: Release) -> None:
         """Raise an error if the release means only a lease from another ring that this one does not have yet (S36)."""
-        if any(matches(lease, verb) for lease in self.register.of_all(verb.id, held=True)):
+        if self._means_lasting(verb):
             return
         for lease in self.use.reserved():
             if lease.id == verb.id and matches(lease, verb):
@@ -86,7 +89,7 @@ class Releases(Part):
 
         It ends one holder of each address, as the containers of Docker that share an address also share their id.
         """
-        if any(matches(lease, verb) for lease in self.register.of_all(verb.id, held=True)):
+        if self._means_lasting(verb):
             return []
         found = {one.at: one for one in self.history.rivals.of(verb.id) if matches(one, verb)}
         return [found[at] for at in sorted(found.keys() - {lease.at for lease in leases})]

@@ -11,7 +11,7 @@ from typing import Any
 BUSY_S = 2.0
 """How long to wait while another program is writing to the database."""
 ERRORS = sqlite3.Error, UnicodeDecodeError
-"""What a damaged database raises. SQLite's own message can quote text that is no longer UTF-8."""
+"""What a damaged database raises. SQLite's own message can quote bytes that are not UTF-8."""
 
 
 def connect(path: Path, mode: str) -> sqlite3.Connection:

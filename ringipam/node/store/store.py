@@ -13,7 +13,7 @@ from pathlib import Path
 from ringipam.core.durable import Change, Stored
 from ringipam.errors import StoreError
 from ringipam.node.store import earlier, schema
-from ringipam.node.store.connection import connect, opened, pragma, prepare_to_write
+from ringipam.node.store.connection import ERRORS, connect, opened, pragma, prepare_to_write
 from ringipam.node.store.directory import Directory, new_peer_advice
 from ringipam.node.store.tables import Reader
 from ringipam.node.store.transaction import write
@@ -80,7 +80,7 @@ class Store:
         """
         try:
             return self._read(self._connection(failed=True))
-        except (sqlite3.Error, UnicodeDecodeError) as error:
+        except ERRORS as error:
             raise self._as_store_error(error) from None
 
     def commit(self, changes: Sequence[Change]) -> None:
@@ -141,7 +141,7 @@ class Store:
             self._mark_if_used(self._db)  # the process may have ended right after its first commit
             self._directory.remember_files()
             self._failed = False
-        except (StoreError, sqlite3.Error, OSError, UnicodeDecodeError) as error:
+        except (StoreError, OSError, *ERRORS) as error:
             self._disconnect()
             raise self._as_store_error(error) from None
 
