@@ -25,6 +25,7 @@ from sim.cluster import World
 STAYS, GIVEN_UP = ("h1", "h2", "h3"), ("h4", "h5", "h6")
 MAC, OTHER = "02:00:5e:10:00:01", "02:00:5e:10:00:02"
 ANN = "user:ann"
+EXTRA = parse_cidr("10.9.0.0/28")
 FAR = [parse_address(f"10.0.0.{number}") for number in (20, 21, 22)]
 
 
@@ -43,6 +44,12 @@ def two_rings() -> tuple[World, Lease]:
         assert isinstance(answer(world, host, Allocate(f"first-on-{host}", None, 10_000)), Leased)
     world.run_for(5_000)
     return world, leased(answer(world, "h4", Allocate(ANN, None, 10_000)))
+
+
+def user_outside(world: World) -> Lease:
+    """Give a user an address in a range that only the ring of h4 has."""
+    assert isinstance(answer(world, "h4", AddRange(EXTRA, 10_000)), dict)
+    return leased(answer(world, "h4", Allocate("user:bob", EXTRA, 10_000)))
 
 
 def give_up(world: World, hosts: Sequence[str] = GIVEN_UP) -> None:
@@ -234,9 +241,7 @@ def test_a_host_that_changes_its_ring_twice_still_knows_the_users_of_the_first()
     )
     for host in ("h1", "h3", "h4"):
         leased(answer(world, host, Allocate(f"first-on-{host}", None, 10_000)))
-    extra = parse_cidr("10.9.0.0/28")
-    assert isinstance(answer(world, "h4", AddRange(extra, 10_000)), dict)
-    leased(answer(world, "h4", Allocate("user:bob", extra, 10_000)))
+    user_outside(world)
     for host, to in (("h4", "h3"), ("h4", "h1"), ("h3", "h1")):
         answer(world, host, Connect(f"{to}:6783"))
         world.run_for(3_000)
@@ -244,7 +249,7 @@ def test_a_host_that_changes_its_ring_twice_still_knows_the_users_of_the_first()
         world.run_for(10_000)
     assert len({one.disk.durable.meta["cluster"] for one in world.hosts.values()}) == 1
 
-    assert isinstance(answer(world, "h1", AddRange(extra, 10_000)), dict)
+    assert isinstance(answer(world, "h1", AddRange(EXTRA, 10_000)), dict)
     world.run_for(30_000)
 
     assert not isinstance(answer(world, "h1", ClaimAddress("c", ip("10.9.0.1"), 28, 10_000, is_new=True)), Leased)
@@ -252,30 +257,26 @@ def test_a_host_that_changes_its_ring_twice_still_knows_the_users_of_the_first()
 
 def test_a_release_does_not_say_that_a_brought_user_outside_the_ranges_has_no_address() -> None:
     world, _ = two_rings()
-    extra = parse_cidr("10.9.0.0/28")
-    assert isinstance(answer(world, "h4", AddRange(extra, 10_000)), dict)
-    bob = leased(answer(world, "h4", Allocate("user:bob", extra, 10_000)))
+    bob = user_outside(world)
     world.run_for(5_000)
     give_up(world)
 
     assert f"has {bob.address} from another ring: add its range" in str(answer(world, "h5", Release("user:bob")))
 
-    assert isinstance(answer(world, "h1", AddRange(extra, 10_000)), dict)
+    assert isinstance(answer(world, "h1", AddRange(EXTRA, 10_000)), dict)
     world.run_for(10_000)
     assert isinstance(answer(world, "h5", Release("user:bob")), LeaseList)
 
 
 def test_the_range_that_status_asks_for_gives_nobody_the_address_of_a_brought_user() -> None:
     world, _ = two_rings()
-    extra = parse_cidr("10.9.0.0/28")
-    assert isinstance(answer(world, "h4", AddRange(extra, 10_000)), dict)
-    bob = leased(answer(world, "h4", Allocate("user:bob", extra, 10_000)))
+    bob = user_outside(world)
     world.run_for(5_000)
     give_up(world, ["h5", "h6"])
     assert "ringipam range add" in str(answer(world, "h5", ShowStatus()))
 
-    assert isinstance(answer(world, "h1", AddRange(extra, 10_000)), dict)
-    container = leased(answer(world, "h1", Allocate("container", extra, 10_000)))
+    assert isinstance(answer(world, "h1", AddRange(EXTRA, 10_000)), dict)
+    container = leased(answer(world, "h1", Allocate("container", EXTRA, 10_000)))
 
     assert container.address != bob.address
 
@@ -355,13 +356,11 @@ def test_a_new_machine_does_not_get_the_address_of_a_brought_one_with_its_name()
 
 def test_the_range_that_status_asks_for_gives_no_claim_the_address_of_a_brought_user() -> None:
     world, _ = two_rings()
-    extra = parse_cidr("10.9.0.0/28")
-    assert isinstance(answer(world, "h4", AddRange(extra, 10_000)), dict)
-    bob = leased(answer(world, "h4", Allocate("user:bob", extra, 10_000)))
+    bob = user_outside(world)
     world.run_for(5_000)
     give_up(world, ["h5"])
 
-    assert isinstance(answer(world, "h1", AddRange(extra, 10_000)), dict)
+    assert isinstance(answer(world, "h1", AddRange(EXTRA, 10_000)), dict)
 
     assert not isinstance(answer(world, "h1", ClaimAddress("c", bob.at, 28, 10_000, is_new=True)), Leased)
 

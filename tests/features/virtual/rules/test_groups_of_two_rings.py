@@ -4,14 +4,12 @@ from __future__ import annotations
 
 import pytest
 from group_daemons import Daemons
-from holders import answer, leased
-from test_holder_rings import give_up, two_rings
+from holders import answer
+from test_holder_rings import give_up, two_rings, user_outside
 
-from ringipam.api.cluster import AddRange, Apply
-from ringipam.api.leases import Allocate
+from ringipam.api.cluster import Apply
 from ringipam.api.views import ShowStatus
 from ringipam.errors import InUseError
-from ringipam.model.address import parse_cidr
 from ringipam.model.plan import Group, Plan
 
 
@@ -19,9 +17,7 @@ from ringipam.model.plan import Group, Plan
 def test_a_group_gets_no_address_of_a_brought_user_outside_the_ranges(others: int) -> None:
     world, _ = two_rings()
     daemons = Daemons(world)
-    extra = parse_cidr("10.9.0.0/28")
-    assert isinstance(answer(world, "h4", AddRange(extra, 10_000)), dict)
-    bob = leased(answer(world, "h4", Allocate("user:bob", extra, 10_000)))
+    bob = user_outside(world)
     world.run_for(5_000)
     give_up(world)
 
@@ -48,9 +44,7 @@ def test_apply_names_the_hosts_that_could_not_say_who_has_a_new_address_outside_
 
 def test_status_names_a_brought_user_outside_the_ranges_whose_address_a_group_has_already() -> None:
     world, _ = two_rings()
-    extra = parse_cidr("10.9.0.0/28")
-    assert isinstance(answer(world, "h4", AddRange(extra, 10_000)), dict)
-    bob = leased(answer(world, "h4", Allocate("user:bob", extra, 10_000)))
+    bob = user_outside(world)
     assert isinstance(answer(world, "h1", Apply(Plan(group={"web": Group((bob.interface,))}))), dict)
     world.run_for(5_000)
 
