@@ -138,12 +138,14 @@ def test_a_container_that_has_renamed_its_interface_keeps_the_address_as_long_as
     addresses = {name: alone.run(name, "--cap-add", "NET_ADMIN") for name in ("disconnected", "stopped")}
     for name in addresses:
         alone("exec", name, "sh", "-c", "ip link set eth0 down && ip link set eth0 name lan0 && ip link set lan0 up")
+    [before] = [lease for lease in alone.machine.leases() if lease["id"] == alone.id("disconnected")]
 
     alone("network", "disconnect", "ring", "disconnected")
     alone("stop", "--time", "0", "stopped")
 
     assert addresses["disconnected"] in alone("exec", "disconnected", "ip", "addr")
     assert held(alone) == {alone.id("disconnected"): addresses["disconnected"]}
+    assert before in alone.machine.leases(), "it was never released, and so not leased again"
 
 
 def test_an_address_that_stays_on_a_container_after_its_release_is_leased_again(alone: Podman) -> None:
