@@ -35,7 +35,9 @@ ADDING = "adding/"
 """The documents about coordinators that may have added a range. Members write them while they wait for the outcome."""
 FORMER = "former/"
 """The documents that name peers whose leases another one has restored. Such a peer deletes its own if it runs again."""
-MANY = MACHINE, NEEDS, KEPT, FORMER
+TWICE = "twice/"
+"""The documents in which each peer names the addresses of machines that somebody else has on its host."""
+MANY = MACHINE, NEEDS, KEPT, FORMER, TWICE
 """The kinds of documents of which there can be `MACHINES_MAX`."""
 DOCUMENTS_MAX, MACHINES_MAX = 5_000, 100_000
 """Including deleted ones, which stay so that no late message brings them back."""
@@ -72,6 +74,8 @@ class SharedDocuments:
         self.needs: dict[str, dict[int, str]] = {}
         """Each peer → the addresses that it needs itself, and what for."""
         self.needs_changes = 0
+        self.twice: dict[str, dict[int, str]] = {}
+        """Each peer on whose host somebody else has the address of a machine → these addresses."""
         self.named: frozenset[tuple[Cidr, str]] = frozenset()
         """Networks of virtual addresses, with each interface that a group names for them."""
         self.plan = Plan()
@@ -177,6 +181,8 @@ class SharedDocuments:
         elif kind == NEEDS[:-1]:
             self.needs[own] = read_needs(versions[0].content)
             self.needs_changes += 1
+        elif kind == TWICE[:-1]:
+            self.twice[own] = read_needs(versions[0].content)
 
     def _read_plan(self) -> None:
         plan = read_documents(self.contents)

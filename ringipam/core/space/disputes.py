@@ -6,22 +6,26 @@ An operator resolves the conflicts that remain (resolutions.py).
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
+from contextlib import suppress
 from hashlib import blake2b
 from typing import NamedTuple
 
 from ringipam.core.durable import Conflict
 from ringipam.core.gossip.antientropy import segments_in
 from ringipam.core.members.links import Links
+from ringipam.core.members.shared import TWICE
 from ringipam.core.members.spreading import CHANGES_PAGE, pages
 from ringipam.core.part import Messages, Part
 from ringipam.core.ring.intervals import difference, merged
 from ringipam.core.settings import name_of
+from ringipam.core.space.needs import LEASED, write_needs
 from ringipam.core.space.possession import RANGES_PER_MESSAGE_MAX, check_ranges
 from ringipam.core.space.search import TEMPORARY, Searches, Waiter
 from ringipam.core.state import State
 from ringipam.core.wire.claims import Segment
 from ringipam.core.wire.leases import StoreLasting
 from ringipam.core.wire.space import Denial, Dispute, Disputed
+from ringipam.errors import RequestError
 from ringipam.model.address import ALL_ADDRESSES, Cidr, Range
 
 TELL_INTERVAL_MS = 5_000
@@ -108,6 +112,15 @@ class Disputes(Part):
             self._tell()
         if not self.history.fenced:
             self._claim_carried()
+        if not self.history.on_hold and (self.possession.conflicts or self.shared.twice.get(self.me)):
+            self._tell_servers()
+
+    def _tell_servers(self) -> None:
+        """Name the addresses of machines that are leased here too. No DHCP server begins to offer them (S30)."""
+        name, content = f"{TWICE}{self.me}", write_needs([dict.fromkeys(self.use.beside_machines(), LEASED)])
+        if self.shared.contents.get(name, "") != content:
+            with suppress(RequestError):  # there are too many names
+                self.shared.change({name: content})
 
     # ── leases at addresses of other owners ──────────────────────────────────────────────────────
 

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from sortedcontainers import SortedDict
 
 from ringipam.core.ring.intervals import Intervals, covering_ranges, difference, merged, to_ranges
+from ringipam.core.settings import name_of
 from ringipam.core.space.possession import RANGES_PER_MESSAGE_MAX
 from ringipam.model.address import ALL_ADDRESSES, Range
 from ringipam.model.lease import (
@@ -83,11 +84,22 @@ class Holders:
         only its owner knows. Such a lease has an older epoch than the ring, until its owner confirms it.
         """
         change = self._register.changes[address]
-        if (other := self._leases.at(address) or self._leases.block_over(address)) is not None:
+        if (other := self._leased_here(address)) is not None:
             return f"{other.id} has it too: run `ringipam conflicts`"
+        for peer, addresses in sorted(self._shared.twice.items()):
+            if address in addresses and peer != self._me and not self._members.gone(peer):
+                return f"somebody on {name_of(peer)} has it too: run `ringipam conflicts` there"
         if change.claim.epoch < self._possession.ring.at(address).epoch:
             return f"a host that was removed gave it to {change.lease.id}: ask for that address again"
         return ""
+
+    def _leased_here(self, address: int) -> Lease | None:
+        return self._leases.at(address) or self._leases.block_over(address)
+
+    def beside_machines(self) -> list[int]:
+        """The addresses of machines that a container or block of this host has too. All DHCP servers are told."""
+        lasting = (lease for span in self._possession.in_conflict for lease in self._register.held_within(*span))
+        return [lease.at for lease in lasting if lease.class_ == "machine" and self._leased_here(lease.at) is not None]
 
     def is_meant(self, lease: Lease) -> bool:
         """Whether a request on this host for the id of a lease is about that lease.

@@ -24,6 +24,8 @@ BRIDGE = "the gateway on its bridge"
 """The host has leased it. This counts once the host leaves or is removed, as the bridge outlives the lease."""
 OFFERED = "the address of a machine in its former ring"
 """The machine may have it by DHCP, also after it was removed, and this ring has no pool that says so (S38)."""
+LEASED = "leased"
+"""A container or block of the host has it, and so has a machine. That has a document of its own (disputes.py)."""
 HAD_MS = 7 * 86_400_000
 """How long such an address is kept for the host. After a restart, this begins anew."""
 LENGTH_MAX = 1_900

@@ -48,7 +48,13 @@ TESTED = (
         "S30",
         "offered-beside-a-container",
         "A server begins to offer an address that a container on its own host has.",
-        Edit(Holders.against_offer, "self._leases.at(address) or self._leases.block_over(address)", "None"),
+        Edit(Holders.against_offer, "self._leased_here(address)", "None"),
+    ),
+    caught_by_tests(
+        "S30",
+        "offered-beside-a-container-elsewhere",
+        "A server begins to offer an address that a container on another host has.",
+        Edit(Holders.against_offer, "if address in addresses", "if False and address in addresses"),
     ),
     caught_by_tests(
         "S30",

@@ -163,22 +163,46 @@ def test_an_address_that_a_removed_host_gave_holds_back_no_other_offer() -> None
     assert servers.offers == {"h1": {address + 1: MAC}, "h2": {address + 1: MAC}}
 
 
-def test_s30_a_server_offers_no_address_while_a_container_on_its_host_has_it() -> None:
+def beside_a_container(server: str) -> tuple[Servers, int]:
+    """A container on h4 has brought the address of a machine from another ring. Then a DHCP server begins."""
     (world, _), address = two_rings(), SPAN.start + 3
     leased(answer(world, "h4", ClaimAddress("container", address, SPAN.prefix_len, 8_000)))
     answer(world, "h1", PutMachine("m1", MAC))
     leased(answer(world, "h1", ClaimAddress("machine:m1", address, SPAN.prefix_len, 8_000)))
     give_up(world)
-    servers = Servers(world, world.stream("faults"), "h4")
+    servers = Servers(world, world.stream("faults"), server)
     answer(world, "h1", Apply(Plan(pool={POOL: Pool(str(SPAN), announce=("dhcp",))})))
     world.run_for(30_000)
-    assert servers.offers["h4"] == {}
-    assert "as container has it too" in str(answer(world, "h4", ShowStatus()))
+    return servers, address
+
+
+@pytest.mark.parametrize(("server", "who"), [("h4", "container"), ("h1", "somebody on h4"), ("h2", "somebody on h4")])
+def test_s30_a_server_offers_no_address_while_a_container_has_it(server: str, who: str) -> None:
+    servers, address = beside_a_container(server)
+    world = servers.world
+    assert servers.offers[server] == {}
+    assert f"as {who} has it too" in str(answer(world, server, ShowStatus()))
 
     answer(world, "h4", Release("container"))
     world.run_for(10_000)
 
-    assert servers.offers["h4"] == {address: MAC}
+    assert servers.offers[server] == {address: MAC}
+
+
+def test_s30_the_container_of_a_silent_host_holds_an_offer_back_until_that_host_is_removed() -> None:
+    servers, address = beside_a_container("h2")
+    world = servers.world
+    world.crash("h4")
+    world.crash("h2")
+    world.restart("h2")
+    world.run_for(30_000)
+    assert servers.offers["h2"] == {}
+
+    removal = answer(world, "h2", RemovePeers((world.hosts["h4"].settings.peer,), 30_000, off=True))
+    world.run_for(10_000)
+
+    assert isinstance(removal, dict), removal
+    assert servers.offers["h2"] == {address: MAC}
 
 
 def test_a_confirmed_address_is_offered_by_a_host_that_restarts_while_it_is_cut_off() -> None:
