@@ -279,6 +279,22 @@ def test_a_plan_with_a_virtual_address_of_a_stranger_is_refused_while_the_strang
 
 
 @pytest.mark.feature("virtual")
+@pytest.mark.parametrize("is_heard_first", [False, True])
+def test_the_host_of_a_deleted_group_is_not_remembered_as_a_stranger(is_heard_first: bool) -> None:
+    network = Network(Solo(), near=(parse_cidr("192.0.2.0/24"),))
+    plan, announced = Plan(group={"web": Group(("192.0.2.50/24",))}), {ip("192.0.2.50"): PRINTER}
+    assert isinstance(network.answer(Apply(plan)), dict)
+    network.look(announced if is_heard_first else {})
+    network.solo.peer.shared.change({"searched/web": "majority 192.0.2.50"})
+    network.look({} if is_heard_first else announced)
+
+    network.answer(Apply(Plan()))
+
+    assert network.answer(ShowConflicts())["conflicts"] == []
+    assert isinstance(network.answer(Apply(plan)), dict)
+
+
+@pytest.mark.feature("virtual")
 def test_a_virtual_address_cannot_be_a_hosts_own() -> None:
     network = Network(Solo(), near=())
     network.look(needs={ip("192.0.2.1"): "its own address"})

@@ -378,6 +378,9 @@ class Strangers:
                 self.taken[address] = Stranger(answer, known.since_ms if known is not None else now, now)
             if not answer or self.is_accepted(address):
                 self._clear[address] = now + CLEAR_MS
+        # The host of a group can announce an address before the others hear that it is up. It answers, too.
+        for address in list(filter(self.is_groups, self.taken)):
+            del self.taken[address]
         left, self._searched = self._searched.difference(answers), set()
         self.want(left)  # the daemon has not got to these
         self._effects.retry_requests |= bool(answers)
