@@ -96,7 +96,7 @@ def _remove(options: Namespace) -> None:
         daemon.remove_peers(*options.peers)  # raises the error that explains --off
     if not options.dry_run:
         require_yes(options, f"remove {', '.join(options.peers)}")
-    plan = daemon.remove_peers(*options.peers, dry_run=True)
+    plan = daemon.remove_peers(*options.peers, force=options.force, dry_run=True)
     if options.dry_run:
         print_answer(options, plan, _planned(plan))
         return

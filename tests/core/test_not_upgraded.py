@@ -64,6 +64,18 @@ def test_both_peers_of_a_host_that_had_two_rings_are_removed_together() -> None:
     assert set(asked.targets) == {X, OTHER_RING}
 
 
+@pytest.mark.parametrize("named", [X, X[:-1]], ids=["id", "part of it"])
+def test_the_id_of_a_peer_does_not_mean_another_one_with_its_name(named: str) -> None:
+    """That may be a machine that has replaced it, and is running."""
+    solo = upgraded(X, "x.ff0000000000")
+
+    refused = removal(solo, named, force=True)
+
+    assert isinstance(refused, RequestError)
+    assert "If all machines called x are upgraded or gone for good, name no uid" in refused.message
+    assert (B, AskRemoval) not in solo.latest
+
+
 @pytest.mark.parametrize("heard", [False, True])
 def test_a_member_agrees_to_no_removal_before_it_has_heard_all_others(heard: bool) -> None:
     solo = upgraded(A)

@@ -143,6 +143,17 @@ def test_hosts_are_upgraded_one_by_one_under_load(release: Release, cluster: Clu
     until("one peer of each host owns everything", lambda: len(owners(cluster.hosts["h1"])) == 3)
 
 
+def test_a_host_that_breaks_down_before_its_upgrade_is_removed_as_the_manual_says(cluster: Cluster) -> None:
+    for name in ("h1", "h2"):
+        cluster.start(name, TODAY)
+    h1 = cluster.hosts["h1"]
+    until("h1 hears h2", lambda: "h2" not in str(h1.json("status")["warnings"]))
+
+    assert "removed h3." in h1.cli("remove-peer", "h3", "--off", "--force", "--yes")
+
+    assert not any(owner.startswith("h3.") for owner in owners(h1))
+
+
 def owners(host: Host) -> set[str]:
     return {token["owner"] for token in host.json("ring")["tokens"]}
 

@@ -171,6 +171,8 @@ class Members(Membership):
         if others or (self.not_upgraded and not force):
             names = ", ".join(dict.fromkeys(map(name_of, others or self.not_upgraded)))
             hint = "" if others else ". If that machine is gone for good, add --force"
+            if others and {*map(name_of, others)} <= {*map(name_of, targets)}:
+                hint = f". If all machines called {names} are upgraded or gone for good, name no uid, and add --force"
             raise RequestError(
                 f"nobody can be removed before {names} is upgraded too: until then it may issue addresses, and cannot"
                 f" say which{hint}"

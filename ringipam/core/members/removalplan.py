@@ -6,7 +6,7 @@ from collections.abc import Sequence
 
 from ringipam.api.cluster import RemovalReport, RemovePeers, TargetReport
 from ringipam.core.leases.listing import Found, Listings
-from ringipam.core.members.naming import matching, resolved, spelled
+from ringipam.core.members.naming import matching, only, resolved, spelled
 from ringipam.core.members.pledges import Pledges
 from ringipam.core.part import Part
 from ringipam.core.settings import name_of
@@ -58,8 +58,9 @@ class RemovalPlans(Part):
         known = [*self.members.not_upgraded, *(member.peer for member in self.members.all())]
         for name in [spelled(known, text) for text in verb.peers]:
             if former := matching(self.members.not_upgraded, name):
-                # Before its upgrade, a host could have a peer in each of two rings.
-                found += [peer for peer in self.members.not_upgraded if name_of(peer) == name_of(former[0])]
+                # Before its upgrade, a host could have a peer in each of two rings. An id means no other peer, as that
+                # may belong to a new machine of that name (S31).
+                found += [peer for peer in former if name_of(peer) == name] or [only(former, name)]
                 continue
             peer = resolved(self.members, name)
             if peer == self.me:
