@@ -120,7 +120,9 @@ def test_a_host_with_an_empty_disk_forms_no_ring_beside_one_of_the_first_release
     solo.wait(10_000)
 
     assert not solo.peer.cluster
-    assert "upgrade ringipam on x" in str(solo.answer(ShowStatus()))
+    status = str(solo.answer(ShowStatus()))
+    assert "upgrade ringipam on x" in status
+    assert "put back" not in status
 
 
 @pytest.mark.parametrize("caller", [X, "z.0123"], ids=["known", "unknown"])

@@ -42,9 +42,11 @@ class Greetings:
         if hello.protocol_min <= PROTOCOL_MAX and hello.protocol_max >= PROTOCOL_MIN:
             return None
         older, newer = (self._me, name) if hello.protocol_min > PROTOCOL_MAX else (name, self._me)
+        has_way_back = hello.protocol_max > 1  # the first release cannot read migrated data
+        back = f", or put back on {newer} the release that it ran before" if has_way_back else ""
         return (
             f"{name} speaks protocols {hello.protocol_min} to {hello.protocol_max}, {self._me} {PROTOCOL_MIN} to"
-            f" {PROTOCOL_MAX}: upgrade ringipam on {older}, or put back on {newer} the release that it ran before"
+            f" {PROTOCOL_MAX}: upgrade ringipam on {older}{back}"
         )
 
     def _range(self, name: str, hello: Hello) -> str | None:
