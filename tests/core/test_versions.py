@@ -89,17 +89,18 @@ def test_what_comes_over_a_link_that_is_gone_is_nobodys_fault() -> None:
 
 
 @pytest.mark.parametrize(
-    ("lowest", "highest", "older", "newer"), [(NEW, NEW + 1, "me", "h2"), (0, PROTOCOL_MIN - 1, "h2", "me")]
+    ("lowest", "highest", "older", "way_back"),
+    [(NEW, NEW + 1, "me", ", or put back on h2 the release that it ran before"), (0, PROTOCOL_MIN - 1, "h2", "")],
 )
 def test_hosts_with_no_protocol_in_common_are_told_which_of_them_to_upgrade(
-    lowest: int, highest: int, older: str, newer: str
+    lowest: int, highest: int, older: str, way_back: str
 ) -> None:
     solo = ring_of_one()
 
     effects = greet(solo, lowest, highest)
 
     [said] = [effect.message for effect in effects if isinstance(effect, Send) and isinstance(effect.message, Refused)]
-    assert f"upgrade ringipam on {older}, or put back on {newer}" in said.reason
+    assert said.reason.endswith(f"upgrade ringipam on {older}{way_back}")
     assert any(isinstance(effect, Close) for effect in effects)
     status = solo.answer(ShowStatus())
     assert isinstance(status, dict)
