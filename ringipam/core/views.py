@@ -157,7 +157,10 @@ class Views(Part):
             return "ready", None
         if self.possession.complete():
             default = [one for one in self.ranges.all if self._is_default(one)]
-            left = not default or (not self.pools.all and any(map(self.use.free_of, default)))
+            own = dict(self.use.available())  # what is left of these lies in blocks, or in another subnet
+            left = not default or (
+                not self.pools.all and any(self.use.free_of(one) > own[one.start] for one in default)
+            )
             return "electing" if left else "no_space", obstacle
         if self.possession.cluster:
             return "electing", "learning the ring from its members"

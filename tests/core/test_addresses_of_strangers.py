@@ -387,6 +387,15 @@ def test_a_range_that_is_full_of_strangers_says_so() -> None:
     assert status["ranges"][0]["free"] == 0
 
 
+def test_a_range_whose_free_addresses_lie_in_a_block_is_shown_as_full() -> None:
+    network = Network(Solo("10.0.0.0/28"), near=())
+    assert isinstance(network.answer(AllocateBlock("bridge", 29, None, 5_000)), Leased)
+    answers = [network.answer(Allocate(f"c{number}", None, 5_000)) for number in range(8)]
+    assert isinstance(answers[-1], NoSpaceError)
+
+    assert network.answer(ShowStatus())["state"] == "no_space"
+
+
 def test_addresses_that_were_asked_for_by_name_prevent_no_new_block() -> None:
     solo = Solo("10.0.0.0/28")
     for number in range(1, 15):
