@@ -66,6 +66,7 @@ PLANTED_BY_HAND = {
 
 
 OTHERS = {
+    "DhcpServers",
     "RisesFromEveryRecord",
     "EachAddressHasOneUser",
     "NobodyGetsTheAddressOfADevice",

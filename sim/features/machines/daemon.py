@@ -74,6 +74,10 @@ class Servers(Checker):
     def _carry_out(self, name: str, life: int, answer: Any) -> None:
         if self.world.hosts[name].life != life or not self.world.hosts[name].up:
             return
+        if self.is_restarted(name):
+            self.offers[name] = {}
+            self.world.ask(name, ServeDhcp(self.networks[name], 0))
+            return
         offers = {} if answer.all else dict(self.offers[name])
         offers |= answer.changes
         if answer.pools:
@@ -84,6 +88,10 @@ class Servers(Checker):
         self.offers[name] = {address: mac for address, mac in offers.items() if mac}
         self.offered(name, dict(self.offers[name].items() - before.items()))
         self.world.ask(name, ServeDhcp(self.networks[name], answer.number))
+
+    def is_restarted(self, name: str) -> bool:
+        """Whether a server starts anew now, while its host goes on."""
+        return False
 
     def offered(self, name: str, new: dict[int, str]) -> None:
         """A server offers further addresses."""

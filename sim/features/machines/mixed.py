@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 from ringipam.api.cluster import Apply
 from ringipam.api.leases import Leased
 from ringipam.features.machines.requests import AddressMachine, AssociateMachine, PutMachine, RemoveMachine
-from ringipam.model.address import Range
+from ringipam.model.address import Range, address_text
 from sim.checkers.use import OFFER, EachAddressHasOneUser, Use
 from sim.features.feature import TIMEOUT_MS, Feature, in_turn
 from sim.features.machines.daemon import POOL, Servers
@@ -19,6 +19,8 @@ if TYPE_CHECKING:
     from sim.host import Host
 
 MACHINES = 4
+TOLD_MS = 4_000
+"""By then, a host has told others of a conflict."""
 
 
 class DhcpServers(Servers):
@@ -31,6 +33,10 @@ class DhcpServers(Servers):
         """Address → its last offer. A run is shorter than the time for which a machine keeps what it was offered."""
         self._pool: Range | None = world.address_range.range
         """The addresses that all plans have served by DHCP."""
+        self._known_ms: dict[tuple[str, str, int], int] = {}
+        """Server, container, and an address that both have → since when the host of the container knows that."""
+        self._restarted: dict[str, Use] = {}
+        """Server → the container because of which it was restarted."""
         uses.sources.append(self.users)
         uses.promises.append(self._promised)
 
@@ -53,8 +59,32 @@ class DhcpServers(Servers):
     def told(self, answer: Leased) -> None:
         """While plans change, a server can have stopped to serve the pool."""
 
+    def is_restarted(self, name: str) -> bool:
+        """Somebody restarts a server, as one of its machines has the address of a container."""
+        world, now = self.world, self.world.loop.now
+        for address in () if name in self._restarted else self.offers[name]:
+            for use in self._known_beside(name, address):
+                since_ms = max(self._known_ms.setdefault((name, use.holder, address), now), world.calm_since)
+                here, there = (world.hosts[one].disk.durable.documents for one in (name, use.host))
+                if now >= since_ms + TOLD_MS and here == there:
+                    self._restarted[name] = use
+                    return True
+        return False
+
+    def _known_beside(self, name: str, address: int) -> Iterator[Use]:
+        """The containers and blocks with an address whose hosts can tell a server that its machine has it too (S30)."""
+        here = self.world.hosts[name].disk.durable
+        for use in self.uses.users(Range(address, address + 1)):
+            if use.lease is not None and use.host and (host := self.world.hosts[use.host]).up and not host.fenced:
+                there, member = host.disk.durable, here.members.get(host.settings.peer)
+                knows = use.lease.lease in there.leases and there.register.get(address) == here.register.get(address)
+                if knows and member is not None and not member.standing.gone:
+                    yield use
+
     def offered(self, name: str, new: dict[int, str]) -> None:
         for address, mac in new.items():
+            if (known := self._restarted.get(name)) is not None and known in self._known_beside(name, address):
+                self.fail(f"{name} offers {address_text(address)} again, although the {known} has it")
             self.world.mark("a DHCP server offers an address")
             self._clients[address] = self._use(name, address, mac)
             self.uses.begins(self._clients[address])

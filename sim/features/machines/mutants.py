@@ -1,4 +1,4 @@
-"""Mutants of the rules for machines with DHCP. Unit tests and simulated servers catch them (`sim mutants --check`)."""
+"""Mutants of the rules for machines with DHCP. Unit tests and simulated servers catch them."""
 
 from __future__ import annotations
 
@@ -11,8 +11,19 @@ from ringipam.core.space.possession import Possession
 from ringipam.core.space.use import Use
 from ringipam.features.machines.dhcp import Dhcp
 from ringipam.features.machines.notice import Notice
-from sim.mutants.mutant import Edit, caught_by_tests
+from sim.mutants.mutant import Edit, Mutant, Shown, caught_by_tests
 
+MUTANTS = (
+    Mutant(
+        "offered-beside-a-container-elsewhere",
+        "S30",
+        "A server begins to offer an address that a container on another host has.",
+        ("DhcpServers",),
+        (Edit(Holders.against_offer, "if address in addresses", "if False and address in addresses"),),
+        shown=Shown(74, seconds=80),
+        features=True,
+    ),
+)
 TESTED = (
     caught_by_tests(
         "S38",
@@ -49,12 +60,6 @@ TESTED = (
         "offered-beside-a-container",
         "A server begins to offer an address that a container on its own host has.",
         Edit(Holders.against_offer, "self._leased_here(address)", "None"),
-    ),
-    caught_by_tests(
-        "S30",
-        "offered-beside-a-container-elsewhere",
-        "A server begins to offer an address that a container on another host has.",
-        Edit(Holders.against_offer, "if address in addresses", "if False and address in addresses"),
     ),
     caught_by_tests(
         "S30",
