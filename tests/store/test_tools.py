@@ -11,6 +11,7 @@ from datetime import UTC, datetime
 from pathlib import Path
 
 import pytest
+from msgspec.structs import replace
 from test_store_damage import CLAIM, DEFINITIONS, ME, START, directory, fill, forge, lease, loaded, spoil
 
 from ringipam.api.request import as_json
@@ -24,6 +25,7 @@ from ringipam.core.durable import (
     PutPledge,
     PutPublished,
     PutRange,
+    PutRegistration,
     PutRound,
     PutTokens,
     Record,
@@ -35,6 +37,7 @@ from ringipam.core.durable import (
 from ringipam.core.members.commits import CommitHistory
 from ringipam.core.ring.quarantine import Resting, Rows
 from ringipam.core.wire.claims import Claim
+from ringipam.core.wire.leases import Registration
 from ringipam.errors import StoreError
 from ringipam.model.address import Range, address_text, parse_cidr
 from ringipam.node.store import schema
@@ -344,6 +347,18 @@ def test_a_lost_lease_is_not_made_up_for_and_the_others_are_saved(directory: Pat
     assert stat.S_IMODE(saved.stat().st_mode) == 0o600
     assert "start the daemon again, which makes it a new peer" in said[-1]
     assert said[-1].endswith(ME), "the former self still owns its ranges"
+
+
+def test_the_leases_of_users_are_saved_too_as_a_ring_of_one_host_has_no_other_copy(directory: Path) -> None:
+    ann, bob = (replace(lease(number), id=f"user:{number}", class_="user") for number in (300, 301))
+    commit(directory, *(PutRegistration(Registration(one.at, CLAIM, 1, one, held=one is ann)) for one in (ann, bob)))
+    spoil(directory, "UPDATE leases SET address = '10.32.9.9' WHERE lease = 'L00003'")
+
+    _, said, _ = mended(directory)
+
+    data = json.loads(directory.with_name("data.salvaged-20261121T090000Z.json").read_text())
+    assert [one for one in data["lasting"] if one["class"] == "user"] == [ann.as_json()]
+    assert "if there is no other host, apply your address plan and claim them" in said[-2]
 
 
 def test_a_row_that_vanished_is_not_counted_away(directory: Path) -> None:

@@ -17,6 +17,7 @@ from typing import NamedTuple
 
 from ringipam.core.durable import Change
 from ringipam.model.config import DATABASE
+from ringipam.model.lease import Lease
 from ringipam.node.store import schema
 from ringipam.node.store.connection import ERRORS, opened, pragma
 from ringipam.node.store.directory import LOG, MARKER, Directory
@@ -60,6 +61,11 @@ def repair(path: Path, now: datetime, ask: Ask, say: Say) -> bool:
         saved = _salvage(path.absolute(), found, stamp)
         say(f"{len(found.faults)} faults remain, which cannot be repaired without guessing")
         say(f"all readable data, with {len(found.stored.leases)} leases, was saved to {saved}")
+        if lasting := _lasting(found):
+            say(
+                f'it has {len(lasting)} leases of users, machines and devices under "lasting": if there is no other'
+                " host, apply your address plan and claim them before anything gets an address"
+            )
         say(
             f"to continue: move {path} away, start the daemon again, which makes it a new peer, and do what"
             f" `ringipam status` says about {found.stored.meta.get('peer', 'the old one')}"
@@ -87,9 +93,16 @@ def _salvage(path: Path, found: Inspection, stamp: str) -> Path:
         "ranges": list(map(str, stored.cidrs)),
         "faults": found.faults,
         "leases": [lease.as_json() for _, lease in sorted(stored.leases.items())],
+        "lasting": [lease.as_json() for lease in _lasting(found)],
     }
     replace_file(saved, json.dumps(data, indent=2, ensure_ascii=False).encode())
     return saved
+
+
+def _lasting(found: Inspection) -> list[Lease]:
+    """The leases that all hosts know, apart from those of groups, which follow from the plan."""
+    changes = (change for _, change in sorted(found.stored.register.items()))
+    return [change.lease for change in changes if change.held and change.lease.class_ != "group"]
 
 
 # ── repairs ───────────────────────────────────────────────────────────────────────────────────────
