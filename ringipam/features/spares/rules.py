@@ -39,7 +39,7 @@ from ringipam.model.lease import (
     spare_pool,
     time_text,
 )
-from ringipam.model.marks import bits_of, mark_of
+from ringipam.model.marks import FIRST, WHOLE, bits_of, mark_of
 from ringipam.model.plan import Pool
 
 STEPS = {
@@ -252,10 +252,12 @@ class Spares(Part):
             )
         if verb.on and self.members.me.standing is Standing.LEAVING:
             raise RequestError(f"this host is leaving the ring, and gives up {address_text(verb.address)}")
-        bits, bit = bits_of(lease.marked), 1 << (verb.address - lease.at)
+        bits, bit = bits_of(lease.marked), FIRST << (verb.address - lease.at) if lease.class_ == BLOCK else WHOLE
         if not verb.on and bits and not bits & bit:
-            marked = address_text(lease.at + bits.bit_length() - 1)
-            raise RequestError(f"{address_text(verb.address)} is not marked as used, but {marked} of its block is")
+            if not bits & WHOLE:
+                marked = address_text(lease.at + bits.bit_length() - FIRST.bit_length())
+                raise RequestError(f"{address_text(verb.address)} is not marked as used, but {marked} of its block is")
+            bit = WHOLE
         if verb.on and lease.state != ACTIVE:
             lease = self._change(lease, ACTIVE)
         self.use.relabel(lease.changed({MARKED: mark_of(bits | bit if verb.on else bits & ~bit)}))

@@ -233,14 +233,33 @@ def test_d1_a_pool_with_blocks_keeps_whole_blocks() -> None:
     assert answer.wanted == [("spare:public:1", "public", 29)]
 
 
-@pytest.mark.parametrize(("one", "other"), [(0, 1), (1, 0), (1023, 5)])
-def test_a_block_is_used_by_hand_until_that_is_ended_for_each_of_its_addresses(one: int, other: int) -> None:
+def with_a_large_block() -> tuple[Agent, int]:
     agent = Agent(POOL)
     agent.solo = solo = Solo("10.0.0.0/20")
     solo.answer(Apply(Plan(pool={"public": replace(POOL, cidr="10.0.4.0/22", block=22)})))
     solo.answer(KeepSpares(frozenset()))
     first = solo.answer(AllocateBlock("spare:public:1", 22, None, 1_000, {STATE: RESERVED}, "public")).lease.at
     agent.keep(confirmed=frozenset({first}))
+    return agent, first
+
+
+def test_the_mark_of_release_65d34e1_stands_for_any_address_of_a_block() -> None:
+    agent, first = with_a_large_block()
+    state = agent.solo.peer.state
+    state.use.relabel(state.leases.at(first).changed({MARKED: "by hand"}))
+
+    agent.solo.answer(UseSpare(first))
+    agent.solo.answer(UseSpare(first, on=False))
+    assert agent.keep()[first] == ACTIVE
+
+    assert agent.solo.answer(UseSpare(first + 1, on=False)) is None
+    assert agent.keep()[first] == STANDBY
+
+
+@pytest.mark.parametrize(("one", "other"), [(0, 1), (1, 0), (1023, 5)])
+def test_a_block_is_used_by_hand_until_that_is_ended_for_each_of_its_addresses(one: int, other: int) -> None:
+    agent, first = with_a_large_block()
+    solo = agent.solo
 
     for offset in (one, other):
         assert solo.answer(UseSpare(first + offset)) is None
