@@ -190,7 +190,8 @@ class Views(Part):
                 " it off first"
             )
         found += [
-            f"{peer} is gone and still owns addresses: `ringipam remove-peer {peer} --off` again"
+            f"{peer} is gone and still owns addresses. Once nothing there uses an address that `ringipam list` there"
+            f" does not show: `ringipam remove-peer {peer} --off` again"
             for peer in self.possession.ring.owners()
             if members.gone(peer)
         ]
