@@ -110,6 +110,46 @@ def test_what_was_deleted_is_saved_by_a_backup_and_the_next_start_knows_it(daemo
     assert daemon.stop() == 0
 
 
+@pytest.mark.root
+def test_a_backup_finds_what_was_deleted_under_a_daemon_with_the_mounts_of_the_unit(
+    daemon: Daemon, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The kernel then detaches the daemon's mount of the directory, and shows its files without their path."""
+    daemon.data.mkdir(parents=True)
+    mounted = ["unshare", "--mount", "sh", "-c", 'mount --bind "$0" "$0" && exec "$@"', str(daemon.data)]
+    monkeypatch.setattr(daemon, "command", lambda plain=daemon.command: [*mounted, *plain()])
+    backup = (*PROGRAM, "backup", str(tmp_path / "saved"), "--data-dir")
+    with daemon.start() as client:
+        kept = client.allocate("c")
+        delete(daemon.data)
+        assert subprocess.run([*backup, str(tmp_path / "another")], check=False).returncode == 1
+        subprocess.run([*backup, str(daemon.data)], check=True)
+    assert daemon.stop() == 0
+
+    daemon.data.mkdir()
+    (tmp_path / "saved").rename(daemon.data / "ringipam.db")
+
+    with daemon.start() as client:
+        assert client.leases() == [kept]
+
+
+def test_a_backup_is_not_rolled_back_by_the_log_of_an_older_copy(daemon: Daemon, tmp_path: Path) -> None:
+    with daemon.start() as client:
+        kept = [client.allocate("first")]
+        shutil.copyfile(daemon.data / "ringipam.db-wal", tmp_path / "older")
+        kept.append(client.allocate("second"))
+    assert daemon.stop() == 0
+    subprocess.run([*PROGRAM, "backup", str(tmp_path / "saved"), "--data-dir", str(daemon.data)], check=True)
+    (tmp_path / "saved").rename(daemon.data / "ringipam.db")
+    (tmp_path / "older").rename(daemon.data / "ringipam.db-wal")
+
+    assert "ringipam.db-wal belongs to another database" in daemon.refuses_to_start()
+
+    (daemon.data / "ringipam.db-wal").unlink()
+    with daemon.start() as client:
+        assert client.leases() == kept
+
+
 def test_a_backup_does_not_take_a_new_database_for_the_deleted_one(daemon: Daemon, tmp_path: Path) -> None:
     with daemon.start() as client:
         client.allocate("c")

@@ -13,7 +13,7 @@ from ringipam.errors import StoreError
 from ringipam.model.config import DATABASE
 from ringipam.node.store import schema
 from ringipam.node.store.connection import ERRORS, opened, pragma
-from ringipam.node.store.directory import LOG
+from ringipam.node.store.directory import LOG, sign_of
 from ringipam.node.store.files import reporting, sync_directory
 
 
@@ -29,7 +29,7 @@ def back_up(directory: Path, file: Path) -> None:
         raise taken
     deleted = _deleted_in_use(directory)
     if deleted and database.exists():
-        raise StoreError(f"a daemon still uses a deleted {database}: move the new file away, then run this again")
+        raise StoreError(f"a daemon still uses a deleted {database}: move the new files there away, then run this again")
     if not deleted and not database.exists():
         raise StoreError(f"there is no database {database}: name its directory with --data-dir")
     with reporting(f"cannot write {file}"):
@@ -49,13 +49,21 @@ def back_up(directory: Path, file: Path) -> None:
 
 def _deleted_in_use(directory: Path) -> dict[str, str]:
     """Return where to read a deleted database and its log that a process still has open: path → original file name."""
-    database, log = (str(directory.resolve() / name) for name in (DATABASE, LOG))
-    names = {f"{database} (deleted)": DATABASE, f"{log} (deleted)": LOG, log: LOG}
+    whole, sign = _names_in(directory.resolve()), f"/{sign_of(directory)} (deleted)"
     for process in iglob("/proc/[0-9]*"):
-        files = {file: names.get(_target(file)) for file in iglob(f"{process}/fd/*")}
+        targets = {file: _target(file) for file in iglob(f"{process}/fd/*")}
+        # With the shipped unit, the directory is a mount of the daemon. Once that is detached, it is shown as the root.
+        names = whole | _names_in(Path("/")) if sign in targets.values() else whole
+        files = {file: names.get(target) for file, target in targets.items()}
         if DATABASE in files.values():
             return {file: name for file, name in files.items() if name}
     return {}
+
+
+def _names_in(directory: Path) -> dict[str, str]:
+    """Return how the kernel shows the files of a deleted database → their names."""
+    database, log = (str(directory / name) for name in (DATABASE, LOG))
+    return {f"{database} (deleted)": DATABASE, f"{log} (deleted)": LOG, log: LOG}
 
 
 def _target(link: str) -> str:

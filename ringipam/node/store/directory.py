@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import fcntl
 import os
+from contextlib import suppress
+from hashlib import blake2b
 from operator import attrgetter
 from pathlib import Path
 
@@ -20,7 +22,15 @@ This directory contains a ringipam database, ringipam.db. If that file is missin
 addresses it has issued, and must not start with its old identity: move the whole directory away instead.
 """
 
+WITHOUT_LOG = b"\x01\x01"
+"""The versions of the file format in the header of a database that is not in WAL mode."""
+
 _identity = attrgetter("st_ino", "st_dev")
+
+
+def sign_of(directory: Path) -> str:
+    """Return the name of a file that the daemon of a directory has open. It fits however long the path is."""
+    return f"ringipam-{blake2b(bytes(directory.resolve()), digest_size=16).hexdigest()}"
 
 
 def new_peer_advice(directory: Path) -> str:
@@ -42,6 +52,8 @@ class Directory:
         self.initialised = self._marker.exists()
         """Whether a peer was ever created in this directory."""
         self._lock = lock
+        self._sign: int | None = None
+        """An open file that is deleted at once. Its name says which directory this process uses (backup.py)."""
         self._in_use: list[tuple[str, tuple[int, int]]] = []
         """The paths of the database and its log, each with the inode and device that it had."""
 
@@ -63,24 +75,40 @@ class Directory:
 
     def close(self) -> None:
         os.close(self._lock)
+        if self._sign is not None:
+            os.close(self._sign)
 
     def prepare(self) -> None:
         """Create an empty database file in a new directory.
 
         Raises StoreError if a database that was in use is missing or empty. SQLite itself would silently create a new
-        database, and would delete the log of an empty one.
+        database, and would delete the log of an empty one. It would also apply any log to a backup, which has none.
         """
         size = self.database.stat().st_size if self.database.exists() else None
+        has_log = self.log.exists() and self.log.stat().st_size > 0
+        # Later, closing the file could end the locks that SQLite holds for this process.
+        if size and has_log and not self._in_use and self._is_backup():
+            raise StoreError(f"{self.log} belongs to another database, as {DATABASE} is a backup: move it away")
         if size:
             return
-        if self.initialised or (self.log.exists() and self.log.stat().st_size):
+        if self.initialised or has_log:
             what = "is missing" if size is None else "is empty"
             raise StoreError(f"{self.database} {what}, but was in use before: {new_peer_advice(self.path)}")
         if size is None:
             self.database.touch(0o600, exist_ok=False)
 
+    def _is_backup(self) -> bool:
+        with self.database.open("rb") as file:
+            header = file.read(20)
+        return header.startswith(b"SQLite format 3") and header[18:] == WITHOUT_LOG
+
     def remember_files(self) -> None:
         """Remember the identity of the open files, for `displaced`."""
+        if self._sign is None:
+            with suppress(OSError):  # the disk may be full
+                sign = self.path / sign_of(self.path)
+                self._sign = os.open(sign, os.O_CREAT | os.O_RDONLY, 0o600)
+                sign.unlink()
         self._in_use = [(path, _identity(os.stat(path))) for path in (str(self.database), str(self.log))]
 
     def displaced(self, *, with_log: bool = True) -> bool:
