@@ -143,11 +143,29 @@ def test_a_backup_is_not_rolled_back_by_the_log_of_an_older_copy(daemon: Daemon,
     (tmp_path / "saved").rename(daemon.data / "ringipam.db")
     (tmp_path / "older").rename(daemon.data / "ringipam.db-wal")
 
-    assert "ringipam.db-wal belongs to another database" in daemon.refuses_to_start()
+    why = "ringipam.db-wal belongs to another database"
+    assert why in daemon.refuses_to_start()
+    for command in (["check"], ["repair", "--yes"], ["backup", str(tmp_path / "again")]):
+        arguments = [*PROGRAM, *command, "--data-dir", str(daemon.data)]
+        assert why in subprocess.run(arguments, check=False, capture_output=True, text=True).stderr
 
     (daemon.data / "ringipam.db-wal").unlink()
     with daemon.start() as client:
         assert client.leases() == kept
+
+
+def test_a_backup_of_a_deleted_database_is_refused_while_its_log_is_moved_away(daemon: Daemon, tmp_path: Path) -> None:
+    backup = (*PROGRAM, "backup", str(tmp_path / "saved"), "--data-dir", str(daemon.data))
+    with daemon.start() as client:
+        client.allocate("c")
+        delete_the_database(daemon.data)
+        (daemon.data / "ringipam.db-wal").rename(tmp_path / "away")
+
+        refused = subprocess.run(backup, check=False, capture_output=True, text=True)
+        (tmp_path / "away").rename(daemon.data / "ringipam.db-wal")
+        subprocess.run(backup, check=True)
+
+    assert "put it back" in refused.stderr
 
 
 def test_a_backup_does_not_take_a_new_database_for_the_deleted_one(daemon: Daemon, tmp_path: Path) -> None:

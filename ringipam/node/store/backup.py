@@ -13,7 +13,7 @@ from ringipam.errors import StoreError
 from ringipam.model.config import DATABASE
 from ringipam.node.store import schema
 from ringipam.node.store.connection import ERRORS, opened, pragma
-from ringipam.node.store.directory import LOG, sign_of
+from ringipam.node.store.directory import LOG, refuse_foreign_log, sign_of
 from ringipam.node.store.files import reporting, sync_directory
 
 
@@ -29,9 +29,13 @@ def back_up(directory: Path, file: Path) -> None:
         raise taken
     deleted = _deleted_in_use(directory)
     if deleted and database.exists():
-        raise StoreError(f"a daemon still uses a deleted {database}: move the new files there away, then run this again")
+        raise StoreError(f"a daemon still uses a deleted {database}: move the new file away, then run this again")
+    if deleted and LOG not in deleted.values():
+        raise StoreError(f"{directory / LOG} was moved, and has the latest data: put it back, then run this again")
     if not deleted and not database.exists():
         raise StoreError(f"there is no database {database}: name its directory with --data-dir")
+    with reporting(f"cannot read {database}"):
+        refuse_foreign_log(directory)
     with reporting(f"cannot write {file}"):
         with tempfile.TemporaryDirectory(dir=file.absolute().parent, prefix=f".{file.name}.") as name:
             for source, path in deleted.items():

@@ -33,6 +33,20 @@ def sign_of(directory: Path) -> str:
     return f"ringipam-{blake2b(bytes(directory.resolve()), digest_size=16).hexdigest()}"
 
 
+def refuse_foreign_log(directory: Path) -> None:
+    """Raise StoreError if a log lies beside a backup, which has none. SQLite would silently apply it."""
+    database, log = directory / DATABASE, directory / LOG
+    if _has_content(database) and _has_content(log):
+        with database.open("rb") as file:
+            header = file.read(20)
+        if header.startswith(b"SQLite format 3") and header[18:] == WITHOUT_LOG:
+            raise StoreError(f"{log} belongs to another database, as {DATABASE} is a backup: move {LOG} away")
+
+
+def _has_content(file: Path) -> bool:
+    return file.exists() and file.stat().st_size > 0
+
+
 def new_peer_advice(directory: Path) -> str:
     """Return what an operator should do about a database that cannot be used."""
     return (
@@ -82,25 +96,18 @@ class Directory:
         """Create an empty database file in a new directory.
 
         Raises StoreError if a database that was in use is missing or empty. SQLite itself would silently create a new
-        database, and would delete the log of an empty one. It would also apply any log to a backup, which has none.
+        database, and would delete the log of an empty one.
         """
         size = self.database.stat().st_size if self.database.exists() else None
-        has_log = self.log.exists() and self.log.stat().st_size > 0
-        # Later, closing the file could end the locks that SQLite holds for this process.
-        if size and has_log and not self._in_use and self._is_backup():
-            raise StoreError(f"{self.log} belongs to another database, as {DATABASE} is a backup: move it away")
         if size:
+            if not self._in_use:  # later, closing the file could end the locks that SQLite holds for this process
+                refuse_foreign_log(self.path)
             return
-        if self.initialised or has_log:
+        if self.initialised or _has_content(self.log):
             what = "is missing" if size is None else "is empty"
             raise StoreError(f"{self.database} {what}, but was in use before: {new_peer_advice(self.path)}")
         if size is None:
             self.database.touch(0o600, exist_ok=False)
-
-    def _is_backup(self) -> bool:
-        with self.database.open("rb") as file:
-            header = file.read(20)
-        return header.startswith(b"SQLite format 3") and header[18:] == WITHOUT_LOG
 
     def remember_files(self) -> None:
         """Remember the identity of the open files, for `displaced`."""

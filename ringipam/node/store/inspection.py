@@ -16,7 +16,7 @@ from ringipam.errors import StoreError
 from ringipam.model.config import DATABASE
 from ringipam.node.store import schema
 from ringipam.node.store.connection import ERRORS, opened, pragma
-from ringipam.node.store.directory import LOG, Directory
+from ringipam.node.store.directory import LOG, Directory, refuse_foreign_log
 from ringipam.node.store.files import reporting
 from ringipam.node.store.invariants import Breach, breaches, notes
 from ringipam.node.store.tables import Fault, Reader, Row
@@ -70,6 +70,7 @@ def inspect_locked(path: Path) -> Inspection:
     must be left unchanged.
     """
     with reporting(f"cannot read {path / DATABASE}"), tempfile.TemporaryDirectory(prefix="ringipam-") as name:
+        refuse_foreign_log(path)
         for file in (DATABASE, LOG):
             if (path / file).exists():
                 shutil.copyfile(path / file, Path(name, file))
