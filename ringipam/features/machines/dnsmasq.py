@@ -141,7 +141,7 @@ def probe_entries(directory: Path, relays: Iterable[Relay]) -> list[str]:
 
 def _probe_mac(directory: Path) -> str:
     # Another daemon of this host may have a server too.
-    return "02:" + blake2b(bytes(directory), digest_size=5).digest().hex(":")
+    return "02:" + blake2b(bytes(directory.resolve()), digest_size=5).digest().hex(":")
 
 
 def _probed(relay: Relay) -> str:
