@@ -1,6 +1,6 @@
 """Conflicts: a peer tells other owners which of their addresses it leases, and claims these addresses.
 
-An operator resolves the conflicts that remain (resolutions.py).
+DHCP servers are told too, if a machine has one. An operator resolves the conflicts that remain (resolutions.py).
 """
 
 from __future__ import annotations
