@@ -358,7 +358,7 @@ def test_the_leases_of_users_are_saved_too_as_a_ring_of_one_host_has_no_other_co
 
     data = json.loads(directory.with_name("data.salvaged-20261121T090000Z.json").read_text())
     assert [one for one in data["lasting"] if one["class"] == "user"] == [ann.as_json()]
-    assert "if there is no other host, apply your address plan and claim them" in said[-2]
+    assert "if there is no other host, apply your plan without `standby`, and claim them" in said[-2]
 
 
 def test_a_row_that_vanished_is_not_counted_away(directory: Path) -> None:

@@ -64,7 +64,7 @@ def repair(path: Path, now: datetime, ask: Ask, say: Say) -> bool:
         if lasting := _lasting(found):
             say(
                 f'it has {len(lasting)} leases of users, machines and devices under "lasting": if there is no other'
-                " host, apply your address plan and claim them before anything gets an address"
+                " host, apply your plan without `standby`, and claim them before anything gets an address"
             )
         say(
             f"to continue: move {path} away, start the daemon again, which makes it a new peer, and do what"
