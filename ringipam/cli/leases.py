@@ -15,6 +15,7 @@ from ringipam.errors import NotFoundError, RequestError
 from ringipam.model.address import address_text, parse_listed, parse_subnet
 from ringipam.model.config import OLDER_THAN_S, check_age
 from ringipam.model.lease import (
+    BLOCK,
     DESCRIPTION,
     MAC_LABEL,
     SHORT_ID_LENGTH,
@@ -189,6 +190,9 @@ def _claim(options: Namespace) -> None:
     _tell_unlabelled(options, [lease])
     if answer := lease.foreign:
         warn(f"{lease.address} is in use already: {answer}")
+    if lease.class_ != BLOCK and lease.at == lease.block.start and lease.block.size > 2:
+        block = f"ringipam allocate ID --block {lease.prefix_len} --subnet {lease.block}"
+        warn(f"only {lease.address} is leased, not its subnet. For a block, release it and run `{block}`")
 
 
 def _lookup(options: Namespace) -> int:

@@ -27,6 +27,12 @@ def test_allocate_claim_and_lookup_print_one_address_a_line(run: Run, book: Fake
     assert (found.status, found.out) == (0, "10.32.0.1/12\n10.32.0.9/12\n10.32.4.1/24\n")
 
 
+def test_a_claim_that_looks_like_a_block_says_that_it_is_none(run: Run, book: FakeNode) -> None:
+    assert "allocate ID --block 29 --subnet 10.32.0.8/29" in run("claim", "vm1", "10.32.0.8/29").err
+    assert run("claim", "c1", "10.32.0.17/29").err == ""
+    assert run("claim", "c2", "10.32.0.32/32").err == ""
+
+
 def test_an_address_of_each_of_several_subnets_is_one_request(run: Run, book: FakeNode) -> None:
     subnets = ("--subnet", "10.32.4.0/24", "--subnet", "fd00:32::/64")
 
