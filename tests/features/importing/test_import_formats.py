@@ -334,6 +334,15 @@ def test_a_spare_address_that_a_service_uses_is_listed(run: Run, tmp_path: Path)
     assert [one["text"] for one in problems] == ["a service uses the spare address 10.41.0.2: claim it on h1"]
 
 
+def test_a_spare_block_that_services_use_is_listed_as_a_whole(run: Run, tmp_path: Path) -> None:
+    """Its first address need not be the one in use."""
+    text = 'id,address,prefix_len,class,host,labels\nspare:p:1,10.41.0.4,30,block,h1,"{""state"": ""active""}"\n'
+
+    [problem] = planned(run, saved(tmp_path, text))["problems"]
+
+    assert problem["text"] == "services use the spare block 10.41.0.4/30: claim each address in use on h1"
+
+
 def _bomb(path: Path) -> None:
     with zipfile.ZipFile(path, "w", zipfile.ZIP_DEFLATED) as archive:
         archive.writestr("xl/sharedStrings.xml", bytes(8 << 20))

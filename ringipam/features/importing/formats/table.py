@@ -278,6 +278,9 @@ def _read_lease(place: str, cells: dict[str, str], found: Found) -> None:
     except (DecodeError, RecursionError):
         raise RequestError(f"the labels are not JSON: {cells['labels'][:80]!r}") from None
     if spare_pool(holder) and labels.get(STATE) == ACTIVE:
+        if class_ == BLOCK:
+            block = f"{cells['address']}/{cells['prefixlen']}"
+            raise RequestError(f"services use the spare block {block}: claim each address in use on {cells['host']}")
         raise RequestError(f"a service uses the spare address {cells['address']}: claim it on {cells['host']}")
     if class_ == "group" or spare_pool(holder):
         found.note(place, f"{holder} gets its address from the address plan")
