@@ -91,11 +91,15 @@ def test_a_directory_that_is_put_back_is_used_again(daemon: Daemon) -> None:
         assert client.allocate("new").address != kept.address
 
 
-def test_what_was_deleted_is_saved_by_a_backup_and_the_next_start_knows_it(daemon: Daemon, tmp_path: Path) -> None:
+@pytest.mark.parametrize("ways", [[delete], [delete_the_database, move]], ids=["deleted", "the rest moved away"])
+def test_what_was_deleted_is_saved_by_a_backup_and_the_next_start_knows_it(
+    daemon: Daemon, tmp_path: Path, ways: list[Callable[[Path], None]]
+) -> None:
     daemon.options = (*daemon.options, "--iprange", "fd00::/64")
     with daemon.start() as client:
         kept = client.allocate_all("c", ["10.32.0.0/12", "fd00::/64"])
-        delete(daemon.data)
+        for lose in ways:
+            lose(daemon.data)
         time.sleep(NOTICED_WITHIN_S)
         backup = (*PROGRAM, "backup", str(tmp_path / "saved"), "--data-dir", str(daemon.data))
         subprocess.run(backup, check=True)

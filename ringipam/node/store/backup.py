@@ -56,8 +56,9 @@ def _deleted_in_use(directory: Path) -> dict[str, str]:
     whole, sign = _names_in(directory.resolve()), f"/{sign_of(directory)} (deleted)"
     for process in iglob("/proc/[0-9]*"):
         targets = {file: _target(file) for file in iglob(f"{process}/fd/*")}
-        # With the shipped unit, the directory is a mount of the daemon. Once that is detached, it is shown as the root.
-        names = whole | _names_in(Path("/")) if sign in targets.values() else whole
+        # The directory may have been moved since. With the shipped unit it is a mount, shown as / once it is detached.
+        shown = next((Path(target).parent for target in targets.values() if target.endswith(sign)), None)
+        names = whole if shown is None else whole | _names_in(shown)
         files = {file: names.get(target) for file, target in targets.items()}
         if DATABASE in files.values():
             return {file: name for file, name in files.items() if name}
