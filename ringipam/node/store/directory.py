@@ -40,7 +40,10 @@ def refuse_foreign_log(directory: Path) -> None:
         with database.open("rb") as file:
             header = file.read(20)
         if header.startswith(b"SQLite format 3") and header[18:] == WITHOUT_LOG:
-            raise StoreError(f"{log} belongs to another database, as {DATABASE} is a backup: move {LOG} away")
+            raise StoreError(
+                f"{log} belongs to another database, as {DATABASE} is a backup. If nothing was issued since,"
+                f" move {LOG} away; otherwise move the whole directory away, and start as a new peer"
+            )
 
 
 def _has_content(file: Path) -> bool:
