@@ -230,6 +230,8 @@ def test_a_new_peer_counts_as_a_server_if_it_may_not_end_that_of_the_killed_daem
     with Lab(tmp_path, 1, POOL, host_type=HostThatMayNotKill) as lab:
         (host,) = lab.hosts
         serve(lab, lab.hosts)
+        machine(host, "add", "m1", "--mac", Nic(host).mac)
+        address_of(host, "m1")  # a host names its pools before its dnsmasq has started
         host.stop(signal.SIGKILL)
         shutil.rmtree(host.data)
 
