@@ -312,7 +312,7 @@ class Views(Part):
     def _own_addresses(self) -> Iterator[ConflictReport]:
         """The addresses that were leased here, and that another host has got by itself since."""
         for address, need in self.strangers.needed.items():
-            lease = self.leases.at(address) or self.leases.block_over(address)
+            lease = self.leases.covering(address)
             is_known = lease is None or lease.class_ == STATIC or lease.foreign
             if need.use == OWN and lease is not None and not is_known:
                 advice = f"{need.host} has the address of {lease.id} itself: give one of them another address"

@@ -239,6 +239,10 @@ class LeaseBook:
         blocks = self.in_blocks(*within) if source.pooled else self.in_other_blocks(within)
         return [*blocks, *(Range(address, address + 1) for address in avoid)]
 
+    def covering(self, address: int) -> Lease | None:
+        """The lease of an address, or else that of the block around it."""
+        return self.at(address) or self.block_over(address)
+
     def block_over(self, address: int) -> Lease | None:
         """The lease of the block that contains an address."""
         return next(iter(self.blocks_within(address, address + 1)), None)

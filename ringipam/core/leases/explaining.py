@@ -137,7 +137,7 @@ class Explaining(Part):
             for lease in self._replicas.of(peer).values()
             if address in lease.span
         )
-        own = self.leases.at(address) or self.leases.block_over(address)
+        own = self.leases.covering(address)
         smallest = min(copied, key=lambda lease: lease.span.size, default=None)
         found = own, self.register.at(address), smallest, *self.use.reserved(address, address + 1)
         return [lease for lease in found if lease is not None]

@@ -84,7 +84,7 @@ class Holders:
         only its owner knows. Such a lease has an older epoch than the ring, until its owner confirms it.
         """
         change = self._register.changes[address]
-        if (other := self._leased_here(address)) is not None:
+        if (other := self._leases.covering(address)) is not None:
             return f"{other.id} has it too: run `ringipam conflicts`"
         for peer, addresses in sorted(self._shared.twice.items()):
             if address in addresses and peer != self._me and not self._members.gone(peer):
@@ -93,13 +93,10 @@ class Holders:
             return f"a host that was removed gave it to {change.lease.id}: ask for that address again"
         return ""
 
-    def _leased_here(self, address: int) -> Lease | None:
-        return self._leases.at(address) or self._leases.block_over(address)
-
     def beside_machines(self) -> list[int]:
         """The addresses of machines that a container or block of this host has too. All DHCP servers are told."""
         lasting = (lease for span in self._possession.in_conflict for lease in self._register.held_within(*span))
-        return [lease.at for lease in lasting if lease.class_ == "machine" and self._leased_here(lease.at) is not None]
+        return [one.at for one in lasting if one.class_ == "machine" and self._leases.covering(one.at) is not None]
 
     def is_meant(self, lease: Lease) -> bool:
         """Whether a request on this host for the id of a lease is about that lease.

@@ -454,7 +454,7 @@ class Use(Holders):
                 " was rolled back",
                 lost_data=True,
             )
-        container = self._leases.at(address) or self._leases.block_over(address)
+        container = self._leases.covering(address)
         if container is not None and not exclude_each_other(container, change.lease):
             container = None
         if change.held and container is not None and _stands_for(change.lease, container):

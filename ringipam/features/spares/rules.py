@@ -245,7 +245,7 @@ class Spares(Part):
 
     def _use(self, request: int, verb: UseSpare) -> None:
         """Mark an address as used, although no socket of this host uses it, or end that."""
-        lease = self.leases.at(verb.address) or self.leases.block_over(verb.address)
+        lease = self.leases.covering(verb.address)
         if lease is None or not spare_pool(lease.id) or not lease.state:
             raise NotFoundError(
                 f"{address_text(verb.address)} is no spare address of this host: see `ringipam addresses`"

@@ -59,7 +59,7 @@ TESTED = (
         "S30",
         "offered-beside-a-container",
         "A server begins to offer an address that a container on its own host has.",
-        Edit(Holders.against_offer, "self._leased_here(address)", "None"),
+        Edit(Holders.against_offer, "self._leases.covering(address)", "None"),
     ),
     caught_by_tests(
         "S30",
