@@ -8,6 +8,7 @@ import pytest
 from holders import allocate_all, answer, in_doubt, leased
 from msgspec.structs import replace
 from solo import ip
+from test_lost_disks import OTHERS, user_forgotten
 from test_replicas import SOON_MS, allocate, world_of
 
 from ringipam.api.cluster import Rejoin, RemovePeers, Resolve
@@ -19,8 +20,6 @@ from ringipam.errors import RequestTimeoutError
 from ringipam.model.address import Cidr, address_text, parse_cidr
 from ringipam.model.config import parse_init
 from sim.cluster import World
-
-OTHERS = "h1", "h3", "h4"
 
 
 def conflict() -> tuple[World, int]:
@@ -81,18 +80,7 @@ def test_an_address_in_conflict_is_free_once_the_other_host_was_removed() -> Non
 
 def test_a_conflict_between_two_holders_ends_only_when_one_of_them_has_another_address() -> None:
     """The disk of h2 was put back, and a container got the address of a user before h2 reached another host."""
-    world = world_of(checked=False)
-    host = world.hosts["h2"]
-    earlier = host.disk.read()
-    users = answer(world, "h2", Allocate("user:eve", None, 5_000))
-    assert isinstance(users, Leased)
-    world.run_for(SOON_MS)
-    world.crash("h2")
-    world.went_back(host, earlier, "its disk was put back")
-    for other in OTHERS:
-        world.cut("h2", other)
-    world.restart("h2")
-    world.run_for(5_000)
+    world, users = user_forgotten()
     [container] = allocate(world, "h2", ["container"])
     world.network.mend_all()
     world.run_for(20_000)

@@ -17,6 +17,8 @@ from ringipam.errors import RequestTimeoutError
 from ringipam.model.config import parse_init
 from sim.cluster import World
 
+OTHERS = "h1", "h3", "h4"
+
 
 def test_a_host_with_an_empty_disk_has_its_leases_again_and_nobody_else_gets_them() -> None:
     world = world_of()
@@ -114,24 +116,30 @@ def test_a_host_with_an_old_disk_has_its_leases_again_and_nobody_else_gets_them(
     assert before[again.address] == "c7"
 
 
-def test_what_a_host_issued_on_an_old_disk_is_not_forgotten_when_the_loss_becomes_known() -> None:
-    """Seed 50033: a container's lease was dropped, as a user has the same address."""
+def user_forgotten() -> tuple[World, Leased]:
+    """The disk of h2 was put back to before it gave a user an address. It is running again, and is cut off."""
     world = world_of(checked=False)
-    host, others = world.hosts["h2"], ("h1", "h3", "h4")
+    host = world.hosts["h2"]
     earlier = host.disk.read()
     users = answer(world, "h2", Allocate("user:eve", None, 5_000))
     assert isinstance(users, Leased)
     world.run_for(SOON_MS)
     world.crash("h2")
     world.went_back(host, earlier, "its disk was put back")
-    for other in others:
+    for other in OTHERS:
         world.cut("h2", other)
     world.restart("h2")
     world.run_for(5_000)
+    return world, users
+
+
+def test_what_a_host_issued_on_an_old_disk_is_not_forgotten_when_the_loss_becomes_known() -> None:
+    """Seed 50033: a container's lease was dropped, as a user has the same address."""
+    world, users = user_forgotten()
     [container] = allocate(world, "h2", ["c1"])
     assert container.address == users.lease.address, "nobody could tell the host that it had lost data"
 
-    for other in others:
+    for other in OTHERS:
         world.mend("h2", other)
     world.run_for(20_000)
 
