@@ -19,7 +19,7 @@ from ringipam.core.peer import Peer
 from ringipam.core.settings import name_of
 from ringipam.errors import NotReadyError, RequestTimeoutError, RingIpamError
 from ringipam.model.address import parse_address
-from ringipam.model.lease import VIA
+from ringipam.model.lease import VIA, spare_pool
 from sim.faults.fault import crash_for
 from sim.orders import DECIDED_MS, TIMEOUT_MS, Orders
 from sim.workload import UNLUCKY
@@ -288,6 +288,10 @@ class Operators(Orders):
                 ended = movable.pop()
                 leases.remove(ended)
                 steps.append((ended.host, Release(ended.id, ended.at)))
+            for spare in [one for one in leases if spare_pool(one.id)]:
+                if len(leases) > 1 and spare.host in self.world.hosts:
+                    leases.remove(spare)
+                    self._stop_service(spare, answer)
             if leases[0].host in self.world.hosts:
                 steps.append((leases[0].host, Resolve(address, min(end, leases[0].span.end), take=True)))
         if self._draw.chance(WRONG):
@@ -298,6 +302,13 @@ class Operators(Orders):
             if host in self.world.hosts:
                 delay += 1 + self._draw.below(ROUND_MS)
                 self.world.loop.after(delay, self._resolve if isinstance(verb, Resolve) else self._run, host, verb)
+
+    def _stop_service(self, spare: Lease, listed: LeaseList) -> None:
+        """Stop what uses a spare address in conflict. Its host then gives it up."""
+        assert self.world.features is not None
+        kept = {(one.id, one.at) for one in listed.leases if one.host == spare.host and one is not spare}
+        for stopper in self.world.features.uses.stoppers:
+            stopper(spare.host, kept)
 
     def _resolve(self, host: str, verb: Resolve) -> None:
         """If a device answers for the address, the command asks whether to ignore that. Nobody agrees."""

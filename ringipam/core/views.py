@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
+from itertools import islice
 from shlex import quote
 from typing import TypeVar
 
@@ -31,6 +32,7 @@ from ringipam.api.views import (
 from ringipam.core.durable import Conflict
 from ringipam.core.leases.allocator import Allocator
 from ringipam.core.leases.replication import Replication
+from ringipam.core.leases.wording import instead_of_release
 from ringipam.core.members.election import FOUNDED_ALONE, Election
 from ringipam.core.members.leaving import Leaving
 from ringipam.core.members.links import Links
@@ -354,11 +356,13 @@ class Views(Part):
                 f"{again} has run again from another data directory, and may have given it to something else here. Stop"
                 f" whatever `ringipam list` does not show under its id, then run `ringipam remove-peer {again} --off`"
             )
+        held = self.use.held(conflict.start, conflict.end)
+        others = (f". To end the lease of {one.id}, {step}" for one in held if (step := instead_of_release(one)))
         return (
             f"shown by {conflict.source}; nothing is issued there. If two containers or networks use an address, remove"
             " one of them. Release its lease, but never one of Docker's driver, which does that itself. Then `ringipam"
             " conflicts resolve` the address: first with --take on the host that keeps it, then on the others"
-        )
+        ) + "".join(islice(others, 2))
 
     def _advice_for(self, rival: Lease) -> str:
         other, release = self.leases.at(rival.at), f"`ringipam release {quote(rival.id)} {rival.address}`"

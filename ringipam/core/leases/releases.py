@@ -10,7 +10,7 @@ from ringipam.api.leases import LeaseList, Reconcile, Release
 from ringipam.core.leases.allocator import Allocator
 from ringipam.core.leases.book import matches, no_such_lease
 from ringipam.core.leases.lasting import Lasting
-from ringipam.core.leases.wording import holder_to_end
+from ringipam.core.leases.wording import holder_to_end, instead_of_release
 from ringipam.core.part import Part, Verbs
 from ringipam.core.space.demand import Demand
 from ringipam.core.state import State
@@ -62,8 +62,10 @@ class Releases(Part):
         if not (leases or rivals):
             raise no_such_lease(verb)
         for lease in leases:
-            if (state := lease.state) in (STANDBY, ACTIVE) and spare_pool(lease.id):
-                raise RequestError(f"{lease.address} is {state}: this host gives it up when it has one too many")
+            if lease.state == ACTIVE and spare_pool(lease.id):
+                raise RequestError(f"{lease.address} is active: {instead_of_release(lease)}")
+            if lease.state == STANDBY and spare_pool(lease.id):
+                raise RequestError(f"{lease.address} is standby: this host gives it up when it has one too many")
         for rival in rivals:
             self.history.rivals.end(rival)
         for lease in leases:

@@ -1,9 +1,9 @@
-"""Which holder or pool a request means by a name."""
+"""Which holder or pool a request means by a name, and how an operator ends a lease."""
 
 from __future__ import annotations
 
 from ringipam.core.part import Part
-from ringipam.model.lease import machine_of
+from ringipam.model.lease import Lease, machine_of, spare_pool
 from ringipam.model.machine import MACHINE
 
 
@@ -29,3 +29,14 @@ def may_lack_pool(part: Part, name: str) -> bool:
     """Whether other hosts may know a pool that this one does not, as it has just started or joined its ring."""
     is_alone = part.possession.complete() and not part.members.others()
     return name not in part.pools.all and not (part.shared.compared or is_alone)
+
+
+def instead_of_release(lease: Lease) -> str:
+    """What ends a lease that `ringipam release` refuses, or "" for all others."""
+    if lease.class_ == "group":
+        group = lease.id.partition(":")[2]
+        return f"take {lease.address} out of the group {group} with `ringipam apply` and wait about a minute"
+    if spare_pool(lease.id):
+        unmark = ", and run `ringipam use ADDRESS --off` for what is marked" if lease.marked else ""
+        return f"stop what `ringipam addresses` on {lease.host} shows for {lease.address}{unmark}"
+    return ""

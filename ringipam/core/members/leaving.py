@@ -13,6 +13,7 @@ from ringipam.api.cluster import HeirsReport, Leave
 from ringipam.core.exchange import REPEAT_MS
 from ringipam.core.gossip.antientropy import compare_register
 from ringipam.core.leases.releases import Releases
+from ringipam.core.leases.wording import instead_of_release
 from ringipam.core.members.history import still_asks
 from ringipam.core.members.pledges import Pledges
 from ringipam.core.members.rounds import Rounds
@@ -125,9 +126,10 @@ class Leaving(Part):
         if leases and not verb.drop_leases and self._departure is None:
             named = ", ".join(f"{lease.id} ({lease.address})" for lease in leases[:LEASES_NAMED])
             more = f" and {len(leases) - LEASES_NAMED} more" if len(leases) > LEASES_NAMED else ""
+            spare = next((f". For a spare address, {step}" for step in map(instead_of_release, leases) if step), "")
             raise RequestError(
                 f"{len(leases)} leases are held here: {named}{more}; stop those containers and release them, or"
-                " --drop-leases if they are gone already"
+                f" --drop-leases if they are gone already{spare}"
             )
 
     def _check_recovered(self) -> None:

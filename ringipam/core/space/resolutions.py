@@ -18,6 +18,7 @@ from typing import NamedTuple
 from msgspec import UNSET
 
 from ringipam.api.cluster import Resolve, ResolvedReport
+from ringipam.core.leases.wording import instead_of_release
 from ringipam.core.members.links import Links
 from ringipam.core.part import Messages, Part, Verbs
 from ringipam.core.ring.intervals import Intervals, difference, merged
@@ -129,7 +130,8 @@ class Resolutions(Part):
         for lease in (*self.register.held_within(*piece), *brought):
             own = self.leases.at(lease.at)
             if (other := own if own not in (None, lease) else self.leases.block_over(lease.at)) is not None:
-                return f"{lease.id} and {other.id} both have {lease.address}: release one of them, and resolve it then"
+                steps = ", or ".join(instead_of_release(one) or f"release {one.id}" for one in (lease, other))
+                return f"{lease.id} and {other.id} both have {lease.address}: {steps}. Resolve it then"
         return ""
 
     # ── until the others were heard ──────────────────────────────────────────────────────────────
