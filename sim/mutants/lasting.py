@@ -20,7 +20,7 @@ MUTANTS = (
     _mutant(
         "answers-without-copies",
         "A user is told of a lease, or of its end, before any other host has stored that.",
-        Edit(Confirmations._needed, "max(1, len(self._reachable()))", "0"),
+        Edit(Confirmations._needed, "max(1, able)", "0"),
     ),
     _mutant(
         "confirms-for-targets",

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from holders import answer, leased
 from solo import ip
+from test_replicas import world_of
 
-from ringipam.api.leases import ClaimAddress, Leased, LeaseList, Leases, Release
+from ringipam.api.leases import Allocate, ClaimAddress, Leased, LeaseList, Leases, Release
 from ringipam.core.wire.gossip import CompareRegister
 from ringipam.core.wire.leases import StoreLasting
 from sim.cluster import World
@@ -96,3 +97,31 @@ def test_two_old_news_of_a_released_lease_do_not_outrank_its_end() -> None:
 
     assert not any(host.disk.durable.register[ADDRESS].held for host in world.hosts.values())
     leased(answer(world, "h5", ClaimAddress("next", ADDRESS, 24, 5_000)))
+
+
+def with_a_fenced_host(hosts: int) -> World:
+    """A copy of the disk of h2 runs on another machine, and h2 is off."""
+    world = world_of(hosts, checked=False)
+    clone = world.copy_host(world.hosts["h2"], "clone")
+    leased(answer(world, "h2", Allocate("later", None, 5_000)))
+    world.run_for(5_000)
+    world.crash("h2")
+    clone.start()
+    world.run_for(20_000)
+    assert clone.fenced
+    return world
+
+
+def test_a_fenced_member_does_not_keep_users_from_their_addresses() -> None:
+    world = with_a_fenced_host(3)
+
+    ann = leased(answer(world, "h1", Allocate("user:ann", None, 5_000)))
+
+    assert world.hosts["h3"].disk.durable.register[ann.at].held
+    assert isinstance(answer(world, "h1", Release("user:ann")), LeaseList)
+
+
+def test_the_copy_on_a_fenced_member_is_never_enough() -> None:
+    world = with_a_fenced_host(2)
+
+    assert "h2 is fenced" in str(answer(world, "h1", Allocate("user:ann", None, 5_000)))

@@ -191,7 +191,7 @@ def test_a_planted_bug_is_caught_by_the_checker_meant_for_it(
 
 
 def test_an_answer_to_a_user_before_the_copies_is_noticed(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(Confirmations, "_needed", lambda _: 0)
+    monkeypatch.setattr(Confirmations, "_needed", lambda *_: 0)
 
     violation = run(Plan(0, faults="none", copies=2)).violation
 

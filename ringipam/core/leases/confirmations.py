@@ -35,6 +35,8 @@ TASKS_MAX = 10_000
 """Requests of other hosts are ignored while this many are open."""
 NO_COPIES = "this host was launched with --copies 0, so an address cannot outlive it: restart it without that option"
 NOT_COMPARED = "this host has just started, and has not yet learned all leases of users and machines: try again"
+FENCED = "is fenced: see `ringipam status` there"
+"""With this answer, a member counts as one that cannot be reached. The owner compares these words."""
 GONE_OR_BACK = "start it again, or remove it if it is off for good"
 
 OnResult = Callable[[RingIpamError | None], None]
@@ -167,9 +169,10 @@ class Confirmations(Part):
     def _reachable(self) -> list[str]:
         return list(filter(self.members.reachable, self._members()))
 
-    def _needed(self) -> int:
+    def _needed(self, task: _Task) -> int:
         """How many other hosts must have stored a change: all `--copies` that can be reached, but never none (S29)."""
-        return min(self.settings.copies, len(self._members()), max(1, len(self._reachable())))
+        able = sum(task.refused.get(peer) != FENCED for peer in self._reachable())
+        return min(self.settings.copies, len(self._members()), max(1, able))
 
     def _advance(self, task: _Task) -> None:
         """Take the next step: decide if this host owns the address, else ask the owner."""
@@ -250,7 +253,7 @@ class Confirmations(Part):
         unready -= task.confirmed
         members = self._members()
         witnessed = list(filter(self._donor.has_witness, members))
-        is_stored = len(task.confirmed.intersection(witnessed)) >= self._needed()
+        is_stored = len(task.confirmed.intersection(witnessed)) >= self._needed(task)
         begins = is_stored and self.register.note_copied(address)
         if change.held and not task.release and self._servers.lacks_server(change.lease):
             is_stored = False
@@ -391,6 +394,8 @@ class Confirmations(Part):
 
     def _objection(self, sender: str, message: StoreLasting, newer: Sequence[Registration]) -> str:
         """Why this member does not confirm that it has stored these changes, or ""."""
+        if self.history.fenced:
+            return FENCED
         if self.history.on_hold or self.members.me.standing is not Standing.MEMBER:
             return "cannot keep a copy now"
         if self.members.may_be_removed(sender):
