@@ -270,7 +270,7 @@ BODIES: dict[type, st.SearchStrategy[Any]] = {
     ),
     StoreLasting: st.builds(StoreLasting, counts, segments, changes, digests),
     ChangeLasting: st.builds(ChangeLasting, counts, widths, lease_ids, counts, st.booleans()),
-    LastingAnswer: st.builds(LastingAnswer, counts, st.booleans(), changes, prose, some(peer_ids)),
+    LastingAnswer: st.builds(LastingAnswer, counts, st.booleans(), changes, prose, some(peer_ids), st.booleans()),
     CompareRegister: st.builds(CompareRegister, digests, prints),
     ReplicaQuery: st.builds(ReplicaQuery, counts, peer_ids, lease_ids),
     AddressQuery: st.builds(AddressQuery, counts, widths, st.booleans()),

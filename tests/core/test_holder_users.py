@@ -6,6 +6,7 @@ from holders import answer, leased
 from solo import ip
 from test_replicas import world_of
 
+from ringipam.api.cluster import RemovePeers
 from ringipam.api.leases import Allocate, ClaimAddress, Leased, LeaseList, Leases, Release
 from ringipam.core.wire.gossip import CompareRegister
 from ringipam.core.wire.leases import StoreLasting
@@ -119,6 +120,31 @@ def test_a_fenced_member_does_not_keep_users_from_their_addresses() -> None:
 
     assert world.hosts["h3"].disk.durable.register[ann.at].held
     assert isinstance(answer(world, "h1", Release("user:ann")), LeaseList)
+
+
+def test_a_fenced_member_still_objects_to_an_owner_that_may_be_removed() -> None:
+    """h1 and h3 were removed by mistake. h2 has agreed to that, and has missed the outcome."""
+    world = world_of(checked=False)
+    pass_on(world, "h1")
+    world.network.cut_between(["h1", "h3"], ["h2", "h4"])
+    world.run_for(40_000)
+    world.ask("h4", RemovePeers(tuple(world.hosts[host].settings.peer for host in ("h1", "h3")), 30_000, off=True))
+    world.run_until(lambda: bool(world.hosts["h2"].disk.durable.pledges), 10_000)
+    world.network.slow("h4", "h2", 10**6)
+    world.run_for(45_000)
+    leased(answer(world, "h4", ClaimAddress("container", ADDRESS, 24, 5_000)))
+    clone = world.copy_host(world.hosts["h2"], "clone")
+    world.network.cut_between(["h4"], ["h2", "clone"])
+    world.run_for(15_000)
+    for host in ("h1", "h3"):
+        world.mend(host, "h2")
+    world.run_for(30_000)
+    clone.start()
+    world.run_for(30_000)
+    world.crash("h2" if clone.fenced else "clone")
+    world.run_for(30_000)
+
+    assert "whether h1 was removed" in str(answer(world, "h1", ClaimAddress("user:ann", ADDRESS, 24, 5_000)))
 
 
 def test_the_copy_on_a_fenced_member_is_never_enough() -> None:

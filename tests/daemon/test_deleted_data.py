@@ -161,7 +161,7 @@ def test_a_backup_is_not_rolled_back_by_the_log_of_an_older_copy(daemon: Daemon,
 def test_a_backup_of_a_deleted_database_is_refused_while_its_log_is_moved_away(daemon: Daemon, tmp_path: Path) -> None:
     backup = (*PROGRAM, "backup", str(tmp_path / "saved"), "--data-dir", str(daemon.data))
     with daemon.start() as client:
-        client.allocate("c")
+        lease = client.allocate("c")
         delete_the_database(daemon.data)
         (daemon.data / "ringipam.db-wal").rename(tmp_path / "away")
 
@@ -170,6 +170,7 @@ def test_a_backup_of_a_deleted_database_is_refused_while_its_log_is_moved_away(d
         subprocess.run(backup, check=True)
 
     assert "put it back" in refused.stderr
+    assert lease.lease.encode() in (tmp_path / "saved").read_bytes()
 
 
 def test_a_backup_does_not_take_a_new_database_for_the_deleted_one(daemon: Daemon, tmp_path: Path) -> None:

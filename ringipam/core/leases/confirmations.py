@@ -36,7 +36,6 @@ TASKS_MAX = 10_000
 NO_COPIES = "this host was launched with --copies 0, so an address cannot outlive it: restart it without that option"
 NOT_COMPARED = "this host has just started, and has not yet learned all leases of users and machines: try again"
 FENCED = "is fenced: see `ringipam status` there"
-"""With this answer, a member counts as one that cannot be reached. The owner compares these words."""
 GONE_OR_BACK = "start it again, or remove it if it is off for good"
 
 OnResult = Callable[[RingIpamError | None], None]
@@ -67,6 +66,8 @@ class _Task:
     confirmed: set[str] = field(default_factory=set)
     refused: dict[str, str] = field(default_factory=dict)
     """Host → why it did not confirm."""
+    fenced: set[str] = field(default_factory=set)
+    """Those among them that have no objection but that they are fenced. They count as if they could not be reached."""
 
     @property
     def withdraws(self) -> bool:
@@ -171,7 +172,7 @@ class Confirmations(Part):
 
     def _needed(self, task: _Task) -> int:
         """How many other hosts must have stored a change: all `--copies` that can be reached, but never none (S29)."""
-        able = sum(task.refused.get(peer) != FENCED for peer in self._reachable())
+        able = len({*self._reachable()} - (task.fenced - task.confirmed))
         return min(self.settings.copies, len(self._members()), max(1, able))
 
     def _advance(self, task: _Task) -> None:
@@ -237,6 +238,7 @@ class Confirmations(Part):
             task.change, task.number, task.ask_ms = known, 0, self.effects.now
             task.confirmed.clear()
             task.refused.clear()
+            task.fenced.clear()
         self._collect(task, known)
 
     def _collect(self, task: _Task, change: Registration) -> None:
@@ -248,7 +250,7 @@ class Confirmations(Part):
         address = change.address
         unready = set() if task.release else set(self._servers.of(change.lease))
         if not task.withdraws:
-            unready.difference_update(self._servers.unreached(change.lease))
+            unready.difference_update(self._servers.unreached(change.lease), task.fenced)
         unready |= set(self.users_of(change.lease).must_stop(change.lease) if change.held else ())
         unready -= task.confirmed
         members = self._members()
@@ -385,7 +387,8 @@ class Confirmations(Part):
             def answer(reason: str) -> None:
                 must_stop = self._must_stop(message.changes)
                 members = () if _hash(must_stop) == message.members else must_stop
-                self.effects.send(sender, LastingAnswer(message.number, not reason, newer, reason, members))
+                said = LastingAnswer(message.number, not reason, newer, reason, members, is_fenced=reason == FENCED)
+                self.effects.send(sender, said)
 
             if reason := self._objection(sender, message, newer):
                 answer(reason)
@@ -394,15 +397,13 @@ class Confirmations(Part):
 
     def _objection(self, sender: str, message: StoreLasting, newer: Sequence[Registration]) -> str:
         """Why this member does not confirm that it has stored these changes, or ""."""
-        if self.history.fenced:
-            return FENCED
-        if self.history.on_hold or self.members.me.standing is not Standing.MEMBER:
+        if (self.history.on_hold and not self.history.fenced) or self.members.me.standing is not Standing.MEMBER:
             return "cannot keep a copy now"
         if self.members.may_be_removed(sender):
             return f"does not know whether {name_of(sender)} was removed: {self._advice(sender)}"
         if newer or any(self.possession.ring.at(change.address) > change.claim for change in message.changes):
             return "knows a later change"
-        return ""
+        return FENCED if self.history.fenced else ""  # last, as the owner then does without this member
 
     def _advice(self, target: str) -> str:
         """Say which host knows whether `target` was removed, and what to do about that host."""
@@ -416,6 +417,7 @@ class Confirmations(Part):
         self.members.learn_names(answer.members, sender)  # one may have joined during a partition (V6)
         for task in [task for task in self._tasks if task.number == answer.number]:
             if task.change is not None:
+                task.fenced = task.fenced | {sender} if answer.is_fenced else task.fenced - {sender}
                 self._note_answer(task, sender, "" if answer.done else answer.reason)
             elif sender == self.possession.ring.at(task.lease.at).owner:
                 if answer.done:

@@ -62,10 +62,9 @@ class Releases(Part):
         if not (leases or rivals):
             raise no_such_lease(verb)
         for lease in leases:
-            if lease.state == ACTIVE and spare_pool(lease.id):
-                raise RequestError(f"{lease.address} is active: {instead_of_release(lease)}")
-            if lease.state == STANDBY and spare_pool(lease.id):
-                raise RequestError(f"{lease.address} is standby: this host gives it up when it has one too many")
+            if (state := lease.state) in (STANDBY, ACTIVE) and spare_pool(lease.id):
+                step = instead_of_release(lease) or "this host gives it up when it has one too many"
+                raise RequestError(f"{lease.address} is {state}: {step}")
         for rival in rivals:
             self.history.rivals.end(rival)
         for lease in leases:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from ringipam.core.part import Part
-from ringipam.model.lease import Lease, machine_of, spare_pool
+from ringipam.model.lease import ACTIVE, Lease, machine_of, spare_pool
 from ringipam.model.machine import MACHINE
 
 
@@ -32,11 +32,12 @@ def may_lack_pool(part: Part, name: str) -> bool:
 
 
 def instead_of_release(lease: Lease) -> str:
-    """What ends a lease that `ringipam release` refuses, or "" for all others."""
+    """What ends the lease of a group, or of a spare address that is in use; "" for all others."""
     if lease.class_ == "group":
         group = lease.id.partition(":")[2]
-        return f"take {lease.address} out of the group {group} with `ringipam apply` and wait about a minute"
-    if spare_pool(lease.id):
-        unmark = ", and run `ringipam use ADDRESS --off` for what is marked" if lease.marked else ""
-        return f"stop what `ringipam addresses` on {lease.host} shows for {lease.address}{unmark}"
+        wait = "wait about a minute, in which all members are up and none is fenced"
+        return f"take {lease.address} out of the group {group} with `ringipam apply` and {wait}"
+    if spare_pool(lease.id) and lease.state == ACTIVE:
+        unmark = ", then end its mark with `ringipam use ADDRESS --off`" if lease.marked else ""
+        return f"stop what uses {lease.address} on {lease.host} (see `ringipam addresses`){unmark}"
     return ""

@@ -18,7 +18,6 @@ from typing import NamedTuple
 from msgspec import UNSET
 
 from ringipam.api.cluster import Resolve, ResolvedReport
-from ringipam.core.leases.wording import instead_of_release
 from ringipam.core.members.links import Links
 from ringipam.core.part import Messages, Part, Verbs
 from ringipam.core.ring.intervals import Intervals, difference, merged
@@ -130,8 +129,7 @@ class Resolutions(Part):
         for lease in (*self.register.held_within(*piece), *brought):
             own = self.leases.at(lease.at)
             if (other := own if own not in (None, lease) else self.leases.block_over(lease.at)) is not None:
-                steps = ", or ".join(instead_of_release(one) or f"release {one.id}" for one in (lease, other))
-                return f"{lease.id} and {other.id} both have {lease.address}: {steps}. Resolve it then"
+                return f"{lease.id} and {other.id} both have {lease.address}: first do what `ringipam conflicts` says"
         return ""
 
     # ── until the others were heard ──────────────────────────────────────────────────────────────

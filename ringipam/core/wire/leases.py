@@ -288,3 +288,5 @@ class LastingAnswer(Body):
     reason: Reason
     members: Added[PeerIds] = ()
     """If every member has to confirm the change: those that the sender knows, unless the question had their hash."""
+    is_fenced: Added[bool] = False
+    """The only reason is that the sender is fenced, which lasts until an operator acts."""

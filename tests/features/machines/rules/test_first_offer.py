@@ -295,3 +295,18 @@ def test_an_older_address_in_a_pool_without_dhcp_holds_back_no_offer() -> None:
     leased(answer(world, "h1", ClaimAddress("machine:m1", address, SPAN.prefix_len, 8_000)))
 
     assert servers.offers == {"h1": {address: MAC}, "h2": {address: MAC}}
+
+
+def test_s30_a_fenced_server_holds_up_the_end_of_an_offer_but_not_its_beginning() -> None:
+    world, address = begin(1).world, SPAN.start + 3
+    world.run_for(20_000)
+    clone = world.copy_host(world.hosts["h2"], "clone")
+    answer(world, "h2", PutMachine("m1", MAC))
+    world.run_for(5_000)
+    world.crash("h2")
+    clone.start()
+    world.run_for(20_000)
+    assert clone.fenced
+
+    leased(answer(world, "h1", ClaimAddress("machine:m1", address, SPAN.prefix_len, 8_000)))
+    assert "h2 is fenced" in str(answer(world, "h1", Release("machine:m1")))

@@ -55,10 +55,10 @@ def resolve_everywhere(world, address):
 def test_the_commands_say_how_to_end_both_leases():
     world, _, _, address = in_conflict()
 
-    for verb in (ShowConflicts(), Resolve(address, address + 1)):
-        said = str(answer(world, "h4", verb))
-        assert f"take {address_text(address)} out of the group web" in said
-        assert "`ringipam use ADDRESS --off`" in said
+    assert "first do what `ringipam conflicts` says" in str(answer(world, "h4", Resolve(address, address + 1)))
+    said = str(answer(world, "h4", ShowConflicts()))
+    assert f"take {address_text(address)} out of the group web" in said
+    assert "`ringipam use ADDRESS --off`" in said
     assert "`ringipam use ADDRESS --off`" in str(answer(world, "h4", Release("spare:public:1")))
 
 
