@@ -83,7 +83,8 @@ class DhcpServers(Servers):
 
     def offered(self, name: str, new: dict[int, str]) -> None:
         for address, mac in new.items():
-            if (known := self._restarted.get(name)) is not None and known in self._known_beside(name, address):
+            known = self._restarted.get(name)
+            if known is not None and any(use == known for use in self._known_beside(name, address)):
                 self.fail(f"{name} offers {address_text(address)} again, although the {known} has it")
             self.world.mark("a DHCP server offers an address")
             self._clients[address] = self._use(name, address, mac)
