@@ -13,7 +13,7 @@ from ringipam.api.leases import Allocate, ClaimAddress
 from ringipam.api.request import Verb
 from ringipam.core.wire.claims import Claim, Segment
 from ringipam.core.wire.gossip import Rumour
-from ringipam.core.wire.members import Health, Member
+from ringipam.core.wire.members import Health, Member, Standing
 from ringipam.features.routes.requests import FindRoutes, FoundRoutes, PrefixOwner
 from ringipam.model.address import Range, parse_cidr
 from sim.cluster import World
@@ -88,6 +88,10 @@ def test_an_address_that_a_host_uses_and_another_owns_gets_a_route_of_its_own() 
     solo.receive(B, Rumour(1, (owned,), (Member(C, "c:1", 9, Health.ALIVE, (), next_hops=(HOP,), strays=(stray,)),)))
 
     assert {str(one.prefix): one.host for one in found(solo).others} == {"10.0.0.0/28": "b", "10.0.0.5/32": "c"}
+
+    removed = Member(C, "c:1", 9, Health.DEAD, (), Standing.REMOVED, next_hops=(HOP,), strays=(stray,))
+    solo.receive(B, Rumour(2, (), (removed,)))
+    assert {str(one.prefix): one.host for one in found(solo).others} == {"10.0.0.0/28": "b"}
 
 
 def test_excluded_addresses_get_no_route_unless_they_were_claimed() -> None:

@@ -95,7 +95,7 @@ class NextHops(Part):
         """Return which member has the containers at each address of a range: its owner, except for strays.
         Excluded addresses belong to something else, such as a network behind a router."""
         strays: list[Stretch] = []
-        for member in members.values():
+        for member in (one for one in members.values() if not one.standing.gone):  # its last word would stay for ever
             within = [piece for stray in member.strays if (piece := stray.intersect(one.range)) is not None]
             known = [at[:2] for at in strays]
             if member.peer != self.me:  # packets for containers of this host never leave it
