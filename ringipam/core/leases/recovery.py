@@ -327,9 +327,11 @@ class Recovery(Part):
     def _is_missing(self, lease: Lease) -> bool:
         """Whether a lease is still needed, after this host has worked without it.
 
-        It is not if its container has got another address in its place. Spare addresses were taken down, and outside
-        the ranges the routes decide.
+        It is not if its container has got another address in its place. Outside the ranges the routes decide. A
+        spare address was taken down unless a socket uses it, so only a mark says that something still needs it.
         """
-        if spare_pool(lease.id) or (lease.ticket and self.ranges.of(lease.at) is None):
+        if spare_pool(lease.id):
+            return bool(lease.marked)
+        if lease.ticket and self.ranges.of(lease.at) is None:
             return False
         return not any(takes_place_of(one, lease) for one in self.leases.of(lease.id))

@@ -68,6 +68,8 @@ class History:
         """This host was another peer before. It joins an existing ring, and never forms one."""
         self.given_up = stored.meta.get("given up", "")
         """The ring that this host left for another. It does not join that ring again."""
+        self.restores = 0
+        """How often this process has taken leases from a replica."""
         self.returns_to = stored.meta.get("returns to", "")
         """The ring that this host was in before it became a new peer. It joins no other one, whoever dials it first."""
         self.successor = stored.meta.get("successor", "")
@@ -204,6 +206,7 @@ class History:
 
     def add_former(self, peers: Iterable[str]) -> None:
         """This host has leases at addresses of these former peers of its own."""
+        self.restores += 1
         former = tuple(dict.fromkeys([*self.former, *peers]))
         if former == self.former:
             return

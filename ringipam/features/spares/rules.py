@@ -70,7 +70,7 @@ class Spares(Part):
         self._releases = releases
         self._ids = {lease.id for lease in self.leases if spare_pool(lease.id)}
         """The holders of spare addresses, and those that the daemon was asked to create."""
-        self._former = self.history.former
+        self._restores = self.history.restores
         self._ending: set[str] = set()
         """Leases that are given up as soon as their addresses are no longer configured."""
         self._surplus_ms: dict[str, int] = {}
@@ -83,8 +83,8 @@ class Spares(Part):
         return {KeepSpares: self._keep, UseSpare: self._use}
 
     def _all(self) -> list[Lease]:
-        if self._former != self.history.former:  # leases were restored from a copy
-            self._former = self.history.former
+        if self._restores != self.history.restores:
+            self._restores = self.history.restores
             self._ids |= {lease.id for lease in self.leases if spare_pool(lease.id)}
         return [lease for holder in sorted(self._ids) for lease in self.leases.of(holder) if lease.state]
 

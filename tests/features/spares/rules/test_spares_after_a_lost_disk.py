@@ -36,6 +36,35 @@ def test_a_spare_address_in_use_is_configured_again_after_a_lost_disk() -> None:
     assert second.at in [first for first, *_ in rounds[-1].places]
 
 
+@pytest.mark.parametrize("disk", ["empty", "old"])
+def test_a_marked_spare_address_comes_back_from_a_replica_that_answers_late(disk: str) -> None:
+    world = world_of(copies=3, checked=False)
+    former, earlier = world.hosts["h2"].settings.peer, world.hosts["h2"].disk.read()
+    answer(
+        world, "h2", Apply(Plan(pool={"ready": Pool("10.0.0.64/27", announce=("arp",), standby=1, test="10.0.0.1")}))
+    )
+    leased(world, "h2", Allocate("early", None, 5_000))
+    world.run_for(SOON_MS)
+    world.network.cut_between(["h1", "h4"], ["h2", "h3"])
+    spare = leased(world, "h2", Allocate(spare_id("ready", 7), None, 5_000, "spare", {STATE: STANDBY}, pool="ready"))
+    answer(world, "h2", UseSpare(spare.at))
+    world.run_for(3_000)
+    world.crash("h2")
+    world.network.mend_all()
+    world.network.cut_between(["h3"], ["h1", "h2", "h4"])
+    lose(world, disk, earlier)
+    answer(world, "h2", KeepSpares(frozenset()))
+    assert leases_on(world, "h2") == {"early"}
+
+    world.network.mend_all()
+    world.run_for(20_000)
+    kept: Any = answer(world, "h2", KeepSpares(frozenset()))
+
+    assert [first for first, *_ in kept.places] == [spare.at]
+    assert isinstance(answer(world, "h1", RemovePeers((former,), 30_000, off=True)), dict)
+    assert isinstance(answer(world, "h1", ClaimAddress("other", spare.at, 27, 5_000)), InUseError)
+
+
 def test_a_spare_address_that_was_given_up_in_the_last_second_does_not_come_back() -> None:
     """A container has it now, which no replica knows."""
     world = world_of(checked=False)
