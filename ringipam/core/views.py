@@ -234,6 +234,11 @@ class Views(Part):
                 f"{carried} addresses that are leased here belong to other hosts. This host asks for them, and until"
                 " then they are in doubt: see `ringipam conflicts`"
             )
+        if brought := sum(self.ranges.of(lease.at) is not None for lease in self.use.reserved()):
+            found.append(
+                f"{brought} addresses of users, machines or devices of a former ring are not leased in this one yet."
+                " Until then, other hosts can issue them"
+            )
         return found
 
     def _is_default(self, one: Cidr) -> bool:

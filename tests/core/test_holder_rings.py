@@ -523,3 +523,20 @@ def test_a_host_of_the_ring_that_stays_returns_to_it_with_an_empty_disk_although
 
     assert world.hosts["h1"].disk.durable.meta["cluster"] == world.hosts["h2"].disk.durable.meta["cluster"]
     assert "first-on-h1" in str(answer(world, "h1", Leases()))
+
+
+def test_many_users_are_asked_for_without_pauses_and_status_counts_them() -> None:
+    world = World(hosts=2, init="alone", address_range="10.0.0.0/22", copies=1, checked=False, dial=lambda _: [])
+    leased(answer(world, "h1", ClaimAddress("first", parse_address("10.0.3.200"), 22, 5_000)))
+    users = [leased(answer(world, "h2", Allocate(f"user:u{number}", None, 5_000))) for number in range(700)]
+    answer(world, "h2", Connect("h1:6783"))
+    world.run_for(3_000)
+    answer(world, "h2", Rejoin())
+
+    stays = world.hosts["h1"].disk
+    assert world.run_until(lambda: bool(stays.durable.register), 10_000)
+    assert "addresses of users" in str(answer(world, "h2", ShowStatus()))
+    world.run_for(2_000)
+
+    assert stays.durable.register.keys() == {user.at for user in users}
+    assert "addresses of users" not in str(answer(world, "h2", ShowStatus()))

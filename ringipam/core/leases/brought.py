@@ -13,6 +13,7 @@ for another one, which could fail too. If two have kept it, the conflict stays u
 
 from __future__ import annotations
 
+from collections import deque
 from contextlib import suppress
 from itertools import chain
 
@@ -35,6 +36,8 @@ CHECK_MS = 1_000
 CONFIRM_MS = 10_000
 ASKED_MAX = 64
 """How many addresses are asked for at the same time."""
+NEXT_MS = 100
+"""How soon the next ones are asked for. Until then, their owners can issue them."""
 UNTOLD = " untold"
 """It follows the keeper in its document, until the owner of the address knows of the lease."""
 KEPT_HERE = "kept "
@@ -55,8 +58,11 @@ class Brought(Part):
         for lease in self._leases:
             if not self._is_keeper(lease):
                 self.use.reserve(lease)
-        self._asked: dict[int, Waiter] = {}
-        """Address → the search for it."""
+        self._asked: dict[int, tuple[Lease, Waiter]] = {}
+        """Address → its brought lease, and the search for it."""
+        self._queue: deque[Lease] = deque()
+        """The leases that wait for their turn."""
+        self._next = self.timers.new(self._ask_next)
 
     def enter(self) -> None:
         if self._leases:
@@ -69,16 +75,31 @@ class Brought(Part):
             elif self._published(lease) == (self.me, True) and not self._is_keeper(lease):
                 # The others rely on this host, whose disk is from before it kept the lease.
                 self._insist_on(self._lasting.as_here(lease))
-        is_known = self.shared.compared or not self.members.others()
-        must_wait = self.settings.copies and self._lasting.obstacle()  # without copies, gossip alone spreads the leases
-        # A long hold does not stop this: with `--on-restart verify`, this host may be waiting for a failed keeper.
-        is_stopped = self.history.fenced or self.history.recovering or self.history.hold_passes
-        if not self.possession.complete() or not is_known or is_stopped or must_wait:
+        self._queue.clear()
+        if not self._may_ask():
             return
         left = [lease for lease in self._leases if not self._is_settled(lease)]
         if left != self._leases:
             self._leases = left
             self.effects.change(brought(left))
+
+    def _ask_next(self) -> None:
+        """Go on between two checks, which look at all leases and store those that are left."""
+        if not self._may_ask():
+            return
+        for lease, _ in list(self._asked.values()):
+            self._is_settled(lease)
+        for _ in range(min(len(self._queue), ASKED_MAX - len(self._asked))):
+            self._is_settled(self._queue.popleft())
+        if self._queue:
+            self._next.within(NEXT_MS)
+
+    def _may_ask(self) -> bool:
+        is_known = self.shared.compared or not self.members.others()
+        must_wait = self.settings.copies and self._lasting.obstacle()  # without copies, gossip alone spreads the leases
+        # A long hold does not stop this: with `--on-restart verify`, this host may be waiting for a failed keeper.
+        is_stopped = self.history.fenced or self.history.recovering or self.history.hold_passes
+        return self.possession.complete() and is_known and not is_stopped and not must_wait
 
     def _is_settled(self, brought: Lease) -> bool:
         """Take the next step for a lease. Returns whether there is none left."""
@@ -105,7 +126,7 @@ class Brought(Part):
             )
             return False
         self.effects.warnings.pop(f"brought {lease.address}", None)
-        waiter = self._asked.get(lease.at)
+        _, waiter = self._asked.get(lease.at, (None, None))
         if self.possession.possesses(*lease.span) and self._is_free(lease):
             self._lasting.issue(lease)
             self._lasting.confirm(lease, self.effects.now + CONFIRM_MS)
@@ -115,7 +136,10 @@ class Brought(Part):
             return self._dismiss_others(lease)
         else:
             if waiter is None and len(self._asked) < ASKED_MAX:
-                self._asked[lease.at] = self._searches.add_waiter(Range(*lease.span), 1, exact=True)
+                self._asked[lease.at] = brought, self._searches.add_waiter(Range(*lease.span), 1, exact=True)
+            elif waiter is None:
+                self._queue.append(brought)
+                self._next.within(NEXT_MS)
             return False
         self._stop(lease.at)
         return True
@@ -173,8 +197,8 @@ class Brought(Part):
         return is_refused or owner == self.me or not self.members.reachable(owner)
 
     def _stop(self, address: int) -> None:
-        if (waiter := self._asked.pop(address, None)) is not None:
-            self._searches.remove_waiter(waiter)
+        if (asked := self._asked.pop(address, None)) is not None:
+            self._searches.remove_waiter(asked[1])
 
     def _insist_on(self, lease: Lease) -> None:
         """Keep a lease even if somebody else has the address. Then that is a conflict."""
