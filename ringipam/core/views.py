@@ -166,7 +166,7 @@ class Views(Part):
             return "electing" if left else "no_space", obstacle
         if self.possession.cluster:
             return "electing", "learning the ring from its members"
-        if self._election.needed:
+        if self._election.needed or self.history.rejoining:
             return "electing", self._election.explain()
         return "idle", "no ring yet; it is formed when an address is first needed, or by `ringipam prime`"
 

@@ -10,7 +10,7 @@ from holders import allocate_all, answer, apply, in_doubt, leased
 from solo import ip
 from test_replicas import leases_on
 
-from ringipam.api.cluster import AddRange, Apply, Connect, Leave, Rejoin, RemovePeers, Resolve, ShowPlan
+from ringipam.api.cluster import AddRange, Apply, Connect, Leave, Prime, Rejoin, RemovePeers, Resolve, ShowPlan
 from ringipam.api.leases import Allocate, AllocateBlock, ClaimAddress, Leased, LeaseList, Leases, Release
 from ringipam.api.request import Verb
 from ringipam.api.views import ShowConflicts, ShowStatus
@@ -540,3 +540,23 @@ def test_many_users_are_asked_for_without_pauses_and_status_counts_them() -> Non
 
     assert stays.durable.register.keys() == {user.at for user in users}
     assert "addresses of users" not in str(answer(world, "h2", ShowStatus()))
+
+
+def test_two_rings_that_are_given_up_at_once_keep_their_users_in_the_ring_of_a_third_host() -> None:
+    world = World(hosts=3, init="alone", address_range="10.0.0.0/27", copies=1, checked=False, dial=lambda _: [])
+    ann = leased(answer(world, "h1", Allocate(ANN, None, 5_000)))
+    leased(answer(world, "h2", ClaimAddress("web", FAR[0], 27, 5_000)))
+    answer(world, "h1", Connect("h2:6783"))
+    world.run_for(3_000)
+    for host in ("h1", "h2"):
+        world.ask(host, Rejoin())
+    world.run_for(15_000)
+    assert "`ringipam connect` one" in str(answer(world, "h1", ShowStatus()))
+
+    answer(world, "h3", Prime(5_000))
+    for host in ("h1", "h2"):
+        answer(world, host, Connect("h3:6783"))
+    world.run_for(30_000)
+
+    assert not {str(ann.address), "10.0.0.20"} & allocate_all(world, "h3").keys()
+    assert leased(answer(world, "h2", Allocate(ANN, None, 5_000))).address == ann.address
