@@ -583,3 +583,29 @@ def test_cni_reaps_no_container_whether_the_old_disk_or_the_replica_knows_its_la
 
     (lease,) = (one for one in world.hosts["h2"].disk.durable.leases.values() if one.id == "pod")
     assert ASKED_FOR in lease.labels or lease.labels[NETNS] == last
+
+
+def test_a_replica_that_an_old_disk_has_written_hides_no_other_after_a_time_without_links() -> None:
+    world = world_of(3, checked=False)
+    host = world.hosts["h2"]
+    world.crash("h3")
+    world.run_for(15_000)
+    earlier = host.disk.read()
+    leased(answer(world, "h2", ClaimAddress("forgotten", parse_address("10.0.0.40"), 24, 5_000)))
+    world.run_for(5_000)
+    for name in ("h1", "h2"):
+        world.crash(name)
+    world.restart("h3")
+    lose(world, "old", earlier)
+    for number in range(8):  # so the replica on h3 gets the higher commit
+        allocate(world, "h2", [f"c{number}"])
+        world.run_for(1_500)
+    world.network.cut_between(["h2"], ["h1", "h3"])
+    world.run_for(15_000)
+    world.restart("h1")
+    world.run_for(10_000)
+
+    world.network.mend_all()
+    world.run_for(60_000)
+
+    assert "forgotten" in leases_on(world, "h2")

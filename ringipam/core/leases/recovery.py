@@ -182,7 +182,7 @@ class Recovery(Part):
 
     def _note_fetched(self, peer: str, found: Found, leases: list[Lease]) -> None:
         replica, source = found.replicas[peer]
-        if peer == self.me and (source in self.history.heard or replica.commit <= self._commit):
+        if peer == self.me and (source in self.history.once_heard or replica.commit <= self._commit):
             self._seek(peer, [source])  # the old disk may have written it, so its commit says nothing about the others
         else:
             self._seek(peer, found.answered, replica.commit, leases)
@@ -321,17 +321,18 @@ class Recovery(Part):
         # After a clock was set back, new numbers are only greater than those of the leases that have not ended.
         had = (one.lease for one in leases if one.lease == sought.after or one.lease in self.leases.by_number)
         after = min(sought.after, max(had, default=""))
-        if missing := [lease for lease in leases if lease.lease > after and self._is_missing(lease)]:
+        if missing := [lease for lease in leases if self._is_missing(lease, after)]:
             self._restore(peer, missing, lambda: None, replaces=False)
 
-    def _is_missing(self, lease: Lease) -> bool:
-        """Whether a lease is still needed, after this host has worked without it.
+    def _is_missing(self, lease: Lease, after: str) -> bool:
+        """Whether a lease is still needed, after this host has worked without it. Up to `after`, it knew all leases.
 
         It is not if its container has got another address in its place. Outside the ranges the routes decide. A
-        spare address was taken down unless a socket uses it, so only a mark says that something still needs it.
+        spare address was taken down unless a socket uses it, so only a mark says that something still needs it. An
+        older replica can have had the lease without its mark.
         """
         if spare_pool(lease.id):
-            return bool(lease.marked)
-        if lease.ticket and self.ranges.of(lease.at) is None:
+            return bool(lease.marked) and lease.lease not in self.leases.by_number
+        if lease.lease <= after or (lease.ticket and self.ranges.of(lease.at) is None):
             return False
         return not any(takes_place_of(one, lease) for one in self.leases.of(lease.id))

@@ -95,6 +95,8 @@ class History:
         """When this host begins to issue even if some members are silent; None with `--on-restart verify`."""
         self.heard: set[str] = set()
         """The peers that have said since then what they remember of this host, before anybody contradicted."""
+        self.once_heard: set[str] = set()
+        """All that were among them since the start. This process may have written their replicas."""
         self.issued_after = stored.meta.get(ISSUED_AFTER, "")
         """The last lease from before the data became doubtful; "" once all members have confirmed it. If it is
         old, this host has answered with later leases without knowing that (core/leases/recovery.py)."""
@@ -172,6 +174,7 @@ class History:
         """A member has said what it remembers of this host."""
         if not self.fenced:
             self.heard.add(peer)
+            self.once_heard.add(peer)
             self.end_if_all_heard()
 
     def end_if_all_heard(self) -> None:

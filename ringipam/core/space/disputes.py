@@ -85,9 +85,9 @@ class Disputes(Part):
         return {Dispute: self.raised, Disputed: self.acknowledged}
 
     @property
-    def _carried_key(self) -> tuple[tuple[Cidr, ...], tuple[str, ...], tuple[str, ...], int]:
+    def _carried_key(self) -> tuple[tuple[Cidr, ...], int, tuple[str, ...], int]:
         """Changes with everything that can bring leases to addresses of other owners."""
-        return self.ranges.all, self.history.former, tuple(self.leases.lasting), self.possession.overwrites
+        return self.ranges.all, self.history.restores, tuple(self.leases.lasting), self.possession.overwrites
 
     def enter(self) -> None:
         self._checking.within()

@@ -174,8 +174,12 @@ class Holders:
         """Whether this peer may answer a request with a lease that it has already (safety.md S2, S27)."""
         if self._history.on_hold or self._possession.in_conflict.first(*lease.span) is not None:
             return False
-        # The documents say whether a former peer has run again.
-        return self._possession.possesses(*lease.span) or (not self.is_learning and self.owned_by_former_peer(lease.at))
+        if self._possession.possesses(*lease.span):
+            return True
+        # The documents say whether a former peer has run again. It may have given a part of a block away.
+        rest = difference([lease.span], self._possession.possessed(*lease.span))
+        claims = (claim for piece in rest for claim in self._possession.ring.columns(*piece)[1])
+        return not self.is_learning and all(self.is_former_peer(claim.owner) for claim in claims)
 
     @property
     def is_learning(self) -> bool:

@@ -5,19 +5,22 @@ from __future__ import annotations
 from typing import Any
 
 import pytest
-from holders import answer
+from holders import answer, in_doubt
 from test_holder_absences import lose_disk
 from test_holder_meetings import leased
 from test_holder_recovery import restart
 from test_late_replicas import lose
-from test_replicas import SOON_MS, leases_on, world_of
+from test_replicas import SOON_MS, copies_of, leases_on, world_of
 
 from ringipam.api.cluster import Apply, RemovePeers
-from ringipam.api.leases import Allocate, AllocateBlock, ClaimAddress
+from ringipam.api.leases import Allocate, AllocateBlock, ClaimAddress, Release
 from ringipam.errors import InUseError
 from ringipam.features.spares.requests import KeepSpares, UseSpare
-from ringipam.model.lease import STANDBY, STATE, spare_id
+from ringipam.model.lease import STANDBY, STATE, Lease, spare_id
 from ringipam.model.plan import Plan, Pool
+from sim.cluster import World
+
+READY = {STATE: STANDBY}
 
 
 def test_a_spare_address_in_use_is_configured_again_after_a_lost_disk() -> None:
@@ -63,6 +66,76 @@ def test_a_marked_spare_address_comes_back_from_a_replica_that_answers_late(disk
     assert [first for first, *_ in kept.places] == [spare.at]
     assert isinstance(answer(world, "h1", RemovePeers((former,), 30_000, off=True)), dict)
     assert isinstance(answer(world, "h1", ClaimAddress("other", spare.at, 27, 5_000)), InUseError)
+
+
+def with_a_stale_replica(block: int) -> tuple[World, Lease, str, str, str]:
+    """h2 has a spare address, or a marked block. The host with its replica goes down, and another one gets a copy.
+
+    Also returns these two hosts, and the fourth one.
+    """
+    world = world_of(copies=1, checked=False)
+    pool = Pool("10.0.0.64/27", announce=("arp",), standby=1, block=block, test="10.0.0.1", release_after_s=1.0)
+    answer(world, "h2", Apply(Plan(pool={"ready": pool})))
+    if block:
+        spare = leased(world, "h2", AllocateBlock(spare_id("ready", 1), block, None, 5_000, READY, pool="ready"))
+        answer(world, "h2", UseSpare(spare.at))
+    else:
+        spare = leased(world, "h2", Allocate(spare_id("ready", 1), None, 5_000, "spare", READY, pool="ready"))
+    restart(world, "h2")
+    [stale] = copies_of(world, "h2")
+    world.crash(stale)
+    world.run_for(20_000)
+    [current] = copies_of(world, "h2").keys() - {stale}
+    [fourth] = world.hosts.keys() - {"h2", stale, current}
+    return world, spare, stale, current, fourth
+
+
+def test_a_mark_comes_back_although_an_older_replica_had_its_lease_without_it() -> None:
+    world, spare, stale, current, _ = with_a_stale_replica(0)
+    answer(world, "h2", UseSpare(spare.at))
+    leased(world, "h2", Allocate("later", None, 5_000))
+    world.run_for(3_000)
+    for host in ("h2", current):
+        world.crash(host)
+    world.restart(stale)
+    lose(world, "empty", world.hosts["h2"].disk.read())
+    for _ in range(3):
+        answer(world, "h2", KeepSpares(frozenset()))
+    assert not leases_on(world, "h2")
+
+    world.restart(current)
+    world.run_for(20_000)
+
+    assert leases_on(world, "h2") == {spare.id, "later"}
+
+
+def test_a_marked_block_of_a_stale_replica_is_not_configured_over_a_container_elsewhere() -> None:
+    world, spare, stale, current, fourth = with_a_stale_replica(30)
+    answer(world, "h2", UseSpare(spare.at, False))
+    answer(world, "h2", Apply(Plan(pool={"ready": Pool("10.0.0.64/27", announce=("arp",), release_after_s=1.0)})))
+    for _ in range(6):
+        answer(world, "h2", KeepSpares(frozenset(), used=frozenset()))
+        world.run_for(2_000)
+    leased(world, current, ClaimAddress("brief", spare.at + 2, 27, 5_000))
+    answer(world, current, Release("brief"))
+    container = leased(world, fourth, ClaimAddress("container", spare.at + 2, 27, 5_000))
+    leased(world, "h2", Allocate("short", None, 5_000))
+    world.run_for(3_000)
+    for host in ("h2", current):
+        world.crash(host)
+    lose(world, "empty", world.hosts["h2"].disk.read())
+    world.restart(current)
+    world.run_for(20_000)
+    answer(world, "h2", Release("short"))
+    world.run_for(5_000)
+
+    world.restart(stale)
+    world.run_for(20_000)
+    kept: Any = answer(world, "h2", KeepSpares(frozenset()))
+
+    assert leases_on(world, "h2") == {spare.id}
+    assert not kept.places
+    assert str(container.address) in in_doubt(world, fourth)
 
 
 def test_a_spare_address_that_was_given_up_in_the_last_second_does_not_come_back() -> None:
