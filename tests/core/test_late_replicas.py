@@ -8,7 +8,7 @@ from dataclasses import replace
 from types import SimpleNamespace
 
 import pytest
-from holders import allocate_all, answer, leased
+from holders import allocate_all, answer, in_doubt, leased
 from test_holder_recovery import restart
 from test_replicas import SOON_MS, allocate, copies_of, lease_of, leases_on, world_of
 
@@ -609,3 +609,31 @@ def test_a_replica_that_an_old_disk_has_written_hides_no_other_after_a_time_with
     world.run_for(60_000)
 
     assert "forgotten" in leases_on(world, "h2")
+
+
+def test_a_grant_by_an_old_disk_does_not_end_the_lease_that_a_late_replica_has() -> None:
+    world, address = world_of(copies=1, checked=False), parse_address("10.0.0.40")
+    allocate(world, "h2", ["early"])
+    world.run_for(SOON_MS)
+    [holder] = copies_of(world, "h2")
+    witness, absent = sorted(world.hosts.keys() - {"h2", holder})
+    leased(answer(world, "h2", ClaimAddress("brief", address, 24, 5_000)))
+    answer(world, "h2", Release("brief"))
+    world.run_for(5_000)
+    world.crash(absent)
+    world.run_for(15_000)
+    earlier = world.hosts["h2"].disk.read()
+    leased(answer(world, "h2", ClaimAddress("forgotten", address, 24, 5_000)))
+    world.run_for(20_000)
+    for name in ("h2", holder, witness):
+        world.crash(name)
+    world.restart(absent)
+    lose(world, "old", earlier)
+    leased(answer(world, absent, ClaimAddress("second", address, 24, 5_000)))
+
+    for name in (witness, holder):
+        world.restart(name)
+        world.run_for(30_000)
+
+    assert "forgotten" in leases_on(world, "h2")
+    assert "10.0.0.40" in in_doubt(world, absent)

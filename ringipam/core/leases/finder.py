@@ -225,8 +225,9 @@ class Finder(Part):
             # A container may be about to start with this address, and another host may have issued it too.
             if (self.history.on_hold or not self.possession.cluster) and self._must_wait():
                 return None
-            owner = self.possession.ring.at(lease.at).owner
-            if not owner or (owner in self.history.former and not self.shared.has_run_again(owner)):
+            owners = {claim.owner for claim in self.possession.ring.columns(*lease.span)[1]}
+            former = {one for one in self.history.former if not self.shared.has_run_again(one)}
+            if "" in owners or owners <= former:
                 return None  # until this host knows the ring, and others have noticed that the former peer is gone
             raise NotReadyError(f"{lease.id} has {lease.address}, which is in doubt: see `ringipam conflicts`")
         if lease.class_ in LASTING:

@@ -192,11 +192,13 @@ class Recovery(Part):
                 its = (lease for lease in leases if self.possession.ring.at(lease.at).owner == earlier)
                 self._seek(earlier, leases=its)
 
-    def _restore(self, peer: str, leases: list[Lease], note: Callable[[], None], *, replaces: bool) -> None:
+    def _restore(
+        self, peer: str, leases: list[Lease], note: Callable[[], None], *, replaces: bool, is_late: bool = False
+    ) -> None:
         """Take leases of a former peer. `note` is called in the same record: a fenced host may never get that far."""
 
         def result() -> Restored:
-            restored, lost = self._restorable(peer, leases, replaces=replaces)
+            restored, lost = self._restorable(peer, leases, replaces=replaces, is_late=is_late)
             owners = (self.possession.ring.at(lease.at).owner for lease in restored)
             earlier = (owner for owner in owners if name_of(owner) == self.settings.name)
             mine = [self.me] if self.history.fenced else []
@@ -220,7 +222,9 @@ class Recovery(Part):
         self.history.add_former(former)
         self.effects.log("warning", f"restored {len(new)} leases of {peer} from a copy on another host")
 
-    def _restorable(self, peer: str, leases: list[Lease], *, replaces: bool) -> tuple[list[Lease], list[Lease]]:
+    def _restorable(
+        self, peer: str, leases: list[Lease], *, replaces: bool, is_late: bool
+    ) -> tuple[list[Lease], list[Lease]]:
         """The leases of a replica and those that this host made later, none of which excludes another; and those that
         were left out although a container may have them.
 
@@ -238,13 +242,15 @@ class Recovery(Part):
         copied = {lease.lease: lease for lease in leases}
         own = [self._merged(lease, copied.get(lease.lease, lease), is_newer=replaces) for lease in own]
 
-        # An old disk gives a user the address of a lease that it has forgotten, so that proves no release.
+        # An old disk gives a user the address of a lease that it has forgotten, so that proves no release. Nor does a
+        # grant, once the ring of that disk is no longer known.
         was_old = peer == self.me or peer in self.history.accounted
 
         def is_current(lease: Lease) -> bool:
             earlier = self._old_ring.columns(*lease.span)[1] if replaces else ()
             claims = [one for one in self.possession.ring.columns(*lease.span)[1] if one not in earlier]
             granted = any(one.writer == peer and name_of(one.owner) != self.settings.name for one in claims)
+            granted &= not (is_late and was_old)
             lasting = (one for one in self.register.within(*lease.span) if one.held and one.claim.owner == peer)
             later = (one.lease for one in lasting if one.lease.lease >= lease.lease)  # a claim can become a device
             proofs = (one for one in later if one.lease == lease.lease or not was_old)
@@ -322,7 +328,7 @@ class Recovery(Part):
         had = (one.lease for one in leases if one.lease == sought.after or one.lease in self.leases.by_number)
         after = min(sought.after, max(had, default=""))
         if missing := [lease for lease in leases if self._is_missing(lease, after)]:
-            self._restore(peer, missing, lambda: None, replaces=False)
+            self._restore(peer, missing, lambda: None, replaces=False, is_late=True)
 
     def _is_missing(self, lease: Lease, after: str) -> bool:
         """Whether a lease is still needed, after this host has worked without it. Up to `after`, it knew all leases.

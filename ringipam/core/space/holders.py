@@ -181,6 +181,14 @@ class Holders:
         claims = (claim for piece in rest for claim in self._possession.ring.columns(*piece)[1])
         return not self.is_learning and all(self.is_former_peer(claim.owner) for claim in claims)
 
+    def may_resume(self, lease: Lease) -> bool:
+        """Whether this host may put the address of a lease on an interface again, although nobody has asked for that.
+
+        A lease from a replica may have ended. A member that has not answered can know who has the address now (S27).
+        """
+        is_certain = self._possession.possesses(*lease.span) or not self._history.unanswered(self._history.former)
+        return is_certain and self.may_return(lease)
+
     @property
     def is_learning(self) -> bool:
         """Whether this host has heard a member since its start, and is about to get the documents that it lacks."""

@@ -121,7 +121,7 @@ class Spares(Part):
             if lease.lease not in self._ending
             and lease.state != UNMANAGED
             # After its removal, a host that was off must not bring addresses back that others have now.
-            and (lease.at in verb.configured or self.use.may_return(lease))
+            and (lease.at in verb.configured or self.use.may_resume(lease))
         ]
         tests = {name: pool.tested for name, pool in self.pools.all.items() if pool.standby}
         claimed = sorted(filter(self._is_claimed, verb.configured))

@@ -90,6 +90,14 @@ def with_a_stale_replica(block: int) -> tuple[World, Lease, str, str, str]:
     return world, spare, stale, current, fourth
 
 
+def give_up(world: World, spare: Lease) -> None:
+    answer(world, "h2", UseSpare(spare.at, False))
+    answer(world, "h2", Apply(Plan(pool={"ready": Pool("10.0.0.64/27", announce=("arp",), release_after_s=1.0)})))
+    for _ in range(6):
+        answer(world, "h2", KeepSpares(frozenset(), used=frozenset()))
+        world.run_for(2_000)
+
+
 def test_a_mark_comes_back_although_an_older_replica_had_its_lease_without_it() -> None:
     world, spare, stale, current, _ = with_a_stale_replica(0)
     answer(world, "h2", UseSpare(spare.at))
@@ -111,11 +119,7 @@ def test_a_mark_comes_back_although_an_older_replica_had_its_lease_without_it() 
 
 def test_a_marked_block_of_a_stale_replica_is_not_configured_over_a_container_elsewhere() -> None:
     world, spare, stale, current, fourth = with_a_stale_replica(30)
-    answer(world, "h2", UseSpare(spare.at, False))
-    answer(world, "h2", Apply(Plan(pool={"ready": Pool("10.0.0.64/27", announce=("arp",), release_after_s=1.0)})))
-    for _ in range(6):
-        answer(world, "h2", KeepSpares(frozenset(), used=frozenset()))
-        world.run_for(2_000)
+    give_up(world, spare)
     leased(world, current, ClaimAddress("brief", spare.at + 2, 27, 5_000))
     answer(world, current, Release("brief"))
     container = leased(world, fourth, ClaimAddress("container", spare.at + 2, 27, 5_000))
@@ -136,6 +140,28 @@ def test_a_marked_block_of_a_stale_replica_is_not_configured_over_a_container_el
     assert leases_on(world, "h2") == {spare.id}
     assert not kept.places
     assert str(container.address) in in_doubt(world, fourth)
+    assert "in doubt" in str(answer(world, "h2", AllocateBlock(spare.id, 30, None, 5_000, READY, pool="ready")))
+
+
+def test_a_stale_replica_that_answers_first_puts_no_spare_address_over_a_container_of_its_host() -> None:
+    world, spare, stale, current, _ = with_a_stale_replica(30)
+    give_up(world, spare)
+    leased(world, "h2", ClaimAddress("container", spare.at + 2, 27, 5_000))
+    world.run_for(3_000)
+    for host in ("h2", current):
+        world.crash(host)
+    world.restart(stale)
+    lose(world, "empty", world.hosts["h2"].disk.read())
+    assert leases_on(world, "h2") == {spare.id}
+
+    before: Any = answer(world, "h2", KeepSpares(frozenset()))
+    world.restart(current)
+    world.run_for(20_000)
+    after: Any = answer(world, "h2", KeepSpares(frozenset()))
+
+    assert before.places == after.places == []
+    give_up(world, spare)
+    assert leases_on(world, "h2") == {"container"}
 
 
 def test_a_spare_address_that_was_given_up_in_the_last_second_does_not_come_back() -> None:
