@@ -48,7 +48,7 @@ MUTANTS = (
     _mutant(
         "old-data-replaces-replicas",
         "A host with an old disk copies its leases over the newer ones.",
-        Edit(Replication._continue, "if self.history.on_hold:", "if False:"),
+        Edit(Replication._continue, "if self._may_have_newer(peer):", "if False:"),
     ),
     _mutant(
         "confirms-leases-of-a-running-peer",

@@ -239,7 +239,7 @@ def issued_while_cut_off(wait_ms: int) -> World:
     return world
 
 
-@pytest.mark.parametrize("wait_ms", [1_350, 1_650, 3_300, 3_600])
+@pytest.mark.parametrize("wait_ms", [1_350, 1_650, 3_150, 4_350])
 def test_s34_take_drops_no_user_to_whom_the_owner_has_given_the_address_while_it_was_cut_off(wait_ms: int) -> None:
     """The operator repeats the command until the owner is back."""
     world = issued_while_cut_off(wait_ms)

@@ -17,6 +17,7 @@ from ringipam.api.leases import Allocate, ClaimAddress, Reconcile, Release
 from ringipam.api.request import Verb
 from ringipam.core.durable import Replica, Stored
 from ringipam.core.leases.replicas import Replicas
+from ringipam.core.members.history import History
 from ringipam.core.wire.members import Introduce
 from ringipam.model.address import parse_address
 from ringipam.model.attachment import ASKED_FOR, BOOT, INTERFACE, NETNS
@@ -585,8 +586,11 @@ def test_cni_reaps_no_container_whether_the_old_disk_or_the_replica_knows_its_la
     assert ASKED_FOR in lease.labels or lease.labels[NETNS] == last
 
 
-def test_a_replica_that_an_old_disk_has_written_hides_no_other_after_a_time_without_links() -> None:
-    world = world_of(3, checked=False)
+def old_disk_beside_h3(seed: int, copies: int) -> World:
+    """h2 runs from an old disk, which h3 cannot tell. h1 is down, and has the replica with a forgotten lease."""
+    world = World(seed=seed, hosts=3, copies=copies, init="consensus=3", checked=False)
+    allocate(world, "h2", ["first"])
+    world.run_for(5_000)
     host = world.hosts["h2"]
     world.crash("h3")
     world.run_for(15_000)
@@ -600,6 +604,26 @@ def test_a_replica_that_an_old_disk_has_written_hides_no_other_after_a_time_with
     for number in range(8):  # so the replica on h3 gets the higher commit
         allocate(world, "h2", [f"c{number}"])
         world.run_for(1_500)
+    return world
+
+
+@pytest.mark.parametrize("copies", [1, 2])
+def test_a_replica_is_neither_changed_nor_dropped_before_its_holder_could_object(
+    copies: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    world = old_disk_beside_h3(0, copies)
+    for heard in ("confront", "hear"):  # the objection is slow
+        monkeypatch.setattr(History, heard, lambda *_: None)
+
+    world.restart("h1")
+    world.run_for(15_000)
+
+    assert copies_of(world, "h2")["h1"] == {"first", "forgotten"}
+
+
+@pytest.mark.parametrize("seed", range(8))  # the links come back in different orders
+def test_an_old_disk_finds_the_newer_replica_unchanged_after_a_time_without_links(seed: int) -> None:
+    world = old_disk_beside_h3(seed, 2)
     world.network.cut_between(["h2"], ["h1", "h3"])
     world.run_for(15_000)
     world.restart("h1")

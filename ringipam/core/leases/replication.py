@@ -36,6 +36,8 @@ from ringipam.errors import PeerError
 COPY_INTERVAL_MS = 900
 """How long changes are collected. A container that starts and stops within this time costs nothing."""
 CHECK_INTERVAL_MS = 1_000
+FAREWELL_MS = 100
+"""The interval of checks while the host is stopping."""
 REFRESH_MS = 5_000
 """How often a holder is told that nothing has changed, so that it knows the age of its replica."""
 ANSWER_TIMEOUT_MS = 2_000
@@ -132,9 +134,16 @@ class Replication(Part):
 
     def _end_farewell(self) -> None:
         """Let the host stop once its linked holders have all leases. The caller limits the wait."""
-        copies = (self._copies[peer] for peer in self._holders if self._links.link_to(peer) is not None)
-        if self.history.on_hold or not any(copy.asked for copy in copies):
+        if self.history.on_hold or not any(map(self._is_awaited, self._holders)):
             self._farewell.answer_all(None)
+        elif self._farewell.items():
+            self._checking.within(FAREWELL_MS)
+
+    def _is_awaited(self, holder: str) -> bool:
+        """Soon after a start, that is also a holder that gets nothing before it has confirmed this host's data."""
+        copy = self._copies[holder]
+        is_asked = copy.asked is not None and self._links.link_to(holder) is not None
+        return is_asked or bool(self.history.issued_after and (copy.changed or not copy.complete))
 
     # ── copies of this host's leases ─────────────────────────────────────────────────────────────
 
@@ -162,6 +171,7 @@ class Replication(Part):
         self._choose_holders()
         self._warn_if_lacking()
         self._continue_all()
+        self._end_farewell()
 
     def _copy(self) -> None:
         for copy in self._copies.values():
@@ -204,8 +214,16 @@ class Replication(Part):
         # A further replica can be the newest one, until the holders have all leases of current data (safety.md S27).
         is_copied = not self.history.on_hold and self.holders == self._holders
         for peer in kept[self.settings.copies :] if is_copied else ():
-            self._ask(peer, DropReplica)
+            if not self._may_have_newer(peer):
+                self._ask(peer, DropReplica)
         self._save(known)
+
+    def _may_have_newer(self, peer: str) -> bool:
+        """Whether this host's data may be older than a replica there, which must then stay as it is (safety.md S27).
+
+        A host goes on without members that are silent. When one is back, a relay can reach it before it has objected.
+        """
+        return bool(self.history.on_hold or (self.history.issued_after and peer not in self.history.heard))
 
     def _save(self, known: list[str]) -> None:
         if known != list(self._copies):
@@ -216,7 +234,7 @@ class Replication(Part):
 
     def _continue(self, peer: str, copy: _Copy) -> None:
         """Send what a holder lacks. The next message waits until this one is answered."""
-        if self.history.on_hold:  # its data may be old, and must not replace a newer replica
+        if self._may_have_newer(peer):
             return
         is_current = copy.complete and not copy.changed and self.effects.now < copy.due_ms
         if copy.asked or is_current or not self.members.reachable(peer):
