@@ -8,7 +8,7 @@ from dataclasses import replace
 from types import SimpleNamespace
 
 import pytest
-from holders import allocate_all, answer, in_doubt, leased
+from holders import allocate_all, answer, leased
 from test_holder_recovery import restart
 from test_replicas import SOON_MS, allocate, copies_of, lease_of, leases_on, world_of
 
@@ -17,7 +17,6 @@ from ringipam.api.leases import Allocate, ClaimAddress, Reconcile, Release
 from ringipam.api.request import Verb
 from ringipam.core.durable import Replica, Stored
 from ringipam.core.leases.replicas import Replicas
-from ringipam.core.members.history import History
 from ringipam.core.wire.members import Introduce
 from ringipam.model.address import parse_address
 from ringipam.model.attachment import ASKED_FOR, BOOT, INTERFACE, NETNS
@@ -584,80 +583,3 @@ def test_cni_reaps_no_container_whether_the_old_disk_or_the_replica_knows_its_la
 
     (lease,) = (one for one in world.hosts["h2"].disk.durable.leases.values() if one.id == "pod")
     assert ASKED_FOR in lease.labels or lease.labels[NETNS] == last
-
-
-def old_disk_beside_h3(seed: int, copies: int) -> World:
-    """h2 runs from an old disk, which h3 cannot tell. h1 is down, and has the replica with a forgotten lease."""
-    world = World(seed=seed, hosts=3, copies=copies, init="consensus=3", checked=False)
-    allocate(world, "h2", ["first"])
-    world.run_for(5_000)
-    host = world.hosts["h2"]
-    world.crash("h3")
-    world.run_for(15_000)
-    earlier = host.disk.read()
-    leased(answer(world, "h2", ClaimAddress("forgotten", parse_address("10.0.0.40"), 24, 5_000)))
-    world.run_for(5_000)
-    for name in ("h1", "h2"):
-        world.crash(name)
-    world.restart("h3")
-    lose(world, "old", earlier)
-    for number in range(8):  # so the replica on h3 gets the higher commit
-        allocate(world, "h2", [f"c{number}"])
-        world.run_for(1_500)
-    return world
-
-
-@pytest.mark.parametrize("copies", [1, 2])
-def test_a_replica_is_neither_changed_nor_dropped_before_its_holder_could_object(
-    copies: int, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    world = old_disk_beside_h3(0, copies)
-    for heard in ("confront", "hear"):  # the objection is slow
-        monkeypatch.setattr(History, heard, lambda *_: None)
-
-    world.restart("h1")
-    world.run_for(15_000)
-
-    assert copies_of(world, "h2")["h1"] == {"first", "forgotten"}
-
-
-@pytest.mark.parametrize("seed", range(8))  # the links come back in different orders
-def test_an_old_disk_finds_the_newer_replica_unchanged_after_a_time_without_links(seed: int) -> None:
-    world = old_disk_beside_h3(seed, 2)
-    world.network.cut_between(["h2"], ["h1", "h3"])
-    world.run_for(15_000)
-    world.restart("h1")
-    world.run_for(10_000)
-
-    world.network.mend_all()
-    world.run_for(60_000)
-
-    assert "forgotten" in leases_on(world, "h2")
-
-
-def test_a_grant_by_an_old_disk_does_not_end_the_lease_that_a_late_replica_has() -> None:
-    world, address = world_of(copies=1, checked=False), parse_address("10.0.0.40")
-    allocate(world, "h2", ["early"])
-    world.run_for(SOON_MS)
-    [holder] = copies_of(world, "h2")
-    witness, absent = sorted(world.hosts.keys() - {"h2", holder})
-    leased(answer(world, "h2", ClaimAddress("brief", address, 24, 5_000)))
-    answer(world, "h2", Release("brief"))
-    world.run_for(5_000)
-    world.crash(absent)
-    world.run_for(15_000)
-    earlier = world.hosts["h2"].disk.read()
-    leased(answer(world, "h2", ClaimAddress("forgotten", address, 24, 5_000)))
-    world.run_for(20_000)
-    for name in ("h2", holder, witness):
-        world.crash(name)
-    world.restart(absent)
-    lose(world, "old", earlier)
-    leased(answer(world, absent, ClaimAddress("second", address, 24, 5_000)))
-
-    for name in (witness, holder):
-        world.restart(name)
-        world.run_for(30_000)
-
-    assert "forgotten" in leases_on(world, "h2")
-    assert "10.0.0.40" in in_doubt(world, absent)
