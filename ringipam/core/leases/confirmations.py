@@ -61,6 +61,8 @@ class _Task:
     number: int = 0
     """The number of the question to other hosts, which is the same when it is repeated."""
     ask_ms: int = 0
+    refusal: str = ""
+    """Why the owner has refused the last attempt."""
     change: Registration | None = None
     """What other members have to store, once this host has decided."""
     confirmed: set[str] = field(default_factory=set)
@@ -423,7 +425,9 @@ class Confirmations(Part):
                 if answer.done:
                     self._finish(task)
                 elif not task.release and (number := self.register.changes[task.lease.at].number) > task.known:
-                    task.known, task.number, task.ask_ms = number, 0, self.effects.now  # the owner knew more: ask again
+                    # The owner knew more: ask again. Each attempt is a change itself, so only the first follows at once.
+                    task.ask_ms = self.effects.now + (RETRY_MS if task.refusal else 0)
+                    task.known, task.number, task.refusal = number, 0, answer.reason
                     self._advance(task)
                 else:
                     self._finish(task, NotReadyError(answer.reason))
@@ -457,7 +461,8 @@ class Confirmations(Part):
         """Say who did not answer, and what to do."""
         owner = self.possession.ring.at(task.lease.at).owner
         if owner != self.me:
-            return NotReadyError(f"{task.title}: {self._why_silent(owner)}")
+            has_said_why = task.refusal.startswith(task.title) and self.members.reachable(owner)
+            return NotReadyError(task.refusal if has_said_why else f"{task.title}: {self._why_silent(owner)}")
         if task.change is None:
             leaving = "this host is leaving" if self.members.me.standing is not Standing.MEMBER else ""
             doubt = "the address is in doubt: see `ringipam conflicts`"

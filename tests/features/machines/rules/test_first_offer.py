@@ -15,6 +15,7 @@ from ringipam.features.machines.requests import PutMachine
 from ringipam.model.address import parse_cidr
 from ringipam.model.config import parse_init
 from ringipam.model.plan import Plan, Pool
+from sim.cluster import World
 from sim.features.machines.daemon import POOL, SPAN, Servers, begin
 
 MAC = "02:00:5e:10:00:01"
@@ -297,7 +298,8 @@ def test_an_older_address_in_a_pool_without_dhcp_holds_back_no_offer() -> None:
     assert servers.offers == {"h1": {address: MAC}, "h2": {address: MAC}}
 
 
-def test_s30_a_fenced_server_holds_up_the_end_of_an_offer_but_not_its_beginning() -> None:
+def beside_a_fenced_server() -> tuple[World, int]:
+    """h2 is fenced. Then h1 gives the machine m1 this address."""
     world, address = begin(1).world, SPAN.start + 3
     world.run_for(20_000)
     clone = world.copy_host(world.hosts["h2"], "clone")
@@ -309,4 +311,19 @@ def test_s30_a_fenced_server_holds_up_the_end_of_an_offer_but_not_its_beginning(
     assert clone.fenced
 
     leased(answer(world, "h1", ClaimAddress("machine:m1", address, SPAN.prefix_len, 8_000)))
+    return world, address
+
+
+def test_s30_a_fenced_server_holds_up_the_end_of_an_offer_but_not_its_beginning() -> None:
+    world, _ = beside_a_fenced_server()
+
     assert "h2 is fenced" in str(answer(world, "h1", Release("machine:m1")))
+
+
+def test_a_host_that_does_not_own_the_address_names_the_fenced_server_too() -> None:
+    world, address = beside_a_fenced_server()
+    before = world.hosts["h1"].disk.durable.register[address].number
+
+    assert "h2 is fenced" in str(answer(world, "h3", Release("machine:m1")))
+
+    assert world.hosts["h1"].disk.durable.register[address].number - before < 15, "it asks twice a second"
