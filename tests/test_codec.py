@@ -279,6 +279,7 @@ BODIES: dict[type, st.SearchStrategy[Any]] = {
         counts,
         some(leases()),
         some(st.builds(PastLease, lease_ids, ids, words, words, words)),
+        some(peer_ids),
     ),
     LeasePage: st.builds(LeasePage, counts, some(leases()), lease_ids),
     RecallQuery: st.builds(RecallQuery),

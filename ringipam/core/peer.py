@@ -106,7 +106,7 @@ class Peer:
         resolutions = Resolutions(state, links, disputes, lasting.share)
         self.replication = replication = Replication(state, links, stored)
         self._recovery = Recovery(state, links, listings, rejoins)
-        self.explaining = Explaining(state)
+        self.explaining = Explaining(state, self.confirmations)
         self.planner = Planner(state, self.explaining)
         self._lookout = Lookout(state, stored)
         added = [part for feature in features for part in feature(self, stored)]

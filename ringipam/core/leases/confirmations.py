@@ -105,6 +105,8 @@ class Confirmations(Part):
         latest change, as a request can be late. After a restart, the first step has to be repeated."""
         self.told: dict[int, str] = {}
         """Address → its lease, if a request for that has succeeded here since the start."""
+        self.unready: dict[int, set[str]] = {}
+        """Address → the members that had to confirm its latest change, and did not."""
         self._answered: OrderedDict[tuple[str, int], str] = OrderedDict()
         """The latest requests of other hosts that were answered, with the reason for a refusal or ""."""
         self._timer = self.timers.new(self._go_on)
@@ -159,6 +161,9 @@ class Confirmations(Part):
 
     def _finish(self, task: _Task, error: RingIpamError | None = None) -> None:
         self._tasks.remove(task)
+        self.unready.pop(task.lease.at, None)
+        if task.change is not None and (unready := {*self._must_stop([task.change])} - task.confirmed):
+            self.unready[task.lease.at] = unready
         if error is None and not task.release:
             if task.change is not None and (task.withdraws or self._must_stop([task.change])):
                 self._stopped[task.lease.at] = task.change.number

@@ -11,6 +11,7 @@ from ringipam.api.leases import LeaseReport
 from ringipam.api.views import ExplanationReport, PastLeaseReport, Why
 from ringipam.core.events import FindPastLeases
 from ringipam.core.exchange import Exchange, Exchanges
+from ringipam.core.leases.confirmations import Confirmations
 from ringipam.core.leases.finder import may_still_use
 from ringipam.core.part import Messages, Part, Verbs
 from ringipam.core.settings import name_of
@@ -30,8 +31,9 @@ Found = Callable[[list[Lease], set[str]], None]
 
 
 class Explaining(Part):
-    def __init__(self, state: State) -> None:
+    def __init__(self, state: State, confirmations: Confirmations) -> None:
         super().__init__(state)
+        self._confirmations = confirmations
         self._replicas = state.replicas
         self._inquiries: Exchanges[AddressFound] = Exchanges(state)
         self._requests: Waiting[Why] = Waiting(state)
@@ -122,7 +124,8 @@ class Explaining(Part):
         is_owner = self.possession.ring.at(query.address).owner == self.me
         if query.is_gateway and is_owner and (ended := self.use.offered_against_gateway(query.address)):
             leases.append(ended.lease)  # the asker may not know that the machine had it by DHCP (S38)
-        found = AddressFound(query.number, tuple(leases), past)
+        unready = self._confirmations.unready.get(query.address, set()) if is_owner else set()
+        found = AddressFound(query.number, tuple(leases), past, tuple(sorted(unready)))
         if asker == self.me:
             self._inquiries.answered(asker, found)
         else:
@@ -148,6 +151,7 @@ class Explaining(Part):
         silent = [peer for peer in self.members.others() if not self.members.reachable(peer)]
         leases = sorted(map(as_claimed, _leases(inquiry)), key=lambda lease: lease.lease)
         ending = any(lease.is_ending and lease.class_ == "group" for lease in leases)
+        unready = {*silent, *(peer for answer in inquiry.answers.values() for peer in answer.waits_for)}
         # A spare address has a line for each of its states, which follows its id.
         lines = {
             (one.lease, one.id, one.since): one._replace(id=one.id.replace("(", " ("))
@@ -166,7 +170,7 @@ class Explaining(Part):
                 owner=name_of(owner) or None,
                 leases=list(map(LeaseReport.of, leases)),
                 free=None if leases else self._why_free(address, owner),
-                waits_for=sorted(map(name_of, silent)) if ending else [],
+                waits_for=sorted(map(name_of, unready)) if ending else [],
                 past=[PastLeaseReport(*one) for one in past],
                 missing=sorted(map(self.members.title, {*inquiry.silent, *silent})),
                 descriptions=self._descriptions(address, leases),

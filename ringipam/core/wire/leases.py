@@ -121,6 +121,8 @@ class AddressFound(Body):
     leases: Leases
     """Of the sender, and of hosts that cannot be reached."""
     past: Annotated[tuple[PastLease, ...], limits.LEASES_MAX]
+    waits_for: Added[PeerIds] = ()
+    """Of the owner of the address: the members that have not confirmed the latest change of its lease."""
 
 
 # ── replicas ─────────────────────────────────────────────────────────────────────────────────────

@@ -12,7 +12,7 @@ from solo import ip
 
 from ringipam.api.cluster import AddRange, Apply, RemovePeers
 from ringipam.api.leases import Allocate, AllocateBlock, ClaimAddress, Leased
-from ringipam.api.views import ShowStatus
+from ringipam.api.views import ShowStatus, Why
 from ringipam.core.wire.leases import ChangeLasting
 from ringipam.core.wire.links import Envelope
 from ringipam.errors import InUseError
@@ -86,6 +86,24 @@ def test_a_group_that_is_deleted_keeps_its_address_until_the_host_that_has_it_kn
 
     assert daemons.up(WEB) == ["h5"], "that host cannot know that the group was deleted"
     assert "10.0.0.20" not in issued
+
+
+@pytest.mark.parametrize("missing", ["off", "fenced"])
+def test_why_names_the_host_that_holds_up_the_end_of_the_lease_of_a_group(missing: str) -> None:
+    world, _ = ring_with_daemons(address_range="10.0.0.0/26")
+    apply(world, "h1", web=Group(("10.0.0.20/26",), prefer="h1"))
+    clone = world.copy_host(world.hosts["h3"], "clone")
+    leased(answer(world, "h3", Allocate("unknown-to-the-clone", None, 5_000)))
+    world.run_for(15_000)
+    world.crash("h3")
+    if missing == "fenced":
+        clone.start()
+
+    apply(world, "h1")
+    world.run_for(100_000)
+
+    assert bool(clone.fenced) == (missing == "fenced")
+    assert [answer(world, host, Why(WEB, 2_000))["waits_for"] for host in ("h1", "h2")] == [["h3"], ["h3"]]
 
 
 def test_a_clone_does_not_say_for_its_twin_that_an_address_is_down() -> None:
