@@ -12,7 +12,7 @@ from ringipam.client.door import daemon_address
 from ringipam.errors import RequestError
 from ringipam.model.address import address_text, parse_listed
 from ringipam.model.config import Config, load_config
-from ringipam.model.lease import check_description, check_mac
+from ringipam.model.lease import check_description, check_ids, check_mac
 from ringipam.model.names import host_named
 from ringipam.model.plan import read_plan
 from ringipam.model.text import decode, place_in_toml, read_text
@@ -124,3 +124,10 @@ def test_a_wrong_key_is_named_with_its_pool_and_line(last: str, said: str) -> No
 def test_what_is_no_description(text: str) -> None:
     with pytest.raises(RequestError):
         check_description(text)
+
+
+@pytest.mark.parametrize("ids", [[b"c1"], b"c1", [None], [7], "c1"])
+def test_what_is_no_list_of_ids(ids: object) -> None:
+    """Such as the output of a command, which `reconcile` would take for the running containers."""
+    with pytest.raises(RequestError, match="text"):
+        check_ids(ids)

@@ -416,6 +416,8 @@ def _check_name(name: str) -> str:
 
 def check_id(holder: str) -> str:
     """Return a valid id, or raise RequestError. Spaces are refused, as the command line prints ids in columns."""
+    if not isinstance(holder, str):
+        raise RequestError(f"an id is text, not {type(holder).__name__}")
     if not holder or len(holder) > ID_LENGTH_MAX:
         raise RequestError(f"an id has 1 to {ID_LENGTH_MAX} characters, this one has {len(holder)}")
     if not holder.isprintable() or " " in holder:
