@@ -474,7 +474,7 @@ TESTED = (
         "S27",
         "former-peer-never-runs-again",
         "A host answers with restored leases although its former peer has run since.",
-        Edit(Holders.is_former_peer, " and not self._shared.has_run_again(peer)", ""),
+        Edit(Holders._has_ended, " and not self._shared.has_run_again(peer)", ""),
     ),
     caught_by_tests(
         "S20",

@@ -225,10 +225,8 @@ class Finder(Part):
             # A container may be about to start with this address, and another host may have issued it too.
             if (self.history.on_hold or not self.possession.cluster) and self._must_wait():
                 return None
-            owners = {claim.owner for claim in self.possession.ring.columns(*lease.span)[1]}
-            former = {one for one in self.history.former if not self.shared.has_run_again(one)}
-            if "" in owners or owners <= former:
-                return None  # until this host knows the ring, and others have noticed that the former peer is gone
+            if self.use.may_soon_return(lease):
+                return None
             raise NotReadyError(f"{lease.id} has {lease.address}, which is in doubt: see `ringipam conflicts`")
         if lease.class_ in LASTING:
             return None  # all hosts will know it in a moment

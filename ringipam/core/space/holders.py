@@ -181,6 +181,11 @@ class Holders:
         claims = (claim for piece in rest for claim in self._possession.ring.columns(*piece)[1])
         return not self.is_learning and all(self.is_former_peer(claim.owner) for claim in claims)
 
+    def may_soon_return(self, lease: Lease) -> bool:
+        """Whether `may_return` may only wait for the ring, or for others to notice that a former peer is gone."""
+        owners = {claim.owner for claim in self._possession.ring.columns(*lease.span)[1]}
+        return "" in owners or all(map(self._has_ended, owners))
+
     def may_resume(self, lease: Lease) -> bool:
         """Whether this host may put the address of a lease on an interface again, although nobody has asked for that.
 
@@ -199,8 +204,11 @@ class Holders:
         return self.is_former_peer(self._possession.ring.at(address).owner)
 
     def is_former_peer(self, peer: str) -> bool:
-        is_silent = peer in self._history.former and not self._members.reachable(peer)
-        return is_silent and not self._shared.has_run_again(peer)
+        return self._has_ended(peer) and not self._members.reachable(peer)
+
+    def _has_ended(self, peer: str) -> bool:
+        """Whether this host has taken the leases of a former peer, and has not heard that it has run again."""
+        return peer in self._history.former and not self._shared.has_run_again(peer)
 
     def owned_elsewhere(self) -> dict[Range, Lease]:
         """Leased addresses that this peer does not own, for example after a rejoin."""
