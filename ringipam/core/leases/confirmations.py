@@ -430,7 +430,7 @@ class Confirmations(Part):
                 if answer.done:
                     self._finish(task)
                 elif not task.release and (number := self.register.changes[task.lease.at].number) > task.known:
-                    # The owner knew more: ask again. Each attempt is a change itself, so only the first follows at once.
+                    # The owner knew more: ask again. Each attempt is a change itself, so later ones pause.
                     task.ask_ms = self.effects.now + (RETRY_MS if task.refusal else 0)
                     task.known, task.number, task.refusal = number, 0, answer.reason
                     self._advance(task)
