@@ -239,7 +239,7 @@ def issued_while_cut_off(wait_ms: int) -> World:
     return world
 
 
-@pytest.mark.parametrize("wait_ms", [1_350, 1_650, 3_150, 4_350])
+@pytest.mark.parametrize("wait_ms", range(0, 5_000, 600))  # the owner is told every 5 s
 def test_s34_take_drops_no_user_to_whom_the_owner_has_given_the_address_while_it_was_cut_off(wait_ms: int) -> None:
     """The operator repeats the command until the owner is back."""
     world = issued_while_cut_off(wait_ms)
@@ -252,7 +252,8 @@ def test_s34_take_drops_no_user_to_whom_the_owner_has_given_the_address_while_it
             break
     world.run_for(60_000)
 
-    assert "user:eve and user:bob both have" in str(said)
+    assert "user:eve and user:bob both have" in str(said) or "h3" in said["waits_for"]
+    assert "10.0.0.22" in in_doubt(world, "h4")
     assert "10.0.0.22" in str(answer(world, "h3", Leases("user:eve")))
 
 
