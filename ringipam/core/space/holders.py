@@ -186,13 +186,14 @@ class Holders:
         owners = {claim.owner for claim in self._possession.ring.columns(*lease.span)[1]}
         return "" in owners or all(map(self._has_ended, owners))
 
-    def may_resume(self, lease: Lease) -> bool:
+    def may_resume(self, lease: Lease, *, was_up: bool) -> bool:
         """Whether this host may put the address of a lease on an interface again, although nobody has asked for that.
 
-        A lease from a replica may have ended. A member that has not answered can know who has the address now (S27).
+        A lease from a replica may have ended, unless its address `was_up` here since. A member that has not answered
+        can know who has the address now (S27).
         """
-        is_certain = self._possession.possesses(*lease.span) or not self._history.unanswered(self._history.former)
-        return is_certain and self.may_return(lease)
+        is_certain = was_up or self._possession.possesses(*lease.span)
+        return (is_certain or not self._history.unanswered(self._history.former)) and self.may_return(lease)
 
     @property
     def is_learning(self) -> bool:

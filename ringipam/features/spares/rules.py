@@ -73,6 +73,8 @@ class Spares(Part):
         self._restores = self.history.restores
         self._ending: set[str] = set()
         """Leases that are given up as soon as their addresses are no longer configured."""
+        self._seen: set[str] = set()
+        """Leases whose addresses this process has seen configured."""
         self._surplus_ms: dict[str, int] = {}
         """Pool → since when it has more standby addresses than wanted, or when one was given up last."""
         self._retry_ms: dict[str, int] = {}
@@ -115,13 +117,14 @@ class Spares(Part):
             by_pool.setdefault(spare_pool(lease.id), []).append(lease)
         for name, leases in by_pool.items():
             self._end_surplus(name, leases)
+        self._seen = {one.lease for one in self._all() if one.at in verb.configured or one.lease in self._seen}
         places = [
             (lease.at, lease.block.size if lease.class_ == BLOCK else 1, lease.state, spare_pool(lease.id))
             for lease in self._all()
             if lease.lease not in self._ending
             and lease.state != UNMANAGED
             # After its removal, a host that was off must not bring addresses back that others have now.
-            and (lease.at in verb.configured or self.use.may_resume(lease))
+            and (lease.at in verb.configured or self.use.may_resume(lease, was_up=lease.lease in self._seen))
         ]
         tests = {name: pool.tested for name, pool in self.pools.all.items() if pool.standby}
         claimed = sorted(filter(self._is_claimed, verb.configured))

@@ -229,3 +229,20 @@ def test_a_spare_address_stays_marked_as_used_whichever_copy_of_its_lease_knows_
         world.run_for(2_000)
 
     assert isinstance(answer(world, "h1", ClaimAddress("other", used.at, 27, 5_000)), InUseError)
+
+
+def test_a_restored_address_that_was_on_its_interface_comes_back_after_a_flush_while_a_member_is_down() -> None:
+    world = world_of(checked=False)
+    answer(
+        world, "h2", Apply(Plan(pool={"ready": Pool("10.0.0.64/27", announce=("arp",), standby=1, test="10.0.0.1")}))
+    )
+    used = leased(world, "h2", Allocate(spare_id("ready", 1), None, 5_000, "spare", READY, pool="ready"))
+    answer(world, "h2", UseSpare(used.at))
+    world.run_for(3_000)
+    world.crash("h4")
+    lose_disk(world, "h2")
+    answer(world, "h2", KeepSpares(frozenset({used.at})))
+
+    flushed: Any = answer(world, "h2", KeepSpares(frozenset()))
+
+    assert [first for first, *_ in flushed.places] == [used.at]
