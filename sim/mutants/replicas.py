@@ -51,6 +51,26 @@ MUTANTS = (
         Edit(Replication._continue, "if self._may_have_newer(peer):", "if False:"),
     ),
     _mutant(
+        "replica-changed-unheard",
+        "A host overwrites the replica of a member that has not confirmed its data.",
+        Edit(Replication._may_have_newer, " or peer not in self.history.heard", ""),
+    ),
+    _mutant(
+        "replica-dropped-unheard",
+        "A host has the replica of a member deleted that has not confirmed its data.",
+        Edit(Replication._choose_holders, "if not self._may_have_newer(peer):", "if True:"),
+    ),
+    _mutant(
+        "stale-spare-address-resumed",
+        "A host configures a spare address from a replica before all members have answered.",
+        Edit(Holders.may_resume, "is_certain = was_up or", "is_certain = True or"),
+    ),
+    _mutant(
+        "old-grant-proves-a-release",
+        "A host drops a lease of a late replica, as its old disk has granted the address.",
+        Edit(Recovery._restorable, "granted &= not (is_late and was_old)", "pass"),
+    ),
+    _mutant(
         "confirms-leases-of-a-running-peer",
         "A host confirms restored leases while the peer that owns their addresses is running.",
         Edit(Holders.is_former_peer, " and not self._members.reachable(peer)", ""),

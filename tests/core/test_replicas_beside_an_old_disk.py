@@ -7,6 +7,7 @@ from holders import answer, in_doubt, leased
 from test_late_replicas import lose
 from test_replicas import SOON_MS, allocate, copies_of, leases_on, world_of
 
+from ringipam.api.host import Farewell
 from ringipam.api.leases import ClaimAddress, Release
 from ringipam.core.members.history import History
 from ringipam.model.address import parse_address
@@ -88,3 +89,66 @@ def test_a_grant_by_an_old_disk_does_not_end_the_lease_that_a_late_replica_has()
 
     assert "forgotten" in leases_on(world, "h2")
     assert "10.0.0.40" in in_doubt(world, absent)
+
+
+@pytest.mark.parametrize("seed", range(4))
+def test_a_replica_is_not_overwritten_on_a_member_that_the_old_disk_does_not_know(seed: int) -> None:
+    """h3 confirms the old disk. When h1 is back, only a relay reaches it."""
+    world = World(seed=seed, hosts=["h2", "h3"], copies=2, init="consensus=2", checked=False)
+    allocate(world, "h2", ["first"])
+    world.run_for(5_000)
+    world.crash("h3")
+    world.run_for(15_000)
+    earlier = world.hosts["h2"].disk.read()
+    world.add_host("h1", "observer", ["h2", "h3"]).start()
+    world.run_for(10_000)
+    allocate(world, "h2", ["forgotten"])
+    world.run_for(5_000)
+    for name in ("h1", "h2"):
+        world.crash(name)
+    world.restart("h3")
+    lose(world, "old", earlier)
+
+    world.cut("h2", "h1")
+    world.restart("h1")
+    world.run_for(15_000)
+    world.network.mend_all()
+    world.run_for(40_000)
+
+    assert leases_on(world, "h2") == {"first", "forgotten"}
+
+
+def crashed(seed: int) -> tuple[World, str]:
+    """h2 has a lease and has crashed. Also returns the host with its replica."""
+    world = World(seed=seed, hosts=4, copies=1, init="consensus=4", checked=False)
+    allocate(world, "h2", ["first"])
+    world.run_for(8_000)
+    [holder] = copies_of(world, "h2")
+    world.crash("h2")
+    return world, holder
+
+
+def test_a_holder_that_does_not_confirm_the_data_is_replaced() -> None:
+    world, holder = crashed(0)
+    world.network.clog("h2", holder, world.loop.now + 60_000)
+    world.restart("h2")
+
+    allocate(world, "h2", ["new"])
+    world.run_for(10_000)
+
+    assert {"first", "new"} in copies_of(world, "h2").values()
+
+
+@pytest.mark.parametrize("seed", range(12))
+def test_a_host_that_stops_soon_after_its_start_copies_its_last_lease(seed: int) -> None:
+    world, holder = crashed(seed)
+    world.crash(min(world.hosts.keys() - {"h2", holder}))
+    world.restart("h2")
+    allocate(world, "h2", ["last"])
+
+    farewell = world.ask("h2", Farewell())
+    world.run_until(lambda: not farewell.open, 1_000)
+    world.crash("h2")
+    world.run_for(200)
+
+    assert {"first", "last"} in copies_of(world, "h2").values()

@@ -30,6 +30,7 @@ from ringipam.core.wire.leases import (
     ReplicasFound,
     ReplicaStored,
 )
+from ringipam.core.wire.links import RecallQuery
 from ringipam.core.wire.members import Ack, Standing
 from ringipam.errors import PeerError
 
@@ -78,6 +79,8 @@ class _Copy:
     due_ms: int = 0
     """When to send again, even if nothing has changed."""
     attempts: int = 0
+    unheard_ms: int | None = None
+    """Since when this host has asked the holder in vain to confirm its data."""
     sent_all: bool = False
     """Whether the last message left nothing out."""
     is_stored: bool = False
@@ -140,10 +143,10 @@ class Replication(Part):
             self._checking.within(FAREWELL_MS)
 
     def _is_awaited(self, holder: str) -> bool:
-        """Soon after a start, that is also a holder that gets nothing before it has confirmed this host's data."""
+        """Whether a holder lacks leases, or is linked and has not answered the last message."""
         copy = self._copies[holder]
         is_asked = copy.asked is not None and self._links.link_to(holder) is not None
-        return is_asked or bool(self.history.issued_after and (copy.changed or not copy.complete))
+        return is_asked or bool(copy.changed) or not copy.complete
 
     # ── copies of this host's leases ─────────────────────────────────────────────────────────────
 
@@ -221,9 +224,18 @@ class Replication(Part):
     def _may_have_newer(self, peer: str) -> bool:
         """Whether this host's data may be older than a replica there, which must then stay as it is (safety.md S27).
 
-        A host goes on without members that are silent. When one is back, a relay can reach it before it has objected.
+        A host goes on without members that are silent, or that an old disk does not know. When one is back, a relay can
+        reach it before it has objected.
         """
-        return bool(self.history.on_hold or (self.history.issued_after and peer not in self.history.heard))
+        return bool(self.history.on_hold) or peer not in self.history.heard
+
+    def _ask_to_confirm(self, peer: str, copy: _Copy) -> None:
+        """Ask a holder what it remembers of this host. If it does not confirm, it counts as silent."""
+        self.effects.send(peer, RecallQuery())
+        if copy.unheard_ms is None:
+            copy.unheard_ms = self.effects.now
+        elif self.effects.now >= copy.unheard_ms + ATTEMPTS_MAX * ANSWER_TIMEOUT_MS:
+            self._silent_until_ms[peer] = self.effects.now + SILENT_MS
 
     def _save(self, known: list[str]) -> None:
         if known != list(self._copies):
@@ -235,7 +247,10 @@ class Replication(Part):
     def _continue(self, peer: str, copy: _Copy) -> None:
         """Send what a holder lacks. The next message waits until this one is answered."""
         if self._may_have_newer(peer):
+            if not self.history.on_hold:
+                self._ask_to_confirm(peer, copy)
             return
+        copy.unheard_ms = None
         is_current = copy.complete and not copy.changed and self.effects.now < copy.due_ms
         if copy.asked or is_current or not self.members.reachable(peer):
             return
