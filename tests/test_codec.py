@@ -267,6 +267,7 @@ BODIES: dict[type, st.SearchStrategy[Any]] = {
         counts,
         some(st.builds(ReplicaInfo, peer_ids, words, counts, counts, counts)),
         some(peer_ids),
+        some(peer_ids),
     ),
     StoreLasting: st.builds(StoreLasting, counts, segments, changes, digests),
     ChangeLasting: st.builds(ChangeLasting, counts, widths, lease_ids, counts, st.booleans()),

@@ -5,6 +5,7 @@ from __future__ import annotations
 from functools import partial
 
 from ringipam.core.leases.recovery import Recovery
+from ringipam.core.leases.replicas import Replicas
 from ringipam.core.leases.replication import Replication
 from ringipam.core.members.history import History
 from ringipam.core.members.scopes import Scopes
@@ -33,7 +34,7 @@ MUTANTS = (
     _mutant(
         "older-replica-comes-late",
         "A late replica adds its leases although a newer one was fetched before.",
-        Edit(Recovery._found_late, " or replica.commit <= commit", ""),
+        Edit(Recovery._found_late, "replica.commit <= commit and", "False and"),
     ),
     _mutant(
         "removed-before-the-last-replica",
@@ -49,6 +50,11 @@ MUTANTS = (
         "old-data-replaces-replicas",
         "A host with an old disk copies its leases over the newer ones.",
         Edit(Replication._continue, "if self._may_have_newer(peer):", "if False:"),
+    ),
+    _mutant(
+        "partial-replica-counts-as-whole",
+        "A replica that was catching up hides the leases of others, or is passed over.",
+        Edit(Replicas.update, "is_partial=not is_current", "is_partial=False"),
     ),
     _mutant(
         "replica-changed-unheard",

@@ -40,6 +40,17 @@ class Found:
     """Peer → its newest replica, and the host that has it."""
     linked: dict[str, set[str]] = field(default_factory=dict)
     """Peer → the members that have a connection with it."""
+    partial: dict[str, set[str]] = field(default_factory=dict)
+    """Peer → the members whose replica of it has later leases than its commit says, and may lack earlier ones."""
+
+    def is_partial(self, peer: str) -> bool:
+        """Whether that holds for the newest replica of a peer."""
+        return peer in self.replicas and self.replicas[peer][1] in self.partial.get(peer, ())
+
+    def exhausted(self, peer: str) -> set[str]:
+        """The members that know no further leases of a peer than its newest replica."""
+        _, source = self.replicas.get(peer, (None, ""))
+        return self.answered - (self.partial.get(peer, set()) - {source})
 
     def add(self, member: str, replicas: Iterable[ReplicaInfo], linked: Iterable[str]) -> None:
         for peer in linked:
@@ -227,8 +238,10 @@ class Listings(Part):
         }
         known = self.history.heard if holders - self.history.heard else ()
         for member, answer in search.answers.items():
-            replicas = (one for one in answer.replicas if one.peer != self.me or member not in known)
+            replicas = [one for one in answer.replicas if one.peer != self.me or member not in known]
             found.add(member, replicas, answer.linked)
+            for peer in {one.peer for one in replicas}.intersection(answer.partial):
+                found.partial.setdefault(peer, set()).add(member)
         done(found)
 
     def fetch(

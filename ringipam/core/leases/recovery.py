@@ -142,7 +142,7 @@ class Recovery(Part):
                 continue
             elsewhere = replica is not None and not self._is_of_this_boot(replica)
             if elsewhere or replica is None:
-                self._seek(peer, found.answered)
+                self._seek(peer, found.exhausted(peer))
             if elsewhere or (replica is None and peer != self.me and not found.waiting):
                 self._settled.add(peer)
                 self._timer.within()
@@ -182,10 +182,12 @@ class Recovery(Part):
 
     def _note_fetched(self, peer: str, found: Found, leases: list[Lease]) -> None:
         replica, source = found.replicas[peer]
+        if found.is_partial(peer):
+            leases = []  # another replica can have earlier ones
         if peer == self.me and (source in self.history.once_heard or replica.commit <= self._commit):
             self._seek(peer, [source])  # the old disk may have written it, so its commit says nothing about the others
         else:
-            self._seek(peer, found.answered, replica.commit, leases)
+            self._seek(peer, found.exhausted(peer), replica.commit, leases)
         # That peer may itself have been waiting for replicas of earlier ones, which any member can have.
         for earlier in self._former_peers(self.members.others()):
             if earlier != peer and (earlier == self.me or not self.members.reachable(earlier)):
@@ -306,19 +308,22 @@ class Recovery(Part):
 
     def _found_late(self, peer: str, commit: int, found: Found) -> None:
         replica, source = found.replicas.get(peer, (None, ""))
-        if replica is None or replica.commit <= commit or not self._is_of_this_boot(replica):
-            self._fetched_late(peer, found.answered, [])
+        is_partial = found.is_partial(peer)
+        if replica is None or (replica.commit <= commit and not is_partial) or not self._is_of_this_boot(replica):
+            self._fetched_late(peer, found.exhausted(peer), [])
         elif peer in found.linked or self.members.reachable(peer):
             self._searching = False  # it may be running (S35)
         else:  # an old disk may have written this replica, so the other members are asked again
-            self._listings.fetch(peer, source, partial(self._fetched_late, peer, {source}))
+            self._listings.fetch(peer, source, partial(self._fetched_late, peer, {source}, is_partial=is_partial))
 
-    def _fetched_late(self, peer: str, answered: set[str], leases: list[Lease] | None) -> None:
+    def _fetched_late(
+        self, peer: str, answered: set[str], leases: list[Lease] | None, *, is_partial: bool = False
+    ) -> None:
         self._searching = False
         sought = self.history.sought.get(peer)
         if leases is None or sought is None or self.history.fenced:
             return
-        self._seek(peer, answered, leases=leases)
+        self._seek(peer, answered, leases=() if is_partial else leases)
         for lease in leases:
             own = self.leases.by_number.get(lease.lease, lease)
             # Other labels than those of CNI, such as the state of a spare address, are current here.

@@ -6,7 +6,7 @@ from collections.abc import Iterator, Sequence
 
 from sortedcontainers import SortedDict
 
-from ringipam.core.durable import PutReplica, Replica, Stored
+from ringipam.core.durable import PutMeta, PutReplica, Replica, Stored
 from ringipam.core.effects import Effects
 from ringipam.core.wire.leases import ReplicaInfo
 from ringipam.model.lease import Lease
@@ -14,6 +14,8 @@ from ringipam.model.lease import Lease
 DELETED_MAX = 2_000
 """At most this many copies are deleted in one commit, so that allocations do not wait for it."""
 NO_LEASES = SortedDict()
+PARTIAL = "partial replicas"
+"""The key in `meta` of `Replicas.partial`."""
 
 
 class Replicas:
@@ -25,6 +27,8 @@ class Replicas:
         """Peer → its leases by number, for all replicas and those that are being deleted."""
         self._undated: set[str] = set(self.known)
         """Peers whose replica may be stored with a commit from before its last change."""
+        self.partial = set(stored.meta.get(PARTIAL, "").split())
+        """Peers whose replica has got leases since it last had all. It can lack earlier ones than these."""
         for (peer, number), lease in stored.copies.items():
             self._leases.setdefault(peer, SortedDict())[number] = lease
 
@@ -56,11 +60,19 @@ class Replicas:
             self._undated.add(peer)
         if is_current:
             self._undated.discard(peer)
+        if is_current or leases:
+            self._note_partial(peer, is_partial=not is_current)
         self.known[peer] = replica
+
+    def _note_partial(self, peer: str, *, is_partial: bool) -> None:
+        if is_partial != (peer in self.partial):
+            self.partial ^= {peer}
+            self._effects.change(PutMeta(PARTIAL, " ".join(sorted(self.partial))))
 
     def drop(self, peer: str) -> None:
         """Stop keeping a replica. `delete_dropped` deletes its leases."""
         self._undated.discard(peer)
+        self._note_partial(peer, is_partial=False)
         if self.known.pop(peer, None) is not None:
             self._effects.change(PutReplica(peer, None))
 

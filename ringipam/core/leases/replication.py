@@ -400,4 +400,5 @@ class Replication(Part):
     def find(self, asker: str, message: FindReplicas) -> None:
         if self._links.has_twins(asker):
             return  # it asks again. An old copy must first hear that its original is running (safety.md S35)
-        self.effects.send(asker, ReplicasFound(message.number, self._replicas.infos(), tuple(self._links.neighbours())))
+        linked, partly = tuple(self._links.neighbours()), tuple(sorted(self._replicas.partial))
+        self.effects.send(asker, ReplicasFound(message.number, self._replicas.infos(), linked, partly))

@@ -214,6 +214,8 @@ class ReplicasFound(Body):
     number: Count
     replicas: Annotated[tuple[ReplicaInfo, ...], limits.PEERS_MAX]
     linked: PeerIds
+    partial: Added[PeerIds] = ()
+    """The peers whose replica has got leases after its commit, and may lack earlier ones."""
 
 
 @message(47)
