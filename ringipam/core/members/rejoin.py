@@ -28,7 +28,8 @@ from ringipam.model.address import ALL_ADDRESSES, address_text
 from ringipam.model.lease import FIRST_MAC, LASTING, Lease, machine_of
 
 AFTER_REJOIN = (
-    "nothing here uses an address that `ringipam list` does not show under its id (claim it again, or stop that)"
+    "nothing here uses an address that `ringipam list` does not show under its id"
+    " (stop that, or claim it right afterwards)"
 )
 """The condition for removing this host's old peer, which frees addresses that only the old peer knew to be leased."""
 NO_WITNESS = (
