@@ -231,6 +231,7 @@ BODIES: dict[type, st.SearchStrategy[Any]] = {
         st.booleans(),
         counts,
         digests,
+        st.booleans(),
     ),
     Grant: st.builds(Grant, counts, segments, some(extents(Rest, counts))),
     Denied: st.builds(Denied, counts, st.sampled_from(Denial), st.just("") | ids, segments, widths),

@@ -233,3 +233,13 @@ def test_an_address_in_the_block_of_a_silent_host_is_explained_from_the_replica(
     assert holders(block.at + 9) == ["network"]
     assert holders(inside.at) == ["web"]
     assert holders(block.at + 16) == []
+
+
+def test_a_block_that_is_asked_for_by_its_subnet_is_granted_although_it_is_much_of_the_owners_space() -> None:
+    """So a host can lease a forgotten block again, whoever has removed its old peer."""
+    world = world_of(2)
+    block = parse_cidr("10.0.0.64/26")
+    assert world.owner_of("10.0.0.64") == "h1"
+
+    assert isinstance(answer(world, "h2", AllocateBlock("chosen", 26, block, 5_000, is_new=True)), NoSpaceError)
+    assert leased(answer(world, "h2", AllocateBlock("network", 26, block, 5_000))).block == block

@@ -275,7 +275,7 @@ class Finder(Part):
         while item.blocks:
             block = item.blocks[-1]
             if item.waiter is None:
-                item.waiter = self._searches.add_waiter(block, block.size, exact=True)
+                item.waiter = self._searches.add_waiter(block, block.size, exact=True, is_named=exactly is not None)
             if self._searches.open_donors(item.waiter):
                 return None
             self.stop_search(item)

@@ -29,7 +29,7 @@ HELD_MAX = 64
 SEGMENTS_TOLD_MAX = 256
 """Segments of the ring in a refusal."""
 EXACT_SHARE = 4
-"""A block that is asked for by its addresses is granted only if this many times its size is free."""
+"""A block that the asker has chosen itself is granted only if this many times its size is free."""
 RESERVE = 32
 """Free addresses that this peer keeps when it gives fragments away."""
 ENCLOSED_SIZE_MAX = 8
@@ -98,7 +98,7 @@ class Donor(Part):
         # The asker has a lease there, has said so, and wants to own the addresses too.
         told = (found[:2] for found in self.possession.conflicts_within(*wanted) if found.source == asker)
         is_leased = not difference([wanted], merged(sorted(told)))
-        if wanted.size > 1 and not is_leased and not self._is_small_share(wanted):
+        if wanted.size > 1 and not (is_leased or request.is_named or self._is_small_share(wanted)):
             self._deny(asker, request, Denial.NOT_AVAILABLE)
         elif held := self.use.held(*wanted):
             self._deny(asker, request, Denial.IN_USE, held[0].id)

@@ -40,6 +40,8 @@ class Key(NamedTuple):
     """Whether all of the range is wanted, instead of some space in it."""
     urgent: bool
     """Whether a user is waiting. Otherwise it is a prefetch."""
+    is_named: bool = False
+    """Whether no other block will do."""
 
 
 @dataclass(slots=True, eq=False)
@@ -101,9 +103,9 @@ class Searches(Part):
     def messages(self) -> Messages:
         return {Grant: self.granted, Denied: self.denied}
 
-    def add_waiter(self, wanted: Range, want: int, *, exact: bool) -> Waiter:
+    def add_waiter(self, wanted: Range, want: int, *, exact: bool, is_named: bool = False) -> Waiter:
         """Search for space on behalf of a request, until `remove_waiter`."""
-        key = Key(wanted, exact, urgent=True)
+        key = Key(wanted, exact, urgent=True, is_named=is_named)
         search = self._searches.setdefault(key, _Search(key, want))
         search.want = max(search.want, want)
         waiter = Waiter(key, self._exchanges.last)
@@ -213,12 +215,12 @@ class Searches(Part):
             self._ask(search, donor)
 
     def _ask(self, search: _Search, donor: str) -> None:
-        (start, end), exact, urgent = search.key
+        (start, end), exact, urgent, is_named = search.key
         timeout_ms = self.settings.donor_ms
 
         def request(number: int) -> SpaceRequest:
             known = range_fingerprint(self.possession.ring, search.key.wanted, number)
-            return SpaceRequest(number, start, end, search.want, exact, urgent, timeout_ms, known)
+            return SpaceRequest(number, start, end, search.want, exact, urgent, timeout_ms, known, is_named)
 
         search.asked = self._exchanges.ask([donor], request, timeout_ms, partial(self._answered, search, donor))
 

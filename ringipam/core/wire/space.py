@@ -39,6 +39,8 @@ class SpaceRequest(Body):
     """The donor drops the request if it could not answer it within this time."""
     fingerprint: Hash = b""
     """The range's fingerprint in the sender's ring, salted with `number`. A refusal omits segments if it matches."""
+    is_named: Added[bool] = False
+    """A user has named this block, which may be in use already. The donor gives it, however little remains."""
 
 
 @message(10)
