@@ -285,7 +285,7 @@ BODIES: dict[type, st.SearchStrategy[Any]] = {
     ),
     LeasePage: st.builds(LeasePage, counts, some(leases()), lease_ids),
     RecallQuery: st.builds(RecallQuery),
-    Recall: st.builds(Recall, positions, st.booleans(), st.integers(0, 20_000), spans),
+    Recall: st.builds(Recall, positions, st.booleans(), st.integers(0, 20_000), spans, counts),
     DuplicateIdentity: st.builds(DuplicateIdentity, words),
     AskRemoval: st.builds(
         AskRemoval, counts, some(peer_ids), st.booleans(), widths, widths, spans, digests, counts, digests

@@ -57,6 +57,16 @@ MUTANTS = (
         Edit(Replicas.update, "is_partial=not is_current", "is_partial=False"),
     ),
     _mutant(
+        "replica-proves-no-rollback",
+        "A member confirms old data although its replica is of a later commit.",
+        Edit(History.confront, "copied > self.commits.at_start", "False"),
+    ),
+    _mutant(
+        "later-peer-knew-all",
+        "The replica of a later peer replaces leases of an old disk that it never had.",
+        Edit(Recovery._restorable, "if peer != self.me and not", "if False and not"),
+    ),
+    _mutant(
         "replica-changed-unheard",
         "A host overwrites the replica of a member that has not confirmed its data.",
         Edit(Replication._may_have_newer, " or peer not in self.history.heard", ""),
@@ -68,8 +78,8 @@ MUTANTS = (
     ),
     _mutant(
         "stale-spare-address-resumed",
-        "A host configures a spare address from a replica before all members have answered.",
-        Edit(Holders.may_resume, "is_certain = was_up or", "is_certain = True or"),
+        "A host configures a spare address or a gateway from a replica before all members have answered.",
+        Edit(Holders._awaited, "is_certain = was_up or", "is_certain = True or"),
     ),
     _mutant(
         "old-grant-proves-a-release",

@@ -7,6 +7,8 @@ from itertools import product
 
 import pytest
 from holders import allocate_all, answer, apply, leased
+from test_holder_absences import lose_disk
+from test_replicas import world_of
 
 from ringipam.api.cluster import Leave, RemovePeers
 from ringipam.api.host import CheckGateway, GatewayAllowed, LookAround
@@ -307,3 +309,24 @@ def test_a_container_with_an_id_that_is_reserved_today_keeps_its_address(holder:
 
     assert isinstance(taken, InUseError)
     assert f"1 leases are held here: {holder}" in str(left)
+
+
+@pytest.mark.parametrize("is_on_the_bridge", [True, False])
+def test_a_gateway_from_a_replica_returns_to_its_host_only_when_all_members_have_answered(
+    is_on_the_bridge: bool,
+) -> None:
+    """The silent member may know that it was released, and that a container has the address."""
+    world = world_of(checked=False)
+    ask = Allocate(gateway_id(world.address_range), world.address_range, 5_000, STATIC, {VIA: "cni"})
+    gateway = leased(answer(world, "h3", ask))
+    world.run_for(3_000)
+    world.crash("h4")
+    lose_disk(world, "h3")
+    look(world, *[gateway.at] * is_on_the_bridge)
+
+    early = answer(world, "h3", ask)
+    world.restart("h4")
+    world.run_for(10_000)
+
+    assert isinstance(early, Leased) if is_on_the_bridge else "still asks h4" in str(early)
+    assert leased(answer(world, "h3", ask)) == gateway

@@ -152,3 +152,20 @@ def test_a_host_that_stops_soon_after_its_start_copies_its_last_lease(seed: int)
     world.run_for(200)
 
     assert {"first", "last"} in copies_of(world, "h2").values()
+
+
+@pytest.mark.parametrize("seed", range(4))
+def test_a_replica_shows_a_rollback_before_its_holder_has_heard_the_position(seed: int) -> None:
+    world = World(seed=seed, hosts=2, copies=1, init="consensus=2", checked=False)
+    allocate(world, "h2", ["first"])
+    world.run_for(5_000)
+    earlier = world.hosts["h2"].disk.read()
+    leased(answer(world, "h2", ClaimAddress("forgotten", parse_address("10.0.0.200"), 24, 5_000)))
+    assert world.run_until(lambda: "forgotten" in copies_of(world, "h2")["h1"], 2_000)
+    for name in ("h1", "h2"):
+        world.crash(name)
+    world.restart("h1")
+
+    lose(world, "old", earlier)
+
+    assert leases_on(world, "h2") == {"first", "forgotten"}

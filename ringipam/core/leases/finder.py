@@ -8,11 +8,12 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from ringipam.api.leases import Allocate, AllocateBlock, ClaimAddress, Leased, Source
-from ringipam.core.leases.confirmations import NO_COPIES
+from ringipam.core.leases.confirmations import GONE_OR_BACK, NO_COPIES
 from ringipam.core.leases.lasting import Lasting
 from ringipam.core.leases.repeated import asked_again
 from ringipam.core.leases.servers import Servers
 from ringipam.core.leases.wording import holder_meant, may_lack_pool
+from ringipam.core.members.history import still_asks
 from ringipam.core.part import Part
 from ringipam.core.ring.intervals import difference
 from ringipam.core.settings import name_of
@@ -228,6 +229,11 @@ class Finder(Part):
             if self.use.may_soon_return(lease):
                 return None
             raise NotReadyError(f"{lease.id} has {lease.address}, which is in doubt: see `ringipam conflicts`")
+        if lease.id.startswith(GATEWAY) and (silent := self.use.awaited_for_gateway(lease)):
+            raise NotReadyError(
+                f"the gateway {lease.address} is known from a copy that may be old, and this host {still_asks(silent)}:"
+                f" {GONE_OR_BACK}"
+            )
         if lease.class_ in LASTING:
             return None  # all hosts will know it in a moment
         self.leases.asked[lease.lease] = self.effects.now  # it may be for a new container with the same id

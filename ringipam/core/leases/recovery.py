@@ -46,8 +46,6 @@ class Recovery(Part):
         self._searching = False
         self._earlier = frozenset({*self.members.others(), self.history.formerly})
         """The peers that the disk knew at the start. With an old disk, later peers of this host are not among them."""
-        self._commit = self.history.commits.number
-        """The last commit that the disk had at the start."""
         self._old_ring = Ring(ALL_ADDRESSES)
         """The ring of an old disk. The leases of a newer replica were made after the grants in it."""
         self._settled: set[str] = set()
@@ -176,23 +174,23 @@ class Recovery(Part):
         if leases is None:
             return
         replica, _ = found.replicas[peer]
-        is_newer = peer != self.me or replica.commit > self._commit
+        is_newer = peer != self.me or replica.commit > self.history.commits.at_start
         note = partial(self._note_fetched, peer, found, leases)
         self._restore(peer, leases, note, replaces=is_newer and bool(self.history.fenced))
 
     def _note_fetched(self, peer: str, found: Found, leases: list[Lease]) -> None:
         replica, source = found.replicas[peer]
-        if found.is_partial(peer):
-            leases = []  # another replica can have earlier ones
-        if peer == self.me and (source in self.history.once_heard or replica.commit <= self._commit):
+        known = () if found.is_partial(peer) else leases  # another replica can have earlier ones
+        if peer == self.me and (source in self.history.once_heard or replica.commit <= self.history.commits.at_start):
             self._seek(peer, [source])  # the old disk may have written it, so its commit says nothing about the others
         else:
-            self._seek(peer, found.exhausted(peer), replica.commit, leases)
+            self._seek(peer, found.exhausted(peer), replica.commit, known)
         # That peer may itself have been waiting for replicas of earlier ones, which any member can have.
         for earlier in self._former_peers(self.members.others()):
-            if earlier != peer and (earlier == self.me or not self.members.reachable(earlier)):
-                its = (lease for lease in leases if self.possession.ring.at(lease.at).owner == earlier)
-                self._seek(earlier, leases=its)
+            its = [lease for lease in leases if self.possession.ring.at(lease.at).owner == earlier]
+            # A member that has just started can still report it as alive.
+            if earlier != peer and (its or earlier == self.me or not self.members.reachable(earlier)):
+                self._seek(earlier, leases=its if known else ())
 
     def _restore(
         self, peer: str, leases: list[Lease], note: Callable[[], None], *, replaces: bool, is_late: bool = False
@@ -237,6 +235,10 @@ class Recovery(Part):
         clone, or the running machine was put back together with its containers.
         """
         latest = self.history.issued_after or max((lease.lease for lease in leases), default="")
+        # A later peer may have failed before it had all leases back. It agrees to this one's removal only afterwards.
+        if peer != self.me and not self.members.gone(self.me):
+            had = (one for one in leases if one.lease <= latest or self._old_ring.at(one.at).owner == self.me)
+            latest = min(latest, max((lease.lease for lease in had), default=""))
         own = [lease for lease in self.leases if lease.lease > latest or not replaces or self.history.was_current]
         # Of a block that was made again, the first number stays: the containers of both are younger than that.
         blocks = {(lease.id, lease.span): lease.lease for lease in leases if lease.class_ == BLOCK}

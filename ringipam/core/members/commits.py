@@ -14,6 +14,7 @@ from ringipam.core.wire.links import Position
 
 PUBLISHED_MAX = 256
 """How many published positions are kept with their hash. Of older ones, only the process can be checked."""
+ROLLED_BACK = "this host's disk was rolled back"
 
 
 class CommitHistory:
@@ -26,6 +27,8 @@ class CommitHistory:
     def __init__(self, stored: Stored, nonce: str) -> None:
         number, head = stored.meta.get("commit", "0 0").split()
         self.number, self.head = int(number), int(head, 16)
+        self.at_start = self.number
+        """The last commit that the disk had when this process began."""
         self.nonce = nonce
         self._boots = dict(stored.boots)
         self._published = dict(sorted(stored.published.items()))
@@ -64,7 +67,7 @@ class CommitHistory:
         if position.nonce not in self._boots:
             return "this host's disk was rolled back, or another host has run from a copy of its data"
         if position.number > self._last_of(position.nonce):
-            return "this host's disk was rolled back"
+            return ROLLED_BACK
         known = self._published.get(position.number)
         if known is None:
             forgotten = len(self._published) >= PUBLISHED_MAX and position.number < min(self._published)

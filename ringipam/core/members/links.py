@@ -72,6 +72,7 @@ class Links(Part):
     def __init__(self, state: State, stored: Stored) -> None:
         super().__init__(state)
         self._greetings = Greetings(state)
+        self._replicas = state.replicas
         self._links: dict[int, _Link] = {}
         self._by_peer: dict[str, int] = {}
         self.dialler = Dialler(state, stored, self._by_peer)
@@ -299,7 +300,8 @@ class Links(Part):
         owes_report, unreported = self.unreported(peer)
         # A removed peer would issue what others own by now, until gossip tells it of its removal (safety.md S12).
         contested = self.has_twins(peer) or owes_report or self.members.gone(peer)
-        return Recall(self.history.positions.get(peer), contested, len(self.members), unreported)
+        copied = replica.commit if (replica := self._replicas.known.get(peer)) is not None else 0
+        return Recall(self.history.positions.get(peer), contested, len(self.members), unreported, copied)
 
     def _send(self, link: int, body: Body) -> None:
         """Send over a link that may not be usable."""

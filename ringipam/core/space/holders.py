@@ -187,13 +187,19 @@ class Holders:
         return "" in owners or all(map(self._has_ended, owners))
 
     def may_resume(self, lease: Lease, *, was_up: bool) -> bool:
-        """Whether this host may put the address of a lease on an interface again, although nobody has asked for that.
+        """Whether this host may put the address of a lease on an interface again, without a request."""
+        return not self._awaited(lease, was_up=was_up) and self.may_return(lease)
 
-        A lease from a replica may have ended, unless its address `was_up` here since. A member that has not answered
-        can know who has the address now (S27).
+    def awaited_for_gateway(self, lease: Lease) -> list[str]:
+        """The members that must answer before a new container may bring a gateway back to this host."""
+        return self._awaited(lease, was_up=lease.at in self._strangers.own or lease.at in self._strangers.leased_own)
+
+    def _awaited(self, lease: Lease, *, was_up: bool) -> list[str]:
+        """A lease from a replica may have ended, unless its address `was_up` here since. These members have not
+        answered yet, and can know who has the address now (S27).
         """
         is_certain = was_up or self._possession.possesses(*lease.span)
-        return (is_certain or not self._history.unanswered(self._history.former)) and self.may_return(lease)
+        return [] if is_certain else self._history.unanswered(self._history.former)
 
     @property
     def is_learning(self) -> bool:
