@@ -188,15 +188,16 @@ class Holders:
 
     def may_resume(self, lease: Lease, *, was_up: bool) -> bool:
         """Whether this host may put the address of a lease on an interface again, without a request."""
-        return not self._awaited(lease, was_up=was_up) and self.may_return(lease)
+        return not self.awaited(lease, was_up=was_up) and self.may_return(lease)
 
     def awaited_for_gateway(self, lease: Lease) -> list[str]:
         """The members that must answer before a new container may bring a gateway back to this host."""
-        return self._awaited(lease, was_up=lease.at in self._strangers.own or lease.at in self._strangers.leased_own)
+        return self.awaited(lease, was_up=lease.at in self._strangers.own or lease.at in self._strangers.leased_own)
 
-    def _awaited(self, lease: Lease, *, was_up: bool) -> list[str]:
-        """A lease from a replica may have ended, unless its address `was_up` here since. These members have not
-        answered yet, and can know who has the address now (S27).
+    def awaited(self, lease: Lease, *, was_up: bool) -> list[str]:
+        """The members that have not answered yet, and can know who has the address of a restored lease now (S27).
+
+        None matters if the address `was_up` on this host after the loss.
         """
         is_certain = was_up or self._possession.possesses(*lease.span)
         return [] if is_certain else self._history.unanswered(self._history.former)

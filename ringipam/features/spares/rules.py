@@ -13,6 +13,7 @@ from ringipam.core.durable import Stored
 from ringipam.core.events import LeaseEnded
 from ringipam.core.leases.allocator import Allocator
 from ringipam.core.leases.releases import Releases
+from ringipam.core.members.history import still_asks
 from ringipam.core.part import Part, Verbs
 from ringipam.core.peer import Peer
 from ringipam.core.state import State
@@ -100,6 +101,11 @@ class Spares(Part):
                 )
                 yield ConflictReport.of(lease.span, [lease], lease.state_since, advice)
 
+    def warnings(self) -> Iterator[str]:
+        for lease in self._all() if self.history.sought else ():
+            if lease.state == ACTIVE and (silent := self.use.awaited(lease, was_up=lease.lease in self._seen)):
+                yield f"the spare address {lease.address} is not configured, as this host {still_asks(silent)}"
+
     # ── the daemon ───────────────────────────────────────────────────────────────────────────────
 
     def _keep(self, request: int, verb: KeepSpares) -> None:
@@ -117,20 +123,30 @@ class Spares(Part):
             by_pool.setdefault(spare_pool(lease.id), []).append(lease)
         for name, leases in by_pool.items():
             self._end_surplus(name, leases)
-        self._seen = {one.lease for one in self._all() if one.at in verb.configured or one.lease in self._seen}
+        self._seen = {one.lease for one in self._all() if self._is_up(one, verb) or one.lease in self._seen}
         places = [
             (lease.at, lease.block.size if lease.class_ == BLOCK else 1, lease.state, spare_pool(lease.id))
             for lease in self._all()
             if lease.lease not in self._ending
             and lease.state != UNMANAGED
             # After its removal, a host that was off must not bring addresses back that others have now.
-            and (lease.at in verb.configured or self.use.may_resume(lease, was_up=lease.lease in self._seen))
+            and (self._is_up(lease, verb) or self._may_resume(lease))
         ]
         tests = {name: pool.tested for name, pool in self.pools.all.items() if pool.standby}
         claimed = sorted(filter(self._is_claimed, verb.configured))
         self.effects.reply(
             request, SparesToKeep(places=places, tests=tests, wanted=self._wanted(by_pool), claimed=claimed)
         )
+
+    def _is_up(self, lease: Lease, seen: KeepSpares) -> bool:
+        """Whether a lease is on its interface. A part of a restored block may be there by a later lease (S27)."""
+        if lease.at not in seen.configured or self.possession.possesses_ignoring_hold(*lease.span):
+            return lease.at in seen.configured
+        pool = self.pools.all.get(spare_pool(lease.id))
+        return all(at in seen.configured for at in range(*lease.span) if pool is None or at in pool.subnet.issuable)
+
+    def _may_resume(self, lease: Lease) -> bool:
+        return self.use.may_resume(lease, was_up=lease.lease in self._seen)
 
     def _is_claimed(self, address: int) -> bool:
         """Whether a service has claimed an address that was a spare one. It keeps it on the interface."""
@@ -209,7 +225,7 @@ class Spares(Part):
 
         A replica can name an address that this host gave up and issued just before it lost its data (S27).
         """
-        is_only_copied = lease.at not in seen.configured and self.use.owned_by_former_peer(lease.at)
+        is_only_copied = not self._is_up(lease, seen) and self.use.owned_by_former_peer(lease.at)
         return is_only_copied or self.possession.in_conflict.first(*lease.span) is not None
 
     def _fits(self, lease: Lease) -> bool:

@@ -14,6 +14,7 @@ from test_replicas import SOON_MS, copies_of, leases_on, world_of
 
 from ringipam.api.cluster import Apply, RemovePeers
 from ringipam.api.leases import Allocate, AllocateBlock, ClaimAddress, Release
+from ringipam.api.views import ShowStatus
 from ringipam.errors import InUseError
 from ringipam.features.spares.requests import KeepSpares, UseSpare
 from ringipam.model.lease import STANDBY, STATE, Lease, spare_id
@@ -143,7 +144,10 @@ def test_a_marked_block_of_a_stale_replica_is_not_configured_over_a_container_el
     assert "in doubt" in str(answer(world, "h2", AllocateBlock(spare.id, 30, None, 5_000, READY, pool="ready")))
 
 
-def test_a_stale_replica_that_answers_first_puts_no_spare_address_over_a_container_of_its_host() -> None:
+@pytest.mark.parametrize(
+    "has_first", [False, True], ids=["nothing is configured", "a later lease has its first address"]
+)
+def test_a_stale_replica_that_answers_first_puts_no_spare_address_over_a_container_of_its_host(has_first: bool) -> None:
     world, spare, stale, current, _ = with_a_stale_replica(30)
     give_up(world, spare)
     leased(world, "h2", ClaimAddress("container", spare.at + 2, 27, 5_000))
@@ -154,7 +158,10 @@ def test_a_stale_replica_that_answers_first_puts_no_spare_address_over_a_contain
     lose(world, "empty", world.hosts["h2"].disk.read())
     assert leases_on(world, "h2") == {spare.id}
 
-    before: Any = answer(world, "h2", KeepSpares(frozenset()))
+    before: Any = answer(world, "h2", KeepSpares(frozenset([spare.at] * has_first)))
+    assert f"{spare.address} is not configured, as this host still asks {current}" in str(
+        answer(world, "h2", ShowStatus())
+    )
     world.restart(current)
     world.run_for(20_000)
     after: Any = answer(world, "h2", KeepSpares(frozenset()))
