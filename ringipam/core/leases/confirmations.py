@@ -15,6 +15,7 @@ from msgspec.structs import replace
 
 from ringipam.core.gossip.antientropy import compare_register
 from ringipam.core.leases.servers import Servers
+from ringipam.core.leases.silence import GONE_OR_BACK, who_knows_of_removal, why_owner_is_silent
 from ringipam.core.leases.users import Users
 from ringipam.core.members.identity import hash_of
 from ringipam.core.part import Messages, Part
@@ -36,7 +37,6 @@ TASKS_MAX = 10_000
 NO_COPIES = "this host was launched with --copies 0, so an address cannot outlive it: restart it without that option"
 NOT_COMPARED = "this host has just started, and has not yet learned all leases of users and machines: try again"
 FENCED = "is fenced: see `ringipam status` there"
-GONE_OR_BACK = "start it again, or remove it if it is off for good"
 
 OnResult = Callable[[RingIpamError | None], None]
 
@@ -407,17 +407,10 @@ class Confirmations(Part):
         if (self.history.on_hold and not self.history.fenced) or self.members.me.standing is not Standing.MEMBER:
             return "cannot keep a copy now"
         if self.members.may_be_removed(sender):
-            return f"does not know whether {name_of(sender)} was removed: {self._advice(sender)}"
+            return f"does not know whether {name_of(sender)} was removed: {who_knows_of_removal(self, sender)}"
         if newer or any(self.possession.ring.at(change.address) > change.claim for change in message.changes):
             return "knows a later change"
         return FENCED if self.history.fenced else ""  # last, as the owner then does without this member
-
-    def _advice(self, target: str) -> str:
-        """Say which host knows whether `target` was removed, and what to do about that host."""
-        pledges = (*self.members.pledges.items(), *self.members.awaited.items())
-        coordinators = {name_of(coordinator) for coordinator, pledge in pledges if target in pledge.targets}
-        names = " and ".join(sorted(coordinators)) or "another host"
-        return f"{names} coordinated the removal, so {GONE_OR_BACK}"
 
     def answered(self, sender: str, answer: LastingAnswer) -> None:
         self.use.learn_lasting(answer.changes)
@@ -467,7 +460,7 @@ class Confirmations(Part):
         owner = self.possession.ring.at(task.lease.at).owner
         if owner != self.me:
             has_said_why = task.refusal.startswith(task.title) and self.members.reachable(owner)
-            return NotReadyError(task.refusal if has_said_why else f"{task.title}: {self._why_silent(owner)}")
+            return NotReadyError(task.refusal if has_said_why else f"{task.title}: {why_owner_is_silent(self, owner)}")
         if task.change is None:
             leaving = "this host is leaving" if self.members.me.standing is not Standing.MEMBER else ""
             doubt = "the address is in doubt: see `ringipam conflicts`"
@@ -480,19 +473,6 @@ class Confirmations(Part):
         if silent:
             reasons.append(f"{', '.join(silent)} did not answer")
         return NotReadyError(f"{task.title}: {'; '.join(reasons)}. Repeat the request")
-
-    def _why_silent(self, owner: str) -> str:
-        """Why the owner of an address did not answer, and what to do."""
-        name = name_of(owner) or "the host"
-        if self.members.reachable(owner):
-            return f"{name}, which owns the address, has not answered. Repeat the request"
-        if after := self.shared.successor_of(owner):
-            return (
-                f"{owner}, which owns the address, came back as {after}. Once `ringipam list` there shows all that runs"
-                f" there, run `ringipam remove-peer {owner} --off`, and repeat the request. If the old peer is another"
-                " machine with the same name, switch it off first"
-            )
-        return f"{name}, which owns the address, cannot be reached: {GONE_OR_BACK}"
 
 
 def _hash(peers: Sequence[str]) -> bytes:

@@ -8,10 +8,11 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from ringipam.api.leases import Allocate, AllocateBlock, ClaimAddress, Leased, Source
-from ringipam.core.leases.confirmations import GONE_OR_BACK, NO_COPIES
+from ringipam.core.leases.confirmations import NO_COPIES
 from ringipam.core.leases.lasting import Lasting
 from ringipam.core.leases.repeated import asked_again
 from ringipam.core.leases.servers import Servers
+from ringipam.core.leases.silence import GONE_OR_BACK
 from ringipam.core.leases.wording import holder_meant, may_lack_pool
 from ringipam.core.members.history import still_asks
 from ringipam.core.part import Part

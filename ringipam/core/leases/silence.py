@@ -1,0 +1,30 @@
+"""What an operator can do about a silent host that holds up a request."""
+
+from __future__ import annotations
+
+from ringipam.core.part import Part
+from ringipam.core.settings import name_of
+
+GONE_OR_BACK = "start it again, or remove it if it is off for good"
+
+
+def why_owner_is_silent(part: Part, owner: str) -> str:
+    """Why the owner of an address did not answer, and what to do."""
+    name = name_of(owner) or "the host"
+    if part.members.reachable(owner):
+        return f"{name}, which owns the address, has not answered. Repeat the request"
+    if after := part.shared.successor_of(owner):
+        return (
+            f"{owner}, which owns the address, came back as {after}. Once `ringipam list` there shows all that runs"
+            f" there, run `ringipam remove-peer {owner} --off`, and repeat the request. If the old peer is another"
+            " machine with the same name, switch it off first"
+        )
+    return f"{name}, which owns the address, cannot be reached: {GONE_OR_BACK}"
+
+
+def who_knows_of_removal(part: Part, target: str) -> str:
+    """Say which host knows whether `target` was removed, and what to do about that host."""
+    pledges = (*part.members.pledges.items(), *part.members.awaited.items())
+    coordinators = {name_of(coordinator) for coordinator, pledge in pledges if target in pledge.targets}
+    names = " and ".join(sorted(coordinators)) or "another host"
+    return f"{names} coordinated the removal, so {GONE_OR_BACK}"
