@@ -5,7 +5,6 @@ from __future__ import annotations
 from functools import partial
 
 from ringipam.core.leases.recovery import Recovery
-from ringipam.core.leases.replicas import Replicas
 from ringipam.core.leases.replication import Replication
 from ringipam.core.members.history import History
 from ringipam.core.members.scopes import Scopes
@@ -34,7 +33,7 @@ MUTANTS = (
     _mutant(
         "older-replica-comes-late",
         "A late replica adds its leases although a newer one was fetched before.",
-        Edit(Recovery._found_late, "replica.commit <= commit and", "False and"),
+        Edit(Recovery._found_late, " or max(replica.commit, reached) <= commit", ""),
     ),
     _mutant(
         "removed-before-the-last-replica",
@@ -54,17 +53,17 @@ MUTANTS = (
     _mutant(
         "partial-replica-counts-as-whole",
         "A replica that was catching up hides the leases of others, or is passed over.",
-        Edit(Replicas.update, "is_partial=not is_current", "is_partial=False"),
+        Edit(Replication.update, "message.leases and not message.current", "False"),
     ),
     _mutant(
         "replica-proves-no-rollback",
         "A member confirms old data although its replica is of a later commit.",
-        Edit(History.confront, "copied > self.commits.at_start", "False"),
+        Edit(History.confront, "replica_commit > self.commits.at_start", "False"),
     ),
     _mutant(
         "later-peer-knew-all",
         "The replica of a later peer replaces leases of an old disk that it never had.",
-        Edit(Recovery._restorable, "if peer != self.me and not", "if False and not"),
+        Edit(Recovery._fetched, "self._note_got_back(found, leases)", "pass"),
     ),
     _mutant(
         "replica-changed-unheard",
@@ -79,7 +78,7 @@ MUTANTS = (
     _mutant(
         "stale-spare-address-resumed",
         "A host configures a spare address or a gateway from a replica before all members have answered.",
-        Edit(Holders._awaited, "is_certain = was_up or", "is_certain = True or"),
+        Edit(Holders.awaited, "is_certain = was_up or", "is_certain = True or"),
     ),
     _mutant(
         "old-grant-proves-a-release",

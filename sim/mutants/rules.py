@@ -246,7 +246,7 @@ MUTANTS = (
         "S12",
         "recalls-ignored",
         "A host ignores what others remember of its history.",
-        Edit(Spreading.recalled, "self.history.confront(recall.position, sender, recall.copied)", "pass"),
+        Edit(Spreading.recalled, "self.history.confront(recall.position, sender, recall.replica_commit)", "pass"),
     ),
     _mutant(
         "S12",

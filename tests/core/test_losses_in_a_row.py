@@ -102,3 +102,20 @@ def test_a_backup_that_is_put_back_keeps_the_leases_that_the_peer_in_between_has
     world.run_for(30_000)
 
     assert leases_on(world, "h2") == {"early", "late", "last"}
+
+
+def test_but_none_of_which_a_newer_replica_knows_that_it_has_ended() -> None:
+    world = world_of(3, checked=False)
+    host = world.hosts["h2"]
+    allocate(world, "h2", ["stays", "ends"])
+    settings, backup = host.settings, host.disk.read()
+    world.ask("h2", Release("ends"))
+    world.run_for(5_000)
+    lose_disk(world, 20_000)
+    world.crash("h2")
+    world.lost_peers.add(host.settings.peer)
+    host.settings = settings
+
+    lose(world, "old", backup)
+
+    assert leases_on(world, "h2") == {"stays"}

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 from test_late_replicas import DISKS, lose
-from test_replicas import allocate, copies_of, leases_on
+from test_replicas import allocate, answer, copies_of, leases_on
 
-from ringipam.api.leases import Allocate
+from ringipam.api.leases import Allocate, Release
 from ringipam.core.durable import Stored
 from sim.cluster import World
 
@@ -59,3 +59,20 @@ def test_the_leases_of_both_replicas_come_back_in_any_order(disk: str, first: st
     world.run_for(20_000)
 
     assert leases_on(world, "h2") == copied
+
+
+@DISKS
+def test_an_outdated_one_brings_no_ended_lease_back(disk: str) -> None:
+    world, old = parted_replicas(is_whole=True)
+    for name in ("h1", "h2"):
+        world.restart(name)
+    world.run_for(5_000)
+    for holder in leases_on(world, "h2") - {"first"}:
+        answer(world, "h2", Release(holder))
+    world.run_for(5_000)
+    world.crash("h2")
+
+    world.restart("h3")
+    lose(world, disk, old)
+
+    assert leases_on(world, "h2") == {"first"}

@@ -40,17 +40,19 @@ class Found:
     """Peer → its newest replica, and the host that has it."""
     linked: dict[str, set[str]] = field(default_factory=dict)
     """Peer → the members that have a connection with it."""
-    partial: dict[str, set[str]] = field(default_factory=dict)
-    """Peer → the members whose replica of it has later leases than its commit says, and may lack earlier ones."""
+    partial: dict[str, dict[str, int]] = field(default_factory=dict)
+    """Peer → the members whose replica of it was catching up, and may lack leases → the commit that it has reached."""
 
-    def is_partial(self, peer: str) -> bool:
-        """Whether that holds for the newest replica of a peer."""
-        return peer in self.replicas and self.replicas[peer][1] in self.partial.get(peer, ())
+    def reached(self, peer: str) -> int:
+        """That commit for the newest replica of a peer; 0 if that is not partial."""
+        return self.partial.get(peer, {}).get(self._source(peer), 0)
 
-    def exhausted(self, peer: str) -> set[str]:
-        """The members that know no further leases of a peer than its newest replica."""
-        _, source = self.replicas.get(peer, (None, ""))
-        return self.answered - (self.partial.get(peer, set()) - {source})
+    def not_ahead(self, peer: str) -> set[str]:
+        """The members that have answered, and know no leases of a peer that are later than its newest replica."""
+        return self.answered - (self.partial.get(peer, {}).keys() - {self._source(peer)})
+
+    def _source(self, peer: str) -> str:
+        return self.replicas[peer][1] if peer in self.replicas else ""
 
     def add(self, member: str, replicas: Iterable[ReplicaInfo], linked: Iterable[str]) -> None:
         for peer in linked:
@@ -240,8 +242,9 @@ class Listings(Part):
         for member, answer in search.answers.items():
             replicas = [one for one in answer.replicas if one.peer != self.me or member not in known]
             found.add(member, replicas, answer.linked)
-            for peer in {one.peer for one in replicas}.intersection(answer.partial):
-                found.partial.setdefault(peer, set()).add(member)
+            listed = {one.peer for one in replicas}
+            for peer, reached in (one for one in answer.partial if one.peer in listed):
+                found.partial.setdefault(peer, {})[member] = reached
         done(found)
 
     def fetch(

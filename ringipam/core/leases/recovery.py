@@ -48,6 +48,8 @@ class Recovery(Part):
         """The peers that the disk knew at the start. With an old disk, later peers of this host are not among them."""
         self._old_ring = Ring(ALL_ADDRESSES)
         """The ring of an old disk. The leases of a newer replica were made after the grants in it."""
+        self._got_back: str | None = None
+        """The leases of an old disk after this one stay, as the replica of a later peer may lack them."""
         self._settled: set[str] = set()
         """Former peers whose leases cannot be restored."""
         self._reported: set[str] = set()
@@ -140,7 +142,7 @@ class Recovery(Part):
                 continue
             elsewhere = replica is not None and not self._is_of_this_boot(replica)
             if elsewhere or replica is None:
-                self._seek(peer, found.exhausted(peer))
+                self._seek(peer, found.not_ahead(peer))
             if elsewhere or (replica is None and peer != self.me and not found.waiting):
                 self._settled.add(peer)
                 self._timer.within()
@@ -175,22 +177,39 @@ class Recovery(Part):
             return
         replica, _ = found.replicas[peer]
         is_newer = peer != self.me or replica.commit > self.history.commits.at_start
+        self._got_back = None
+        if self.history.fenced and peer != self.me and not self.members.gone(self.me):
+            self._note_got_back(found, leases)
         note = partial(self._note_fetched, peer, found, leases)
         self._restore(peer, leases, note, replaces=is_newer and bool(self.history.fenced))
 
+    def _note_got_back(self, found: Found, leases: list[Lease]) -> None:
+        """A later peer with these leases may have failed before it had got all of this peer's back.
+
+        The rest comes from a replica of this peer that is newer than the old disk, as that knows which have ended.
+        Without one, the leases of the old disk stay.
+        """
+        history, (mine, _) = self.history, found.replicas.get(self.me, (None, ""))
+        its = (one for one in leases if one.lease <= history.issued_after or self._old_ring.at(one.at).owner == self.me)
+        last, sought = max((lease.lease for lease in its), default=""), history.sought.get(self.me)
+        if sought and mine and mine.commit > history.commits.at_start and self._is_of_this_boot(mine):
+            history.seek(self.me, Sought(history.commits.at_start, min(sought.after, last), ()))
+        else:
+            self._got_back = last
+
     def _note_fetched(self, peer: str, found: Found, leases: list[Lease]) -> None:
         replica, source = found.replicas[peer]
-        known = () if found.is_partial(peer) else leases  # another replica can have earlier ones
+        is_whole = not found.reached(peer)  # otherwise another replica can have earlier leases
         if peer == self.me and (source in self.history.once_heard or replica.commit <= self.history.commits.at_start):
             self._seek(peer, [source])  # the old disk may have written it, so its commit says nothing about the others
         else:
-            self._seek(peer, found.exhausted(peer), replica.commit, known)
+            self._seek(peer, found.not_ahead(peer), replica.commit, leases if is_whole else ())
         # That peer may itself have been waiting for replicas of earlier ones, which any member can have.
         for earlier in self._former_peers(self.members.others()):
             its = [lease for lease in leases if self.possession.ring.at(lease.at).owner == earlier]
             # A member that has just started can still report it as alive.
             if earlier != peer and (its or earlier == self.me or not self.members.reachable(earlier)):
-                self._seek(earlier, leases=its if known else ())
+                self._seek(earlier, leases=its if is_whole else ())
 
     def _restore(
         self, peer: str, leases: list[Lease], note: Callable[[], None], *, replaces: bool, is_late: bool = False
@@ -235,10 +254,7 @@ class Recovery(Part):
         clone, or the running machine was put back together with its containers.
         """
         latest = self.history.issued_after or max((lease.lease for lease in leases), default="")
-        # A later peer may have failed before it had all leases back. It agrees to this one's removal only afterwards.
-        if peer != self.me and not self.members.gone(self.me):
-            had = (one for one in leases if one.lease <= latest or self._old_ring.at(one.at).owner == self.me)
-            latest = min(latest, max((lease.lease for lease in had), default=""))
+        latest = min(latest, self._got_back) if self._got_back is not None else latest
         own = [lease for lease in self.leases if lease.lease > latest or not replaces or self.history.was_current]
         # Of a block that was made again, the first number stays: the containers of both are younger than that.
         blocks = {(lease.id, lease.span): lease.lease for lease in leases if lease.class_ == BLOCK}
@@ -310,13 +326,13 @@ class Recovery(Part):
 
     def _found_late(self, peer: str, commit: int, found: Found) -> None:
         replica, source = found.replicas.get(peer, (None, ""))
-        is_partial = found.is_partial(peer)
-        if replica is None or (replica.commit <= commit and not is_partial) or not self._is_of_this_boot(replica):
-            self._fetched_late(peer, found.exhausted(peer), [])
+        reached = found.reached(peer)
+        if replica is None or max(replica.commit, reached) <= commit or not self._is_of_this_boot(replica):
+            self._fetched_late(peer, found.not_ahead(peer), [])
         elif peer in found.linked or self.members.reachable(peer):
             self._searching = False  # it may be running (S35)
         else:  # an old disk may have written this replica, so the other members are asked again
-            self._listings.fetch(peer, source, partial(self._fetched_late, peer, {source}, is_partial=is_partial))
+            self._listings.fetch(peer, source, partial(self._fetched_late, peer, {source}, is_partial=bool(reached)))
 
     def _fetched_late(
         self, peer: str, answered: set[str], leases: list[Lease] | None, *, is_partial: bool = False
@@ -332,8 +348,9 @@ class Recovery(Part):
             if (both := self._merged(own, lease, is_newer=BOOT in own.labels)) is not own:
                 self.use.relabel(both)
         # After a clock was set back, new numbers are only greater than those of the leases that have not ended.
+        # A partial replica can still have many that have.
         had = (one.lease for one in leases if one.lease == sought.after or one.lease in self.leases.by_number)
-        after = min(sought.after, max(had, default=""))
+        after = sought.after if is_partial else min(sought.after, max(had, default=""))
         if missing := [lease for lease in leases if self._is_missing(lease, after)]:
             self._restore(peer, missing, lambda: None, replaces=False, is_late=True)
 

@@ -4,18 +4,19 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
+from msgspec import json
 from sortedcontainers import SortedDict
 
 from ringipam.core.durable import PutMeta, PutReplica, Replica, Stored
 from ringipam.core.effects import Effects
-from ringipam.core.wire.leases import ReplicaInfo
+from ringipam.core.wire.leases import PartialReplica, ReplicaInfo
 from ringipam.model.lease import Lease
 
 DELETED_MAX = 2_000
 """At most this many copies are deleted in one commit, so that allocations do not wait for it."""
 NO_LEASES = SortedDict()
-PARTIAL = "partial replicas"
-"""The key in `meta` of `Replicas.partial`."""
+REACHED = "reached"
+"""The key in `meta` of `Replicas._reached`."""
 
 
 class Replicas:
@@ -27,8 +28,8 @@ class Replicas:
         """Peer → its leases by number, for all replicas and those that are being deleted."""
         self._undated: set[str] = set(self.known)
         """Peers whose replica may be stored with a commit from before its last change."""
-        self.partial = set(stored.meta.get(PARTIAL, "").split())
-        """Peers whose replica has got leases since it last had all. It can lack earlier ones than these."""
+        self._reached = json.decode(stored.meta.get(REACHED, "{}"), type=dict[str, int])
+        """Peer → its commit at which its replica last got leases, and not all that it lacked."""
         for (peer, number), lease in stored.copies.items():
             self._leases.setdefault(peer, SortedDict())[number] = lease
 
@@ -60,21 +61,29 @@ class Replicas:
             self._undated.add(peer)
         if is_current:
             self._undated.discard(peer)
-        if is_current or leases:
-            self._note_partial(peer, is_partial=not is_current)
         self.known[peer] = replica
 
-    def _note_partial(self, peer: str, *, is_partial: bool) -> None:
-        if is_partial != (peer in self.partial):
-            self.partial ^= {peer}
-            self._effects.change(PutMeta(PARTIAL, " ".join(sorted(self.partial))))
+    def note_partial(self, peer: str, commit: int) -> None:
+        """A replica has got some leases of this commit. It may lack earlier ones."""
+        self._reached[peer] = commit
+        self._store_reached()
+
+    def partial(self) -> tuple[PartialReplica, ...]:
+        """The replicas that have got leases since they last had all."""
+        reached = (PartialReplica(peer, commit) for peer, commit in sorted(self._reached.items()))
+        return tuple(one for one in reached if one.peer in self.known and one.reached > self.known[one.peer].commit)
+
+    def _store_reached(self) -> None:
+        self._reached = dict(self.partial())
+        self._effects.change(PutMeta(REACHED, json.encode(self._reached).decode()))
 
     def drop(self, peer: str) -> None:
         """Stop keeping a replica. `delete_dropped` deletes its leases."""
         self._undated.discard(peer)
-        self._note_partial(peer, is_partial=False)
         if self.known.pop(peer, None) is not None:
             self._effects.change(PutReplica(peer, None))
+        if peer in self._reached:
+            self._store_reached()
 
     def delete_dropped(self) -> bool:
         """Delete some copies of dropped replicas. Returns whether there are more."""

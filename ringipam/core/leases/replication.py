@@ -81,6 +81,8 @@ class _Copy:
     attempts: int = 0
     unheard_ms: int | None = None
     """Since when this host has asked the holder in vain to confirm its data."""
+    query_ms: int = 0
+    """When it may ask that again."""
     sent_all: bool = False
     """Whether the last message left nothing out."""
     is_stored: bool = False
@@ -231,7 +233,9 @@ class Replication(Part):
 
     def _ask_to_confirm(self, peer: str, copy: _Copy) -> None:
         """Ask a holder what it remembers of this host. If it does not confirm, it counts as silent."""
-        self.effects.send(peer, RecallQuery())
+        if self.effects.now >= copy.query_ms:
+            copy.query_ms = self.effects.now + FAREWELL_MS  # at most with each check
+            self.effects.send(peer, RecallQuery())
         if copy.unheard_ms is None:
             copy.unheard_ms = self.effects.now
         elif self.effects.now >= copy.unheard_ms + ATTEMPTS_MAX * ANSWER_TIMEOUT_MS:
@@ -371,6 +375,8 @@ class Replication(Part):
                 commit, current_ms = message.commit, self.effects.now
             replica = Replica(message.number, commit, message.machine, current_ms)
             self._replicas.update(owner, replica, message.leases, message.ended, is_current=message.current)
+            if message.leases and not message.current:
+                self._replicas.note_partial(owner, message.commit)
             self._checking.within(CHECK_INTERVAL_MS)  # with --copies 0, too
         self.effects.send(owner, ReplicaStored(message.number))
 
@@ -400,5 +406,5 @@ class Replication(Part):
     def find(self, asker: str, message: FindReplicas) -> None:
         if self._links.has_twins(asker):
             return  # it asks again. An old copy must first hear that its original is running (safety.md S35)
-        linked, partly = tuple(self._links.neighbours()), tuple(sorted(self._replicas.partial))
-        self.effects.send(asker, ReplicasFound(message.number, self._replicas.infos(), linked, partly))
+        replicas, linked = self._replicas, tuple(self._links.neighbours())
+        self.effects.send(asker, ReplicasFound(message.number, replicas.infos(), linked, replicas.partial()))

@@ -249,14 +249,14 @@ class History:
             self._effects.change(PutMeta("recovering", "1" if needed else ""))
             self._effects.retry_requests = True
 
-    def confront(self, position: Position | None, source: str, copied: int = 0) -> None:
+    def confront(self, position: Position | None, source: str, replica_commit: int = 0) -> None:
         """Fence this peer if its history lacks a position that `source` remembers (safety.md S12).
 
-        A replica there is proof, too, as it can be seconds ahead of that position. It was `copied` at a commit that the
-        disk must have had at the start: this process changes no replica before it has heard the holder (S27).
+        A replica there is proof, too, as it can be seconds ahead of that position. The disk must have had its commit at
+        the start: this process changes no replica before it has heard the holder (S27).
         """
         objection = self.commits.objection(position) if position is not None else ""
-        if not objection and copied > self.commits.at_start and source not in self.once_heard:
+        if not objection and replica_commit > self.commits.at_start and source not in self.once_heard:
             objection = ROLLED_BACK
         if objection:
             text = f"{objection} (reported by {source}): `ringipam rejoin` brings it back as a new peer"

@@ -300,8 +300,8 @@ class Links(Part):
         owes_report, unreported = self.unreported(peer)
         # A removed peer would issue what others own by now, until gossip tells it of its removal (safety.md S12).
         contested = self.has_twins(peer) or owes_report or self.members.gone(peer)
-        copied = replica.commit if (replica := self._replicas.known.get(peer)) is not None else 0
-        return Recall(self.history.positions.get(peer), contested, len(self.members), unreported, copied)
+        commit = replica.commit if (replica := self._replicas.known.get(peer)) is not None else 0
+        return Recall(self.history.positions.get(peer), contested, len(self.members), unreported, commit)
 
     def _send(self, link: int, body: Body) -> None:
         """Send over a link that may not be usable."""

@@ -250,7 +250,7 @@ class Spreading(Part):
     def recalled(self, sender: str, recall: Recall) -> None:
         """A peer tells which position of this peer's history it remembers (safety.md S12)."""
         check_ranges(recall.unreported, ALL_ADDRESSES)
-        self.history.confront(recall.position, sender, recall.copied)
+        self.history.confront(recall.position, sender, recall.replica_commit)
         awaits_report = any(self.possession.ring.ranges_of(self.me, *piece) for piece in recall.unreported)
         if recall.contested or awaits_report or recall.members > len(self.members):
             return

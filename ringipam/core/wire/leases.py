@@ -209,13 +209,20 @@ class ReplicaInfo(NamedTuple):
     """How long ago the replica was known to be current."""
 
 
+class PartialReplica(NamedTuple):
+    """A replica that was catching up: it has got leases after its commit, and may lack earlier ones."""
+
+    peer: PeerId
+    reached: Count
+    """The commit of its latest leases."""
+
+
 @message(46)
 class ReplicasFound(Body):
     number: Count
     replicas: Annotated[tuple[ReplicaInfo, ...], limits.PEERS_MAX]
     linked: PeerIds
-    partial: Added[PeerIds] = ()
-    """The peers whose replica has got leases after its commit, and may lack earlier ones."""
+    partial: Added[Annotated[tuple[PartialReplica, ...], limits.PEERS_MAX]] = ()
 
 
 @message(47)

@@ -86,7 +86,7 @@ class Recall(Body):
     """How many members the sender knows. A receiver that knows fewer has yet to learn whom else it must hear."""
     unreported: Added[Spans] = ()
     """Addresses that the sender leases, and whose owners have not confirmed that. It may not know who owns them now."""
-    copied: Added[Count] = 0
+    replica_commit: Added[Count] = 0
     """The receiver's commit at which the sender's replica of its leases was last current; 0 if it has none."""
 
 
