@@ -140,6 +140,25 @@ async def test_a_lease_notes_the_namespace_it_was_made_for(cni: Host, netns: Net
 
 
 @pytest.mark.root
+async def test_a_lease_with_an_earlier_namespace_stays_while_a_process_has_its_address(cni: Host, netns: Netns) -> None:
+    """The container was restarted with the same address, and an old disk has forgotten that."""
+    process = started("unshare", "--net")
+    try:
+        await cni("ADD", conf(ipam={"ranges": [[{"subnet": "10.1.231.0/24"}]]}), netns=netns.path)
+        [lease] = await cni.leases()
+        for command in (("link", "set", "lo", "up"), ("address", "add", lease.interface, "dev", "lo")):
+            await trio.run_process(["nsenter", f"--net=/proc/{process.pid}/ns/net", "ip", *command])
+        netns.remove()
+        reaper = cni.reaper(after_s=300.0, check_interval_s=0.0)
+
+        assert await reaper.check() == await reaper.check() == []
+    finally:
+        process.kill()
+        process.wait()
+    assert await reaper.check() == [lease]
+
+
+@pytest.mark.root
 async def test_an_attachment_whose_namespace_is_gone_is_released_at_the_second_look(cni: Host, netns: Netns) -> None:
     await cni("ADD", conf(ipam=TWO), netns=netns.path)
     reaper = cni.reaper(after_s=300.0, check_interval_s=0.0)

@@ -13,6 +13,7 @@ recorded the boot id, and the network namespace if it could identify that for su
     must find this, so that a runtime that moves or recreates something has finished by then.
 
     * If the kernel reuses the number of the namespace, the container seems to be running, never gone.
+    * The lease stays while any process has its address. One from an old disk can name an earlier namespace.
     * If /proc does not show every thread (those of other users, hidepid), nothing is released.
     * An ADD records a namespace only if the daemon sees the process that executed the plugin, and the path leads to
       the same namespace from there. A daemon in its own process namespace would see no containers at all.
@@ -69,6 +70,8 @@ class Reaper:
         present = [lease for lease in leases if self._can_judge(lease)]
         gone = await self._leases.without_container(present) if present else []
         due = self._abandoned.update(gone, self._check_interval_s)
+        used = await self._leases.in_use(due)
+        due = [lease for lease in due if lease.at not in used]
         if trio.current_time() >= self._after_s:
             due += [lease for lease in leases if self._is_of_earlier_boot(lease)]
         return [lease for lease in due if await self._release(lease)]
