@@ -8,12 +8,13 @@ from test_holder_rings import give_up, two_rings
 from test_replicas import world_of
 
 from ringipam.api.cluster import AddRange, Rejoin, RemovePeers, Resolve
-from ringipam.api.leases import Allocate, AllocateBlock, ClaimAddress, Leases, Release
+from ringipam.api.leases import Allocate, AllocateBlock, ClaimAddress, Leases, Reconcile, Release
 from ringipam.api.request import Verb
 from ringipam.api.views import ShowConflicts
 from ringipam.errors import RequestError
 from ringipam.model.address import parse_cidr
 from ringipam.model.attachment import INTERFACE
+from ringipam.model.config import parse_init
 from ringipam.model.lease import ANONYMOUS, VIA, Lease
 from sim.cluster import World
 
@@ -312,3 +313,25 @@ def test_a_conflict_shows_that_an_old_disk_has_given_a_user_the_address_of_a_con
     world.run_for(60_000)
 
     assert in_doubt(world, "h1") == [str(web.address)]
+
+
+def test_a_resolution_keeps_a_claim_whose_holder_has_an_earlier_lease_from_an_old_replica() -> None:
+    world = world_of(hosts=3, checked=False)
+    host, first = world.hosts["h1"], leased(answer(world, "h1", Allocate("db", None, 5_000)))
+    world.run_for(5_000)
+    world.crash("h3")
+    answer(world, "h1", Release("db"))
+    leased(answer(world, "h1", ClaimAddress("db", first.at, 24, 5_000)))
+    world.run_for(5_000)
+    for name in ("h1", "h2"):
+        world.crash(name)
+    world.lose_disk(host, parse_init("observer", host.settings.dial))
+    for name in ("h3", "h1", "h2"):
+        world.restart(name)
+        world.run_for(15_000)
+
+    assert isinstance(answer(world, "h1", Resolve(first.at, first.at + 1, take=True)), dict)
+    world.run_for(120_000)
+    answer(world, "h1", Reconcile(frozenset(), 60_000))
+
+    assert [lease.at for lease in answer(world, "h1", Leases("db")).leases] == [first.at]

@@ -16,8 +16,10 @@ from collections.abc import Callable, Iterator
 from typing import NamedTuple
 
 from msgspec import UNSET
+from msgspec.structs import replace
 
 from ringipam.api.cluster import Resolve, ResolvedReport
+from ringipam.core.leases import repeated
 from ringipam.core.members.links import Links
 from ringipam.core.part import Messages, Part, Verbs
 from ringipam.core.ring.intervals import Intervals, difference, merged
@@ -29,7 +31,7 @@ from ringipam.core.wire.members import Ping, Standing
 from ringipam.core.wire.space import Dispute
 from ringipam.errors import FencedError, NotFoundError, NotReadyError, RequestError
 from ringipam.model.address import Range, address_text
-from ringipam.model.lease import BLOCK, is_nameless
+from ringipam.model.lease import BLOCK, Lease, is_nameless
 
 SILENT_MS = REPEAT_MS + 2 * TELL_INTERVAL_MS
 """A host that has the address repeats its report within this time."""
@@ -87,7 +89,7 @@ class Resolutions(Part):
         if verb.take:
             self._check_takeable(doubtful)
         for rival in self.history.rivals.within(*within):
-            self.history.rivals.end(rival)
+            self._end_rival(rival)
         if verb.take:
             unsettled = dict(self._unsettled(doubtful))
             self._resolved = {
@@ -114,6 +116,14 @@ class Resolutions(Part):
         self.effects.log("warning", f"the conflict over {self.ranges.describe(start, end)} was resolved by hand")
         resolved = [address_text(start), address_text(end - 1)]
         self.effects.reply(request, ResolvedReport(resolved, self.waits_for(start, end) or UNSET))
+
+    def _end_rival(self, rival: Lease) -> None:
+        """If its holder has an earlier lease of that address, as from an old replica, that one ends no sooner (S39)."""
+        self.history.rivals.end(rival)
+        own = self.leases.at(rival.at)
+        if own is not None and own.id == rival.id and own.lease < rival.lease:
+            later = replace(rival, lease=own.lease)
+            self.use.relabel(repeated.merged(own, later, is_newer=True, was_asked_for=own.lease in self.leases.asked))
 
     def _note_resolved(self, piece: Range, parties: frozenset[str]) -> None:
         """A repeated command does not begin the wait anew: an objection would have ended the first resolution."""
