@@ -335,3 +335,25 @@ def test_a_resolution_keeps_a_claim_whose_holder_has_an_earlier_lease_from_an_ol
     answer(world, "h1", Reconcile(frozenset(), 60_000))
 
     assert [lease.at for lease in answer(world, "h1", Leases("db")).leases] == [first.at]
+
+
+def test_and_one_whose_holder_has_got_the_address_again_from_an_old_disk() -> None:
+    world = world_of(hosts=3, checked=False)
+    host, earlier = world.hosts["h1"], world.hosts["h1"].disk.read()
+    first = leased(answer(world, "h1", Allocate("db", None, 5_000)))
+    leased(answer(world, "h1", ClaimAddress("db", first.at, 24, 5_000)))
+    world.run_for(5_000)
+    for name in world.hosts:
+        world.crash(name)
+    world.went_back(host, earlier, "its disk was put back")
+    world.restart("h1")
+    assert leased(answer(world, "h1", Allocate("db", None, 5_000))).at == first.at
+    for name in ("h2", "h3"):
+        world.restart(name)
+    world.run_for(30_000)
+
+    assert isinstance(answer(world, "h1", Resolve(first.at, first.at + 1, take=True)), dict)
+    world.run_for(120_000)
+    answer(world, "h1", Reconcile(frozenset(), 60_000))
+
+    assert [lease.at for lease in answer(world, "h1", Leases("db")).leases] == [first.at]

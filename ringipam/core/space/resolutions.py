@@ -31,7 +31,7 @@ from ringipam.core.wire.members import Ping, Standing
 from ringipam.core.wire.space import Dispute
 from ringipam.errors import FencedError, NotFoundError, NotReadyError, RequestError
 from ringipam.model.address import Range, address_text
-from ringipam.model.lease import BLOCK, Lease, is_nameless
+from ringipam.model.lease import BLOCK, LASTING, Lease, is_nameless
 
 SILENT_MS = REPEAT_MS + 2 * TELL_INTERVAL_MS
 """A host that has the address repeats its report within this time."""
@@ -118,12 +118,13 @@ class Resolutions(Part):
         self.effects.reply(request, ResolvedReport(resolved, self.waits_for(start, end) or UNSET))
 
     def _end_rival(self, rival: Lease) -> None:
-        """If its holder has an earlier lease of that address, as from an old replica, that one ends no sooner (S39)."""
+        """If its holder has another lease of that address, that one ends no sooner than the rival would (S39)."""
         self.history.rivals.end(rival)
         own = self.leases.at(rival.at)
-        if own is not None and own.id == rival.id and own.lease < rival.lease:
-            later = replace(rival, lease=own.lease)
-            self.use.relabel(repeated.merged(own, later, is_newer=True, was_asked_for=own.lease in self.leases.asked))
+        if own is not None and own.id == rival.id and own.class_ not in LASTING:
+            other, was_asked_for = replace(rival, lease=own.lease), own.lease in self.leases.asked
+            both = repeated.merged(own, other, is_newer=rival.lease > own.lease, was_asked_for=was_asked_for)
+            self.use.relabel(both)
 
     def _note_resolved(self, piece: Range, parties: frozenset[str]) -> None:
         """A repeated command does not begin the wait anew: an objection would have ended the first resolution."""
