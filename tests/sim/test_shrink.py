@@ -241,7 +241,7 @@ def test_shrink_says_all_that_as_json(plant: Planting, tmp_path: Path, capsys: p
     assert said["checker"] == "NoAddressPossessedTwice"
     assert said["file"] == str(out)
     assert said["before"]["hosts"] == 5
-    assert said["after"]["hosts"] == load(out).hosts == 2
+    assert said["after"]["hosts"] == load(out).hosts - len(load(out).without) == 2
     assert said["after"]["events"] < said["before"]["events"]
     assert not said["out_of_time"]
 
