@@ -152,6 +152,8 @@ async def test_a_lease_with_an_earlier_namespace_stays_while_a_process_has_its_a
         reaper = cni.reaper(after_s=300.0, check_interval_s=0.0)
 
         assert await reaper.check() == await reaper.check() == []
+        assert (await cni("DEL", netns="")).done, "as `ctr` sends it when containerd restarts"
+        assert await cni.leases() == [lease]
     finally:
         process.kill()
         process.wait()

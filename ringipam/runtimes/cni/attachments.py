@@ -73,15 +73,18 @@ class Attachments(RuntimeLeases):
         kernel reuses the numbers of namespaces. A call that names none has removed nothing. Then these count too:
 
         * the process of the ADD's path, if the namespace is unknown or not every thread can be seen
-        * any process with the address, if the labels may be those of an earlier container
+        * any process with the address, as the labels may be those of an earlier container, or come from an old disk
         """
         searches = self._searches
         of_this_boot = [one for one in leases if one.labels.get(BOOT, "") == self.boot]
         return [lease for lease in of_this_boot if await self._is_used_elsewhere(lease, netns, searches)]
 
     async def _is_used_elsewhere(self, lease: Lease, netns: str, searches: int) -> bool:
-        if not netns and ASKED_FOR in lease.labels and await self._may_be_anywhere(lease, searches):
+        if await self._is_used_where_it_was(lease, netns, searches):
             return True
+        return not netns and await self._may_be_anywhere(lease, searches)
+
+    async def _is_used_where_it_was(self, lease: Lease, netns: str, searches: int) -> bool:
         if (namespace := lease.labels.get(NETNS_ID)) is None:
             return self._has_process(lease, netns)
         at = self.machine.at
@@ -96,8 +99,11 @@ class Attachments(RuntimeLeases):
         return str(lease.address) in await trio.to_thread.run_sync(self.machine.addresses_in, namespace)
 
     async def _may_be_anywhere(self, lease: Lease, searches: int) -> bool:
-        """Where nothing can be seen, a container of `ctr` counts as running. Other runtimes send DEL after the end."""
-        is_of_ctr = PROCESS_PATH.fullmatch(lease.labels.get(NETNS, "")) is not None
+        """Where nothing can be seen, a container of `ctr` that was asked for again counts as running.
+
+        Other runtimes send DEL after the end.
+        """
+        is_of_ctr = ASKED_FOR in lease.labels and PROCESS_PATH.fullmatch(lease.labels.get(NETNS, "")) is not None
         return (is_of_ctr and await self._namespaces(searches) is None) or bool(await self.in_use([lease]))
 
     def _has_process(self, lease: Lease, netns: str) -> bool:
