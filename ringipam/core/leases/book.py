@@ -85,12 +85,14 @@ def takes_place_of(new: Lease, lost: Lease) -> bool:
 def exclude_each_other(one: Lease, other: Lease) -> bool:
     """Whether two leases cover a common address.
 
-    A container of a block may have an address in it. It has asked for one of the block, after that was leased.
+    A container of a block may have an address in it. It has asked for one of the block, after that was leased. A
+    block of spare addresses has no containers.
     """
     if Range(*one.span).intersect(Range(*other.span)) is None:
         return False
     return not any(
         block.class_ == BLOCK
+        and not spare_pool(block.id)
         and single.class_ != BLOCK
         and single.class_ not in LASTING
         and single.lease > block.lease

@@ -147,10 +147,13 @@ def test_a_marked_block_of_a_stale_replica_is_not_configured_over_a_container_el
 @pytest.mark.parametrize(
     "has_first", [False, True], ids=["nothing is configured", "a later lease has its first address"]
 )
-def test_a_stale_replica_that_answers_first_puts_no_spare_address_over_a_container_of_its_host(has_first: bool) -> None:
+@pytest.mark.parametrize("length", [27, 32])
+def test_a_stale_replica_that_answers_first_puts_no_spare_address_over_a_container_of_its_host(
+    has_first: bool, length: int
+) -> None:
     world, spare, stale, current, _ = with_a_stale_replica(30)
     give_up(world, spare)
-    leased(world, "h2", ClaimAddress("container", spare.at + 2, 27, 5_000))
+    leased(world, "h2", ClaimAddress("container", spare.at + 2, length, 5_000))
     world.run_for(3_000)
     for host in ("h2", current):
         world.crash(host)
