@@ -263,7 +263,7 @@ BODIES: dict[type, st.SearchStrategy[Any]] = {
         some(st.tuples(lease_spans, some(lease_ids))),
     ),
     DropReplica: st.builds(DropReplica, counts),
-    FindReplicas: st.builds(FindReplicas, counts),
+    FindReplicas: st.builds(FindReplicas, counts, spans, digests),
     ReplicasFound: st.builds(
         ReplicasFound,
         counts,

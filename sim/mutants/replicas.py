@@ -66,6 +66,11 @@ MUTANTS = (
         Edit(Recovery._fetched, "self._note_got_back(found, leases)", "pass"),
     ),
     _mutant(
+        "answer-outruns-gossip",
+        "A gateway from an old replica is used before a member's news of its next holder arrives.",
+        Edit(Replication.find, "tell_ahead(self, asker, message)", "pass"),
+    ),
+    _mutant(
         "replica-changed-unheard",
         "A host overwrites the replica of a member that has not confirmed its data.",
         Edit(Replication._may_have_newer, " or peer not in self.history.heard", ""),

@@ -16,6 +16,7 @@ from ringipam.api.leases import Allocate, AllocateBlock, ClaimAddress, Leased, R
 from ringipam.core.space.needs import OWN
 from ringipam.errors import InUseError, NotReadyError
 from ringipam.model.address import Range, parse_address
+from ringipam.model.config import parse_init
 from ringipam.model.lease import ROLE, STATIC, VIA, Lease, gateway_id
 from ringipam.model.plan import Group
 from sim.cluster import World
@@ -330,3 +331,33 @@ def test_a_gateway_from_a_replica_returns_to_its_host_only_when_all_members_have
 
     assert isinstance(early, Leased) if is_on_the_bridge else "still asks h4" in str(early)
     assert leased(answer(world, "h3", ask)) == gateway
+
+
+@pytest.mark.parametrize(("holder", "host"), [("user:bob", "h3"), ("container", "h2")])
+@pytest.mark.parametrize("seed", range(3))
+def test_nor_before_it_has_learned_what_these_know_of_its_next_holder(holder: str, host: str, seed: int) -> None:
+    """h1 has the stale replica. h2 answers through it, so it has not compared its ring and leases with h3."""
+    world = World(seed=seed, hosts=3, copies=2, init="consensus=3", checked=False)
+    ask = Allocate(gateway_id(world.address_range), world.address_range, 9_000, STATIC, {VIA: "cni"})
+    gateway = leased(answer(world, "h3", ask))
+    world.run_for(5_000)
+    world.crash("h1")
+    answer(world, "h3", Release(gateway.id))
+    world.run_for(35_000)
+    leased(answer(world, host, ClaimAddress(holder, gateway.at, 24, 5_000)))
+    world.run_for(5_000)
+    for name in ("h2", "h3"):
+        world.crash(name)
+    world.lose_disk(world.hosts["h3"], parse_init("observer", world.hosts["h3"].settings.dial))
+    for name in ("h1", "h3"):
+        world.restart(name)
+    world.run_for(30_000)
+
+    world.cut("h2", "h3")
+    world.restart("h2")
+    requests = []
+    for _ in range(100):
+        requests.append(world.ask("h3", ask))
+        world.run_for(50)
+
+    assert not [one for one in requests if isinstance(one.answer, Leased) and one.answer.lease.at == gateway.at]

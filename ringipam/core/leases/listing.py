@@ -11,11 +11,14 @@ from sortedcontainers import SortedDict
 
 from ringipam.api.leases import Copied, LeaseList, Leases
 from ringipam.core.exchange import Exchange, Exchanges
+from ringipam.core.leases.ahead import view_of
 from ringipam.core.leases.book import scan
 from ringipam.core.leases.wording import holder_meant
 from ringipam.core.members.naming import host_meant
 from ringipam.core.part import Messages, Part, Verbs
+from ringipam.core.ring.intervals import merged
 from ringipam.core.settings import name_of
+from ringipam.core.space.possession import RANGES_PER_MESSAGE_MAX
 from ringipam.core.state import State
 from ringipam.core.waiting import Waiting
 from ringipam.core.wire.leases import FindReplicas, LeasePage, LeaseQuery, ReplicaInfo, ReplicaQuery, ReplicasFound
@@ -222,14 +225,17 @@ class Listings(Part):
 
     # ── replicas ─────────────────────────────────────────────────────────────────────────────────
 
-    def find(self, done: Callable[[Found], None], *, without: Sequence[str] = ()) -> None:
+    def find(self, done: Callable[[Found], None], *, without: Sequence[str] = (), former: Iterable[str] = ()) -> None:
         """Find out which replicas this host and the reachable members have, then call `done`.
 
-        Members in `without` are not asked.
+        Members in `without` are not asked. The others first say who has the addresses of these `former` peers now.
         """
         may_exist = self.settings.copies or self.history.sought
         asked = [peer for peer in self.members.others() if peer not in without] if may_exist else []
-        self._searches.ask(asked, FindReplicas, SILENT_MS, partial(self._found, done))
+        owned = merged(sorted(piece for peer in former for piece in self.possession.ring.ranges_of(peer)))
+        ranges = tuple(owned)[:RANGES_PER_MESSAGE_MAX]
+        question = partial(FindReplicas, ranges=ranges, view=view_of(self, ranges) if ranges else b"")
+        self._searches.ask(asked, question, SILENT_MS, partial(self._found, done))
 
     def _found(self, done: Callable[[Found], None], search: Exchange[ReplicasFound]) -> None:
         found = Found(search.silent, set(search.answers))

@@ -90,7 +90,7 @@ class Recovery(Part):
                 self._seek(self.me)  # an operator may rejoin before the search has ended
         if former := self._former_peers(self.members.others()):
             self._searching = True
-            self._listings.find(self._found, without=former)
+            self._listings.find(self._found, without=former, former=former)
         elif self.possession.complete():  # so the owners of all addresses are known, and none is a former peer
             self.history.recover(needed=False)
         if self.effects.now >= self._hold_until_ms:
@@ -322,7 +322,8 @@ class Recovery(Part):
             elif back and not (self._searching or self.history.fenced):
                 self._searching = True
                 without = [one for one in self.members.others() if one not in back]
-                self._listings.find(partial(self._found_late, peer, sought.commit), without=without)
+                done = partial(self._found_late, peer, sought.commit)
+                self._listings.find(done, without=without, former=self.history.sought)
 
     def _found_late(self, peer: str, commit: int, found: Found) -> None:
         replica, source = found.replicas.get(peer, (None, ""))

@@ -13,6 +13,7 @@ from hashlib import blake2b
 from ringipam.api.host import Farewell
 from ringipam.core.durable import PutMeta, Replica, Stored
 from ringipam.core.exchange import Exchange, Exchanges
+from ringipam.core.leases.ahead import tell_ahead
 from ringipam.core.leases.book import digest, leases_after, leases_within
 from ringipam.core.members.links import Links
 from ringipam.core.part import Messages, Part, Verbs
@@ -406,5 +407,6 @@ class Replication(Part):
     def find(self, asker: str, message: FindReplicas) -> None:
         if self._links.has_twins(asker):
             return  # it asks again. An old copy must first hear that its original is running (safety.md S35)
+        tell_ahead(self, asker, message)
         replicas, linked = self._replicas, tuple(self._links.neighbours())
         self.effects.send(asker, ReplicasFound(message.number, replicas.infos(), linked, replicas.partial()))

@@ -16,6 +16,7 @@ from ringipam.core.wire.fields import (
     PeerId,
     PeerIds,
     Reason,
+    Spans,
     Wide,
     Word,
     kind_of,
@@ -197,6 +198,10 @@ class FindReplicas(Body):
     """Asks which replicas the receiver has, and which peers it is linked with."""
 
     number: Count
+    ranges: Added[Spans] = ()
+    """Those of the sender's former peers, if it recovers their leases."""
+    view: Added[Hash] = b""
+    """What it knows of these ranges. A receiver that knows something else sends that first (core/leases/ahead.py)."""
 
 
 class ReplicaInfo(NamedTuple):

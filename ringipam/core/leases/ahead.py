@@ -1,0 +1,37 @@
+"""Tells a host that recovers who has the addresses of its former peers now, ahead of the answer that it waits for.
+
+Replicas have no grants and no lasting leases. Gossip would bring them seconds after that answer, when a lease from an
+old replica may be in use again (safety.md S27).
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from hashlib import blake2b
+
+from ringipam.core.gossip.antientropy import segments_in
+from ringipam.core.members.spreading import CHANGES_PAGE, pages
+from ringipam.core.part import Part
+from ringipam.core.ring.fingerprint import encode_range
+from ringipam.core.space.possession import check_ranges
+from ringipam.core.wire.leases import FindReplicas, StoreLasting
+from ringipam.model.address import ALL_ADDRESSES, Range
+
+
+def view_of(part: Part, ranges: Sequence[Range]) -> bytes:
+    """A hash of the owners and lasting leases of these ranges, as this host knows them."""
+    found = blake2b(part.register.digest(ranges), digest_size=16)
+    for piece in ranges:
+        found.update(encode_range(part.possession.ring, *piece))
+    return found.digest()
+
+
+def tell_ahead(part: Part, asker: str, question: FindReplicas) -> None:
+    check_ranges(question.ranges, ALL_ADDRESSES)
+    if not question.ranges or part.history.fenced or question.view == view_of(part, question.ranges):
+        return
+    for segments in segments_in(part.possession.ring, question.ranges):
+        part.effects.send(asker, segments)
+    lasting = [change for piece in question.ranges for change in part.register.within(*piece)]
+    for page in pages(lasting, CHANGES_PAGE):
+        part.effects.send(asker, StoreLasting(0, (), page))
