@@ -28,7 +28,7 @@ from ringipam.core.wire.members import Health, Standing
 from ringipam.errors import RequestError
 from ringipam.model.address import ALL_ADDRESSES
 from ringipam.model.attachment import BOOT
-from ringipam.model.lease import BLOCK, Lease, spare_pool
+from ringipam.model.lease import ACTIVE, BLOCK, Lease, spare_pool
 
 INTERVAL_MS = 1_000
 HOLD_MS = 5_000
@@ -360,10 +360,12 @@ class Recovery(Part):
 
         It is not if its container has got another address in its place. Outside the ranges the routes decide. A
         spare address was taken down unless a socket uses it, so only a mark says that something still needs it. An
-        older replica can have had the lease without its mark.
+        older replica can have had the lease without its mark. If a socket may still use it and another lease has its
+        address, it is needed to show that conflict.
         """
         if spare_pool(lease.id):
-            return bool(lease.marked) and lease.lease not in self.leases.by_number
+            is_hidden = lease.state == ACTIVE and lease.lease > after and self.use.held(*lease.span)
+            return bool(lease.marked or is_hidden) and lease.lease not in self.leases.by_number
         if lease.lease <= after or (lease.ticket and self.ranges.of(lease.at) is None):
             return False
         return not any(takes_place_of(one, lease) for one in self.leases.of(lease.id))

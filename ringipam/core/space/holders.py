@@ -184,7 +184,8 @@ class Holders:
     def may_soon_return(self, lease: Lease) -> bool:
         """Whether `may_return` may only wait for the ring, or for others to notice that a former peer is gone."""
         owners = {claim.owner for claim in self._possession.ring.columns(*lease.span)[1]}
-        return "" in owners or all(map(self._has_ended, owners))
+        is_in_conflict = self._possession.in_conflict.first(*lease.span) is not None
+        return "" in owners or (not is_in_conflict and all(map(self._has_ended, owners)))
 
     def may_resume(self, lease: Lease, *, was_up: bool) -> bool:
         """Whether this host may put the address of a lease on an interface again, without a request."""

@@ -17,7 +17,7 @@ from ringipam.api.leases import Allocate, AllocateBlock, ClaimAddress, Release
 from ringipam.api.views import ShowStatus
 from ringipam.errors import InUseError
 from ringipam.features.spares.requests import KeepSpares, UseSpare
-from ringipam.model.lease import STANDBY, STATE, Lease, spare_id
+from ringipam.model.lease import ACTIVE, STANDBY, STATE, Lease, spare_id
 from ringipam.model.plan import Plan, Pool
 from sim.cluster import World
 
@@ -256,3 +256,26 @@ def test_a_restored_address_that_was_on_its_interface_comes_back_after_a_flush_w
     flushed: Any = answer(world, "h2", KeepSpares(frozenset()))
 
     assert [first for first, *_ in flushed.places] == [used.at]
+
+
+def test_a_conflict_shows_that_a_lease_from_a_stale_replica_has_an_address_that_a_service_has_bound_since() -> None:
+    world = world_of(3, checked=False)
+    web = leased(world, "h2", Allocate("web", None, 5_000))
+    world.run_for(3_000)
+    world.crash("h1")
+    answer(world, "h2", Release("web"))
+    world.run_for(35_000)
+    assert leased(world, "h2", Allocate(spare_id("ready", 1), None, 5_000, "spare", {STATE: ACTIVE})).at == web.at
+    world.run_for(3_000)
+    for host in ("h2", "h3"):
+        world.crash(host)
+    world.restart("h1")
+    lose(world, "empty", world.hosts["h2"].disk.read())
+
+    world.restart("h3")
+    world.run_for(20_000)
+
+    assert in_doubt(world, "h2") == [str(web.address)]
+    assert "in doubt" in str(answer(world, "h2", Allocate("web", None, 5_000)))
+    answer(world, "h2", Release("web"))
+    assert leases_on(world, "h2") == {spare_id("ready", 1)}
