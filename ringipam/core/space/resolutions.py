@@ -31,6 +31,7 @@ from ringipam.core.wire.members import Ping, Standing
 from ringipam.core.wire.space import Dispute
 from ringipam.errors import FencedError, NotFoundError, NotReadyError, RequestError
 from ringipam.model.address import Range, address_text
+from ringipam.model.attachment import ASKED_FOR
 from ringipam.model.lease import BLOCK, LASTING, Lease, is_nameless
 
 SILENT_MS = REPEAT_MS + 2 * TELL_INTERVAL_MS
@@ -118,13 +119,15 @@ class Resolutions(Part):
         self.effects.reply(request, ResolvedReport(resolved, self.waits_for(start, end) or UNSET))
 
     def _end_rival(self, rival: Lease) -> None:
-        """If its holder has another lease of that address, that one ends no sooner than the rival would (S39)."""
+        """If its holder has another lease of that address, that one ends no sooner than the rival would (S39).
+
+        It keeps its other labels, as the numbers do not tell which ADD was the last.
+        """
         self.history.rivals.end(rival)
         own = self.leases.at(rival.at)
         if own is not None and own.id == rival.id and own.class_ not in LASTING:
-            other, was_asked_for = replace(rival, lease=own.lease), own.lease in self.leases.asked
-            both = repeated.merged(own, other, is_newer=rival.lease > own.lease, was_asked_for=was_asked_for)
-            self.use.relabel(both)
+            other, keeps_labels = replace(rival, lease=own.lease), ASKED_FOR not in rival.labels
+            self.use.relabel(repeated.merged(own, other, is_newer=False, was_asked_for=keeps_labels))
 
     def _note_resolved(self, piece: Range, parties: frozenset[str]) -> None:
         """A repeated command does not begin the wait anew: an objection would have ended the first resolution."""
