@@ -149,7 +149,7 @@ TESTED = (
         "S27",
         "older-replica-replaces-the-disk",
         "A host with an old disk drops its leases that an even older replica lacks.",
-        Edit(Recovery._fetched, "peer != self.me or replica.commit > self.history.commits.at_start", "True"),
+        Edit(Recovery._take_first, "peer != self.me or replica.commit > self.history.commits.at_start", "True"),
     ),
     caught_by_tests(
         "S36",

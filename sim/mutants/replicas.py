@@ -63,7 +63,7 @@ MUTANTS = (
     _mutant(
         "later-peer-knew-all",
         "The replica of a later peer replaces leases of an old disk that it never had.",
-        Edit(Recovery._fetched, "self._note_got_back(found, leases)", "pass"),
+        Edit(Recovery._fetched, "self._unknown_to(peer, leases)", "set()"),
     ),
     _mutant(
         "answer-outruns-gossip",

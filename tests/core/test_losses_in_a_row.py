@@ -99,7 +99,9 @@ def test_a_backup_that_is_put_back_keeps_the_leases_that_the_peer_in_between_has
 
     lose(world, "old", disk)
     world.restart("h3")
-    world.run_for(30_000)
+    for _ in range(300):
+        world.run_for(100)
+        assert "late" in leases_on(world, "h2"), "its container could get another address meanwhile"
 
     assert leases_on(world, "h2") == {"early", "late", "last"}
 

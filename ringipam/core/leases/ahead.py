@@ -18,7 +18,7 @@ from ringipam.core.wire.leases import FindReplicas, StoreLasting
 from ringipam.model.address import ALL_ADDRESSES, Range
 
 
-def view_of(part: Part, ranges: Sequence[Range]) -> bytes:
+def digest_of(part: Part, ranges: Sequence[Range]) -> bytes:
     """A hash of the owners and lasting leases of these ranges, as this host knows them."""
     found = blake2b(part.register.digest(ranges), digest_size=16)
     for piece in ranges:
@@ -28,7 +28,7 @@ def view_of(part: Part, ranges: Sequence[Range]) -> bytes:
 
 def tell_ahead(part: Part, asker: str, question: FindReplicas) -> None:
     check_ranges(question.ranges, ALL_ADDRESSES)
-    if not question.ranges or part.history.fenced or question.view == view_of(part, question.ranges):
+    if not question.ranges or part.history.fenced or question.digest == digest_of(part, question.ranges):
         return
     for segments in segments_in(part.possession.ring, question.ranges):
         part.effects.send(asker, segments)

@@ -11,7 +11,7 @@ from sortedcontainers import SortedDict
 
 from ringipam.api.leases import Copied, LeaseList, Leases
 from ringipam.core.exchange import Exchange, Exchanges
-from ringipam.core.leases.ahead import view_of
+from ringipam.core.leases.ahead import digest_of
 from ringipam.core.leases.book import scan
 from ringipam.core.leases.wording import holder_meant
 from ringipam.core.members.naming import host_meant
@@ -232,9 +232,9 @@ class Listings(Part):
         """
         may_exist = self.settings.copies or self.history.sought
         asked = [peer for peer in self.members.others() if peer not in without] if may_exist else []
-        owned = merged(sorted(piece for peer in former for piece in self.possession.ring.ranges_of(peer)))
+        owned = merged(piece for peer in former for piece in self.possession.ring.ranges_of(peer))
         ranges = tuple(owned)[:RANGES_PER_MESSAGE_MAX]
-        question = partial(FindReplicas, ranges=ranges, view=view_of(self, ranges) if ranges else b"")
+        question = partial(FindReplicas, ranges=ranges, digest=digest_of(self, ranges) if ranges else b"")
         self._searches.ask(asked, question, SILENT_MS, partial(self._found, done))
 
     def _found(self, done: Callable[[Found], None], search: Exchange[ReplicasFound]) -> None:

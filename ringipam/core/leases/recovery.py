@@ -48,8 +48,8 @@ class Recovery(Part):
         """The peers that the disk knew at the start. With an old disk, later peers of this host are not among them."""
         self._old_ring = Ring(ALL_ADDRESSES)
         """The ring of an old disk. The leases of a newer replica were made after the grants in it."""
-        self._got_back: str | None = None
-        """The leases of an old disk after this one stay, as the replica of a later peer may lack them."""
+        self._kept: set[str] = set()
+        """The leases of an old disk that the replica of a later peer does not replace."""
         self._settled: set[str] = set()
         """Former peers whose leases cannot be restored."""
         self._reported: set[str] = set()
@@ -175,27 +175,34 @@ class Recovery(Part):
         self._timer.after(INTERVAL_MS if leases is None else 0)
         if leases is None:
             return
+        unknown = self._unknown_to(peer, leases)
+        own_replica, source = found.replicas.get(self.me, (None, ""))
+        is_newer = own_replica is not None and own_replica.commit > self.history.commits.at_start
+        if unknown and own_replica is not None and is_newer and self._is_of_this_boot(own_replica):
+            self._searching = True
+            self._listings.fetch(self.me, source, partial(self._take_first, peer, found, leases, unknown))
+        else:
+            self._take_first(peer, found, leases, unknown, None)
+
+    def _unknown_to(self, peer: str, leases: list[Lease]) -> set[str]:
+        """The leases of an old disk that a later peer with these leases may not have got back before it failed."""
+        if not self.history.fenced or peer == self.me or self.members.gone(self.me):
+            return set()
+        latest = self.history.issued_after
+        got_back = (one.lease for one in leases if one.lease <= latest or self._old_ring.at(one.at).owner == self.me)
+        last = max(got_back, default="")
+        return {number for number in self.leases.by_number if number > last}
+
+    def _take_first(
+        self, peer: str, found: Found, leases: list[Lease], unknown: set[str], newer: list[Lease] | None
+    ) -> None:
+        """Restore from the first replica. `unknown` leases stay, unless a `newer` replica of this peer lacks them."""
+        self._searching = False
+        self._kept = unknown if newer is None else unknown & {lease.lease for lease in newer}
         replica, _ = found.replicas[peer]
         is_newer = peer != self.me or replica.commit > self.history.commits.at_start
-        self._got_back = None
-        if self.history.fenced and peer != self.me and not self.members.gone(self.me):
-            self._note_got_back(found, leases)
         note = partial(self._note_fetched, peer, found, leases)
         self._restore(peer, leases, note, replaces=is_newer and bool(self.history.fenced))
-
-    def _note_got_back(self, found: Found, leases: list[Lease]) -> None:
-        """A later peer with these leases may have failed before it had got all of this peer's back.
-
-        The rest comes from a replica of this peer that is newer than the old disk, as that knows which have ended.
-        Without one, the leases of the old disk stay.
-        """
-        history, (mine, _) = self.history, found.replicas.get(self.me, (None, ""))
-        its = (one for one in leases if one.lease <= history.issued_after or self._old_ring.at(one.at).owner == self.me)
-        last, sought = max((lease.lease for lease in its), default=""), history.sought.get(self.me)
-        if sought and mine and mine.commit > history.commits.at_start and self._is_of_this_boot(mine):
-            history.seek(self.me, Sought(history.commits.at_start, min(sought.after, last), ()))
-        else:
-            self._got_back = last
 
     def _note_fetched(self, peer: str, found: Found, leases: list[Lease]) -> None:
         replica, source = found.replicas[peer]
@@ -254,8 +261,11 @@ class Recovery(Part):
         clone, or the running machine was put back together with its containers.
         """
         latest = self.history.issued_after or max((lease.lease for lease in leases), default="")
-        latest = min(latest, self._got_back) if self._got_back is not None else latest
-        own = [lease for lease in self.leases if lease.lease > latest or not replaces or self.history.was_current]
+        own = [
+            lease
+            for lease in self.leases
+            if lease.lease > latest or not replaces or self.history.was_current or lease.lease in self._kept
+        ]
         # Of a block that was made again, the first number stays: the containers of both are younger than that.
         blocks = {(lease.id, lease.span): lease.lease for lease in leases if lease.class_ == BLOCK}
         own = [replace(lease, lease=blocks.get((lease.id, lease.span), lease.lease)) for lease in own]

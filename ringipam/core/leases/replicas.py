@@ -29,7 +29,7 @@ class Replicas:
         self._undated: set[str] = set(self.known)
         """Peers whose replica may be stored with a commit from before its last change."""
         self._reached = json.decode(stored.meta.get(REACHED, "{}"), type=dict[str, int])
-        """Peer → its commit at which its replica last got leases, and not all that it lacked."""
+        """Peer → the commit of the latest leases that its replica got while it was catching up."""
         for (peer, number), lease in stored.copies.items():
             self._leases.setdefault(peer, SortedDict())[number] = lease
 

@@ -40,6 +40,8 @@ COPY_INTERVAL_MS = 900
 CHECK_INTERVAL_MS = 1_000
 FAREWELL_MS = 100
 """The interval of checks while the host is stopping."""
+QUERY_MS = FAREWELL_MS
+"""The least time between two requests to confirm this host's data."""
 REFRESH_MS = 5_000
 """How often a holder is told that nothing has changed, so that it knows the age of its replica."""
 ANSWER_TIMEOUT_MS = 2_000
@@ -235,7 +237,7 @@ class Replication(Part):
     def _ask_to_confirm(self, peer: str, copy: _Copy) -> None:
         """Ask a holder what it remembers of this host. If it does not confirm, it counts as silent."""
         if self.effects.now >= copy.query_ms:
-            copy.query_ms = self.effects.now + FAREWELL_MS  # at most with each check
+            copy.query_ms = self.effects.now + QUERY_MS
             self.effects.send(peer, RecallQuery())
         if copy.unheard_ms is None:
             copy.unheard_ms = self.effects.now

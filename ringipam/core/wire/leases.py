@@ -200,8 +200,8 @@ class FindReplicas(Body):
     number: Count
     ranges: Added[Spans] = ()
     """Those of the sender's former peers, if it recovers their leases."""
-    view: Added[Hash] = b""
-    """What it knows of these ranges. A receiver that knows something else sends that first (core/leases/ahead.py)."""
+    digest: Added[Hash] = b""
+    """A hash of what it knows there. If the receiver's differs, it sends its data first (core/leases/ahead.py)."""
 
 
 class ReplicaInfo(NamedTuple):
