@@ -1,7 +1,7 @@
 """Tells a host that recovers who has the addresses of its former peers now, ahead of the answer that it waits for.
 
 Replicas have no grants and no lasting leases. Gossip would bring them seconds after that answer, when a lease from an
-old replica may be in use again (safety.md S27).
+old replica may be in use again, or one whose address was granted back has been dropped (safety.md S27).
 """
 
 from __future__ import annotations
@@ -13,9 +13,17 @@ from ringipam.core.gossip.antientropy import segments_in
 from ringipam.core.members.spreading import CHANGES_PAGE, pages
 from ringipam.core.part import Part
 from ringipam.core.ring.fingerprint import encode_range
-from ringipam.core.space.possession import check_ranges
+from ringipam.core.ring.intervals import merged
+from ringipam.core.space.possession import RANGES_PER_MESSAGE_MAX, check_ranges
 from ringipam.core.wire.leases import FindReplicas, StoreLasting
 from ringipam.model.address import ALL_ADDRESSES, Range
+
+
+def once_owned(part: Part, peers: set[str]) -> tuple[Range, ...]:
+    """What these peers own, or have granted and may have got back; as many ranges as a message holds."""
+    segments = part.possession.ring.segments(*ALL_ADDRESSES) if peers else ()
+    found = merged(Range(start, end) for start, end, claim in segments if claim.owner in peers or claim.writer in peers)
+    return tuple(found)[:RANGES_PER_MESSAGE_MAX]
 
 
 def digest_of(part: Part, ranges: Sequence[Range]) -> bytes:

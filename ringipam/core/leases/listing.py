@@ -11,14 +11,12 @@ from sortedcontainers import SortedDict
 
 from ringipam.api.leases import Copied, LeaseList, Leases
 from ringipam.core.exchange import Exchange, Exchanges
-from ringipam.core.leases.ahead import digest_of
+from ringipam.core.leases.ahead import digest_of, once_owned
 from ringipam.core.leases.book import scan
 from ringipam.core.leases.wording import holder_meant
 from ringipam.core.members.naming import host_meant
 from ringipam.core.part import Messages, Part, Verbs
-from ringipam.core.ring.intervals import merged
 from ringipam.core.settings import name_of
-from ringipam.core.space.possession import RANGES_PER_MESSAGE_MAX
 from ringipam.core.state import State
 from ringipam.core.waiting import Waiting
 from ringipam.core.wire.leases import FindReplicas, LeasePage, LeaseQuery, ReplicaInfo, ReplicaQuery, ReplicasFound
@@ -232,8 +230,7 @@ class Listings(Part):
         """
         may_exist = self.settings.copies or self.history.sought
         asked = [peer for peer in self.members.others() if peer not in without] if may_exist else []
-        owned = merged(piece for peer in former for piece in self.possession.ring.ranges_of(peer))
-        ranges = tuple(owned)[:RANGES_PER_MESSAGE_MAX]
+        ranges = once_owned(self, {*former})
         question = partial(FindReplicas, ranges=ranges, digest=digest_of(self, ranges) if ranges else b"")
         self._searches.ask(asked, question, SILENT_MS, partial(self._found, done))
 

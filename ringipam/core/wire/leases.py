@@ -199,7 +199,7 @@ class FindReplicas(Body):
 
     number: Count
     ranges: Added[Spans] = ()
-    """Those of the sender's former peers, if it recovers their leases."""
+    """Those that the sender's former peers own or have granted, if it recovers their leases."""
     digest: Added[Hash] = b""
     """A hash of what it knows there. If the receiver's differs, it sends its data first (core/leases/ahead.py)."""
 
