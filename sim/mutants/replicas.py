@@ -8,6 +8,7 @@ from ringipam.core.leases.recovery import Recovery
 from ringipam.core.leases.replication import Replication
 from ringipam.core.members.history import History
 from ringipam.core.members.scopes import Scopes
+from ringipam.core.members.spreading import Spreading
 from ringipam.core.space.holders import Holders
 from sim.mutants.mutant import Edit, caught_by_tests
 
@@ -69,6 +70,11 @@ MUTANTS = (
         "answer-outruns-gossip",
         "A gateway from an old replica is used before a member's news of its next holder arrives.",
         Edit(Replication.find, "tell_ahead(self, asker, message)", "pass"),
+    ),
+    _mutant(
+        "objection-is-sent-once",
+        "A member forgets the position of an earlier process, although its objection was lost on the way.",
+        Edit(Spreading._compare_position, "can_hear = is_answer or", "can_hear = True or"),
     ),
     _mutant(
         "replica-changed-unheard",

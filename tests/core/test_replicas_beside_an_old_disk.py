@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import Any
+
 import pytest
 from holders import answer, in_doubt, leased
 from test_late_replicas import lose
@@ -10,6 +12,7 @@ from test_replicas import SOON_MS, allocate, copies_of, leases_on, world_of
 from ringipam.api.host import Farewell
 from ringipam.api.leases import ClaimAddress, Release
 from ringipam.core.members.history import History
+from ringipam.core.wire.links import Envelope, Message
 from ringipam.model.address import parse_address
 from sim.cluster import World
 
@@ -169,3 +172,26 @@ def test_a_replica_shows_a_rollback_before_its_holder_has_heard_the_position(see
     lose(world, "old", earlier)
 
     assert leases_on(world, "h2") == {"first", "forgotten"}
+
+
+def test_s12_a_member_keeps_the_position_of_the_earlier_process_while_its_objection_cannot_arrive() -> None:
+    """The old disk has overtaken that position, and h2 has restarted. Relays lose what is meant for it."""
+    world = old_disk_beside_h3(0, 2)
+    world.crash("h2")
+    world.restart("h2")
+    world.run_for(10_000)
+    world.cut("h1", "h2")
+    lost = world.network._lost
+
+    def loses(end: Any, message: Message) -> bool:
+        is_relayed_to_h2 = isinstance(message, Envelope) and message.target == world.hosts["h2"].settings.peer
+        return is_relayed_to_h2 or lost(end, message)
+
+    world.network._lost = loses
+    world.restart("h1")
+    world.run_for(15_000)
+    world.network._lost = lost
+    world.network.mend_all()
+    world.run_for(30_000)
+
+    assert "forgotten" in leases_on(world, "h2")

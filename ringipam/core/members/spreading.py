@@ -210,19 +210,24 @@ class Spreading(Part):
             self.effects.send(peer, answer)
         self._probing.at(self.members.deadline)
         if not isinstance(body, PingRequest) and body.position is not None:
-            self._compare_position(sender, body.position)
+            self._compare_position(sender, body.position, is_answer=isinstance(body, Ack))
 
-    def _compare_position(self, sender: str, position: Position) -> None:
-        """Remind a peer of its last position if the new one does not follow it: it lost data, or runs twice (S13)."""
+    def _compare_position(self, sender: str, position: Position, *, is_answer: bool) -> None:
+        """Remind a peer of its last position if the new one does not follow it: it lost data, or runs twice (S13).
+
+        That of an earlier process is kept, and repeated, until a link or an answer shows that messages reach the peer.
+        """
         if sender not in self.members:
             return  # the origin of a relayed message may be invented
         self.members.heard_ms[sender] = self.effects.now
         self._note_namesakes(sender)
         before = self._last.get(sender) or self.history.positions.get(sender)
-        self._last[sender] = position
+        can_hear = is_answer or self._links.link_to(sender) is not None
+        if can_hear or before is None or before.nonce == position.nonce:
+            self._last[sender] = position
         if before is not None and (before.nonce != position.nonce or before.number > position.number):
             self.effects.send(sender, replace(self._links.recall(sender), position=before))
-        self.history.note_position(sender, position, confronted=True)
+        self.history.note_position(sender, position, confronted=can_hear)
 
     def _note_namesakes(self, sender: str) -> None:
         """Tell all hosts if two have one name. They speak in turns, unlike a host that came back as another peer."""
