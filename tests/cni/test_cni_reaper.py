@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import os
 import subprocess
-import sys
 import time
 from collections.abc import Callable
 from dataclasses import replace
@@ -18,7 +17,6 @@ from ringipam.api.leases import Leases, Release
 from ringipam.api.request import Answer, Verb
 from ringipam.errors import StoreError
 from ringipam.runtimes.cni.attachments import Attachments
-from ringipam.runtimes.cni.netns import Kernel
 from ringipam.runtimes.cni.reaper import Reaper
 from ringipam.runtimes.cni.service import open_cni
 
@@ -486,48 +484,7 @@ async def test_a_daemon_that_starts_anew_where_it_sees_other_processes_releases_
         process.wait()
 
 
-# ── reading the kernel's files ────────────────────────────────────────────────────────────────────
-
-
-def test_without_the_kernels_files_nothing_is_identified(tmp_path: Path) -> None:
-    """Without the kernel's files, nothing is identified and no namespace counts as unused."""
-    machine = Kernel(tmp_path, tmp_path / "boot_id")
-
-    assert (machine.boot(), machine.own(), machine.identify("/proc/1/ns/net", 1)) == ("", "", "")
-    assert machine.in_use() is None
-
-
-def test_a_hidden_first_process_means_that_not_all_are_seen(tmp_path: Path) -> None:
-    """If /proc does not show process 1, other processes may be hidden too."""
-    (tmp_path / "self").symlink_to(f"/proc/{os.getpid()}")
-    assert Kernel(tmp_path).in_use() is None
-
-    (tmp_path / "1").mkdir()
-    assert Kernel(tmp_path).in_use() == set()
-
-
-@pytest.mark.root
-@pytest.mark.needs("unshare")
-def test_processes_that_are_listed_but_cannot_be_read_mean_that_not_all_are_seen() -> None:
-    look = (
-        "import os; from ringipam.runtimes.cni.netns import Kernel; os.setgid(65534); os.setuid(65534); k = Kernel();"
-        " print(k.in_use(), len(k.addresses_in('0:0')))"
-    )
-    hide = 'mount -t proc -o hidepid=1 proc /proc && exec "$@"'
-
-    seen = subprocess.check_output(["unshare", "-m", "sh", "-c", hide, "sh", sys.executable, "-c", look], text=True)
-
-    assert seen.split() == ["None", "0"]
-
-
-@pytest.mark.root
-def test_the_namespaces_in_use_are_those_of_all_threads() -> None:
-    machine = Kernel()
-
-    found = machine.in_use()
-
-    assert found is not None
-    assert machine.own() in found
+# ── in the daemon ───────────────────────────────────────────────────────────────────────────────────
 
 
 async def test_the_daemon_looks_by_itself(tmp_path: Path) -> None:

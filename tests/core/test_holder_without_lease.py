@@ -315,6 +315,14 @@ def test_a_conflict_shows_that_an_old_disk_has_given_a_user_the_address_of_a_con
     assert in_doubt(world, "h1") == [str(web.address)]
 
 
+def kept_after_take_and_reconcile(world: World, lease: Lease) -> list[int]:
+    """The addresses that its holder has on h1 after the conflict is resolved, and `reconcile` lists no container."""
+    assert isinstance(answer(world, "h1", Resolve(lease.at, lease.at + 1, take=True)), dict)
+    world.run_for(120_000)
+    answer(world, "h1", Reconcile(frozenset(), 60_000))
+    return [one.at for one in answer(world, "h1", Leases(lease.id)).leases]
+
+
 def test_a_resolution_keeps_a_claim_whose_holder_has_an_earlier_lease_from_an_old_replica() -> None:
     world = world_of(hosts=3, checked=False)
     host, first = world.hosts["h1"], leased(answer(world, "h1", Allocate("db", None, 5_000)))
@@ -330,11 +338,7 @@ def test_a_resolution_keeps_a_claim_whose_holder_has_an_earlier_lease_from_an_ol
         world.restart(name)
         world.run_for(15_000)
 
-    assert isinstance(answer(world, "h1", Resolve(first.at, first.at + 1, take=True)), dict)
-    world.run_for(120_000)
-    answer(world, "h1", Reconcile(frozenset(), 60_000))
-
-    assert [lease.at for lease in answer(world, "h1", Leases("db")).leases] == [first.at]
+    assert kept_after_take_and_reconcile(world, first) == [first.at]
 
 
 def test_and_one_whose_holder_has_got_the_address_again_from_an_old_disk() -> None:
@@ -352,8 +356,4 @@ def test_and_one_whose_holder_has_got_the_address_again_from_an_old_disk() -> No
         world.restart(name)
     world.run_for(30_000)
 
-    assert isinstance(answer(world, "h1", Resolve(first.at, first.at + 1, take=True)), dict)
-    world.run_for(120_000)
-    answer(world, "h1", Reconcile(frozenset(), 60_000))
-
-    assert [lease.at for lease in answer(world, "h1", Leases("db")).leases] == [first.at]
+    assert kept_after_take_and_reconcile(world, first) == [first.at]
