@@ -13,6 +13,7 @@ from ringipam.core.events import FindPastLeases
 from ringipam.core.exchange import Exchange, Exchanges
 from ringipam.core.leases.confirmations import Confirmations
 from ringipam.core.leases.finder import may_still_use
+from ringipam.core.leases.silence import GONE_OR_BACK
 from ringipam.core.part import Messages, Part, Verbs
 from ringipam.core.settings import name_of
 from ringipam.core.state import State
@@ -74,10 +75,7 @@ class Explaining(Part):
                 text = f"{shown} cannot be the gateway: {holder.id} on {holder.host} has it"
                 self.effects.reply(request, InUseError(text))
             elif owner in silent and not self.use.is_gateway_already(address, owner):
-                text = (
-                    f"{name_of(owner)} owns the gateway {shown} and cannot be reached: start it again, or remove it"
-                    " if it is off for good"
-                )
+                text = f"{name_of(owner)} owns the gateway {shown} and cannot be reached: {GONE_OR_BACK}"
                 self.effects.reply(request, NotReadyError(text))
             else:
                 is_certain = owner not in silent if owner else self.possession.complete() and not silent

@@ -177,8 +177,8 @@ class Recovery(Part):
             return
         unknown = self._unknown_to(peer, leases)
         own_replica, source = found.replicas.get(self.me, (None, ""))
-        is_newer = own_replica is not None and own_replica.commit > self.history.commits.at_start
-        if unknown and own_replica is not None and is_newer and self._is_of_this_boot(own_replica):
+        at_start = self.history.commits.at_start
+        if unknown and own_replica is not None and own_replica.commit > at_start and self._is_of_this_boot(own_replica):
             self._searching = True
             self._listings.fetch(self.me, source, partial(self._take_first, peer, found, leases, unknown))
         else:
