@@ -9,6 +9,7 @@ import trio
 
 from ringipam.model.lease import Lease
 from ringipam.runtimes.engine import addresses_in_containers
+from ringipam.runtimes.search import SharedSearch
 from ringipam.server.questions import leases_of, release
 from ringipam.server.routes import Asker
 
@@ -24,6 +25,7 @@ class RuntimeLeases:
     def __init__(self, asker: Asker, via: str) -> None:
         self.asker = asker
         self._via = via
+        self._addresses = SharedSearch(addresses_in_containers)
         self._kept_for: dict[str, str] = {}
         """Number of a lease → the process for which it was kept, so that the log says that once."""
 
@@ -33,7 +35,7 @@ class RuntimeLeases:
 
     async def in_use(self, leases: Sequence[Lease]) -> set[int]:
         """Return the addresses of `leases` that a process still has, although its engine has no container for them."""
-        processes = await addresses_in_containers() if leases else {}
+        processes = await self._addresses.after(self._addresses.begun) if leases else {}
         found = [lease for lease in leases if lease.at in processes]
         for lease in found:
             if self._kept_for.get(lease.lease) != (process := processes[lease.at]):

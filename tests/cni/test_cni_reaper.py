@@ -16,6 +16,7 @@ from calling import Host, Netns, conf, machine_of, open_host, started
 from ringipam.api.leases import Leases, Release
 from ringipam.api.request import Answer, Verb
 from ringipam.errors import StoreError
+from ringipam.runtimes import engine
 from ringipam.runtimes.cni.attachments import Attachments
 from ringipam.runtimes.cni.reaper import Reaper
 from ringipam.runtimes.cni.service import open_cni
@@ -538,7 +539,7 @@ async def test_thousands_of_leases_are_looked_through(cni: Host) -> None:
 
 
 @pytest.mark.root
-async def test_dels_of_ended_containers_share_their_searches_of_all_threads(
+async def test_dels_of_ended_containers_share_their_searches_of_all_processes(
     cni: Host, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """After a restart of the daemon, every ADD waits for the stored DELs."""
@@ -555,10 +556,13 @@ async def test_dels_of_ended_containers_share_their_searches_of_all_threads(
             time.sleep(0.2)
         return listdir(path)
 
+    scanned: list[object] = []
     monkeypatch.setattr(os, "listdir", slowly)
+    monkeypatch.setattr(engine, "_addresses_in_containers", lambda: scanned.append(time.sleep(0.2)) or {})
     async with trio.open_nursery() as nursery:
         for name in containers:
             nursery.start_soon(cni, "DEL", conf(ipam=TWO), name, "")
 
     assert await cni.leases() == []
     assert 1 <= len(listed) <= 5
+    assert 1 <= len(scanned) <= 5

@@ -14,6 +14,7 @@ from ringipam.runtimes.cni.call import Call
 from ringipam.runtimes.cni.netns import PROCESS_PATH, Kernel, is_quick
 from ringipam.runtimes.cni.requested import POD_LABELS
 from ringipam.runtimes.leases import RuntimeLeases
+from ringipam.runtimes.search import SharedSearch
 from ringipam.server.routes import Asker
 
 
@@ -28,11 +29,7 @@ class Attachments(RuntimeLeases):
         self.host_netns = machine.own()
         self.processes = machine.processes()
         """The process namespace from which containers are seen."""
-        self._searching = trio.Lock()
-        self._searches = 0
-        """How many searches of all threads have begun."""
-        self._searched: tuple[int, set[str] | None] = 0, None
-        """The number of the last one that has ended, and what it found."""
+        self._namespaces = SharedSearch(lambda: trio.to_thread.run_sync(self.machine.in_use))
 
     def labels(self, call: Call, network: str, args: Mapping[str, str], namespace: str) -> dict[str, str]:
         """Return all labels except `SET`. Those for people and the reaper are left out if they do not fit."""
@@ -75,14 +72,13 @@ class Attachments(RuntimeLeases):
         * the process of the ADD's path, if the namespace is unknown or not every thread can be seen
         * any process with the address, as the labels may be those of an earlier container, or come from an old disk
         """
-        searches = self._searches
+        searches = self._namespaces.begun
         of_this_boot = [one for one in leases if one.labels.get(BOOT, "") == self.boot]
-        return [lease for lease in of_this_boot if await self._is_used_elsewhere(lease, netns, searches)]
-
-    async def _is_used_elsewhere(self, lease: Lease, netns: str, searches: int) -> bool:
-        if await self._is_used_where_it_was(lease, netns, searches):
-            return True
-        return not netns and await self._may_be_anywhere(lease, searches)
+        used = {one.at for one in of_this_boot if await self._is_used_where_it_was(one, netns, searches)}
+        if not netns:
+            used |= {one.at for one in of_this_boot if await self._may_run_unseen(one, searches)}
+            used |= await self.in_use([one for one in of_this_boot if one.at not in used])
+        return [lease for lease in of_this_boot if lease.at in used]
 
     async def _is_used_where_it_was(self, lease: Lease, netns: str, searches: int) -> bool:
         if (namespace := lease.labels.get(NETNS_ID)) is None:
@@ -91,31 +87,23 @@ class Attachments(RuntimeLeases):
         named = at(netns) if is_quick(netns) else await trio.to_thread.run_sync(at, netns)
         if namespace in (named, self.host_netns):
             return False
-        in_use = await self._namespaces(searches)
+        in_use = await self._namespaces.after(searches)
         if in_use is None and self._has_process(lease, netns):
             return True
         if in_use is not None and namespace not in in_use:
             return False
         return str(lease.address) in await trio.to_thread.run_sync(self.machine.addresses_in, namespace)
 
-    async def _may_be_anywhere(self, lease: Lease, searches: int) -> bool:
+    async def _may_run_unseen(self, lease: Lease, searches: int) -> bool:
         """Where nothing can be seen, a container of `ctr` that was asked for again counts as running.
 
         Other runtimes send DEL after the end.
         """
         is_of_ctr = ASKED_FOR in lease.labels and PROCESS_PATH.fullmatch(lease.labels.get(NETNS, "")) is not None
-        return (is_of_ctr and await self._namespaces(searches) is None) or bool(await self.in_use([lease]))
+        return is_of_ctr and await self._namespaces.after(searches) is None
 
     def _has_process(self, lease: Lease, netns: str) -> bool:
         return not netns and self.machine.names_process(lease.labels.get(NETNS, ""))
-
-    async def _namespaces(self, searches: int) -> set[str] | None:
-        """Ask a search that is later than the first `searches`. Calls share one, as a host can have many threads."""
-        async with self._searching:
-            if self._searched[0] <= searches:
-                self._searches += 1
-                self._searched = self._searches, await trio.to_thread.run_sync(self.machine.in_use)
-        return self._searched[1]
 
     async def without_container(self, leases: Iterable[Lease]) -> list[Lease]:
         """Return the leases whose network namespace is not at its path any more and has no thread.
