@@ -31,6 +31,8 @@ RETRY_S = 1.0
 LOOK_S = 3.0
 """How often the networks of this host are looked up."""
 FORGET_S = 0.25
+FAILED = "FAILED to start up"
+"""dnsmasq writes this after the reason."""
 PROGRAMS = "/usr/sbin:/sbin:/usr/local/sbin:/usr/bin:/usr/local/bin"
 
 
@@ -63,7 +65,7 @@ class DhcpKeeper:
         """That of our own server, or "" if it does not run."""
         self._process: trio.Process | None = None
         self._said = ""
-        """The last line that it has written."""
+        """The last reason that it has written."""
         self._problem = ""
 
     def warnings(self) -> list[str]:
@@ -236,10 +238,12 @@ class DhcpKeeper:
             await trio.sleep(FORGET_S)
 
     async def _listen(self, process: trio.Process) -> None:
-        """Read what our server writes. Only the last line is of interest, if it ends."""
+        """Read what our server writes. Only the last reason is of interest, if it ends."""
         assert process.stderr is not None
         async for said in process.stderr:
-            self._said = said.decode(errors="replace").strip().rpartition("\n")[2]
+            for line in said.decode(errors="replace").splitlines():
+                if line and not line.endswith(FAILED):
+                    self._said = line.split(": ", 1)[-1]  # without the process id, which differs with each attempt
         await process.wait()
 
     async def _stop(self) -> None:

@@ -377,3 +377,20 @@ def test_no_address_is_released_while_a_dnsmasq_that_the_daemon_cannot_find_offe
         stop(server)
         command = *RINGIPAM, "machine", "remove", "m1", "--socket", str(host.socket)
         until("no server offers it", lambda: not run(*command, check=False) and not host.view("machines")["machines"])
+
+
+class HostWithoutOtherGroups(Host):
+    """Its daemon runs as root, but may not change its group, which dnsmasq then tries."""
+
+    def command(self, *options: str) -> list[str]:
+        return ["setpriv", "--bounding-set", "-setgid", *super().command(*options)]
+
+
+def test_status_says_why_dnsmasq_does_not_start(tmp_path: Path) -> None:
+    with Lab(tmp_path, 1, POOL, host_type=HostWithoutOtherGroups) as lab:
+        (host,) = lab.hosts
+        host.launch("--init", "alone", "--dhcp", "own")
+        (tmp_path / "plan").write_text(PLAN)
+        host.cli("apply", str(tmp_path / "plan"), "--yes")
+
+        until("status says why", lambda: told(host, "dnsmasq has ended: failed to change group-id"), 60)
