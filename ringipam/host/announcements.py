@@ -22,8 +22,8 @@ SEARCHES, SEARCH_S = 3, 0.1
 """How often another user of an address is searched for, and how long it may take to answer."""
 WATCHED_S = 70.0
 """How long a free address is watched. That is longer than the result of its search counts."""
-SHOWN_S = 60.0
-"""How long `status` shows another user of an address after it was heard."""
+RECHECK_S = 3.0
+"""How often another user of an address is searched for again. After a partition, a member takes it down by itself."""
 DEFEND_S = 10.0
 """If another host claims an address of this one, it is announced again at most this often."""
 
@@ -43,8 +43,8 @@ class Announcements:
         """For each search under way: device and address → the MAC address of another host that has it."""
         self._free: dict[tuple[int, int], float] = {}
         """Device and address that nobody had when it was searched for → until when it is watched."""
-        self._rivals: dict[int, tuple[str, float]] = {}
-        """Address that is up here → who else uses it, and when that was noticed last."""
+        self._rivals: dict[Interface, str] = {}
+        """Address that is up here → who else uses it."""
         self.on_claim: Callable[[int, int, str], None]
         """Called with device, address and MAC address if somebody claims an address that was given to `watch`."""
         self._has_changed = False
@@ -70,7 +70,7 @@ class Announcements:
         """Announce addresses until cancelled."""
         self._listener = Listener(self._claimed)
         with Announcer() as self._announcer:
-            async with running(self._listener.run):
+            async with running(self._listener.run, self._keep_checking_rivals):
                 task_status.started()
                 await self._keep_announcing()
 
@@ -84,6 +84,17 @@ class Announcements:
             with trio.move_on_after(max(0.0, min(next_s - now_s(), REFRESH_S))):
                 await self._wake.wait()
             self._wake = trio.Event()
+
+    async def _keep_checking_rivals(self) -> None:
+        while True:
+            await trio.sleep(RECHECK_S)
+            for device in {place.device for place in self._rivals}:
+                places, found = [place for place in self._rivals if place.device == device], {}
+                with suppress(OSError):  # the interface is down
+                    found = await self.find_others(device, [place.address for place in places])
+                for place in places:
+                    if place.address not in found:
+                        self._rivals.pop(place, None)
 
     def _announce_due(self) -> None:
         now = now_s()
@@ -113,7 +124,7 @@ class Announcements:
         self._has_new = trio.Event()
 
     def remove(self, place: Interface) -> None:
-        for known in (self._until_s, self._due_s, self._listed, self._defended_s):
+        for known in (self._until_s, self._due_s, self._listed, self._defended_s, self._rivals):
             known.pop(place, None)
         self._has_changed = True
 
@@ -156,9 +167,8 @@ class Announcements:
     def warnings(self) -> list[str]:
         """The addresses that are up here and that another machine uses, too."""
         return [
-            f"{address_text(address)}, which is up here, is also used by {mac}: remove it from that machine"
-            for address, (mac, seen_s) in self._rivals.items()
-            if now_s() < seen_s + SHOWN_S
+            f"{address_text(place.address)}, which is up here, is also used by {mac}: remove it from that machine"
+            for place, mac in self._rivals.items()
         ]
 
     def repeat(self) -> None:
@@ -186,5 +196,6 @@ class Announcements:
             if self._defended_s.get(place, 0.0) + DEFEND_S <= now_s():
                 self._defended_s[place] = now_s()
                 self._schedule([place], 0.0)
-                self._rivals[place.address] = mac, now_s()
-                logger.warning("%s, which is up here, is also used by %s", address_text(place.address), mac)
+                if place not in self._rivals:
+                    logger.warning("%s, which is up here, is also used by %s", address_text(place.address), mac)
+                self._rivals[place] = mac

@@ -14,7 +14,7 @@ import pytest
 import trio
 
 from ringipam.features.routes.host import Ways, own_next_hops
-from ringipam.host.announcements import Announcements
+from ringipam.host.announcements import RECHECK_S, Announcements
 from ringipam.host.upkeep import running
 from ringipam.kernel import firewall, nftables
 from ringipam.kernel.addresses import VIRTUAL, AddressTable, Interface, Present, add_address, addresses, preceding
@@ -129,6 +129,38 @@ def test_two_searches_for_one_address_at_the_same_time_both_find_its_user(hosts:
     inside(hosts[0], partial(trio.run, search))
 
     assert found == [address, address]
+
+
+@pytest.mark.parametrize("ends", ["there", "here"])
+def test_another_user_of_an_address_is_named_as_long_as_both_have_it(hosts: list[str], ends: str) -> None:
+    """Otherwise an operator would remove it from the only host that has it."""
+
+    async def watch() -> None:
+        with Netlink() as netlink, Changes(INTERFACES) as changes, inside(hosts[1], Netlink) as there:
+            add_veth(netlink, "eth0", "eth0", hosts[1])
+            set_up(netlink, "eth0")
+            set_up(there, "eth0")
+            add_address(there, "eth0", "192.0.2.7/24")
+            announcements = Announcements(AddressTable(netlink, changes))
+            place = Interface(index_of(netlink, "eth0"), parse_address("192.0.2.7"), 24)
+            async with running(announcements.run):
+                await trio.sleep(1.5)  # until the link runs
+                announcements.put(place)
+                with trio.fail_after(20):
+                    while not announcements.warnings():
+                        await announcements.find_others(place.device, [place.address])
+                await trio.sleep(RECHECK_S + 1)
+                assert announcements.warnings()
+
+                if ends == "here":
+                    announcements.remove(place)
+                else:
+                    await trio.run_process(["ip", "-n", hosts[1], "address", "flush", "dev", "eth0"])
+                with trio.fail_after(20):
+                    while announcements.warnings():
+                        await trio.sleep(0.1)
+
+    inside(hosts[0], partial(trio.run, watch))
 
 
 @pytest.mark.skipif(shutil.which("nft") is None, reason="needs nft")
