@@ -101,7 +101,7 @@ TESTED = (
         "S32",
         "ring-given-up-for-none",
         "A host gives up its ring for one that refuses it, so nobody hears of its leases.",
-        Edit(Links.check_other_ring_fits, "if offered and", "if False and"),
+        Edit(Links.check_other_ring, "if offered and", "if False and"),
     ),
     caught_by_tests(
         "S32",

@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 
 from ringipam.api.cluster import Connect
-from ringipam.core.durable import Stored
+from ringipam.core.durable import PutMeta, Stored
 from ringipam.core.events import Dial
 from ringipam.core.members.wishes import Wishes
 from ringipam.core.part import Part
@@ -43,6 +43,8 @@ class Dialler(Part):
 
         They elect a new ring, so `connect` and `forget` do not change them (safety.md S5).
         """
+        self.connected = ""
+        """The address of the latest `connect` in this process."""
         self._wishes = Wishes(stored, state.effects)
         for address in (*self.settings.dial, *self._wishes.connected):
             if address not in self._wishes.forgotten:  # a member there is dialled all the same
@@ -53,6 +55,10 @@ class Dialler(Part):
             self.add_target(address, configured=False)
 
     def connect(self, request: int, verb: Connect) -> None:
+        if self.history.given_up and self.history.returns_to:  # the ring that it was to join may be gone
+            self.history.returns_to = ""
+            self.effects.change(PutMeta("returns to", ""))
+        self.connected = verb.address
         self.add_target(verb.address, configured=True)
         self._wishes.connect(verb.address)
         self._dial()

@@ -31,7 +31,7 @@ class Greetings:
 
     @property
     def _own_ring(self) -> str:
-        """The ring that this host is in, or that it returns to as a new peer; "" if it may join any."""
+        """The ring that this host is in, or that it is to join as a new peer; "" if it may join any."""
         return self._possession.cluster or self._history.returns_to
 
     def manages(self, ranges: Iterable[Cidr]) -> bool:

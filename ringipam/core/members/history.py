@@ -71,7 +71,7 @@ class History:
         self.restores = 0
         """How often this process has taken leases from a replica."""
         self.returns_to = stored.meta.get("returns to", "")
-        """The ring that this host was in before it became a new peer. It joins no other one, whoever dials it first."""
+        """The ring in which this host wanted to be as a new peer. It joins no other one, whoever dials it first."""
         self.successor = stored.meta.get("successor", "")
         """The peer id that a rejoin gives this host. It is kept between attempts, as members store it."""
         self.fenced = stored.meta.get("fenced", "")

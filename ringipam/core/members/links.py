@@ -60,8 +60,8 @@ class _Refusal:
     seen_ms: int
     has_ring: bool = False
     """The other host has a ring, and this one has none."""
-    foreign: bool = False
-    """The two hosts belong to different rings."""
+    foreign: str = ""
+    """The ring of the other host, if the two belong to different ones."""
     ranges: tuple[Cidr, ...] = ()
     """The ranges in the greeting of the other host."""
 
@@ -256,7 +256,7 @@ class Links(Part):
             is_left = there and hello.cluster == self.history.given_up
             is_older = here and hello.cluster == self.possession.cluster and hello.protocol_max < PROTOCOL_MIN
             alone = is_left or is_older or (here and not there and not self._greetings.manages(hello.ranges))
-            foreign = self._greetings.foreign(hello)
+            foreign = hello.cluster if self._greetings.foreign(hello) else ""
             refusal = _Refusal(reason, alone, self.effects.now, there and not here, foreign, hello.ranges)
             self._refuse(link, hello.peer, refusal)
             return False
@@ -327,9 +327,23 @@ class Links(Part):
             [address for address, target in self.dialler.targets.items() if target.peer in foreign] if foreign else None
         )
 
-    def check_other_ring_fits(self) -> None:
-        """Raise RequestError if the other rings would refuse this host for its --iprange, once it has no ring."""
-        offered = [refusal.ranges for refusal in self._refusals.values() if refusal.foreign]
+    def chosen_ring(self) -> str:
+        """The other ring that has answered the latest `connect`, or ""."""
+        target = self.dialler.targets.get(self.dialler.connected)
+        refusal = self._refusals.get(target.peer) if target is not None else None
+        return refusal.foreign if refusal is not None else ""
+
+    def check_other_ring(self) -> None:
+        """Raise RequestError unless it is clear which other ring is meant, and that accepts this host's --iprange."""
+        chosen = self.chosen_ring()
+        met = {peer: one for peer, one in self._refusals.items() if one.foreign and chosen in ("", one.foreign)}
+        advice = "run `ringipam connect HOST` with a host of the ring that stays, then repeat `rejoin`"
+        target = self.dialler.targets.get(self.dialler.connected)
+        if met and not chosen and target is not None and target.peer not in self.members:
+            raise RequestError(f"no other ring has answered at {self.dialler.connected}: {advice}")
+        if len(rings := {one.foreign: name_of(peer) for peer, one in met.items()}) > 1:
+            raise RequestError(f"{' and '.join(sorted(rings.values()))} belong to different rings: {advice}")
+        offered = [refusal.ranges for refusal in met.values()]
         if offered and not any(set(self.settings.ranges) <= set(ranges) for ranges in offered):
             theirs, mine = " ".join(map(str, offered[0])), " ".join(map(str, self.settings.ranges))
             raise RequestError(

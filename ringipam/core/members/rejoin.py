@@ -119,7 +119,7 @@ class Rejoins(Part):
                 " `ringipam connect HOST` with a host of that ring"
             )
         if refusals and not self.history.fenced:  # it changes to another ring
-            self._links.check_other_ring_fits()
+            self._links.check_other_ring()
             self._finish_rejoin(request, verb)
             return
         self._rejoins.add(request, verb, WITNESS_TIMEOUT_MS)
@@ -247,6 +247,7 @@ class Rejoins(Part):
             # Otherwise members of the old ring would dial the new peer, and it would join them again.
             self.effects.change(PutMeta("given up", self.possession.cluster))
             self.effects.change(PutMeta("dial", " ".join(others)))
+            self.effects.change(PutMeta("returns to", self._links.chosen_ring()))
         self.effects.log("warning", f"{self.me} rejoins as {self.history.successor}")
         self.effects.reply(request, plan)
         self.effects.emit(Rebuild())

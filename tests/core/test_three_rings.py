@@ -1,0 +1,73 @@
+"""A host that changes to another ring joins the one that its operator has named, although a third one dials it."""
+
+from __future__ import annotations
+
+from holders import answer
+
+from ringipam.api.cluster import Connect, Prime, Rejoin
+from ringipam.errors import RequestError
+from sim.cluster import World
+
+
+def three_rings(*dialling: str) -> World:
+    """Each host has a ring of its own, and some dial h1."""
+    world = World(hosts=3, init="alone", address_range="10.0.0.0/27", copies=1, checked=False, dial=lambda _: [])
+    for host in world.hosts:
+        answer(world, host, Prime(5_000))
+    for host in dialling:
+        answer(world, host, Connect("h1:6783"))
+    world.run_for(3_000)
+    return world
+
+
+def ring_of(world: World, host: str) -> str:
+    return world.hosts[host].disk.durable.meta.get("cluster", "")
+
+
+def rejoin_while_h2_is_cut_off(world: World) -> None:
+    answer(world, "h1", Connect("h2:6783"))
+    world.run_for(3_000)
+    world.cut("h1", "h2")
+    assert isinstance(answer(world, "h1", Rejoin()), dict)
+    world.run_for(30_000)
+
+
+def test_it_waits_for_the_ring_of_the_latest_connect() -> None:
+    world = three_rings("h3")
+    answer(world, "h1", Connect("h3:6783"))
+    rejoin_while_h2_is_cut_off(world)
+
+    world.network.mend_all()
+    world.run_for(30_000)
+
+    assert ring_of(world, "h1") == ring_of(world, "h2")
+
+
+def test_a_later_connect_names_another_ring_if_that_one_is_gone() -> None:
+    world = three_rings()
+    rejoin_while_h2_is_cut_off(world)
+
+    answer(world, "h1", Connect("h3:6783"))
+    world.run_for(30_000)
+
+    assert ring_of(world, "h1") == ring_of(world, "h3")
+
+
+def test_without_connect_it_does_not_guess() -> None:
+    world = three_rings("h2", "h3")
+    before = ring_of(world, "h1")
+
+    refusal = answer(world, "h1", Rejoin())
+
+    assert isinstance(refusal, RequestError)
+    assert "h2 and h3 belong to different rings: run `ringipam connect HOST`" in str(refusal)
+    assert ring_of(world, "h1") == before
+
+
+def test_it_stays_while_the_named_host_does_not_answer() -> None:
+    world = three_rings("h3")
+    world.cut("h1", "h2")
+    answer(world, "h1", Connect("h2:6783"))
+    world.run_for(3_000)
+
+    assert "no other ring has answered at h2:6783" in str(answer(world, "h1", Rejoin()))
