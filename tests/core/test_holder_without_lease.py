@@ -13,7 +13,7 @@ from ringipam.api.request import Verb
 from ringipam.api.views import ShowConflicts
 from ringipam.errors import RequestError
 from ringipam.model.address import parse_cidr
-from ringipam.model.attachment import INTERFACE
+from ringipam.model.attachment import ASKED_FOR, BOOT, INTERFACE
 from ringipam.model.config import parse_init
 from ringipam.model.lease import ANONYMOUS, VIA, Lease
 from sim.cluster import World
@@ -323,13 +323,14 @@ def kept_after_take_and_reconcile(world: World, lease: Lease) -> list[int]:
     return [one.at for one in answer(world, "h1", Leases(lease.id)).leases]
 
 
-def test_a_resolution_keeps_a_claim_whose_holder_has_an_earlier_lease_from_an_old_replica() -> None:
+def claimed_again_after_an_old_replica(labels: dict[str, str], class_: str) -> tuple[World, Lease]:
+    """h1 has restored the first lease of db, with these labels. Its second one, of the same address, is a rival."""
     world = world_of(hosts=3, checked=False)
-    host, first = world.hosts["h1"], leased(answer(world, "h1", Allocate("db", None, 5_000)))
+    host, first = world.hosts["h1"], leased(answer(world, "h1", Allocate("db", None, 5_000, labels=labels)))
     world.run_for(5_000)
     world.crash("h3")
     answer(world, "h1", Release("db"))
-    leased(answer(world, "h1", ClaimAddress("db", first.at, 24, 5_000)))
+    leased(answer(world, "h1", ClaimAddress("db", first.at, 24, 5_000, class_=class_)))
     world.run_for(5_000)
     for name in ("h1", "h2"):
         world.crash(name)
@@ -337,6 +338,19 @@ def test_a_resolution_keeps_a_claim_whose_holder_has_an_earlier_lease_from_an_ol
     for name in ("h3", "h1", "h2"):
         world.restart(name)
         world.run_for(15_000)
+    return world, first
+
+
+def test_a_resolution_leaves_the_reaper_no_lease_of_cni_whose_holder_has_got_the_address_again_without_cni() -> None:
+    world, first = claimed_again_after_an_old_replica({VIA: "cni", BOOT: "earlier"}, "container")
+
+    answer(world, "h1", Resolve(first.at, first.at + 1, take=True))
+
+    assert [ASKED_FOR in lease.labels for lease in answer(world, "h1", Leases("db")).leases] == [True]
+
+
+def test_a_resolution_keeps_a_claim_whose_holder_has_an_earlier_lease_from_an_old_replica() -> None:
+    world, first = claimed_again_after_an_old_replica({}, "static")
 
     assert kept_after_take_and_reconcile(world, first) == [first.at]
 

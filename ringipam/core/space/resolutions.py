@@ -126,8 +126,9 @@ class Resolutions(Part):
         self.history.rivals.end(rival)
         own = self.leases.at(rival.at)
         if own is not None and own.id == rival.id and own.class_ not in LASTING:
-            other, keeps_labels = replace(rival, lease=own.lease), ASKED_FOR not in rival.labels
-            self.use.relabel(repeated.merged(own, other, is_newer=False, was_asked_for=keeps_labels))
+            other = replace(rival, lease=own.lease)
+            is_last = own.lease in self.leases.asked and ASKED_FOR not in rival.labels
+            self.use.relabel(repeated.merged(own, other, is_newer=False, was_asked_for=is_last))
 
     def _note_resolved(self, piece: Range, parties: frozenset[str]) -> None:
         """A repeated command does not begin the wait anew: an objection would have ended the first resolution."""
