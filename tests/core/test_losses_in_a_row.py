@@ -2,15 +2,18 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from random import Random
 
 import pytest
+from holders import answer, leased
 from test_late_replicas import lose
 from test_replicas import allocate, copies_of, leases_on, world_of
 
-from ringipam.api.leases import Allocate, Release
+from ringipam.api.leases import Allocate, ClaimAddress, Leases, Release
 from ringipam.core.durable import Stored
 from ringipam.model.config import parse_init
+from ringipam.model.lease import DESCRIPTION
 from sim.cluster import World
 
 
@@ -106,18 +109,87 @@ def test_a_backup_that_is_put_back_keeps_the_leases_that_the_peer_in_between_has
     assert leases_on(world, "h2") == {"early", "late", "last"}
 
 
+def backup_returns_after_a_lost_disk(world: World) -> Callable[[], None]:
+    """Take a backup of h2 now. The result puts it back, whichever peer h2 is by then."""
+    host = world.hosts["h2"]
+    settings, backup = host.settings, host.disk.read()
+
+    def put_back() -> None:
+        world.crash("h2")
+        world.lost_peers.add(host.settings.peer)
+        host.settings = settings
+        lose(world, "old", backup)
+
+    return put_back
+
+
 def test_but_none_of_which_a_newer_replica_knows_that_it_has_ended() -> None:
     world = world_of(3, checked=False)
-    host = world.hosts["h2"]
     allocate(world, "h2", ["stays", "ends"])
-    settings, backup = host.settings, host.disk.read()
+    put_back = backup_returns_after_a_lost_disk(world)
     world.ask("h2", Release("ends"))
     world.run_for(5_000)
     lose_disk(world, 20_000)
-    world.crash("h2")
-    world.lost_peers.add(host.settings.peer)
-    host.settings = settings
 
-    lose(world, "old", backup)
+    put_back()
 
     assert leases_on(world, "h2") == {"stays"}
+
+
+def test_nor_one_whose_container_has_got_another_address_from_the_peer_in_between() -> None:
+    world = world_of(3, checked=False)
+    allocate(world, "h2", ["stays", "web"])
+    put_back = backup_returns_after_a_lost_disk(world)
+    world.run_for(3_000)
+    lose_disk(world, 20_000)
+    answer(world, "h2", Release("web"))
+    (web,) = allocate(world, "h2", ["web"])
+    world.run_for(5_000)
+
+    put_back()
+
+    assert [lease.at for lease in answer(world, "h2", Leases("web")).leases] == [web.at]
+
+
+def test_a_lease_that_it_keeps_gets_the_labels_of_the_newer_replica() -> None:
+    world = world_of(3, checked=False)
+    allocate(world, "h2", ["early"])
+    world.run_for(5_000)
+    world.crash("h1")
+    world.run_for(15_000)
+    answer(world, "h2", Allocate("late", None, 5_000, labels={DESCRIPTION: "old"}))
+    put_back = backup_returns_after_a_lost_disk(world)
+    answer(world, "h2", Allocate("late", None, 5_000, labels={DESCRIPTION: "new"}))
+    world.run_for(5_000)
+    for host in ("h2", "h3"):
+        world.crash(host)
+    world.restart("h1")
+    lose(world, "empty", Stored())
+    world.crash("h2")
+    world.restart("h3")
+    world.run_for(3_000)
+
+    put_back()
+
+    assert [lease.description for lease in answer(world, "h2", Leases("late")).leases] == ["new"]
+
+
+def test_a_replica_from_before_that_backup_brings_no_lease_back() -> None:
+    world = world_of(4, copies=3, checked=False)
+    _, ends = allocate(world, "h2", ["stays", "ends"])
+    world.run_for(5_000)
+    world.crash("h4")
+    world.run_for(15_000)
+    answer(world, "h2", Release("ends"))
+    world.run_for(40_000)
+    leased(answer(world, "h3", ClaimAddress("next", ends.at, 24, 5_000)))
+    put_back = backup_returns_after_a_lost_disk(world)
+    allocate(world, "h2", ["last"])
+    world.run_for(5_000)
+    lose_disk(world, 20_000)
+    put_back()
+
+    world.restart("h4")
+    world.run_for(40_000)
+
+    assert leases_on(world, "h2") == {"stays", "last"}

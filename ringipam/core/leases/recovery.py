@@ -6,9 +6,11 @@ former peer waits for that. What no replica contains stays with the former peer 
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Callable, Iterable
 from contextlib import suppress
 from functools import partial
+from typing import NamedTuple
 
 from msgspec.structs import replace
 
@@ -35,6 +37,17 @@ HOLD_MS = 5_000
 """How long a host with an empty disk issues nothing, if the members that may have a replica do not answer."""
 
 
+class _Fetched(NamedTuple):
+    """The leases of a former peer that are to be restored."""
+
+    peer: str
+    leases: list[Lease]
+    kept: dict[str, Lease]
+    """The leases of an old disk that stay although these lack them, by number, each in its latest known form."""
+    replaces: bool = False
+    is_late: bool = False
+
+
 class Recovery(Part):
     def __init__(self, state: State, links: Links, listings: Listings, rejoins: Rejoins) -> None:
         super().__init__(state)
@@ -48,8 +61,6 @@ class Recovery(Part):
         """The peers that the disk knew at the start. With an old disk, later peers of this host are not among them."""
         self._old_ring = Ring(ALL_ADDRESSES)
         """The ring of an old disk. The leases of a newer replica were made after the grants in it."""
-        self._kept: set[str] = set()
-        """The leases of an old disk that the replica of a later peer does not replace."""
         self._settled: set[str] = set()
         """Former peers whose leases cannot be restored."""
         self._reported: set[str] = set()
@@ -178,7 +189,10 @@ class Recovery(Part):
         unknown = self._unknown_to(peer, leases)
         own_replica, source = found.replicas.get(self.me, (None, ""))
         at_start = self.history.commits.at_start
-        if unknown and own_replica is not None and own_replica.commit > at_start and self._is_of_this_boot(own_replica):
+        has_newer = own_replica is not None and own_replica.commit > at_start and self._is_of_this_boot(own_replica)
+        if has_newer and peer != self.me and self.me in self.history.sought:
+            self._seek(self.me, commit=at_start)  # replicas from before the old disk have leases that had ended
+        if unknown and has_newer:
             self._searching = True
             self._listings.fetch(self.me, source, partial(self._take_first, peer, found, leases, unknown))
         else:
@@ -190,19 +204,21 @@ class Recovery(Part):
             return set()
         latest = self.history.issued_after
         got_back = (one.lease for one in leases if one.lease <= latest or self._old_ring.at(one.at).owner == self.me)
-        last = max(got_back, default="")
-        return {number for number in self.leases.by_number if number > last}
+        last, of = max(got_back, default=""), defaultdict[str, list[Lease]](list)
+        for lease in leases:
+            of[lease.id].append(lease)
+        return {one.lease for one in self.leases if one.lease > last and not self._is_outdated(one, of[one.id])}
 
     def _take_first(
         self, peer: str, found: Found, leases: list[Lease], unknown: set[str], newer: list[Lease] | None
     ) -> None:
         """Restore from the first replica. `unknown` leases stay, unless a `newer` replica of this peer lacks them."""
         self._searching = False
-        self._kept = unknown if newer is None else unknown & {lease.lease for lease in newer}
+        kept = {one.lease: one for one in (self.leases if newer is None else newer) if one.lease in unknown}
         replica, _ = found.replicas[peer]
         is_newer = peer != self.me or replica.commit > self.history.commits.at_start
         note = partial(self._note_fetched, peer, found, leases)
-        self._restore(peer, leases, note, replaces=is_newer and bool(self.history.fenced))
+        self._restore(_Fetched(peer, leases, kept, replaces=is_newer and bool(self.history.fenced)), note)
 
     def _note_fetched(self, peer: str, found: Found, leases: list[Lease]) -> None:
         replica, source = found.replicas[peer]
@@ -218,13 +234,12 @@ class Recovery(Part):
             if earlier != peer and (its or earlier == self.me or not self.members.reachable(earlier)):
                 self._seek(earlier, leases=its if is_whole else ())
 
-    def _restore(
-        self, peer: str, leases: list[Lease], note: Callable[[], None], *, replaces: bool, is_late: bool = False
-    ) -> None:
+    def _restore(self, fetched: _Fetched, note: Callable[[], None]) -> None:
         """Take leases of a former peer. `note` is called in the same record: a fenced host may never get that far."""
+        peer = fetched.peer
 
         def result() -> Restored:
-            restored, lost = self._restorable(peer, leases, replaces=replaces, is_late=is_late)
+            restored, lost = self._restorable(fetched)
             owners = (self.possession.ring.at(lease.at).owner for lease in restored)
             earlier = (owner for owner in owners if name_of(owner) == self.settings.name)
             mine = [self.me] if self.history.fenced else []
@@ -248,9 +263,7 @@ class Recovery(Part):
         self.history.add_former(former)
         self.effects.log("warning", f"restored {len(new)} leases of {peer} from a copy on another host")
 
-    def _restorable(
-        self, peer: str, leases: list[Lease], *, replaces: bool, is_late: bool
-    ) -> tuple[list[Lease], list[Lease]]:
+    def _restorable(self, fetched: _Fetched) -> tuple[list[Lease], list[Lease]]:
         """The leases of a replica and those that this host made later, none of which excludes another; and those that
         were left out although a container may have them.
 
@@ -260,16 +273,14 @@ class Recovery(Part):
         `replaces` the earlier leases there. It does not if this process had current data: then the replica is that of a
         clone, or the running machine was put back together with its containers.
         """
+        peer, leases, kept, replaces, is_late = fetched
         latest = self.history.issued_after or max((lease.lease for lease in leases), default="")
-        own = [
-            lease
-            for lease in self.leases
-            if lease.lease > latest or not replaces or self.history.was_current or lease.lease in self._kept
-        ]
+        keeps_all = not replaces or self.history.was_current
+        own = [lease for lease in self.leases if keeps_all or lease.lease > latest or lease.lease in kept]
         # Of a block that was made again, the first number stays: the containers of both are younger than that.
         blocks = {(lease.id, lease.span): lease.lease for lease in leases if lease.class_ == BLOCK}
         own = [replace(lease, lease=blocks.get((lease.id, lease.span), lease.lease)) for lease in own]
-        copied = {lease.lease: lease for lease in leases}
+        copied = kept | {lease.lease: lease for lease in leases}
         own = [self._merged(lease, copied.get(lease.lease, lease), is_newer=replaces) for lease in own]
 
         # An old disk gives a user the address of a lease that it has forgotten, so that proves no release. Nor does a
@@ -363,19 +374,22 @@ class Recovery(Part):
         had = (one.lease for one in leases if one.lease == sought.after or one.lease in self.leases.by_number)
         after = sought.after if is_partial else min(sought.after, max(had, default=""))
         if missing := [lease for lease in leases if self._is_missing(lease, after)]:
-            self._restore(peer, missing, lambda: None, replaces=False, is_late=True)
+            self._restore(_Fetched(peer, missing, {}, is_late=True), lambda: None)
 
     def _is_missing(self, lease: Lease, after: str) -> bool:
         """Whether a lease is still needed, after this host has worked without it. Up to `after`, it knew all leases.
 
-        It is not if its container has got another address in its place. Outside the ranges the routes decide. A
-        spare address was taken down unless a socket uses it, so only a mark says that something still needs it. An
-        older replica can have had the lease without its mark. If a socket may still use it and another lease has its
+        A spare address was taken down unless a socket uses it, so only a mark says that something still needs it. An
+        older replica can have had the lease without its mark. If a socket may still use it and an earlier lease has its
         address, it is needed to show that conflict.
         """
         if spare_pool(lease.id):
-            is_hidden = lease.state == ACTIVE and lease.lease > after and self.use.held(*lease.span)
-            return bool(lease.marked or is_hidden) and lease.lease not in self.leases.by_number
-        if lease.lease <= after or (lease.ticket and self.ranges.of(lease.at) is None):
-            return False
-        return not any(takes_place_of(one, lease) for one in self.leases.of(lease.id))
+            is_hidden = any(one.lease < lease.lease for one in self.use.held(*lease.span))
+            is_needed = lease.marked or (is_hidden and lease.state == ACTIVE and lease.lease > after)
+            return bool(is_needed) and lease.lease not in self.leases.by_number
+        return lease.lease > after and not self._is_outdated(lease, self.leases.of(lease.id))
+
+    def _is_outdated(self, lease: Lease, later: Iterable[Lease]) -> bool:
+        """Whether its container has got another address in its place. Outside the ranges, the routes decide."""
+        is_by_routes = bool(lease.ticket) and self.ranges.of(lease.at) is None
+        return is_by_routes or (not spare_pool(lease.id) and any(takes_place_of(one, lease) for one in later))

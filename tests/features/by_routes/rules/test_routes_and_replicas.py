@@ -17,6 +17,7 @@ from test_holder_routes import (
     routed,
     site,
 )
+from test_losses_in_a_row import backup_returns_after_a_lost_disk, lose_disk
 from test_replicas import leases_on, world_of
 
 from ringipam.api.leases import Allocate, ClaimAddress, Leased, Reconcile, Release
@@ -200,5 +201,33 @@ def test_the_release_of_a_holder_without_a_lease_leaves_the_routes_of_the_other(
             assert (await asker.ask(Release("web"))).leases == (lost,)
 
             assert lost.at in routed()
+
+    in_own_network(play)
+
+
+@pytest.mark.root
+def test_a_backup_brings_back_no_lease_that_the_peer_in_between_has_released() -> None:
+    async def play() -> None:
+        world = site()
+        async with daemon(world, "h2") as asker:
+            await asker.ask(Allocate("stays", None, 5_000))
+            web = await lease(asker, "web")
+            await pass_time(world, 5)
+        put_back = backup_returns_after_a_lost_disk(world)
+        answer(world, "h2", Allocate("brief", None, 5_000))
+        world.run_for(3_000)
+        answer(world, "h2", Release("brief"))
+        world.run_for(5_000)
+        lose_disk(world, 20_000)
+        async with daemon(world, "h2") as asker:
+            await pass_time(world, 5)
+            await asker.ask(Release("web"))
+            await pass_time(world, 15)
+
+        put_back()
+
+        async with daemon(world, "h2"):
+            await pass_time(world, 30)
+            assert web.at not in routed(), "another host may have it"
 
     in_own_network(play)

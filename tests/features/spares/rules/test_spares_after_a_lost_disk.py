@@ -15,6 +15,7 @@ from test_replicas import SOON_MS, copies_of, leases_on, world_of
 from ringipam.api.cluster import Apply, RemovePeers
 from ringipam.api.leases import Allocate, AllocateBlock, ClaimAddress, Release
 from ringipam.api.views import ShowStatus
+from ringipam.core.durable import Stored
 from ringipam.errors import InUseError
 from ringipam.features.spares.requests import KeepSpares, UseSpare
 from ringipam.model.lease import ACTIVE, STANDBY, STATE, Lease, spare_id
@@ -279,3 +280,28 @@ def test_a_conflict_shows_that_a_lease_from_a_stale_replica_has_an_address_that_
     assert "in doubt" in str(answer(world, "h2", Allocate("web", None, 5_000)))
     answer(world, "h2", Release("web"))
     assert leases_on(world, "h2") == {spare_id("ready", 1)}
+
+
+def test_but_none_if_a_later_lease_has_the_address_of_a_spare_that_only_a_stale_replica_has() -> None:
+    world = world_of(4, copies=3, checked=False)
+    leased(world, "h2", Allocate("stays", None, 5_000))
+    pool = Pool("10.0.0.64/27", announce=("arp",), standby=1, test="10.0.0.1")
+    answer(world, "h2", Apply(Plan(pool={"ready": pool})))
+    spare = leased(world, "h2", Allocate(spare_id("ready", 1), None, 5_000, "spare", READY, pool="ready"))
+    restart(world, "h2")
+    answer(world, "h2", KeepSpares(frozenset({spare.at}), used=frozenset({spare.at})))
+    world.run_for(5_000)
+    world.crash("h4")
+    for _ in range(10):
+        give_up(world, spare)
+    world.run_for(40_000)
+    leased(world, "h2", ClaimAddress("web", spare.at, 27, 5_000))
+    world.run_for(5_000)
+    for _ in range(2):
+        world.crash("h2")
+        lose(world, "empty", Stored())
+
+    world.restart("h4")
+    world.run_for(40_000)
+
+    assert in_doubt(world, "h2") == []
