@@ -69,7 +69,7 @@ MUTANTS = (
         "S27",
         "A host with an old disk drops the leases that it has made before it knew that.",
         ("RecoveryKeepsWhatWasTold",),
-        (Edit(Recovery._restorable, "if lease.lease > latest or not replaces", "if not replaces"),),
+        (Edit(Recovery._restorable, " or lease.lease > latest", ""),),
         shown=Shown(6, seconds=80),
         features=True,
     ),
