@@ -9,10 +9,11 @@ from holders import allocate_all, answer, in_doubt, leased
 from solo import ip
 from test_holder_rings import FAR, GIVEN_UP, STAYS, give_up, two_rings
 
-from ringipam.api.cluster import Connect, Rejoin, RemovePeers, Resolve
+from ringipam.api.cluster import Apply, Connect, Rejoin, RemovePeers, Resolve
 from ringipam.api.leases import Allocate, ClaimAddress, Leased, LeaseList, Leases, Release
 from ringipam.core.members.shared import KEPT
 from ringipam.errors import NotReadyError
+from ringipam.model.plan import Plan, Pool
 from sim.cluster import World
 
 
@@ -389,3 +390,21 @@ def test_s12_a_member_that_has_rejoined_and_knows_no_ring_yet_does_not_confirm_t
 
     assert not isinstance(answer(world, "h2", ClaimAddress("db", web.at, 24, 20_000)), Leased)
     leased(answer(world, "h2", Allocate("db", None, 10_000)))
+
+
+@pytest.mark.parametrize("class_", ["container", "static"])
+def test_a_device_is_kept_although_an_ordinary_lease_has_its_id_and_address_in_the_ring_that_stays(class_: str) -> None:
+    world, _ = two_rings()
+    address = ip("10.0.0.26")
+    answer(world, "h4", Apply(Plan(pool={"devices": Pool("10.0.0.24/29", managed=False)})))
+    leased(answer(world, "h4", ClaimAddress("nas", address, 27, 5_000)))
+    leased(answer(world, "h1", ClaimAddress("nas", address, 27, 5_000, class_=class_)))
+    world.run_for(3_000)
+    give_up(world)
+    assert "10.0.0.26" in in_doubt(world, "h1")
+
+    answer(world, "h1", Release("nas"))
+    world.run_for(60_000)
+
+    assert "10.0.0.26" not in allocate_all(world, *STAYS)
+    assert [lease.at for lease in answer(world, "h4", Leases("nas")).leases] == [address]

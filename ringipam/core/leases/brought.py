@@ -16,6 +16,7 @@ from __future__ import annotations
 from collections import deque
 from contextlib import suppress
 from itertools import chain
+from typing import NamedTuple
 
 from msgspec import json
 from msgspec.structs import replace
@@ -44,6 +45,12 @@ KEPT_HERE = "kept "
 """A key in `meta` begins with it for each lease that this host has kept, until the owner knows of it."""
 
 
+class _Asked(NamedTuple):
+    lease: Lease
+    waiter: Waiter
+    since_ms: int
+
+
 class Brought(Part):
     def __init__(self, state: State, stored: Stored, searches: Searches, lasting: Lasting, disputes: Disputes) -> None:
         super().__init__(state)
@@ -58,8 +65,8 @@ class Brought(Part):
         for lease in self._leases:
             if not self._is_keeper(lease):
                 self.use.reserve(lease)
-        self._asked: dict[int, tuple[Lease, Waiter]] = {}
-        """Address → its brought lease, and the search for it."""
+        self._asked: dict[int, _Asked] = {}
+        """Address → the search for it."""
         self._queue: deque[Lease] = deque()
         """The leases that wait for their turn."""
         self._next = self.timers.new(self._ask_next)
@@ -87,8 +94,8 @@ class Brought(Part):
         """Go on between two checks, which look at all leases and store those that are left."""
         if not self._may_ask():
             return
-        for lease, _ in list(self._asked.values()):
-            self._is_settled(lease)
+        for asked in list(self._asked.values()):
+            self._is_settled(asked.lease)
         for _ in range(min(len(self._queue), ASKED_MAX - len(self._asked))):
             self._is_settled(self._queue.popleft())
         if self._queue:
@@ -126,18 +133,19 @@ class Brought(Part):
             )
             return False
         self.effects.warnings.pop(f"brought {lease.address}", None)
-        _, waiter = self._asked.get(lease.at, (None, None))
+        asked = self._asked.get(lease.at)
         if self.possession.possesses(*lease.span) and self._is_free(lease):
             self._lasting.issue(lease)
             self._lasting.confirm(lease, self.effects.now + CONFIRM_MS)
-        elif self._is_out_of_reach(lease, waiter):
+        elif self._is_out_of_reach(lease, asked):
             self._stop(lease.at)
             self._insist_on(lease)
             return self._dismiss_others(lease)
         else:
-            if waiter is None and len(self._asked) < ASKED_MAX:
-                self._asked[lease.at] = brought, self._searches.add_waiter(Range(*lease.span), 1, exact=True)
-            elif waiter is None:
+            if asked is None and len(self._asked) < ASKED_MAX:
+                waiter = self._searches.add_waiter(Range(*lease.span), 1, exact=True)
+                self._asked[lease.at] = _Asked(brought, waiter, self.effects.now)
+            elif asked is None:
                 self._queue.append(brought)
                 self._next.within(NEXT_MS)
             return False
@@ -186,19 +194,21 @@ class Brought(Part):
         self.use.end_reservation(lease.at)
         return self.use.holder(lease.at) is None
 
-    def _is_out_of_reach(self, lease: Lease, waiter: Waiter | None) -> bool:
+    def _is_out_of_reach(self, lease: Lease, asked: _Asked | None) -> bool:
         """Whether the owner has refused, cannot be asked, or is this host.
 
-        A refusal that names the same holder does not count: the owner is bringing the lease itself.
+        A refusal that names the same holder does not count: the owner is bringing the lease itself. For a device that
+        holds only until such a lease would be known, as a container can have its id.
         """
-        refusals = waiter.refused.values() if waiter is not None else ()
-        is_refused = any(denied.holder != lease.id for denied in refusals)
+        refusals = asked.waiter.refused.values() if asked is not None else ()
+        is_other = asked is not None and is_device(lease) and self.effects.now >= asked.since_ms + CONFIRM_MS
+        is_refused = any(is_other or denied.holder != lease.id for denied in refusals)
         owner = self.possession.ring.at(lease.at).owner
         return is_refused or owner == self.me or not self.members.reachable(owner)
 
     def _stop(self, address: int) -> None:
         if (asked := self._asked.pop(address, None)) is not None:
-            self._searches.remove_waiter(asked[1])
+            self._searches.remove_waiter(asked.waiter)
 
     def _insist_on(self, lease: Lease) -> None:
         """Keep a lease even if somebody else has the address. Then that is a conflict."""
