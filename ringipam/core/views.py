@@ -43,6 +43,7 @@ from ringipam.core.space.needs import OWN
 from ringipam.core.space.obstacles import Obstacles
 from ringipam.core.space.planner import Planner
 from ringipam.core.space.resolutions import Resolutions
+from ringipam.core.space.strangers import Need
 from ringipam.core.space.usage import Usage
 from ringipam.core.state import State
 from ringipam.core.wire.members import Health, Member, Standing
@@ -317,7 +318,11 @@ class Views(Part):
         return ConflictsReport(shown + [self._stranger(at) for at in self.strangers.taken if self.use.stranger(at)])
 
     def _own_addresses(self) -> Iterator[ConflictReport]:
-        """The addresses that were leased here, and that another host has got by itself since."""
+        """This host's gateways that somebody has leased, and its leases whose address a host has got by itself."""
+        for held in self.use.beside_gateways():
+            name = self.settings.name
+            advice = f"{name} has the address of {held.id} on a bridge: give one of them another address"
+            yield ConflictReport.of(Range(*held.span), [held], held.since, advice, used_by=str(Need(name, OWN)))
         for address, need in self.strangers.needed.items():
             lease = self.leases.covering(address)
             is_known = lease is None or lease.class_ == STATIC or lease.foreign

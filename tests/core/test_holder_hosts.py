@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import pytest
-from holders import allocate_all, answer, leased
+from holders import allocate_all, answer, in_doubt, leased
 from solo import ip
 
 from ringipam.api.host import LookAround
@@ -45,6 +45,35 @@ def test_each_host_can_claim_an_address_that_several_have() -> None:
     for host in world.hosts:
         leased(answer(world, host, ClaimAddress("gateway", address, 24, 5_000)))
         answer(world, host, Release("gateway"))
+
+
+@pytest.mark.parametrize("asker", ["h1", "h3"], ids=["one of them", "another host"])
+def test_but_none_for_a_user(asker: str) -> None:
+    world, address = World(copies=2, checked=False), ip("10.0.0.9")
+    leased(answer(world, "h1", Allocate("first", None, 20_000)))
+    for host in ("h1", "h2"):
+        answer(world, host, LookAround((), (), {address: OWN}, {}))
+    world.run_for(12_000)
+
+    refusal = answer(world, asker, ClaimAddress("user:bob", address, 24, 45_000))
+
+    assert str(refusal) == "10.0.0.9 is used by h1 and h2, as their own address"
+
+
+@pytest.mark.parametrize(
+    ("claimed_on", "is_on_bridge", "is_shown"), [("h1", True, True), ("h2", True, False), ("h1", False, False)]
+)
+def test_conflicts_shows_a_user_with_the_address_that_a_host_has_on_a_bridge_of_containers(
+    claimed_on: str, is_on_bridge: bool, is_shown: bool
+) -> None:
+    """Such as the gateway of a host from another ring. On another interface, the user can be that host."""
+    world, address = World(copies=2, checked=False), ip("10.0.0.9")
+    leased(answer(world, claimed_on, ClaimAddress("user:bob", address, 24, 20_000)))
+    world.run_for(5_000)
+
+    answer(world, "h2", LookAround((), ((world.address_range,),) if is_on_bridge else (), {address: OWN}, {}))
+
+    assert in_doubt(world, "h2") == (["10.0.0.9"] if is_shown else [])
 
 
 @pytest.mark.parametrize("holder", ["fixed", "claimed", "user:bob"])

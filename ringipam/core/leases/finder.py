@@ -359,6 +359,8 @@ class Finder(Part):
             if pool.gateway == address_text(verb.address):
                 raise InUseError(f"{to_address(verb.address)} is the gateway of the pool {name}")
         if not verb.id.startswith(("group:", GATEWAY)):
+            if lasting_class(verb.id):
+                self.use.check_not_shared(verb.address)
             self.use.check_not_of_another(verb.address, verb.address + 1)
         if is_new and (user := self.use.stranger(verb.address)):
             raise InUseError(

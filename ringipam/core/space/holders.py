@@ -11,7 +11,8 @@ from sortedcontainers import SortedDict
 from ringipam.core.ring.intervals import Intervals, covering_ranges, difference, merged, to_ranges
 from ringipam.core.settings import name_of
 from ringipam.core.space.possession import RANGES_PER_MESSAGE_MAX
-from ringipam.model.address import ALL_ADDRESSES, Range
+from ringipam.errors import InUseError
+from ringipam.model.address import ALL_ADDRESSES, Range, address_text
 from ringipam.model.lease import (
     BLOCK,
     STATIC,
@@ -133,6 +134,17 @@ class Holders:
         """Whether a gateway that is on this host has no other holder here. A group that only waits for it is none."""
         holder = self.holder_of_gateway(address, self.held(address, address + 1))
         return holder is None or (holder.lease is None and address not in self.configured)
+
+    def beside_gateways(self) -> list[Lease]:
+        """The lasting leases whose address is a gateway on a bridge here. One that was claimed here means this host."""
+        leases = (self._register.at(at) for at in self._strangers.on_bridges() if at not in self.configured)
+        others = (one for one in filter(None, leases) if one.class_ == "group" or one.host != self._settings.name)
+        return [lease for lease in others if not self.may_keep_gateway(lease.at)]
+
+    def check_not_shared(self, address: int) -> None:
+        """Raise an error if several hosts have an address by themselves. Then it is no user's or machine's (S37)."""
+        if len(hosts := self._strangers.hosts_with(address)) > 1:
+            raise InUseError(f"{address_text(address)} is used by {' and '.join(hosts[:2])}, as their own address")
 
     def is_gateway_already(self, address: int, owner: str) -> bool:
         """Whether a host other than its owner has an address, or had it lately.

@@ -197,6 +197,16 @@ class Strangers:
         peers = (peer for peer, needs in self._shared.needs.items() if needs.get(address) in (OWN, HAD))
         return {peer for peer in peers if peer == self._me or not self._members.gone(peer)}
 
+    def hosts_with(self, address: int) -> list[str]:
+        """The names of the members that have an address on an interface by themselves now."""
+        others = (peer for peer in self._members.others() if self._shared.needs.get(peer, {}).get(address) == OWN)
+        return sorted({*map(name_of, others), *([name_of(self._me)] if address in self.own else ())})
+
+    def on_bridges(self) -> list[int]:
+        """The addresses of this host in the networks of bridges that only its containers may be connected to."""
+        networks = [network.range for bridge in self._told[1] for network in bridge]
+        return sorted(at for at in self.own | self.leased_own if any(at in network for network in networks))
+
     def is_groups(self, address: int) -> bool:
         """Whether a group has had this address. Then a member answers, or did so when it died."""
         group = self._shared.group_at.get(address)
