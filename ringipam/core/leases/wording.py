@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from ringipam.core.part import Part
-from ringipam.model.lease import ACTIVE, Lease, machine_of, spare_pool
+from ringipam.model.lease import ACTIVE, BLOCK, Lease, machine_of, spare_pool
 from ringipam.model.machine import MACHINE
 
 
@@ -39,5 +39,6 @@ def instead_of_release(lease: Lease) -> str:
         return f"take {lease.address} out of the group {group} with `ringipam apply` and {wait}"
     if spare_pool(lease.id) and lease.state == ACTIVE:
         unmark = ", then end its mark with `ringipam use ADDRESS --off`" if lease.marked else ""
-        return f"stop what uses {lease.address} on {lease.host} (see `ringipam addresses`){unmark}"
+        what = f"addresses of {lease.block}" if lease.class_ == BLOCK else lease.address
+        return f"stop what uses {what} on {lease.host} (see `ringipam addresses`){unmark}"
     return ""

@@ -100,6 +100,12 @@ def give_up(world: World, spare: Lease) -> None:
         world.run_for(2_000)
 
 
+def test_the_advice_for_a_block_in_use_names_all_its_addresses() -> None:
+    world, spare, *_ = with_a_stale_replica(30)
+
+    assert f"stop what uses addresses of {spare.block} on h2" in str(answer(world, "h2", Release(spare.id)))
+
+
 def test_a_mark_comes_back_although_an_older_replica_had_its_lease_without_it() -> None:
     world, spare, stale, current, _ = with_a_stale_replica(0)
     answer(world, "h2", UseSpare(spare.at))
