@@ -24,6 +24,7 @@ from sim.mutants import (
     ring,
     rules,
     space,
+    two_rings,
     use,
 )
 from sim.mutants.mutant import Edit, Explored, Mutant, Shown, edited
@@ -39,7 +40,7 @@ MUTANTS: dict[str, Mutant] = {
 """Caught by a checker on some seed, or by exploration."""
 TESTED: dict[str, Mutant] = {
     mutant.name: mutant
-    for theme in (rules, replicas, lasting, pools, rare, *_OF_FEATURES)
+    for theme in (rules, replicas, lasting, pools, rare, two_rings, *_OF_FEATURES)
     for mutant in (theme.TESTED if hasattr(theme, "TESTED") else theme.MUTANTS)
 }
 """Caught by the unit tests."""

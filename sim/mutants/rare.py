@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from ringipam.core.leases.allocator import Allocator
 from ringipam.core.leases.book import takes_place_of
-from ringipam.core.leases.brought import Brought
 from ringipam.core.leases.confirmations import Confirmations
 from ringipam.core.leases.explaining import Explaining
 from ringipam.core.leases.finder import Finder
@@ -99,12 +98,6 @@ TESTED = (
     ),
     caught_by_tests(
         "S32",
-        "ring-given-up-for-none",
-        "A host gives up its ring for one that refuses it, so nobody hears of its leases.",
-        Edit(Links.check_other_ring, "if offered and", "if False and"),
-    ),
-    caught_by_tests(
-        "S32",
         "routes-ignore-brought-leases",
         "An address is chosen by routes although a member has brought a lease of it.",
         Edit(Records._found, "if not lease.ticket or", "if"),
@@ -153,39 +146,9 @@ TESTED = (
     ),
     caught_by_tests(
         "S36",
-        "refused-user-is-not-reported",
-        "A host says nothing of a user from another ring whose address somebody has.",
-        Edit(Brought._is_out_of_reach, "return is_refused or ", "return "),
-    ),
-    caught_by_tests(
-        "S36",
-        "kept-before-the-owner-knows",
-        "Later hosts leave a user to the first one, which has failed before it told the owner of the address.",
-        Edit(Brought._dismiss_others, "if self._has(kept) and", "if False and"),
-    ),
-    caught_by_tests(
-        "S36",
         "taken-user-is-not-shared",
         "Other hosts that keep the same user renew the conflict before the host that took the address tells them.",
         Edit(Resolutions.resolve, "self._share()", "pass"),
-    ),
-    caught_by_tests(
-        "S36",
-        "released-user-is-kept-again",
-        "A host brings a user again that was released there before the owner knew of it.",
-        Edit(Brought._is_keeper, " or lease.lease in self._kept_here", ""),
-    ),
-    caught_by_tests(
-        "S36",
-        "waiting-host-keeps-no-user",
-        "Nobody keeps a user whose first host has failed, as the others wait for that to confirm their data.",
-        Edit(Brought._may_ask, "self.history.hold_passes", "self.history.on_hold"),
-    ),
-    caught_by_tests(
-        "S36",
-        "old-disk-keeps-no-user",
-        "The others leave a brought user to a host whose old disk lacks the lease.",
-        Edit(Brought._check, "self._insist_on(self._lasting.as_here(lease))", "pass"),
     ),
     caught_by_tests(
         "S36",
@@ -559,5 +522,11 @@ TESTED = (
         "exclusion-ends-a-strict-rest",
         "An address that is excluded at a restart loses its strict rest.",
         Edit(Use._fill, "self._withhold(start, end)", "self.space.remove(start, end)"),
+    ),
+    caught_by_tests(
+        "S37",
+        "user-claims-a-shared-gateway",
+        "A user or machine gets an address that several hosts have.",
+        Edit(Holders.check_not_shared, "> 1", "< 0"),
     ),
 )

@@ -1,0 +1,59 @@
+"""Mutants of the change to another ring. Unit tests catch them."""
+
+from __future__ import annotations
+
+from ringipam.core.leases.brought import Brought
+from ringipam.core.members.links import Links
+from ringipam.core.members.rejoin import Rejoins
+from sim.mutants.mutant import Edit, caught_by_tests
+
+MUTANTS = (
+    caught_by_tests(
+        "S32",
+        "ring-given-up-for-none",
+        "A host gives up its ring for one that refuses it, so nobody hears of its leases.",
+        Edit(Links.check_other_ring, "if offered and", "if False and"),
+    ),
+    caught_by_tests(
+        "S36",
+        "refused-user-is-not-reported",
+        "A host says nothing of a user from another ring whose address somebody has.",
+        Edit(Brought._is_out_of_reach, "return is_refused or ", "return "),
+    ),
+    caught_by_tests(
+        "S36",
+        "kept-before-the-owner-knows",
+        "Later hosts leave a user to the first one, which has failed before it told the owner of the address.",
+        Edit(Brought._dismiss_others, "if self._has(kept) and", "if False and"),
+    ),
+    caught_by_tests(
+        "S36",
+        "released-user-is-kept-again",
+        "A host brings a user again that was released there before the owner knew of it.",
+        Edit(Brought._is_keeper, " or lease.lease in self._kept_here", ""),
+    ),
+    caught_by_tests(
+        "S36",
+        "waiting-host-keeps-no-user",
+        "Nobody keeps a user whose first host has failed, as the others wait for that to confirm their data.",
+        Edit(Brought._may_ask, "self.history.hold_passes", "self.history.on_hold"),
+    ),
+    caught_by_tests(
+        "S36",
+        "old-disk-keeps-no-user",
+        "The others leave a brought user to a host whose old disk lacks the lease.",
+        Edit(Brought._check, "self._insist_on(self._lasting.as_here(lease))", "pass"),
+    ),
+    caught_by_tests(
+        "S36",
+        "joins-whichever-ring-dials",
+        "A host brings its users to a third ring.",
+        Edit(Rejoins._finish_rejoin, "self._links.chosen_ring()", '""'),
+    ),
+    caught_by_tests(
+        "S36",
+        "container-passes-for-a-device",
+        "A device is never leased if a container has its id and address.",
+        Edit(Brought._is_out_of_reach, "is_other or ", ""),
+    ),
+)
