@@ -285,7 +285,7 @@ class Recovery(Part):
 
         # An old disk gives a user the address of a lease that it has forgotten, so that proves no release. Nor does a
         # grant, once the ring of that disk is no longer known.
-        was_old = peer == self.me or peer in self.history.accounted
+        was_old = self._was_old(peer)
 
         def is_current(lease: Lease) -> bool:
             earlier = self._old_ring.columns(*lease.span)[1] if replaces else ()
@@ -308,6 +308,9 @@ class Recovery(Part):
         rivals = [lease for lease in known if is_rival(lease) or last[lease.at] is not lease]
         left_out = {lease.lease for lease in rivals}
         return [*(lease for lease in known if lease.lease not in left_out), *own], rivals
+
+    def _was_old(self, peer: str) -> bool:
+        return peer == self.me or peer in self.history.accounted
 
     def _merged(self, own: Lease, copied: Lease, *, is_newer: bool) -> Lease:
         return merged(own, copied, is_newer=is_newer, was_asked_for=own.lease in self.leases.asked)
@@ -373,18 +376,18 @@ class Recovery(Part):
         # A partial replica can still have many that have.
         had = (one.lease for one in leases if one.lease == sought.after or one.lease in self.leases.by_number)
         after = sought.after if is_partial else min(sought.after, max(had, default=""))
-        if missing := [lease for lease in leases if self._is_missing(lease, after)]:
+        if missing := [lease for lease in leases if self._is_missing(peer, lease, after)]:
             self._restore(_Fetched(peer, missing, {}, is_late=True), lambda: None)
 
-    def _is_missing(self, lease: Lease, after: str) -> bool:
+    def _is_missing(self, peer: str, lease: Lease, after: str) -> bool:
         """Whether a lease is still needed, after this host has worked without it. Up to `after`, it knew all leases.
 
         A spare address was taken down unless a socket uses it, so only a mark says that something still needs it. An
-        older replica can have had the lease without its mark. If a socket may still use it and an earlier lease has its
-        address, it is needed to show that conflict.
+        older replica can have had the lease without its mark. If a socket may still use it and another lease has its
+        address, it is needed to show that conflict. A later one proves its end, unless an old disk has made that.
         """
         if spare_pool(lease.id):
-            is_hidden = any(one.lease < lease.lease for one in self.use.held(*lease.span))
+            is_hidden = any(one.lease < lease.lease or self._was_old(peer) for one in self.use.held(*lease.span))
             is_needed = lease.marked or (is_hidden and lease.state == ACTIVE and lease.lease > after)
             return bool(is_needed) and lease.lease not in self.leases.by_number
         return lease.lease > after and not self._is_outdated(lease, self.leases.of(lease.id))

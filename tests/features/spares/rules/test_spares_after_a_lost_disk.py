@@ -311,3 +311,28 @@ def test_but_none_if_a_later_lease_has_the_address_of_a_spare_that_only_a_stale_
     world.run_for(40_000)
 
     assert in_doubt(world, "h2") == []
+
+
+def test_unless_an_old_disk_has_made_that_lease() -> None:
+    world = world_of(4, copies=3, checked=False)
+    leased(world, "h2", Allocate("early", None, 5_000))
+    world.run_for(5_000)
+    backup = world.hosts["h2"].disk.read()
+    leased(world, "h2", Allocate("shows-the-rollback", None, 5_000))
+    world.run_for(5_000)
+    for host in ("h1", "h4"):
+        world.crash(host)
+    world.run_for(15_000)
+    spare = leased(world, "h2", Allocate(spare_id("ready", 1), None, 5_000, "spare", {STATE: ACTIVE}))
+    world.run_for(5_000)
+    for host in ("h2", "h3"):
+        world.crash(host)
+    lose(world, "old", backup)
+    leased(world, "h2", ClaimAddress("web", spare.at, 24, 15_000))
+
+    for hosts in (("h1", "h4"), ("h3",)):
+        for host in hosts:
+            world.restart(host)
+        world.run_for(30_000)
+
+    assert in_doubt(world, "h2") == [str(spare.address)]
