@@ -57,7 +57,7 @@ def test_but_none_for_a_user(asker: str) -> None:
 
     refusal = answer(world, asker, ClaimAddress("user:bob", address, 24, 45_000))
 
-    assert str(refusal) == "10.0.0.9 is used by h1 and h2, as their own address"
+    assert str(refusal).startswith("10.0.0.9 is used by h1 and h2, as their own address")
 
 
 @pytest.mark.parametrize(

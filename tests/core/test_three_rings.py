@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import pytest
 from holders import answer
 
 from ringipam.api.cluster import Connect, Prime, Rejoin
+from ringipam.api.request import Verb
 from ringipam.errors import RequestError
 from sim.cluster import World
 
@@ -32,10 +34,14 @@ def rejoin_while_h2_is_cut_off(world: World) -> None:
     world.run_for(30_000)
 
 
-def test_it_waits_for_the_ring_of_the_latest_connect() -> None:
+@pytest.mark.parametrize("repeated", [(), (Connect("h2:6783"),), (Rejoin(),)], ids=["", "connect", "rejoin"])
+def test_it_waits_for_the_ring_of_the_latest_connect(repeated: tuple[Verb, ...]) -> None:
     world = three_rings("h3")
     answer(world, "h1", Connect("h3:6783"))
     rejoin_while_h2_is_cut_off(world)
+    for verb in repeated:
+        answer(world, "h1", verb)
+        world.run_for(40_000)
 
     world.network.mend_all()
     world.run_for(30_000)

@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 
 from ringipam.api.cluster import Connect
-from ringipam.core.durable import PutMeta, Stored
+from ringipam.core.durable import Stored
 from ringipam.core.events import Dial
 from ringipam.core.members.wishes import Wishes
 from ringipam.core.part import Part
@@ -55,14 +55,16 @@ class Dialler(Part):
             self.add_target(address, configured=False)
 
     def connect(self, request: int, verb: Connect) -> None:
-        if self.history.given_up and self.history.returns_to:  # the ring that it was to join may be gone
-            self.history.returns_to = ""
-            self.effects.change(PutMeta("returns to", ""))
         self.connected = verb.address
         self.add_target(verb.address, configured=True)
         self._wishes.connect(verb.address)
         self._dial()
         self.effects.reply(request, None)
+
+    def answers_connect(self, peer: str, dialled: str) -> bool:
+        """Whether a peer is the one that the latest `connect` has named."""
+        target = self.targets.get(self.connected)
+        return target is not None and (dialled == self.connected or target.peer == peer)
 
     def add_target(self, address: str, *, configured: bool, after_ms: int = 0) -> None:
         new = _Target(configured, self.effects.now + after_ms, self.settings.redial_min_ms)

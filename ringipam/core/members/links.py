@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from msgspec.structs import replace
 
 from ringipam.api.cluster import Connect, Forget
-from ringipam.core.durable import Stored
+from ringipam.core.durable import PutMeta, Stored
 from ringipam.core.events import Close, LinkUp, Send
 from ringipam.core.members.dialler import Dialler, host_of
 from ringipam.core.members.greetings import Greetings
@@ -249,6 +249,10 @@ class Links(Part):
                 self.history.meet_copy(f"the host at {entry.host} has this host's identity")
             self.effects.emit(Close(link, "this host dialled itself"))
             return False
+        is_named = self.is_changing_rings and self.dialler.answers_connect(hello.peer, entry.dialled)
+        if is_named and hello.cluster not in ("", self.history.given_up, self.history.returns_to):
+            self.history.returns_to = hello.cluster  # the ring that it was to join may be gone
+            self.effects.change(PutMeta("returns to", hello.cluster))
         reason = self._greetings.objection(hello)
         if reason is not None:
             here, there = bool(self.possession.cluster), bool(hello.cluster)
@@ -326,6 +330,10 @@ class Links(Part):
         return (
             [address for address, target in self.dialler.targets.items() if target.peer in foreign] if foreign else None
         )
+
+    @property
+    def is_changing_rings(self) -> bool:
+        return bool(self.history.given_up) and not self.possession.cluster
 
     def chosen_ring(self) -> str:
         """The other ring that has answered the latest `connect`, or ""."""

@@ -144,7 +144,10 @@ class Holders:
     def check_not_shared(self, address: int) -> None:
         """Raise an error if several hosts have an address by themselves. Then it is no user's or machine's (S37)."""
         if len(hosts := self._strangers.hosts_with(address)) > 1:
-            raise InUseError(f"{address_text(address)} is used by {' and '.join(hosts[:2])}, as their own address")
+            raise InUseError(
+                f"{address_text(address)} is used by {' and '.join(hosts[:2])}, as their own address: take it off one"
+                " of them, or remove a host that is off for good"
+            )
 
     def is_gateway_already(self, address: int, owner: str) -> bool:
         """Whether a host other than its owner has an address, or had it lately.
