@@ -23,6 +23,7 @@ from ringipam.core.space.strangers import AGAIN_MS, AHEAD, SILENT_MS, VALID_MS
 from ringipam.core.wire.gossip import DocumentVersion, Members
 from ringipam.core.wire.members import Health, Member, Standing
 from ringipam.errors import InUseError, NoSpaceError, NotFoundError, NotReadyError, RingIpamError
+from ringipam.features.machines.requests import PutMachine
 from ringipam.model.address import Cidr, parse_cidr
 from ringipam.model.lease import FOREIGN, ROLE, VIA
 from ringipam.model.plan import Group, Plan, Pool
@@ -527,3 +528,22 @@ def test_a_host_takes_the_address_of_a_claimed_router_only_if_it_had_that_gatewa
     network.solo.wait(5_000)
 
     assert network.answer(CheckGateway(ip("10.0.0.9"))) == GatewayAllowed(is_certain=True)
+
+
+@pytest.mark.parametrize(("mac", "announce"), [("01", ("dhcp",)), ("02", ()), ("02", ("dhcp",))])
+def test_dhcp_gives_no_machine_an_address_for_which_other_hardware_answers(mac: str, announce: tuple[str, ...]) -> None:
+    network, address = Network(Solo(), "10.0.0.9"), ip("10.0.0.9")
+    network.solo.settings = replace(network.solo.settings, copies=1)
+    network.solo.restart()
+    network.look()
+    network.answer(Apply(Plan(pool={"metal": Pool("10.0.0.0/28", announce=announce)})))
+    network.answer(PutMachine("m1", f"02:00:5e:00:00:{mac}"))
+    claim = ClaimAddress("machine:m1", address, 24, 5_000)
+
+    if mac == "02" and announce:
+        assert f"is used by {PRINTER}, and machine:m1 has 02:00:5e:00:00:02" in str(network.answer(claim))
+        network.answer(Resolve(address, address + 1))
+    network.solo.ask(claim)  # the answer waits for a DHCP server
+    network.look()
+
+    assert network.solo.stored.register[address].lease.id == "machine:m1"

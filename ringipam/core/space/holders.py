@@ -149,6 +149,17 @@ class Holders:
                 " of them, or remove a host that is off for good"
             )
 
+    def check_hardware(self, address: int, holder: str) -> None:
+        """Raise an error if DHCP would give a machine an address for which other hardware answers (S37)."""
+        mac, found = self._shared.mac_of(holder), self._strangers.taken.get(address)
+        is_other = mac and found is not None and not found.answer.startswith(mac)
+        if is_other and address in self._shared.pools.had_dhcp and self._strangers.user(address) == found.answer:
+            shown = address_text(address)
+            raise InUseError(
+                f"{shown} is used by {found.answer}, and {holder} has {mac}. If that is the same machine, run"
+                f" `ringipam conflicts resolve {shown}` here first"
+            )
+
     def is_gateway_already(self, address: int, owner: str) -> bool:
         """Whether a host other than its owner has an address, or had it lately.
 
