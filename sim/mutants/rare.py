@@ -271,6 +271,12 @@ TESTED = (
     ),
     caught_by_tests(
         "S8",
+        "removal-sees-only-the-lasting-lease",
+        "A removal takes the address of a user, and forgets that a member has it too.",
+        Edit(Scopes.contested, "return beside_lasting + [", "return ["),
+    ),
+    caught_by_tests(
+        "S8",
         "rough-report-gets-a-leased-address",
         "A host with too many leases for a message gets the address of another one's container in a new range.",
         Edit(Scopes.contested, " or one in rough or other in rough", ""),

@@ -180,6 +180,23 @@ def test_a_removal_that_finds_two_holders_of_an_address_lets_nobody_issue_it(
     assert address not in allocate_all(world, other, "h2")
 
 
+def test_nor_if_one_is_a_user_who_is_released_while_the_host_of_the_other_is_down() -> None:
+    """Seed 8955439. The owner was off when that host came from another ring."""
+    world, _ = two_rings()
+    address = ip("10.0.0.22")
+    for host, holder in (("h3", "user:bob"), ("h5", "web")):
+        leased(world, host, ClaimAddress(holder, address, 27, 5_000))
+    world.crash("h3")
+    give_up(world)
+
+    remove(world, "h1", world.hosts["h3"].settings.peer)
+    world.crash("h5")
+    answer(world, "h1", Release("user:bob"))
+    world.run_for(45_000)
+
+    assert "10.0.0.22" not in allocate_all(world, "h1")
+
+
 @pytest.mark.parametrize(("many", "single"), [("h2", "h3"), ("h3", "h2")])
 def test_a_host_with_too_many_leases_for_a_message_issues_no_address_of_another_one_in_a_new_range(
     many: str, single: str, monkeypatch: pytest.MonkeyPatch

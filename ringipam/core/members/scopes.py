@@ -140,13 +140,21 @@ class Scopes(Part):
         """The parts of `pieces` that two hosts lease, with these. Each may be down before it can tell the other (S8).
 
         In a new range, several hosts report one holder: a group in mode `available`, or a user of a former ring. So
-        only a rough report counts there, as its host would get an address that it takes for free.
+        only a rough report counts there, as its host would get an address that it takes for free. In a removal, this
+        peer is the second host if it takes a lasting lease there: that can end before the member has objected.
         """
         rough = {peer for peer, view in current.views.items() if view.is_rough}
         leased: dict[str, Iterable[Range]] = {peer: view.leased for peer, view in current.views.items()}
         leased[self.me] = self.pledges.leased_not_possessed()
         parts = {peer: Intervals(one for span in leased[peer] for one in pieces.within(*span)) for peer in leased}
-        return [
+        exact = (peer for peer in current.views if peer not in rough and peer != self.me and current.range is None)
+        beside_lasting = [
+            (Range(*lease.span), (self.me, peer))
+            for peer in exact
+            for part in parts[peer]
+            for lease in self.register.held_within(*part)
+        ]
+        return beside_lasting + [
             (Range(*both), (one, other))
             for one, other in combinations([peer for peer in parts if parts[peer]], 2)
             if current.range is None or one in rough or other in rough
