@@ -5,6 +5,7 @@ from __future__ import annotations
 import subprocess
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
+from ipaddress import ip_address, ip_network
 
 import pytest
 import trio
@@ -82,16 +83,24 @@ async def test_an_address_that_the_main_plugin_leaves_on_a_container_is_leased_a
     assert await cni.leases() == []
 
 
-async def test_an_address_by_routes_is_asked_for_by_routes_again(cni: Host, netns: Netns) -> None:
-    """Without a time to settle, the ring would be asked, which does not manage it."""
+@pytest.mark.parametrize(
+    ("address", "settle_ms"), [("192.0.2.9", 12_000), ("10.1.248.9", 0)], ids=["outside", "inside"]
+)
+async def test_an_address_by_routes_is_asked_for_by_routes_again_unless_a_range_was_added(
+    cni: Host, netns: Netns, address: str, settle_ms: int
+) -> None:
+    """Without a time to settle, the ring is asked."""
     async with container(cni, netns) as lease:
         await cni.node.release("c1")
         node = cni.attachments.asker = FailsOnce(cni, StoreError("the disk is full"))
 
-        await cni.plugin.leftovers.check(lease.changed({TICKET: "1"}))
+        await trio.run_process(["ip", "-n", netns.name, "address", "add", f"{address}/32", "dev", "lo"])
+
+        by_routes = replace(lease, address=ip_address(address), subnet=ip_network(f"{address}/24", strict=False))
+        await cni.plugin.leftovers.check(by_routes.changed({TICKET: "1"}))
 
     [claim] = node.claims
-    assert (claim.settle_ms, claim.labels) == (12_000, lease.labels)
+    assert (claim.settle_ms, claim.labels) == (settle_ms, lease.labels)
 
 
 async def test_a_claim_that_takes_long_holds_up_no_other(

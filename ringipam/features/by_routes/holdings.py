@@ -133,7 +133,8 @@ class Holdings:
             is_elsewhere = bool(leads_elsewhere(table.netlink, address))
             has_changed = table.network_changes != network_changes
             is_foreign = has_changed and table.is_in_foreign_network(address, wanted.prefix_len)
-            if wanted.lease and (is_elsewhere or is_foreign) and table.leads_only_here(address, wanted.prefix_len):
+            is_running = wanted.lease or not wanted.is_new
+            if is_running and (is_elsewhere or is_foreign) and table.leads_only_here(address, wanted.prefix_len):
                 is_elsewhere = is_foreign = False
             # If somebody has deleted the ticket, other hosts may have chosen the address.
             is_won = ticket.number in numbers and may_keep(ticket.number, numbers - {ticket.number}, is_elsewhere)

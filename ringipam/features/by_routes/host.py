@@ -42,6 +42,7 @@ from ringipam.features.by_routes.choices import Scope, Single, source_of
 from ringipam.features.by_routes.holdings import Holdings, recorded_again
 from ringipam.features.by_routes.requests import LeaseChecked, RecordLease
 from ringipam.features.by_routes.table import routed
+from ringipam.features.by_routes.tickets import encoded
 from ringipam.host import Host
 from ringipam.host.keyedlock import KeyedLock
 from ringipam.host.upkeep import PlanReader, answer_to, running
@@ -201,10 +202,10 @@ class ByRoutesAsker:
         tries = 0
         while not tries or trio.current_time() < due_s:
             tries += 1
-            address = self._pick(source)
+            address = self._pick(verb, source)
             if address is None:
                 self.holdings.table.forget()
-                address = self._pick(source)
+                address = self._pick(verb, source)
             if address is None and isinstance(verb, ClaimAddress):
                 why = LOST if verb.address in self.holdings.unexplained else "a route leads to it"
                 raise InUseError(f"{address_text(verb.address)} is in use: {why}")
@@ -219,7 +220,7 @@ class ByRoutesAsker:
             try:
                 await self._check_strangers(wanted)
                 # Meanwhile, another request or host may have chosen the address.
-                is_free = self._pick(source._replace(parts=only)) is not None
+                is_free = self._pick(verb, source._replace(parts=only)) is not None
                 if is_free and (leased := await self.holdings.take(wanted, source.settle_s)):
                     return leased
             except InUseError:
@@ -228,8 +229,16 @@ class ByRoutesAsker:
                 source = source._replace(parts=difference(source.parts, only))
         raise RequestTimeoutError(f"{tries} addresses of {source.subnet} were taken by other hosts at the same moment")
 
-    def _pick(self, source: Scope) -> int | None:
-        return self.holdings.table.pick(source, self.holdings.held, self._virtual)
+    def _pick(self, verb: Single, source: Scope) -> int | None:
+        """A claim is for what runs here already. A route to just that, such as the one of `ptp`, is no other user."""
+        table, held = self.holdings.table, self.holdings.held
+        address = table.pick(source, held, self._virtual)
+        if address is None and isinstance(verb, ClaimAddress) and not verb.is_new:
+            has_ticket = encoded(verb.address) in held or encoded(verb.address) in table.numbers()
+            is_wanted = any(verb.address in part for part in source.parts)
+            if is_wanted and not has_ticket and table.leads_only_here(verb.address, source.subnet.prefix_len):
+                return verb.address
+        return address
 
     async def _check_strangers(self, wanted: RecordLease) -> None:
         """Raise InUseError if something uses an address. That comes first, as our route would cut it off."""

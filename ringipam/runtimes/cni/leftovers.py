@@ -19,7 +19,7 @@ from ringipam.model.lease import TICKET, Lease
 from ringipam.model.plan import SETTLE_S
 from ringipam.runtimes.cni.attachments import Attachments
 from ringipam.runtimes.engine import addresses_in_containers
-from ringipam.server.questions import leases_of
+from ringipam.server.questions import leases_of, ranges
 
 REMOVAL_S = 2.0
 """How long a main plugin has to remove the interface."""
@@ -80,14 +80,15 @@ class Leftovers:
             leased = (one for one in await leases_of(asker) if one.at == lease.at)
             if any(one.id == lease.id or one.labels.get(NETNS_ID) == namespace for one in leased):
                 return
-            await asker.ask(_claim_of(lease))
+            is_managed = any(one.range.intersect(lease.block.range) for one in await ranges(asker))
+            await asker.ask(_claim_of(lease, is_by_routes=bool(lease.ticket) and not is_managed))
         _log.warning("leased %s again: the container %s still has it after its DEL", lease.address, lease.id)
 
 
-def _claim_of(lease: Lease) -> ClaimAddress:
-    """Return the request that makes a released lease anew. An address by routes has to win a ticket again."""
+def _claim_of(lease: Lease, *, is_by_routes: bool) -> ClaimAddress:
+    """Return the request that makes a released lease anew. It has to win a ticket again, unless a range was added."""
     labels = {key: value for key, value in lease.labels.items() if key not in ENDED}
-    settle_ms = round(SETTLE_S * 1000) if lease.ticket else 0
+    settle_ms = round(SETTLE_S * 1000) if is_by_routes else 0
     timeout_ms = CLAIM_MS + 3 * settle_ms
     return ClaimAddress(
         lease.id, lease.at, lease.prefix_len, timeout_ms, labels=labels, class_="container", settle_ms=settle_ms

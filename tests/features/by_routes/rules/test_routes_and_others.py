@@ -229,3 +229,23 @@ def test_a_group_gets_no_address_to_which_a_route_with_several_next_hops_leads(a
                 await asker.ask(Apply(Plan(group={"web": Group((address,))})))
 
     in_own_network(play)
+
+
+@pytest.mark.root
+def test_a_container_whose_main_plugin_has_set_a_route_to_it_can_be_claimed_but_no_new_one_gets_its_address() -> None:
+    async def play() -> None:
+        for command in (
+            "link add ptp0 up type veth peer name ptp1",
+            "link set ptp1 up",
+            "route add 10.61.0.9 dev ptp0",
+        ):
+            subprocess.run(["ip", *command.split()], check=True)
+        claim = ClaimAddress("web", parse_address("10.61.0.9"), 24, 20_000, settle_ms=100)
+
+        async with daemon(site(), "h2") as asker:
+            with pytest.raises(InUseError, match="a route leads to it"):
+                await asker.ask(ClaimAddress("new", claim.address, 24, 20_000, is_new=True, settle_ms=100))
+            await asker.ask(claim)
+            assert claim.address in asker.holdings.leased
+
+    in_own_network(play)
