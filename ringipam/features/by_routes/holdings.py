@@ -110,11 +110,11 @@ class Holdings:
             )
 
     async def take(self, wanted: RecordLease, settle_s: float) -> Leased | None:
-        """Return the lease of an address, or None if another host keeps it."""
+        """Return the lease of an address, or None if another host keeps it. Raises InUseError."""
         address, table = wanted.address, self.table
         ticket = new_ticket(address, int(time.time()), secrets.randbits(32))
         self.held[ticket.address] = ticket
-        network_changes = table.network_changes
+        network_changes, arrived = table.network_changes, table.arrivals.setdefault(ticket.address, set())
         try:
             try:
                 add_route(table.netlink, route_to(ticket.route))
@@ -130,6 +130,9 @@ class Holdings:
                 self._withdraw(address)
                 return None
             numbers = table.numbers().get(ticket.address, set())
+            if not wanted.lease and arrived - {ticket.number} == {None}:
+                # That host has no ticket. Its routing daemon may have withdrawn the route, as it prefers ours.
+                raise InUseError(f"{address_text(address)} is in use: a route leads to it")
             is_elsewhere = bool(leads_elsewhere(table.netlink, address))
             has_changed = table.network_changes != network_changes
             is_foreign = has_changed and table.is_in_foreign_network(address, wanted.prefix_len)
@@ -152,6 +155,8 @@ class Holdings:
                 self._failed.add(ticket.held)
             self._withdraw(address)
             raise
+        finally:
+            table.arrivals.pop(ticket.address, None)
 
     async def _has_a_member(self, wanted: RecordLease) -> bool:
         """Whether a member has got an address while this host was off. Its routes can be late."""

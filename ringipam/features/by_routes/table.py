@@ -39,6 +39,8 @@ class Table:
         self.netlink = netlink
         self.network_changes = 0
         """Grows whenever a route to more than one address may have changed."""
+        self.arrivals: dict[int, set[int | None]] = {}
+        """Encoded address that is watched → the numbers of its new tickets, and None for a route from another host."""
         self._changes = changes
         self._on_delete = on_delete
         self._numbers: dict[int, set[int]] | None = None
@@ -61,6 +63,9 @@ class Table:
             ticket = read_ticket(start) if size == 1 else None
             if not is_new:
                 self._on_delete(start, ticket)
+            elif self.arrivals and size == 1 and (ticket is not None or route.is_learned):
+                key, number = (encoded(start), None) if ticket is None else ticket
+                self.arrivals.get(key, set()).add(number)
             if ticket is None:
                 continue
             if is_new:

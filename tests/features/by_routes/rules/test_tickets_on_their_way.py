@@ -14,7 +14,8 @@ from ringipam.api.leases import ClaimAddress, Release
 from ringipam.errors import InUseError
 from ringipam.features.by_routes.holdings import Holdings
 from ringipam.features.by_routes.host import ByRoutesAsker
-from ringipam.features.by_routes.tickets import read_ticket
+from ringipam.features.by_routes.tickets import new_ticket, read_ticket
+from ringipam.kernel.netlink import Netlink
 from ringipam.kernel.routes import Route, delete_route, put_route, routes
 from ringipam.model.address import Cidr, parse_address
 
@@ -109,5 +110,30 @@ def test_the_first_ticket_of_a_winner_stays_over_a_restart_of_its_daemon(data: s
             assert len(routed()) == 3
             await pass_time(world, 30)
             assert len(routed()) == 2
+
+    in_own_network(play)
+
+
+@pytest.mark.parametrize("has_ticket", [False, True])
+def test_a_route_that_comes_and_goes_during_the_wait_counts_unless_its_host_has_a_ticket(has_ticket: bool) -> None:
+    """BIRD withdraws the route of a host without ringipam as soon as it learns ours. One with a ticket has lost."""
+    address = parse_address("10.61.0.9")
+    learned = [Route(Cidr(address, 32), LOOPBACK, parse_address("10.99.0.3"), BIRD, 32)]
+    if has_ticket:
+        learned.append(Route(Cidr(new_ticket(address, 1, 1).route, 128), LOOPBACK, protocol=BIRD, metric=32))
+
+    async def come_and_go() -> None:
+        with Netlink() as netlink:
+            for change in (put_route, delete_route):
+                await trio.sleep(1.5)
+                for route in learned:
+                    change(netlink, route)
+
+    async def play() -> None:
+        async with daemon(site(), "h2") as asker, trio.open_nursery() as nursery:
+            nursery.start_soon(come_and_go)
+            with suppress(InUseError):
+                await asker.ask(ClaimAddress("web", address, 24, 20_000, settle_ms=SETTLE_MS))
+            assert (address in routed()) == has_ticket
 
     in_own_network(play)
