@@ -31,6 +31,8 @@ class LookAround(Request[ToSearch], frozen=True):
     """As in the last answer that the daemon got: networks of groups, with the interfaces that it has looked for."""
     kept: frozenset[int] = frozenset()
     """Addresses that something here uses without a lease, on no interface of the host. They count as its own."""
+    macs: frozenset[str] = frozenset()
+    """Those of the interfaces of this host; none if they are unknown."""
 
 
 class FindPool(Request[Pool], frozen=True):

@@ -54,6 +54,7 @@ class Surroundings:
         """The networks in which this host has a /128 or /32, as from DHCPv6, with their interfaces."""
         self._outward: dict[int, int] = {}
         """The ports that lead out of this host → their bridges."""
+        self._macs: frozenset[str] = frozenset()
         self._routes_s = self._looked_s = 0.0
         self._up_s: dict[int, float] | None = None
         """Interface → since when it is known to be up."""
@@ -183,7 +184,7 @@ class Surroundings:
             if self._is_inner(link):
                 bridges.setdefault(link.number, []).append(network)
         own = tuple(one for one, link in near if link.number not in bridges)
-        return LookAround(own, tuple(map(tuple, bridges.values())), needs, answers, self._named, self._kept)
+        return LookAround(own, tuple(map(tuple, bridges.values())), needs, answers, self._named, self._kept, self._macs)
 
     def _near(self) -> list[tuple[Cidr, Link]]:
         """Return the networks in which this daemon can search, with their interfaces."""
@@ -191,6 +192,7 @@ class Surroundings:
             return []
         found = links(self._table.netlink)
         self._outward = {link.number: link.bridge for link in found if link.kind not in INSIDE and link.is_running}
+        self._macs = frozenset(link.mac for link in found if link.is_ethernet)
         cut = cut_off(found)
         known = {link.number: link for link in found if link.is_ethernet and link.is_running and link.number not in cut}
         now = trio.current_time()

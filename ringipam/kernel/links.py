@@ -12,7 +12,7 @@ from ringipam.kernel.namespaces import NAMED
 from ringipam.kernel.netlink import DUMP, Netlink, attribute, attributes, number_in
 
 NEW_LINK, GET_LINK = 16, 18
-MTU, PARENT, MASTER, INFO, FAMILIES, PARENT_NAMESPACE = 4, 5, 10, 18, 26, 37
+MAC, MTU, PARENT, MASTER, INFO, FAMILIES, PARENT_NAMESPACE = 1, 4, 5, 10, 18, 26, 37
 KIND = 1
 """An attribute in `INFO`."""
 SETTINGS, PROMOTE_SECONDARIES = 1, 20
@@ -75,6 +75,7 @@ class Link(NamedTuple):
     mtu: int
     parent: int
     """The number of the interface of this namespace that it is made on, as a VLAN is, or 0."""
+    mac: str
 
 
 def links(netlink: Netlink) -> list[Link]:
@@ -95,7 +96,8 @@ def _read(entry: bytes) -> Link:
     kind = attributes(told.get(INFO, b""), 0).get(KIND, b"").rstrip(b"\0").decode()
     is_ethernet = hardware == ETHERNET and not flags & (LOOPBACK | NOARP)
     parent = 0 if PARENT_NAMESPACE in told else number_in(told, PARENT)
-    return Link(index, kind, is_ethernet, flags & RUNNING != 0, number_in(told, MASTER), number_in(told, MTU), parent)
+    master, mtu, mac = number_in(told, MASTER), number_in(told, MTU), told.get(MAC, b"").hex(":")
+    return Link(index, kind, is_ethernet, flags & RUNNING != 0, master, mtu, parent, mac)
 
 
 def keep_secondary_addresses(netlink: Netlink, device: int) -> None:

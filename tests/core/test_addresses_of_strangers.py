@@ -530,14 +530,19 @@ def test_a_host_takes_the_address_of_a_claimed_router_only_if_it_had_that_gatewa
     assert network.answer(CheckGateway(ip("10.0.0.9"))) == GatewayAllowed(is_certain=True)
 
 
-@pytest.mark.parametrize(("mac", "announce"), [("01", ("dhcp",)), ("02", ()), ("02", ("dhcp",))])
-def test_dhcp_gives_no_machine_an_address_for_which_other_hardware_answers(mac: str, announce: tuple[str, ...]) -> None:
-    network, address = Network(Solo(), "10.0.0.9"), ip("10.0.0.9")
+def with_machine(mac: str, announce: tuple[str, ...]) -> Network:
+    network = Network(Solo(), "10.0.0.9")
     network.solo.settings = replace(network.solo.settings, copies=1)
     network.solo.restart()
     network.look()
     network.answer(Apply(Plan(pool={"metal": Pool("10.0.0.0/28", announce=announce)})))
     network.answer(PutMachine("m1", f"02:00:5e:00:00:{mac}"))
+    return network
+
+
+@pytest.mark.parametrize(("mac", "announce"), [("01", ("dhcp",)), ("02", ()), ("02", ("dhcp",))])
+def test_dhcp_gives_no_machine_an_address_for_which_other_hardware_answers(mac: str, announce: tuple[str, ...]) -> None:
+    network, address = with_machine(mac, announce), ip("10.0.0.9")
     claim = ClaimAddress("machine:m1", address, 24, 5_000)
 
     if mac == "02" and announce:
@@ -547,3 +552,13 @@ def test_dhcp_gives_no_machine_an_address_for_which_other_hardware_answers(mac: 
     network.look()
 
     assert network.solo.stored.register[address].lease.id == "machine:m1"
+
+
+@pytest.mark.parametrize("is_this_host", [False, True])
+def test_nor_the_address_of_a_host_unless_it_is_that_machine(is_this_host: bool) -> None:
+    network, address = with_machine("01", ("dhcp",)), ip("10.0.0.5")
+    network.solo.ask(LookAround(needs={address: OWN}, macs=frozenset({f"02:00:5e:00:00:0{2 - is_this_host}"})))
+
+    network.solo.ask(ClaimAddress("machine:m1", address, 24, 5_000))
+
+    assert (address in network.solo.stored.register) == is_this_host

@@ -150,11 +150,13 @@ class Holders:
             )
 
     def check_hardware(self, address: int, holder: str) -> None:
-        """Raise an error if DHCP would give a machine an address for which other hardware answers (S37)."""
-        mac, found = self._shared.mac_of(holder), self._strangers.taken.get(address)
-        is_other = mac and found is not None and not found.answer.startswith(mac)
-        if is_other and address in self._shared.pools.had_dhcp and self._strangers.user(address) == found.answer:
-            shown = address_text(address)
+        """Raise an error if DHCP would give a machine an address that other hardware has (S37)."""
+        mac, found, shown = self._shared.mac_of(holder), self._strangers.taken.get(address), address_text(address)
+        if not mac or address not in self._shared.pools.had_dhcp:
+            return
+        if address in self._strangers.own and self._strangers.macs and mac not in self._strangers.macs:
+            raise InUseError(f"{shown} is this host's own address, and {holder} has {mac}, which is no interface of it")
+        if found is not None and not found.answer.startswith(mac) and self._strangers.user(address) == found.answer:
             raise InUseError(
                 f"{shown} is used by {found.answer}, and {holder} has {mac}. If that is the same machine, run"
                 f" `ringipam conflicts resolve {shown}` here first"

@@ -128,6 +128,8 @@ class Strangers:
         """The networks of `shared.named` that the daemon has looked for."""
         self.own: frozenset[int] = frozenset()
         """The addresses that this host has by itself. It tells them later, and only as many as a document holds."""
+        self.macs: frozenset[str] = frozenset()
+        """As `LookAround.macs`."""
         self.leased_own: frozenset[int] = frozenset()
         """The others on its interfaces, such as a gateway. They become its own if they outlive their leases."""
         self.own_in_blocks: frozenset[int] = frozenset()
