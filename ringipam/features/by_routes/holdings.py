@@ -19,7 +19,7 @@ from collections.abc import Callable, Collection, Iterable, Mapping
 import trio
 from msgspec.structs import replace
 
-from ringipam.api.leases import Leased, Leases, Release
+from ringipam.api.leases import ClaimAddress, Leased, Leases, Release
 from ringipam.errors import InUseError, NotReadyError, RequestTimeoutError, StoreError
 from ringipam.features.by_routes.choices import leftovers, replaced_tickets
 from ringipam.features.by_routes.requests import RecordLease
@@ -29,7 +29,7 @@ from ringipam.host.upkeep import answer_to, going_on, logger
 from ringipam.kernel.netlink import Netlink
 from ringipam.kernel.routes import METRIC, RouteChanges, add_route, leads_elsewhere, put_route, routes
 from ringipam.model.address import Cidr, address_text
-from ringipam.model.lease import TICKET, Lease
+from ringipam.model.lease import TICKET, VIA, Lease
 from ringipam.model.plan import SETTLE_S
 from ringipam.server.questions import ranges
 from ringipam.server.routes import Asker
@@ -101,6 +101,11 @@ class Holdings:
         self._check_alone(lease, self.held[encoded(lease.at)])
         return self.leased[lease.at]
 
+    def check_first(self, lease: Lease) -> None:
+        """Raise InUseError if another host had the address of a lease first."""
+        if lease.at in self._conflicts:
+            raise InUseError(f"{lease.address} is also used on another host, which had it first: restart {lease.id}")
+
     def _check_alone(self, lease: Lease, own: Ticket) -> None:
         if any(Ticket(own.address, number).held != own for number in self.table.numbers().get(own.address, ())):
             self.table.forget()  # in case that ticket is gone
@@ -136,7 +141,7 @@ class Holdings:
             is_elsewhere = bool(leads_elsewhere(table.netlink, address))
             has_changed = table.network_changes != network_changes
             is_foreign = has_changed and table.is_in_foreign_network(address, wanted.prefix_len)
-            is_running = wanted.lease or not wanted.is_new
+            is_running = wanted.lease or is_on_container(wanted)
             if is_running and (is_elsewhere or is_foreign) and table.leads_only_here(address, wanted.prefix_len):
                 is_elsewhere = is_foreign = False
             # If somebody has deleted the ticket, other hosts may have chosen the address.
@@ -364,6 +369,11 @@ class Holdings:
     def shown(self, name: str) -> list[tuple[Cidr, str]]:
         """The addresses that this host publishes, with its name. Those whose lease was lost are among them."""
         return [(route_to(at).destination, name) for at in sorted({*self.leased, *self._unleased})]
+
+
+def is_on_container(claim: ClaimAddress | RecordLease) -> bool:
+    """Whether a runtime has found the address on a container of this host."""
+    return not claim.is_new and VIA in claim.labels
 
 
 def recorded_again(lease: Lease, labels: Mapping[str, str]) -> RecordLease:

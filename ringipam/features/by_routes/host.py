@@ -39,7 +39,7 @@ from ringipam.errors import (
     RingIpamError,
 )
 from ringipam.features.by_routes.choices import Scope, Single, source_of
-from ringipam.features.by_routes.holdings import Holdings, recorded_again
+from ringipam.features.by_routes.holdings import Holdings, is_on_container, recorded_again
 from ringipam.features.by_routes.requests import LeaseChecked, RecordLease
 from ringipam.features.by_routes.table import routed
 from ringipam.features.by_routes.tickets import encoded
@@ -179,6 +179,8 @@ class ByRoutesAsker:
             if lease.ticket and same and any(lease.at in part for part in source.parts):
                 if kept := await self.holdings.kept(lease):
                     return await self._relabel(kept, verb)
+                if isinstance(verb, ClaimAddress) and not verb.is_new:
+                    self.holdings.check_first(lease)  # its holder goes on using it, so the lease stays
                 with suppress(RingIpamError):
                     await self.ask(Release(lease.id, lease=lease.lease))  # another host has it
         return None
@@ -230,10 +232,10 @@ class ByRoutesAsker:
         raise RequestTimeoutError(f"{tries} addresses of {source.subnet} were taken by other hosts at the same moment")
 
     def _pick(self, verb: Single, source: Scope) -> int | None:
-        """A claim is for what runs here already. A route to just that, such as the one of `ptp`, is no other user."""
+        """A route to a container that has the address already, such as the one of `ptp`, is no other user."""
         table, held = self.holdings.table, self.holdings.held
         address = table.pick(source, held, self._virtual)
-        if address is None and isinstance(verb, ClaimAddress) and not verb.is_new:
+        if address is None and isinstance(verb, ClaimAddress) and is_on_container(verb):
             has_ticket = encoded(verb.address) in held or encoded(verb.address) in table.numbers()
             is_wanted = any(verb.address in part for part in source.parts)
             if is_wanted and not has_ticket and table.leads_only_here(verb.address, source.subnet.prefix_len):

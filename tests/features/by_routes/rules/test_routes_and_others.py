@@ -8,6 +8,7 @@ from dataclasses import replace
 import pytest
 import trio
 from holders import answer, apply, leased
+from msgspec import structs
 from test_holder_routes import (
     Node,
     daemon,
@@ -31,7 +32,7 @@ from ringipam.features.by_routes.host import ByRoutesAsker
 from ringipam.features.by_routes.requests import LeaseChecked, RecordLease
 from ringipam.features.by_routes.tickets import new_ticket
 from ringipam.model.address import parse_address, parse_cidr
-from ringipam.model.lease import TICKET
+from ringipam.model.lease import TICKET, VIA
 from ringipam.model.plan import Group, Plan
 
 ADDRESS = parse_address("10.60.0.9")
@@ -232,7 +233,7 @@ def test_a_group_gets_no_address_to_which_a_route_with_several_next_hops_leads(a
 
 
 @pytest.mark.root
-def test_a_container_whose_main_plugin_has_set_a_route_to_it_can_be_claimed_but_no_new_one_gets_its_address() -> None:
+def test_a_container_whose_main_plugin_has_set_a_route_to_it_gets_its_lease_again_and_nobody_else() -> None:
     async def play() -> None:
         for command in (
             "link add ptp0 up type veth peer name ptp1",
@@ -240,12 +241,32 @@ def test_a_container_whose_main_plugin_has_set_a_route_to_it_can_be_claimed_but_
             "route add 10.61.0.9 dev ptp0",
         ):
             subprocess.run(["ip", *command.split()], check=True)
-        claim = ClaimAddress("web", parse_address("10.61.0.9"), 24, 20_000, settle_ms=100)
+        claim = ClaimAddress("web", parse_address("10.61.0.9"), 24, 20_000, labels={VIA: "cni"}, settle_ms=100)
 
         async with daemon(site(), "h2") as asker:
-            with pytest.raises(InUseError, match="a route leads to it"):
-                await asker.ask(ClaimAddress("new", claim.address, 24, 20_000, is_new=True, settle_ms=100))
+            for other in (structs.replace(claim, is_new=True), structs.replace(claim, labels={})):
+                with pytest.raises(InUseError, match="a route leads to it"):
+                    await asker.ask(other)
             await asker.ask(claim)
             assert claim.address in asker.holdings.leased
+
+    in_own_network(play)
+
+
+@pytest.mark.root
+def test_a_repeated_claim_keeps_its_lease_although_another_host_had_the_address_first() -> None:
+    """Without the lease, nothing would show that both use it."""
+
+    async def play() -> None:
+        world, claim = site(), ClaimAddress("web", parse_address("10.61.0.9"), 24, 20_000, settle_ms=100)
+        async with daemon(world, "h2") as asker:
+            await asker.ask(claim)
+            publish_elsewhere(claim.address, new_ticket(claim.address, 1, 1).held)
+            await pass_time(world, 3)
+
+            with pytest.raises(InUseError, match="had it first: restart web"):
+                await asker.ask(claim)
+
+            assert "had it first" in str(asker.holdings.warnings())
 
     in_own_network(play)
