@@ -192,7 +192,7 @@ class Surroundings:
             return []
         found = links(self._table.netlink)
         self._outward = {link.number: link.bridge for link in found if link.kind not in INSIDE and link.is_running}
-        self._macs = frozenset(link.mac for link in found if link.is_ethernet)
+        self._macs = frozenset(mac for link in found if link.is_ethernet for mac in link.macs)
         cut = cut_off(found)
         known = {link.number: link for link in found if link.is_ethernet and link.is_running and link.number not in cut}
         now = trio.current_time()

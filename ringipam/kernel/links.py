@@ -12,7 +12,7 @@ from ringipam.kernel.namespaces import NAMED
 from ringipam.kernel.netlink import DUMP, Netlink, attribute, attributes, number_in
 
 NEW_LINK, GET_LINK = 16, 18
-MAC, MTU, PARENT, MASTER, INFO, FAMILIES, PARENT_NAMESPACE = 1, 4, 5, 10, 18, 26, 37
+MAC, MTU, PARENT, MASTER, INFO, FAMILIES, PARENT_NAMESPACE, PERMANENT_MAC = 1, 4, 5, 10, 18, 26, 37, 54
 KIND = 1
 """An attribute in `INFO`."""
 SETTINGS, PROMOTE_SECONDARIES = 1, 20
@@ -75,7 +75,8 @@ class Link(NamedTuple):
     mtu: int
     parent: int
     """The number of the interface of this namespace that it is made on, as a VLAN is, or 0."""
-    mac: str
+    macs: frozenset[str]
+    """Its MAC address, and the one that the card was made with, which a bond hides."""
 
 
 def links(netlink: Netlink) -> list[Link]:
@@ -96,8 +97,9 @@ def _read(entry: bytes) -> Link:
     kind = attributes(told.get(INFO, b""), 0).get(KIND, b"").rstrip(b"\0").decode()
     is_ethernet = hardware == ETHERNET and not flags & (LOOPBACK | NOARP)
     parent = 0 if PARENT_NAMESPACE in told else number_in(told, PARENT)
-    master, mtu, mac = number_in(told, MASTER), number_in(told, MTU), told.get(MAC, b"").hex(":")
-    return Link(index, kind, is_ethernet, flags & RUNNING != 0, master, mtu, parent, mac)
+    master, mtu = number_in(told, MASTER), number_in(told, MTU)
+    macs = frozenset(told[one].hex(":") for one in (MAC, PERMANENT_MAC) if one in told)
+    return Link(index, kind, is_ethernet, flags & RUNNING != 0, master, mtu, parent, macs)
 
 
 def keep_secondary_addresses(netlink: Netlink, device: int) -> None:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from itertools import product
 
 import pytest
-from holders import allocate_all, answer
+from holders import allocate_all, answer, in_doubt
 from solo import ip
 from test_holder_meetings import leased
 from test_holder_rings import give_up, two_rings
@@ -214,3 +214,20 @@ def test_a_host_with_too_many_leases_for_a_message_issues_no_address_of_another_
 
     issued = {one.lease.at - network.start for one in answers if isinstance(one, Leased)}
     assert issued == {*range(1, 15)} - {2, 5, 9}
+
+
+def test_nor_is_a_user_between_them_in_conflict_after_the_removal_of_its_former_peer(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    for module in ("members.pledges", "space.disputes"):
+        monkeypatch.setattr(f"ringipam.core.{module}.RANGES_PER_MESSAGE_MAX", 1)
+    world = world_of(3, checked=False)
+    for holder in ("before", "user:bob", "after"):
+        leased(world, "h2", Allocate(holder, None, 5_000))
+    former = world.hosts["h2"].settings.peer
+    lose_disk(world, "h2")
+
+    remove(world, "h1", former)
+    world.run_for(30_000)
+
+    assert in_doubt(world, "h1") == []

@@ -16,7 +16,7 @@ from ringipam.core.members.links import Links
 from ringipam.core.members.shared import TWICE
 from ringipam.core.members.spreading import CHANGES_PAGE, pages
 from ringipam.core.part import Messages, Part
-from ringipam.core.ring.intervals import difference, merged
+from ringipam.core.ring.intervals import covering_ranges, difference, merged
 from ringipam.core.settings import name_of
 from ringipam.core.space.needs import LEASED, write_needs
 from ringipam.core.space.possession import RANGES_PER_MESSAGE_MAX, check_ranges
@@ -125,9 +125,13 @@ class Disputes(Part):
     # ── leases at addresses of other owners ──────────────────────────────────────────────────────
 
     def _reports(self) -> Iterator[tuple[str, _Report]]:
-        """What each owner has to know. The owner is "" where this host has not learned it yet."""
-        for owner, ranges in self.use.leased_not_owned().items():
+        """What each owner has to know. The owner is "" where this host has not learned it yet.
+
+        If an owner has too many for a message, nearby ranges are merged, and then include the addresses between them.
+        """
+        for owner, exact in self.use.leased_not_owned().items():
             if owner or not self.possession.complete():
+                ranges = covering_ranges(exact, RANGES_PER_MESSAGE_MAX) if owner else exact
                 segments = (segment for piece in ranges for segment in self.possession.ring.segments(*piece))
                 yield owner, _Report(ranges, tuple(one for one in segments if one.claim.owner == owner))
 

@@ -8,9 +8,8 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from sortedcontainers import SortedDict
 
-from ringipam.core.ring.intervals import Intervals, covering_ranges, difference, merged, to_ranges
+from ringipam.core.ring.intervals import Intervals, difference, merged, to_ranges
 from ringipam.core.settings import name_of
-from ringipam.core.space.possession import RANGES_PER_MESSAGE_MAX
 from ringipam.errors import InUseError
 from ringipam.model.address import ALL_ADDRESSES, Range, address_text
 from ringipam.model.lease import (
@@ -152,10 +151,14 @@ class Holders:
     def check_hardware(self, address: int, holder: str) -> None:
         """Raise an error if DHCP would give a machine an address that other hardware has (S37)."""
         mac, found, shown = self._shared.mac_of(holder), self._strangers.taken.get(address), address_text(address)
-        if not mac or address not in self._shared.pools.had_dhcp:
+        pools = (pool for pool in self._shared.pools.all.values() if address in pool.subnet.range)
+        if not mac or not any("dhcp" in pool.announce for pool in pools):
             return
         if address in self._strangers.own and self._strangers.macs and mac not in self._strangers.macs:
-            raise InUseError(f"{shown} is this host's own address, and {holder} has {mac}, which is no interface of it")
+            raise InUseError(
+                f"{shown} is this host's own address, and {holder} has {mac}, which no interface here has: correct"
+                " that MAC address, or take the address off this host"
+            )
         if found is not None and not found.answer.startswith(mac) and self._strangers.user(address) == found.answer:
             raise InUseError(
                 f"{shown} is used by {found.answer}, and {holder} has {mac}. If that is the same machine, run"
@@ -266,7 +269,6 @@ class Holders:
     def leased_not_owned(self) -> dict[str, tuple[Range, ...]]:
         """Addresses that are leased here and owned by others, by owner. The owners are told, and do not issue them.
 
-        If an owner has too many for a message, nearby ranges are merged, and then include the addresses between them.
         The owner is "" for addresses outside the cluster's ranges. The owner of a part of a block is told of all of it,
         as it may have got more than this peer knows.
         """
@@ -283,8 +285,7 @@ class Holders:
             else:
                 found.setdefault(self._possession.ring.at(lease.at).owner, []).append(lease.span)
         found.pop(self._me, None)
-        exact = {owner: tuple(merged(spans)) for owner, spans in found.items()}
-        return exact | {owner: covering_ranges(exact[owner], RANGES_PER_MESSAGE_MAX) for owner in exact if owner}
+        return {owner: tuple(merged(spans)) for owner, spans in found.items()}
 
     def reserved(self, start: int = ALL_ADDRESSES.start, end: int = ALL_ADDRESSES.end) -> list[Lease]:
         """The leases from another ring whose addresses this host still asks for."""
