@@ -49,12 +49,18 @@ def test_it_waits_for_the_ring_of_the_latest_connect(repeated: tuple[Verb, ...])
     assert ring_of(world, "h1") == ring_of(world, "h2")
 
 
-def test_a_later_connect_names_another_ring_if_that_one_is_gone() -> None:
+@pytest.mark.parametrize("restarts", [False, True])
+def test_a_later_connect_names_another_ring_if_that_one_is_gone(restarts: bool) -> None:
     world = three_rings()
     rejoin_while_h2_is_cut_off(world)
 
+    world.crash("h3")
     answer(world, "h1", Connect("h3:6783"))
-    world.run_for(30_000)
+    if restarts:
+        world.crash("h1")
+        world.restart("h1")
+    world.restart("h3")
+    world.run_for(60_000)
 
     assert ring_of(world, "h1") == ring_of(world, "h3")
 

@@ -43,9 +43,9 @@ class Dialler(Part):
 
         They elect a new ring, so `connect` and `forget` do not change them (safety.md S5).
         """
-        self.connected = ""
-        """The address of the latest `connect` in this process."""
         self._wishes = Wishes(stored, state.effects)
+        self.connected = next(reversed(self._wishes.connected), "") if self.is_changing_rings else ""
+        """The address of the latest `connect` in this process, or since this host has given up its ring."""
         for address in (*self.settings.dial, *self._wishes.connected):
             if address not in self._wishes.forgotten:  # a member there is dialled all the same
                 self.add_target(address, configured=True)
@@ -53,6 +53,10 @@ class Dialler(Part):
         """The addresses of the hosts that this one knew before a rejoin."""
         for address in self._known_before:
             self.add_target(address, configured=False)
+
+    @property
+    def is_changing_rings(self) -> bool:
+        return bool(self.history.given_up) and not self.possession.cluster
 
     def connect(self, request: int, verb: Connect) -> None:
         self.connected = verb.address

@@ -249,7 +249,7 @@ class Links(Part):
                 self.history.meet_copy(f"the host at {entry.host} has this host's identity")
             self.effects.emit(Close(link, "this host dialled itself"))
             return False
-        is_named = self.is_changing_rings and self.dialler.answers_connect(hello.peer, entry.dialled)
+        is_named = self.dialler.is_changing_rings and self.dialler.answers_connect(hello.peer, entry.dialled)
         if is_named and hello.cluster not in ("", self.history.given_up, self.history.returns_to):
             self.history.returns_to = hello.cluster  # the ring that it was to join may be gone
             self.effects.change(PutMeta("returns to", hello.cluster))
@@ -330,10 +330,6 @@ class Links(Part):
         return (
             [address for address, target in self.dialler.targets.items() if target.peer in foreign] if foreign else None
         )
-
-    @property
-    def is_changing_rings(self) -> bool:
-        return bool(self.history.given_up) and not self.possession.cluster
 
     def chosen_ring(self) -> str:
         """The other ring that has answered the latest `connect`, or ""."""

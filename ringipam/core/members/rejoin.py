@@ -112,7 +112,7 @@ class Rejoins(Part):
         A fenced host first waits until a member has stored the new peer. A later removal of the old peer must ask the
         new one, which has the leases, even if it is not running yet.
         """
-        if self._links.is_changing_rings and not self.history.fenced:
+        if self._links.dialler.is_changing_rings and not self.history.fenced:
             raise RequestError("this host has given up its ring already: `ringipam connect HOST` names the one to join")
         refusals = self._links.refusals(alone=False)
         if not self.history.fenced and not refusals:

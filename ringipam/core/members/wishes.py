@@ -24,6 +24,7 @@ class Wishes:
 
     def connect(self, address: str) -> None:
         self.forgotten.pop(address, None)
+        self.connected.pop(address, None)  # the latest one is the last
         self.connected[address] = None
         self._store()
 
