@@ -374,11 +374,7 @@ MUTANTS = (
         "design, disputes",
         "only-some-leases-told",
         "A removed host tells the new owners of its first 50 leases only.",
-        Edit(
-            Holders.leased_not_owned,
-            "covering_ranges(exact[owner], RANGES_PER_MESSAGE_MAX)",
-            "exact[owner][:50]",
-        ),
+        Edit(Disputes._reports, "covering_ranges(exact, RANGES_PER_MESSAGE_MAX)", "exact[:50]"),
     ),
     # ── quarantine ───────────────────────────────────────────────────────────────────────────────
     _mutant(

@@ -547,7 +547,7 @@ def test_dhcp_gives_no_machine_an_address_for_which_other_hardware_answers(mac: 
 
     if mac == "02" and announce:
         assert f"is used by {PRINTER}, and machine:m1 has 02:00:5e:00:00:02" in str(network.answer(claim))
-        network.answer(Resolve(address, address + 1))
+        network.answer(PutMachine("m1", "02:00:5e:00:00:01"))
     network.solo.ask(claim)  # the answer waits for a DHCP server
     network.look()
 
