@@ -364,6 +364,7 @@ MESSAGES: dict[type, st.SearchStrategy[Any]] = {
         st.booleans(),
         counts,
         st.text(printable, max_size=64),
+        st.booleans(),
     ),
     Refused: st.builds(Refused, prose),
     Envelope: envelopes(st.one_of(list(BODIES.values()))),

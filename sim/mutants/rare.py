@@ -530,6 +530,12 @@ TESTED = (
         Edit(Use._fill, "self._withhold(start, end)", "self.space.remove(start, end)"),
     ),
     caught_by_tests(
+        "S12",
+        "first-share-is-issued-at-once",
+        "A new ring issues the addresses that its members have by routes.",
+        Edit(Spreading.enter, "if self._links.has_met_leases:", "if False:"),
+    ),
+    caught_by_tests(
         "S37",
         "user-claims-a-shared-gateway",
         "A user or machine gets an address that several hosts have.",

@@ -80,6 +80,8 @@ class Links(Part):
         self.put_off = ""
         """The first host whose ring this one did not join at once. This process then helps to form no other ring."""
         self._peers_first_until_ms = 0
+        self.has_met_leases = False
+        """Before this host had a ring, it has met another one without a ring that has leases."""
         self._newer: set[str] = set()
         """Peers for which this was logged: their newer messages are ignored."""
         self._neighbours: list[str] | None = None
@@ -226,6 +228,7 @@ class Links(Part):
             self.settings.observes,
             self.history.boot,
             self.history.commits.nonce,
+            bool(len(self.leases)) and not (self.possession.cluster or self.history.rejoining),
         )
         self.effects.emit(Send(link, hello))
 
@@ -269,6 +272,7 @@ class Links(Part):
             return False
         self.dialler.answered(hello.peer, entry.dialled, self.address_at(link, hello))
         entry.hello = hello
+        self.has_met_leases |= hello.has_leases and not self.possession.cluster
         for known in [peer for peer in self._refusals if name_of(peer) == name_of(hello.peer)]:
             del self._refusals[known]  # the host was repaired, and may be a new peer now
         if self.possession.cluster and hello.cluster == self.possession.cluster:

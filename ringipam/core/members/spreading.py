@@ -117,6 +117,8 @@ class Spreading(Part):
     # ── time ─────────────────────────────────────────────────────────────────────────────────────
 
     def enter(self) -> None:
+        if self._links.has_met_leases:  # they can lie in the first share of this host, and are reported now (S12)
+            self._doubt(verify=False)
         self._probing.within()
         self._cycling.within()
         self.timers.every(self.settings.anti_entropy_ms, self._reconcile_with_any)
@@ -256,7 +258,8 @@ class Spreading(Part):
         """A peer tells which position of this peer's history it remembers (safety.md S12)."""
         check_ranges(recall.unreported, ALL_ADDRESSES)
         self.history.confront(recall.position, sender, recall.replica_commit)
-        awaits_report = any(self.possession.ring.ranges_of(self.me, *piece) for piece in recall.unreported)
+        owners = (self.me, "")  # it may not have heard of its first share yet
+        awaits_report = any(self.possession.ring.ranges_of(one, *at) for at in recall.unreported for one in owners)
         if recall.contested or awaits_report or recall.members > len(self.members):
             return
         if self.history.unconfirmed and not self.history.heard:

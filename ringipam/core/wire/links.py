@@ -31,6 +31,8 @@ class Hello(Struct, frozen=True, gc=False):
     """The number of the sender's start. Links of an earlier start are dead."""
     nonce: Word = ""
     """Identifies the sender's process. Two nonces for one peer id reveal a copy of a host (safety.md S13)."""
+    has_leases: Added[bool] = False
+    """The sender has leases from before its first ring, such as those by routes."""
 
 
 @message(2)

@@ -31,9 +31,10 @@ from ringipam.features.by_routes.holdings import Holdings
 from ringipam.features.by_routes.host import ByRoutesAsker
 from ringipam.features.by_routes.requests import LeaseChecked, RecordLease
 from ringipam.features.by_routes.tickets import new_ticket
-from ringipam.model.address import parse_address, parse_cidr
+from ringipam.model.address import Cidr, parse_address, parse_cidr
 from ringipam.model.lease import TICKET, VIA
 from ringipam.model.plan import Group, Plan
+from sim.cluster import World
 
 ADDRESS = parse_address("10.60.0.9")
 
@@ -270,3 +271,27 @@ def test_a_repeated_claim_keeps_its_lease_although_another_host_had_the_address_
             assert "had it first" in str(asker.holdings.warnings())
 
     in_own_network(play)
+
+
+@pytest.mark.parametrize("seed", range(5))
+def test_a_ring_that_forms_over_a_network_by_routes_issues_no_address_of_its_members(seed: int) -> None:
+    world = World(seed=seed, address_range="10.60.0.0/28", init="consensus=3", copies=2, checked=False)
+    by_routes = {parse_address(f"10.60.0.{number}"): f"h{1 + number % 3}" for number in (1, 5, 6, 7, 11, 12)}
+
+    def launch_with(ranges: tuple[Cidr, ...]) -> None:
+        for name, host in world.hosts.items():
+            world.crash(name)
+            host.settings = replace(host.settings, ranges=ranges)
+        for name in world.hosts:
+            world.restart(name)
+
+    launch_with(())
+    for address, name in by_routes.items():
+        leased(answer(world, name, RecordLease("", f"old-{address}", address, 28, "container", {TICKET: "1"})))
+    launch_with((world.address_range,))
+    world.run_for(5_000)
+
+    asked = [world.ask(host, Allocate(f"new-{number}", None, 10_000)) for host in world.hosts for number in range(2)]
+    world.run_for(15_000)
+
+    assert len({one.answer.lease.at for one in asked} - by_routes.keys()) == 6
