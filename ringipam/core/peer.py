@@ -260,6 +260,8 @@ class Peer:
     def _enter(self) -> None:
         self.election.plan()
         self._has_entered = bool(self.cluster)
+        if not self._has_entered:
+            self.links.tell_of_leases()
         for part in self._parts if self._has_entered else ():
             part.enter()
 

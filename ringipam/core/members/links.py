@@ -80,8 +80,10 @@ class Links(Part):
         self.put_off = ""
         """The first host whose ring this one did not join at once. This process then helps to form no other ring."""
         self._peers_first_until_ms = 0
-        self.has_met_leases = False
-        """Before this host had a ring, it has met another one without a ring that has leases."""
+        self.with_leases: set[str] = set()
+        """The peers that had leases when neither they nor this one had a ring, until they were waited for."""
+        self._has_leases = False
+        """As `Hello.has_leases`."""
         self._newer: set[str] = set()
         """Peers for which this was logged: their newer messages are ignored."""
         self._neighbours: list[str] | None = None
@@ -206,6 +208,12 @@ class Links(Part):
         for link in self._links:
             self._say_hello(link)
 
+    def tell_of_leases(self) -> None:
+        """Greet again when a host that has never had a ring has its first lease."""
+        if not self._has_leases and len(self.leases) and not self.history.rejoining:
+            self._has_leases = True
+            self.greet_all()
+
     def greet(self, peer: str) -> None:
         """Greet a linked peer again, to tell it the ranges."""
         if peer in self._by_peer:
@@ -228,7 +236,7 @@ class Links(Part):
             self.settings.observes,
             self.history.boot,
             self.history.commits.nonce,
-            bool(len(self.leases)) and not (self.possession.cluster or self.history.rejoining),
+            self._has_leases and not self.possession.cluster,
         )
         self.effects.emit(Send(link, hello))
 
@@ -272,7 +280,8 @@ class Links(Part):
             return False
         self.dialler.answered(hello.peer, entry.dialled, self.address_at(link, hello))
         entry.hello = hello
-        self.has_met_leases |= hello.has_leases and not self.possession.cluster
+        if hello.has_leases and not self.possession.cluster:
+            self.with_leases.add(hello.peer)
         for known in [peer for peer in self._refusals if name_of(peer) == name_of(hello.peer)]:
             del self._refusals[known]  # the host was repaired, and may be a new peer now
         if self.possession.cluster and hello.cluster == self.possession.cluster:

@@ -161,8 +161,8 @@ class Holders:
             )
         if found is not None and not found.answer.startswith(mac) and self._strangers.user(address) == found.answer:
             raise InUseError(
-                f"{shown} is used by {found.answer}, and {holder} has {mac}. If that is the same machine, give it the"
-                " MAC address that answers, and change that afterwards with `ringipam machine add`"
+                f"{shown} is used by {found.answer}, and {holder} has {mac}. If that is the same machine, name it by"
+                " the MAC address that answers"
             )
 
     def is_gateway_already(self, address: int, owner: str) -> bool:

@@ -295,3 +295,22 @@ def test_a_ring_that_forms_over_a_network_by_routes_issues_no_address_of_its_mem
     world.run_for(15_000)
 
     assert len({one.answer.lease.at for one in asked} - by_routes.keys()) == 6
+
+
+@pytest.mark.parametrize("seed", range(8))
+def test_nor_of_a_host_without_a_range_that_took_them_while_it_was_linked(seed: int) -> None:
+    world = World(seed=seed, hosts=2, address_range="10.60.0.0/28", init="consensus=2", copies=2, checked=False)
+    host = world.add_host("h3", "observer", ["h1", "h2"])
+    world.crash("h3")
+    host.settings = replace(host.settings, ranges=())
+    world.restart("h3")
+    world.run_for(5_000)
+    by_routes = {parse_address(f"10.60.0.{number}") for number in (1, 2, 8, 9)}
+    for address in by_routes:
+        leased(answer(world, "h3", RecordLease("", f"old-{address}", address, 28, "container", {TICKET: "1"})))
+    world.run_for(5_000)
+
+    asked = [world.ask(name, Allocate(f"new-{number}", None, 10_000)) for name in ("h1", "h2") for number in range(2)]
+    world.run_for(15_000)
+
+    assert len({one.answer.lease.at for one in asked} - by_routes) == 4
