@@ -35,6 +35,7 @@ def source_of(verb: Single, pools: Mapping[str, Pool]) -> Scope | None:
     if verb.settle_ms:
         assert verb.subnet is not None
         subnet, settle_s = verb.subnet, verb.settle_ms / 1000
+        avoid += (span for one in pools.values() for span in one.never_issued)
     elif verb.pool and (pool := pools.get(verb.pool)):
         subnet, settle_s = pool.subnet, pool.settle
         avoid += pool.never_issued

@@ -33,7 +33,7 @@ from ringipam.features.by_routes.requests import LeaseChecked, RecordLease
 from ringipam.features.by_routes.tickets import new_ticket
 from ringipam.model.address import Cidr, parse_address, parse_cidr
 from ringipam.model.lease import TICKET, VIA
-from ringipam.model.plan import Group, Plan
+from ringipam.model.plan import Group, Plan, Pool
 from sim.cluster import World
 
 ADDRESS = parse_address("10.60.0.9")
@@ -314,3 +314,18 @@ def test_nor_of_a_host_without_a_range_that_took_them_while_it_was_linked(seed: 
     world.run_for(15_000)
 
     assert len({one.answer.lease.at for one in asked} - by_routes) == 4
+
+
+@pytest.mark.root
+def test_what_a_pool_never_issues_is_also_kept_from_a_request_that_names_its_subnet() -> None:
+    async def play() -> None:
+        world, subnet = site(), parse_cidr("10.61.0.0/29")
+        pool = Pool(str(subnet), unique_by="routes", exclude=("10.61.0.0/30", "10.61.0.4"), gateway="10.61.0.6")
+        assert isinstance(answer(world, "h2", Apply(Plan(pool={"edge": pool}))), dict)
+
+        async with daemon(world, "h2") as asker:
+            await asker.ask(Allocate("first", subnet, 20_000, settle_ms=100))
+            with pytest.raises(NoSpaceError):
+                await asker.ask(Allocate("second", subnet, 20_000, settle_ms=100))
+
+    in_own_network(play)
