@@ -5,6 +5,7 @@ from __future__ import annotations
 from random import Random
 
 import pytest
+from holders import in_doubt
 from hypothesis import given
 from hypothesis import strategies as st
 from msgspec.structs import replace
@@ -404,6 +405,10 @@ def test_a_host_with_a_lease_at_the_address_of_a_user_does_not_block_removals() 
 
     removed(world, "h3", "h1")
 
+    assert in_doubt(world, "h3") == [str(lease.address)]
+    answer(world, "h2", Release("c1"))
+    answer(world, "h3", Resolve(lease.at, lease.at + 1))
+    world.run_for(60_000)
     assert address_of(world, "h4") == lease
 
 
