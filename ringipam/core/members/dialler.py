@@ -65,10 +65,15 @@ class Dialler(Part):
         self._dial()
         self.effects.reply(request, None)
 
+    @property
+    def named(self) -> str | None:
+        """The peer that has answered the latest `connect`; "" if none has yet, None if no such address is dialled."""
+        target = self.targets.get(self.connected)
+        return target.peer if target is not None else None
+
     def answers_connect(self, peer: str, dialled: str) -> bool:
         """Whether a peer is the one that the latest `connect` has named."""
-        target = self.targets.get(self.connected)
-        return target is not None and (dialled == self.connected or target.peer == peer)
+        return self.named is not None and (dialled == self.connected or self.named == peer)
 
     def add_target(self, address: str, *, configured: bool, after_ms: int = 0) -> None:
         new = _Target(configured, self.effects.now + after_ms, self.settings.redial_min_ms)

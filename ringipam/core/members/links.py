@@ -346,8 +346,7 @@ class Links(Part):
 
     def chosen_ring(self) -> str:
         """The other ring that has answered the latest `connect`, or ""."""
-        target = self.dialler.targets.get(self.dialler.connected)
-        refusal = self._refusals.get(target.peer) if target is not None else None
+        refusal = self._refusals.get(self.dialler.named or "")
         return refusal.foreign if refusal is not None else ""
 
     def check_other_ring(self) -> None:
@@ -355,8 +354,7 @@ class Links(Part):
         chosen = self.chosen_ring()
         met = {peer: one for peer, one in self._refusals.items() if one.foreign and chosen in ("", one.foreign)}
         advice = "run `ringipam connect HOST` with a host of the ring that stays, then repeat `rejoin`"
-        target = self.dialler.targets.get(self.dialler.connected)
-        if met and not chosen and target is not None and target.peer not in self.members:
+        if met and not chosen and (named := self.dialler.named) is not None and named not in self.members:
             raise RequestError(f"no other ring has answered at {self.dialler.connected}: {advice}")
         if len(rings := {one.foreign: name_of(peer) for peer, one in met.items()}) > 1:
             raise RequestError(f"{' and '.join(sorted(rings.values()))} belong to different rings: {advice}")

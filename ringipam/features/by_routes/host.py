@@ -237,8 +237,7 @@ class ByRoutesAsker:
         address = table.pick(source, held, self._virtual)
         if address is None and isinstance(verb, ClaimAddress) and is_on_container(verb):
             has_ticket = encoded(verb.address) in held or encoded(verb.address) in table.numbers()
-            is_wanted = any(verb.address in part for part in source.parts)
-            if is_wanted and not has_ticket and table.leads_only_here(verb.address, source.subnet.prefix_len):
+            if not has_ticket and table.leads_only_here(verb.address, source.subnet.prefix_len):
                 return verb.address
         return address
 

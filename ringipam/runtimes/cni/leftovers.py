@@ -80,7 +80,8 @@ class Leftovers:
             leased = (one for one in await leases_of(asker) if one.at == lease.at)
             if any(one.id == lease.id or one.labels.get(NETNS_ID) == namespace for one in leased):
                 return
-            is_managed = any(one.range.intersect(lease.block.range) for one in await ranges(asker))
+            managed = await ranges(asker) if lease.ticket else ()
+            is_managed = any(one.range.intersect(lease.block.range) for one in managed)
             await asker.ask(_claim_of(lease, is_by_routes=bool(lease.ticket) and not is_managed))
         _log.warning("leased %s again: the container %s still has it after its DEL", lease.address, lease.id)
 
