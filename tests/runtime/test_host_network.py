@@ -6,7 +6,8 @@ import os
 import shutil
 import subprocess
 import sys
-from collections.abc import Iterator
+from collections.abc import AsyncIterator, Iterator
+from contextlib import asynccontextmanager
 from functools import partial
 from socket import create_connection, create_server
 
@@ -106,25 +107,32 @@ def test_a_kernel_without_packet_sockets_means_that_nothing_is_announced() -> No
     assert subprocess.check_output([*refuse, sys.executable, "-c", code], text=True) == "False\n"
 
 
+@asynccontextmanager
+async def beside_another_user(other: str) -> AsyncIterator[tuple[Announcements, Interface]]:
+    """Run the announcements of this namespace, on a link to another one that has the address."""
+    with Netlink() as netlink, Changes(INTERFACES) as changes, inside(other, Netlink) as there:
+        add_veth(netlink, "eth0", "eth0", other)
+        set_up(netlink, "eth0")
+        set_up(there, "eth0")
+        add_address(there, "eth0", "192.0.2.7/24")
+        announcements = Announcements(AddressTable(netlink, changes))
+        async with running(announcements.run):
+            await trio.sleep(1.5)  # until the link runs
+            yield announcements, Interface(index_of(netlink, "eth0"), parse_address("192.0.2.7"), 24)
+
+
 def test_two_searches_for_one_address_at_the_same_time_both_find_its_user(hosts: list[str]) -> None:
     """After a reboot, spare addresses and the search ahead of time ask for the same ones."""
     address, found = parse_address("192.0.2.7"), []
 
     async def search() -> None:
-        with Netlink() as netlink, Changes(INTERFACES) as changes, inside(hosts[1], Netlink) as there:
-            add_veth(netlink, "eth0", "eth0", hosts[1])
-            set_up(netlink, "eth0")
-            set_up(there, "eth0")
-            add_address(there, "eth0", "192.0.2.7/24")
-            announcements = Announcements(AddressTable(netlink, changes))
+        async with beside_another_user(hosts[1]) as (announcements, place), trio.open_nursery() as nursery:
 
             async def once() -> None:
-                found.extend(await announcements.find_others(index_of(netlink, "eth0"), [address]))
+                found.extend(await announcements.find_others(place.device, [address]))
 
-            async with running(announcements.run), trio.open_nursery() as nursery:
-                await trio.sleep(1.5)  # until the link runs
-                nursery.start_soon(once)
-                nursery.start_soon(once)
+            nursery.start_soon(once)
+            nursery.start_soon(once)
 
     inside(hosts[0], partial(trio.run, search))
 
@@ -136,29 +144,21 @@ def test_another_user_of_an_address_is_named_as_long_as_both_have_it(hosts: list
     """Otherwise an operator would remove it from the only host that has it."""
 
     async def watch() -> None:
-        with Netlink() as netlink, Changes(INTERFACES) as changes, inside(hosts[1], Netlink) as there:
-            add_veth(netlink, "eth0", "eth0", hosts[1])
-            set_up(netlink, "eth0")
-            set_up(there, "eth0")
-            add_address(there, "eth0", "192.0.2.7/24")
-            announcements = Announcements(AddressTable(netlink, changes))
-            place = Interface(index_of(netlink, "eth0"), parse_address("192.0.2.7"), 24)
-            async with running(announcements.run):
-                await trio.sleep(1.5)  # until the link runs
-                announcements.put(place)
-                with trio.fail_after(20):
-                    while not announcements.warnings():
-                        await announcements.find_others(place.device, [place.address])
-                await trio.sleep(RECHECK_S + 1)
-                assert announcements.warnings()
+        async with beside_another_user(hosts[1]) as (announcements, place):
+            announcements.put(place)
+            with trio.fail_after(20):
+                while not announcements.warnings():
+                    await announcements.find_others(place.device, [place.address])
+            await trio.sleep(RECHECK_S + 1)
+            assert announcements.warnings()
 
-                if ends == "here":
-                    announcements.remove(place)
-                else:
-                    await trio.run_process(["ip", "-n", hosts[1], "address", "flush", "dev", "eth0"])
-                with trio.fail_after(20):
-                    while announcements.warnings():
-                        await trio.sleep(0.1)
+            if ends == "here":
+                announcements.remove(place)
+            else:
+                await trio.run_process(["ip", "-n", hosts[1], "address", "flush", "dev", "eth0"])
+            with trio.fail_after(20):
+                while announcements.warnings():
+                    await trio.sleep(0.1)
 
     inside(hosts[0], partial(trio.run, watch))
 
