@@ -249,7 +249,7 @@ TESTED = (
         "S37",
         "new-gateway-is-issued",
         "The owner issues an address that another host has just taken as a gateway.",
-        Edit(Explaining.asked, "if query.is_gateway:", "if False:"),
+        Edit(Explaining.asked, "if query.is_wanted:", "if False:"),
     ),
     caught_by_tests(
         "S29",
@@ -473,7 +473,7 @@ TESTED = (
         "S38",
         "owner-does-not-name-the-removed-machine",
         "A host that does not know that a pool had DHCP takes the address of a removed machine as its gateway.",
-        Edit(Explaining.past_read, "if query.is_gateway and", "if False and"),
+        Edit(Explaining.past_read, "if query.is_wanted and", "if False and"),
     ),
     caught_by_tests(
         "S37",

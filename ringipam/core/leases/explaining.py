@@ -81,12 +81,16 @@ class Explaining(Part):
                 is_certain = owner not in silent if owner else self.possession.complete() and not silent
                 self.effects.reply(request, GatewayAllowed(is_certain and not was_on_hold))
 
-        self.use.await_host(address)
-        self.find_leases(address, verb.timeout_ms, found, is_gateway=True)
+        self.find_leases(address, verb.timeout_ms, found, is_wanted=True)
 
-    def find_leases(self, address: int, timeout_ms: int, done: Found, *, is_gateway: bool = False) -> None:
-        """Call `done` with the leases of an address on all hosts that can be reached."""
-        query = partial(AddressQuery, address=address, is_gateway=is_gateway)
+    def find_leases(self, address: int, timeout_ms: int, done: Found, *, is_wanted: bool = False) -> None:
+        """Call `done` with the leases of an address on all hosts that can be reached.
+
+        If it `is_wanted` for use without a lease, it rests on all of them, so that their answers stay true (S37).
+        """
+        if is_wanted:
+            self.use.await_host(address)
+        query = partial(AddressQuery, address=address, is_wanted=is_wanted)
         self._inquiries.ask(
             self.members.others(), query, timeout_ms, partial(self._found, self._leases_at(address), done)
         )
@@ -105,7 +109,7 @@ class Explaining(Part):
         done(_leases(inquiry, own), set(inquiry.silent))
 
     def asked(self, sender: str, query: AddressQuery) -> None:
-        if query.is_gateway:
+        if query.is_wanted:
             self.use.await_host(query.address)
         if len(self._reads) < READS_MAX and (sender, query) not in self._reads.values():  # it is repeated
             self._counter += 1
@@ -120,7 +124,7 @@ class Explaining(Part):
             return
         leases = self._leases_at(query.address)
         is_owner = self.possession.ring.at(query.address).owner == self.me
-        if query.is_gateway and is_owner and (ended := self.use.offered_against_gateway(query.address)):
+        if query.is_wanted and is_owner and (ended := self.use.offered_against_gateway(query.address)):
             leases.append(ended.lease)  # the asker may not know that the machine had it by DHCP (S38)
         unready = self._confirmations.unready.get(query.address, set()) if is_owner else set()
         found = AddressFound(query.number, tuple(leases), past, tuple(sorted(unready)))

@@ -161,7 +161,9 @@ class Planner(Part):
 
         `silent` collects the members that do not answer about a virtual one.
         """
-        left = dict(islice(unasked, ASKED_MAX)) if request in self._requests.open else {}
+        verb = self._requests.open.get(request)
+        left = dict(islice(unasked, ASKED_MAX)) if verb is not None else {}
+        is_dry_run = verb is not None and verb.dry_run
         is_last = len(left) < ASKED_MAX
         if not left:
             self._finish(request, plan, silent)
@@ -185,7 +187,8 @@ class Planner(Part):
                 self.timers.new(partial(self._ask_next, plan, request, unasked, virtual, silent)).within()
 
         for address in list(left):
-            self._explaining.find_leases(address, ASK_MS, partial(found, address))
+            is_wanted = address in virtual and not is_dry_run
+            self._explaining.find_leases(address, ASK_MS, partial(found, address), is_wanted=is_wanted)
 
     def _store(self, verb: Apply, plan: Plan, silent: set[str]) -> ChangesReport:
         if verb.based_on not in ("", self._version()):

@@ -136,6 +136,8 @@ class Strangers:
         """Those of them that only a block covers. Its containers must not get them."""
         self.gateways_ms: dict[int, int] = {}
         """Named gateways for which an ADD has asked no other host → until when they count as this host's own."""
+        self.expected_ms: dict[int, int] = {}
+        """Addresses outside the ranges that a member has asked about, for a gateway or group → until when they rest."""
         self._needed_for: object = None
         self._needed: dict[int, Need] = {}
         self._spans: tuple[Range, ...] = ()
@@ -416,3 +418,4 @@ class Strangers:
             del self._clear[address]
         for address in [at for at, one in self.taken.items() if one.since_ms + VALID_MS <= now]:
             del self.taken[address]
+        self.expected_ms = {at: until_ms for at, until_ms in self.expected_ms.items() if now < until_ms}

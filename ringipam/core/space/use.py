@@ -181,7 +181,8 @@ class Use(Holders):
         if not is_new:
             return self.own_of_another(address) or ""
         need = None if is_named else self._strangers.needed.get(address)
-        return self.stranger(address) or str(need or "")
+        is_expected = self._effects.now < self._strangers.expected_ms.get(address, 0)
+        return self.stranger(address) or str(need or "") or ("a new gateway or group" if is_expected else "")
 
     def look_ahead(self) -> None:
         """Search for strangers at the addresses that are issued next."""
@@ -377,6 +378,8 @@ class Use(Holders):
             self._rest_strictly(address, address + 1, until)
         elif self._ranges.of(address) is not None:
             self._objections.keep(Resting(address, address + 1, until, strict=True))
+        else:
+            self._strangers.expected_ms[address] = until
 
     def rest_own_of_others(self, span: Range, asker: str) -> None:
         """Let the addresses of other hosts rest before they are granted. The asker may not have heard of them (S37)."""

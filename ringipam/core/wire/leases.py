@@ -112,8 +112,8 @@ class AddressQuery(Body):
 
     number: Count
     address: Wide
-    is_gateway: Added[bool] = False
-    """Whether the sender is about to take the address as a gateway, unless somebody has it."""
+    is_wanted: Added[bool] = False
+    """Whether the address is about to be a gateway, or a virtual one outside the ranges, unless somebody has it."""
 
 
 @message(53)
