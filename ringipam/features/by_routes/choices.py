@@ -27,14 +27,14 @@ def source_of(verb: Single, pools: Mapping[str, Pool]) -> Scope | None:
     if isinstance(verb, ClaimAddress):
         only = [Range(verb.address, verb.address + 1)]
         if verb.settle_ms:
-            return Scope(enclosing(verb.address, verb.prefix_len), only, verb.settle_ms / 1000)
+            return Scope(enclosing(verb.address, verb.prefix_len), only, _settle_s(verb, only[0], pools))
         return next(
             (Scope(one.subnet, only, one.settle) for one in pools.values() if verb.address in one.subnet.range), None
         )
     avoid = [(address, address + 1) for address in verb.avoid]
     if verb.settle_ms:
         assert verb.subnet is not None
-        subnet, settle_s = verb.subnet, verb.settle_ms / 1000
+        subnet, settle_s = verb.subnet, _settle_s(verb, verb.subnet.range, pools)
         avoid += (span for one in pools.values() for span in one.never_issued)
     elif verb.pool and (pool := pools.get(verb.pool)):
         subnet, settle_s = pool.subnet, pool.settle
@@ -44,6 +44,11 @@ def source_of(verb: Single, pools: Mapping[str, Pool]) -> Scope | None:
     else:
         return None
     return Scope(subnet, difference([verb.span or subnet.issuable], avoid), settle_s)
+
+
+def _settle_s(verb: Single, span: Range, pools: Mapping[str, Pool]) -> float:
+    """Return the longest wait that the request or a pool there names. All hosts must wait for the slowest route."""
+    return max([verb.settle_ms / 1000, *(one.settle for one in pools.values() if one.subnet.range.intersect(span))])
 
 
 def nth(parts: Sequence[Range], number: int) -> int:

@@ -349,3 +349,22 @@ def test_a_container_that_waits_does_not_get_an_address_while_apply_gives_it_to_
 
     assert isinstance(applied.answer, dict)
     assert isinstance(recorded, InUseError) != dry_run
+
+
+@pytest.mark.root
+@pytest.mark.parametrize(("subnet", "wait_s"), [("10.61.0.0/25", 30), ("10.62.0.0/25", 1)])
+def test_a_request_that_names_a_subnet_waits_as_long_as_a_pool_there_says(subnet: str, wait_s: int) -> None:
+    async def play() -> None:
+        world, cidr = site(), parse_cidr(subnet)
+        answer(world, "h2", Apply(Plan(pool={"edge": Pool("10.61.0.0/24", unique_by="routes", settle=30)})))
+
+        async with daemon(world, "h2") as asker:
+            for verb in (
+                ClaimAddress("named", cidr.start + 9, 25, 20_000, settle_ms=1_000),
+                Allocate("any", cidr, 20_000, settle_ms=1_000),
+            ):
+                start_s = trio.current_time()
+                await asker.ask(verb)
+                assert int(trio.current_time() - start_s) == wait_s
+
+    in_own_network(play)
