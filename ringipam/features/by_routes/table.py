@@ -6,6 +6,7 @@ import secrets
 import socket
 from collections.abc import Callable, Collection
 from contextlib import suppress
+from functools import cache
 
 from ringipam.core.ring.intervals import difference
 from ringipam.features.by_routes.choices import Scope, nth
@@ -57,6 +58,7 @@ class Table:
                 if meanwhile == []:
                     break  # while routes change, the kernel leaves out others
                 changes += meanwhile or []
+        listed = cache(lambda: {route.destination.start for route in routes(self.netlink, 0, [socket.AF_INET6])})
         for is_new, route in changes:
             start, size = route.destination.start, route.destination.size
             self.network_changes += size > 1
@@ -70,7 +72,9 @@ class Table:
                 continue
             if is_new:
                 self._numbers.setdefault(ticket.address, set()).add(ticket.number)
-            elif leads_elsewhere(self.netlink, start) is False:  # else another route to it is left
+                continue
+            is_left = leads_elsewhere(self.netlink, start)  # another route to it
+            if not (start in listed() if is_left is None else is_left):  # a null route can cover all tickets
                 known = self._numbers.get(ticket.address, set())
                 known.discard(ticket.number)
                 if not known:

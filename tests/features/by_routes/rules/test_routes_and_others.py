@@ -368,3 +368,22 @@ def test_a_request_that_names_a_subnet_waits_as_long_as_a_pool_there_says(subnet
                 assert int(trio.current_time() - start_s) == wait_s
 
     in_own_network(play)
+
+
+@pytest.mark.root
+def test_a_deleted_ticket_is_forgotten_although_a_null_route_covers_it() -> None:
+    async def play() -> None:
+        subprocess.run(["ip", "route", "add", "unreachable", "fc00::/7"], check=True)
+        world, first = site(), new_ticket(ADDRESS, 1, 1).held
+        async with daemon(world, "h2") as asker:
+            await asker.ask(ClaimAddress("web", ADDRESS, 25, 20_000, settle_ms=100))
+            publish_elsewhere(ADDRESS, first)
+            await pass_time(world, 3)
+            assert asker.holdings.warnings()
+
+            subprocess.run(["ip", "-6", "route", "flush", "proto", "bird"], check=True)
+            await pass_time(world, 3)
+
+            assert not asker.holdings.warnings()
+
+    in_own_network(play)
