@@ -21,6 +21,7 @@ from ringipam.kernel.routes import (
     leads_elsewhere,
     parts_elsewhere,
     routes,
+    way_to,
 )
 from ringipam.model.address import Cidr, enclosing, family_of
 
@@ -112,8 +113,9 @@ class Table:
 
     def leads_only_here(self, address: int, prefix_len: int) -> bool:
         """Whether all routes to a leased address, or to its part of the subnet, are ours or lead to its holder."""
+        way = way_to(self.netlink, address)
         return all(
-            route.protocol == PROTOCOL or _leads_to_a_holder(route)
+            route.protocol == PROTOCOL or _leads_to_a_holder(route, is_local=way is not None and way.is_local)
             for route in routes(self.netlink, 0, [family_number(address)])
             if address in route.destination.range
             and (route.destination.prefix_len > prefix_len or route.destination.size == 1)
@@ -146,7 +148,13 @@ def _singles(netlink: Netlink) -> list[Route]:
     return [route for route in routes(netlink, 0) if route.destination.size == 1]
 
 
-def _leads_to_a_holder(route: Route) -> bool:
-    """Whether a route was set by hand to something on this host. One to a whole network may lead to other users."""
-    is_narrow = route.destination.size == 1 or route.device == LOOPBACK
-    return route.protocol <= BY_HAND and route.gateway is None and bool(route.device) and is_narrow
+def _leads_to_a_holder(route: Route, *, is_local: bool) -> bool:
+    """Whether a route leads to something on this host. One to a whole network may lead to other users.
+
+    It was set by hand, or by a routing daemon for an address that `is_local`.
+    """
+    if route.gateway is not None or not route.device:
+        return False
+    if route.destination.size == 1:
+        return route.protocol <= BY_HAND or is_local
+    return route.protocol <= BY_HAND and route.device == LOOPBACK

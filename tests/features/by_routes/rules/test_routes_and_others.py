@@ -98,6 +98,7 @@ def test_an_address_stays_taken_if_the_data_is_lost_just_after_the_answer() -> N
         ("route add 10.60.0.9 dev lo", True),
         ("route add 10.60.0.8/30 dev lo", True),
         ("address add 10.60.0.9/32 dev lo", True),
+        ("address add 10.60.0.9/32 dev lo; route add 10.60.0.9 dev lo proto bird", True),
         ("route add 10.60.0.9 dev lo proto bird", False),
         ("route add 10.60.0.8/30 dev lo proto bird", False),
         ("route add blackhole 10.60.0.9", False),
@@ -113,7 +114,8 @@ def test_after_a_reboot_the_holders_own_route_is_not_taken_for_another_host(comm
             await pass_time(world, 3)
 
         flush()
-        subprocess.run(["ip", *command.split()], check=True)
+        for part in command.split(";"):
+            subprocess.run(["ip", *part.split()], check=True)
         async with daemon(world, "h2", boot="other"):
             await pass_time(world, 15)
 
