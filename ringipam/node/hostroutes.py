@@ -20,15 +20,18 @@ def overlaps(config: Config) -> list[str]:
     """Return a warning for each route that overlaps a range and is not excluded.
 
     Routes to single hosts are ignored, and those without a gateway to a whole range or the default subnet, as they
-    usually lead to containers. So are routes through a gateway with `--routes export`, as routing daemons bring those
-    from the other hosts.
+    usually lead to containers. Routing daemons bring our own routes back from the other hosts. So those to the same
+    destination as one of ours are ignored too, and with `--routes export` all through a gateway.
     """
     try:
         with Netlink() as netlink:
+            there = routes(netlink, 0)
+            ours = {route.destination for route in there if route.protocol == PROTOCOL}
             foreign = {
                 (route.destination, if_indextoname(route.device), route.gateway is None): None
-                for route in routes(netlink, 0)
+                for route in there
                 if route.protocol != PROTOCOL
+                and not (route.is_learned and route.destination in ours)
                 and route.device
                 and SHORTEST[route.destination.family] <= route.destination.prefix_len < route.destination.bits
                 and not (config.routes == "export" and route.gateway is not None)

@@ -20,12 +20,13 @@ pytestmark = pytest.mark.root
 Find = Callable[[Config], list[str]]
 ROUTES = ("10.32.10.0/24", "10.32.7.7/32", "192.168.0.0/16", "fd00:10::/32", "0.0.0.0/0")
 CARRIED = "10.64.0.0/16"
-STATIC = 4
+ECHOED = "10.96.1.0/24"
+STATIC, BIRD = 4, 12
 
 
 @pytest.fixture(scope="module")
 def find() -> Iterator[Find]:
-    """Call `overlaps` on a host with `ROUTES`, and with one to `CARRIED` through a gateway."""
+    """Call `overlaps` on a host with `ROUTES`, and with routes to `CARRIED` and `ECHOED` through a gateway."""
     name = f"ri{os.getpid()}-routes"
     add_namespace(name)
     try:
@@ -37,6 +38,9 @@ def find() -> Iterator[Find]:
                 put_route(netlink, Route(parse_cidr(route), index_of(netlink, "eth0"), protocol=STATIC))
             gateway = parse_address("192.168.0.1")
             put_route(netlink, Route(parse_cidr(CARRIED), index_of(netlink, "eth0"), gateway, STATIC))
+            ours = Route(parse_cidr(ECHOED), index_of(netlink, "eth0"), gateway)
+            put_route(netlink, ours)
+            put_route(netlink, ours._replace(protocol=BIRD, metric=32))
         yield lambda config: inside(name, lambda: overlaps(config))
     finally:
         remove_namespace(name)
@@ -64,6 +68,10 @@ def test_routes_that_a_routing_daemon_brings_from_other_hosts_cause_no_warning(f
     assert CARRIED in warning
 
     assert find(Config("10.64.0.0/12", routes="export")) == []
+
+
+def test_nor_does_one_of_ours_that_it_brings_back(find: Find) -> None:
+    assert find(Config("10.96.0.0/12")) == []
 
 
 def test_the_routes_into_every_range_are_named(find: Find) -> None:
