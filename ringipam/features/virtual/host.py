@@ -104,8 +104,10 @@ class GroupKeeper:
         """When to look again while there are no groups."""
 
     def warnings(self) -> list[str]:
-        problems = self._refused | {name: why for name, (why, _) in self._failed.items()}
-        return [f"the group {name} cannot be up here: {why}" for name, why in sorted(problems.items())]
+        return [
+            *(f"the group {name} cannot get an address: {why}" for name, why in sorted(self._refused.items())),
+            *(f"the group {name} cannot be up here: {why}" for name, (why, _) in sorted(self._failed.items())),
+        ]
 
     def reload(self, config: Config) -> None:
         self._commands.lines = config.commands
