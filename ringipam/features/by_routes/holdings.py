@@ -53,7 +53,7 @@ class Holdings:
         self._boot = boot
         self._needed, self._ready, self._closing = trio.Event(), trio.Event(), trio.Event()
         self._replaced: dict[int, tuple[Ticket, float]] = {}
-        """Address → the ticket with which this host has won it, and until when that stays beside the new one."""
+        """Address → the ticket with which this host has won it or given it up, and until when that stays."""
         self._returning: set[int] = set()
         """Addresses that this host is taking again after its restart."""
         self._ended: set[Ticket] = set()
@@ -137,6 +137,9 @@ class Holdings:
             numbers = table.numbers().get(ticket.address, set())
             if not wanted.lease and arrived - {ticket.number} == {None}:
                 # That host has no ticket. Its routing daemon may have withdrawn the route, as it prefers ours.
+                # So our ticket keeps all hosts from choosing the address until that route is back.
+                self._replaced[address] = self.held.pop(ticket.address), trio.current_time() + settle_s
+                table.delete(address)
                 raise InUseError(f"{address_text(address)} is in use: a route leads to it")
             is_elsewhere = bool(leads_elsewhere(table.netlink, address))
             has_changed = table.network_changes != network_changes

@@ -137,3 +137,29 @@ def test_a_route_that_comes_and_goes_during_the_wait_counts_unless_its_host_has_
             assert (address in routed()) == has_ticket
 
     in_own_network(play)
+
+
+def test_an_address_that_was_given_up_for_such_a_route_is_not_chosen_before_that_can_be_back() -> None:
+    claim = ClaimAddress("web", parse_address("10.61.0.9"), 24, 20_000, settle_ms=SETTLE_MS)
+    learned = Route(Cidr(claim.address, 32), LOOPBACK, parse_address("10.99.0.3"), BIRD, 32)
+
+    async def come_and_go() -> None:
+        with Netlink() as netlink:
+            for change in (put_route, delete_route):
+                await trio.sleep(1.5)
+                change(netlink, learned)
+
+    async def play() -> None:
+        async with daemon(world := site(), "h2") as asker, trio.open_nursery() as nursery:
+            nursery.start_soon(come_and_go)
+            for _ in range(2):
+                with pytest.raises(InUseError, match="a route leads to it"):
+                    await asker.ask(claim)
+                await pass_time(world, 2)
+                assert [bool(read_ticket(at)) for at in routed()] == [True]
+
+            await pass_time(world, 4)
+            assert not routed()
+            await asker.ask(claim)
+
+    in_own_network(play)
