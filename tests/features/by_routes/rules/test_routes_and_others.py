@@ -389,3 +389,19 @@ def test_a_deleted_ticket_is_forgotten_although_a_null_route_covers_it() -> None
             assert not asker.holdings.warnings()
 
     in_own_network(play)
+
+
+@pytest.mark.root
+def test_an_address_without_an_id_is_published_again_after_a_reboot() -> None:
+    async def play() -> None:
+        world = site()
+        async with daemon(world, "h2") as asker:
+            await asker.ask(ClaimAddress("_", ADDRESS, 25, 20_000))
+        flush()
+
+        async with daemon(world, "h2", boot="other") as asker:
+            await pass_time(world, 5)
+
+            assert ADDRESS in asker.holdings.leased
+
+    in_own_network(play)
