@@ -31,6 +31,8 @@ SOUGHT = "sought"
 """The key in `meta` of `History.sought`."""
 ACCOUNTED = "accounted"
 """The key in `meta` of `History.accounted`."""
+FIRST_WAIT = "first wait"
+"""The key in `meta` of `History.in_first_wait`."""
 NAMES_MAX = 5
 """How many of the hosts that have not answered are named."""
 
@@ -93,6 +95,10 @@ class History:
         """Not all members have confirmed that this host's data is current."""
         self.trusts_from_ms: int | None = None
         """When this host begins to issue even if some members are silent; None with `--on-restart verify`."""
+        self.with_leases: set[str] = set()
+        """Peers that had leases before the first ring. These can lie in the first share of this host."""
+        self.in_first_wait = FIRST_WAIT in stored.meta
+        """This host has got its first ring beside such peers, and has not waited for their reports yet."""
         self.heard: set[str] = set()
         """The peers that have said since then what they remember of this host, before anybody contradicted."""
         self.once_heard: set[str] = set()
@@ -195,6 +201,12 @@ class History:
             self.trusts_from_ms = None if verify else self._effects.now + TRUST_MS
         self.heard.clear()
 
+    def begin_first_wait(self) -> None:
+        """Possess nothing until the peers `with_leases` have reported them. A restart does not end that (S12)."""
+        self.in_first_wait = True
+        self._effects.change(PutMeta(FIRST_WAIT, "1"))
+        self.doubt(verify=False)
+
     def silent(self, removed: Sequence[str] = ()) -> list[str]:
         """The members that have not said yet what they remember of this host, except those that are being removed."""
         return [peer for peer in self.others() if peer not in self.heard and peer not in removed]
@@ -203,6 +215,9 @@ class History:
         """`by` confirms that this host's data is current; "" if some members have not answered in time."""
         if not self.fenced:
             self.unconfirmed = False
+            if self.in_first_wait:
+                self.in_first_wait, self.with_leases = False, set()
+                self._effects.change(DropMeta(FIRST_WAIT))
             self._effects.retry_requests = True
             by_itself = "not every host has confirmed in time that this host's data is current: it is taken to be"
             self._effects.log("info", f"{by} confirms that this host's data is current" if by else by_itself)

@@ -80,8 +80,6 @@ class Links(Part):
         self.put_off = ""
         """The first host whose ring this one did not join at once. This process then helps to form no other ring."""
         self._peers_first_until_ms = 0
-        self.with_leases: set[str] = set()
-        """The peers that had leases when neither they nor this one had a ring, until they were waited for."""
         self._has_leases = False
         """As `Hello.has_leases`."""
         self._newer: set[str] = set()
@@ -281,7 +279,7 @@ class Links(Part):
         self.dialler.answered(hello.peer, entry.dialled, self.address_at(link, hello))
         entry.hello = hello
         if hello.has_leases and not self.possession.cluster:
-            self.with_leases.add(hello.peer)
+            self.history.with_leases.add(hello.peer)
         for known in [peer for peer in self._refusals if name_of(peer) == name_of(hello.peer)]:
             del self._refusals[known]  # the host was repaired, and may be a new peer now
         if self.possession.cluster and hello.cluster == self.possession.cluster:

@@ -117,8 +117,9 @@ class Spreading(Part):
     # ── time ─────────────────────────────────────────────────────────────────────────────────────
 
     def enter(self) -> None:
-        if self._links.with_leases:  # they can lie in the first share of this host, and are reported now (S12)
-            self._doubt(verify=False)
+        if self.history.with_leases:
+            self.history.begin_first_wait()
+            self.members.position = None
         self._probing.within()
         self._cycling.within()
         self.timers.every(self.settings.anti_entropy_ms, self._reconcile_with_any)
@@ -258,7 +259,7 @@ class Spreading(Part):
         """A peer tells which position of this peer's history it remembers (safety.md S12)."""
         check_ranges(recall.unreported, ALL_ADDRESSES)
         self.history.confront(recall.position, sender, recall.replica_commit)
-        owners = (self.me, "") if self._links.with_leases else (self.me,)  # it may not know its first share yet
+        owners = (self.me, "") if self.history.in_first_wait else (self.me,)  # it may not know its share yet
         awaits_report = any(self.possession.ring.ranges_of(one, *at) for at in recall.unreported for one in owners)
         if recall.contested or awaits_report or recall.members > len(self.members):
             return
@@ -283,8 +284,8 @@ class Spreading(Part):
             # A host that knows nobody may have been put back to the time before the others joined.
             doubts = bool(self.possession.cluster and (others or (self.settings.dial and self._knows_nobody)))
         else:
-            doubts = bool(self.settings.copies and others)
-        if doubts or self._links.with_leases:
+            doubts = bool((self.settings.copies or self.history.in_first_wait) and others)
+        if doubts:
             self.history.doubt(verify=verify)
             self.members.position = None
 
@@ -294,14 +295,11 @@ class Spreading(Part):
 
     def _confirm(self) -> None:
         """Confirm this host's data if every member has said what it remembers, or if that takes too long."""
+        awaited = self.history.silent() or self.history.with_leases - self.history.heard  # they may be no members yet
         if self.history.trusts_from_ms is not None and self.effects.now >= self.history.trusts_from_ms:
             self.history.confirm("")
-        elif self._links.with_leases - self.history.heard:
-            return  # they may not be members yet
-        elif not self.history.silent() and (self.history.heard or not self._knows_nobody):
+        elif not awaited and (self.history.heard or not self._knows_nobody):
             self.history.confirm("every other host")
-        if not self.history.unconfirmed:
-            self._links.with_leases.clear()
 
     def _ask_silent(self) -> None:
         """Only time calls this, as a question for each answer would flood the network."""

@@ -276,8 +276,11 @@ def test_a_repeated_claim_keeps_its_lease_although_another_host_had_the_address_
 
 
 @pytest.mark.parametrize("seed", range(5))
-def test_a_ring_that_forms_over_a_network_by_routes_issues_no_address_of_its_members(seed: int) -> None:
-    world = World(seed=seed, address_range="10.60.0.0/28", init="consensus=3", copies=2, checked=False)
+@pytest.mark.parametrize("restarts", [False, True])
+def test_a_ring_that_forms_over_a_network_by_routes_issues_no_address_of_its_members(seed: int, restarts: bool) -> None:
+    """Without copies, a host waits for nobody after an ordinary restart."""
+    copies = 0 if restarts else 2
+    world = World(seed=seed, address_range="10.60.0.0/28", init="consensus=3", copies=copies, checked=False)
     by_routes = {parse_address(f"10.60.0.{number}"): f"h{1 + number % 3}" for number in (1, 5, 6, 7, 11, 12)}
 
     def launch_with(ranges: tuple[Cidr, ...]) -> None:
@@ -292,6 +295,11 @@ def test_a_ring_that_forms_over_a_network_by_routes_issues_no_address_of_its_mem
         leased(answer(world, name, RecordLease("", f"old-{address}", address, 28, "container", {TICKET: "1"})))
     launch_with((world.address_range,))
     world.run_for(5_000)
+    if restarts:
+        world.ask("h2", Allocate("first", None, 10_000))
+        world.run_for(400)
+        world.crash("h1")
+        world.restart("h1")
 
     asked = [world.ask(host, Allocate(f"new-{number}", None, 10_000)) for host in world.hosts for number in range(2)]
     world.run_for(15_000)
