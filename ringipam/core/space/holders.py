@@ -16,6 +16,7 @@ from ringipam.model.lease import (
     BLOCK,
     STATIC,
     Lease,
+    age_text,
     as_claimed,
     group_id,
     is_device,
@@ -147,6 +148,19 @@ class Holders:
                 f"{address_text(address)} is used by {' and '.join(hosts[:2])}, as their own address: take it off one"
                 " of them, or remove a host that is off for good"
             )
+
+    def check_not_expected(self, address: int, *, is_named: bool) -> None:
+        """Raise an error if a gateway or group is getting an address outside the ranges that a holder chose (S37).
+
+        The holder has waited for the routes of others, so the plan may have changed since it chose.
+        """
+        shown, left_ms = address_text(address), self._strangers.expected_ms.get(address, 0) - self._effects.now
+        if left_ms > 0:
+            wait = age_text(left_ms / 1000 + 1)
+            raise InUseError(f"{shown} was just asked for as a gateway or for a group: try again in {wait}")
+        kept = (span for pool in self._shared.plan.pool.values() for span in pool.never_issued)
+        if not is_named and any(start <= address < end for start, end in kept):
+            raise InUseError(f"{shown} is the gateway of its pool, or excluded from it")
 
     def check_hardware(self, address: int, holder: str) -> None:
         """Raise an error if DHCP would give a machine an address that other hardware has (S37)."""

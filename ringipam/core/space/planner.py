@@ -187,7 +187,7 @@ class Planner(Part):
                 self.timers.new(partial(self._ask_next, plan, request, unasked, virtual, silent)).within()
 
         for address in list(left):
-            is_wanted = address in virtual and not is_dry_run
+            is_wanted = self.ranges.of(address) is None and not is_dry_run
             self._explaining.find_leases(address, ASK_MS, partial(found, address), is_wanted=is_wanted)
 
     def _store(self, verb: Apply, plan: Plan, silent: set[str]) -> ChangesReport:

@@ -181,8 +181,7 @@ class Use(Holders):
         if not is_new:
             return self.own_of_another(address) or ""
         need = None if is_named else self._strangers.needed.get(address)
-        is_expected = self._effects.now < self._strangers.expected_ms.get(address, 0)
-        return self.stranger(address) or str(need or "") or ("a new gateway or group" if is_expected else "")
+        return self.stranger(address) or str(need or "")
 
     def look_ahead(self) -> None:
         """Search for strangers at the addresses that are issued next."""
@@ -378,7 +377,7 @@ class Use(Holders):
             self._rest_strictly(address, address + 1, until)
         elif self._ranges.of(address) is not None:
             self._objections.keep(Resting(address, address + 1, until, strict=True))
-        else:
+        elif self.holder(address) is None:  # otherwise the asker is told of the holder, and gives up
             self._strangers.expected_ms[address] = until
 
     def rest_own_of_others(self, span: Range, asker: str) -> None:

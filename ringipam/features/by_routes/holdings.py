@@ -19,17 +19,17 @@ from collections.abc import Callable, Collection, Iterable, Mapping
 import trio
 from msgspec.structs import replace
 
-from ringipam.api.leases import ClaimAddress, Leased, Leases, Release
+from ringipam.api.leases import Leased, Leases, Release
 from ringipam.errors import InUseError, NotReadyError, RequestTimeoutError, StoreError
 from ringipam.features.by_routes.choices import leftovers, replaced_tickets
-from ringipam.features.by_routes.requests import RecordLease
+from ringipam.features.by_routes.requests import RecordLease, is_on_container
 from ringipam.features.by_routes.table import Table, route_to
 from ringipam.features.by_routes.tickets import Record, Ticket, encoded, may_keep, new_ticket, read_record, read_ticket
 from ringipam.host.upkeep import answer_to, going_on, logger
 from ringipam.kernel.netlink import Netlink
 from ringipam.kernel.routes import METRIC, RouteChanges, add_route, leads_elsewhere, put_route, routes
 from ringipam.model.address import Cidr, address_text
-from ringipam.model.lease import TICKET, VIA, Lease
+from ringipam.model.lease import TICKET, Lease
 from ringipam.model.plan import SETTLE_S
 from ringipam.server.questions import ranges
 from ringipam.server.routes import Asker
@@ -372,11 +372,6 @@ class Holdings:
     def shown(self, name: str) -> list[tuple[Cidr, str]]:
         """The addresses that this host publishes, with its name. Those whose lease was lost are among them."""
         return [(route_to(at).destination, name) for at in sorted({*self.leased, *self._unleased})]
-
-
-def is_on_container(claim: ClaimAddress | RecordLease) -> bool:
-    """Whether a runtime has found the address on a container of this host."""
-    return not claim.is_new and VIA in claim.labels
 
 
 def recorded_again(lease: Lease, labels: Mapping[str, str]) -> RecordLease:

@@ -39,8 +39,8 @@ from ringipam.errors import (
     RingIpamError,
 )
 from ringipam.features.by_routes.choices import Scope, Single, source_of
-from ringipam.features.by_routes.holdings import Holdings, is_on_container, recorded_again
-from ringipam.features.by_routes.requests import LeaseChecked, RecordLease
+from ringipam.features.by_routes.holdings import Holdings, recorded_again
+from ringipam.features.by_routes.requests import LeaseChecked, RecordLease, is_on_container
 from ringipam.features.by_routes.table import routed
 from ringipam.features.by_routes.tickets import encoded
 from ringipam.host import Host

@@ -4,8 +4,9 @@ from collections.abc import Mapping
 
 from msgspec import Struct
 
-from ringipam.api.leases import Leased
+from ringipam.api.leases import ClaimAddress, Leased
 from ringipam.api.request import Request
+from ringipam.model.lease import VIA
 
 
 class LeaseChecked(Struct, frozen=True):
@@ -30,3 +31,8 @@ class RecordLease(Request[Leased | LeaseChecked], frozen=True):
     """The holder does not use the address yet."""
     dry_run: bool = False
     """Only check a new lease, or that no member has the address of an old one. Answered with `LeaseChecked`."""
+
+
+def is_on_container(claim: ClaimAddress | RecordLease) -> bool:
+    """Whether a runtime has found the address on a container of this host."""
+    return not claim.is_new and VIA in claim.labels

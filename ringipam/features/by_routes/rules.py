@@ -15,7 +15,7 @@ from ringipam.core.peer import Peer
 from ringipam.core.state import State
 from ringipam.core.waiting import Waiting
 from ringipam.errors import InUseError, NotFoundError, NotReadyError, OutOfRangeError, RequestError
-from ringipam.features.by_routes.requests import LeaseChecked, RecordLease
+from ringipam.features.by_routes.requests import LeaseChecked, RecordLease, is_on_container
 from ringipam.model.address import enclosing, to_address
 from ringipam.model.lease import Lease, lasting_class
 
@@ -55,6 +55,8 @@ class Records(Part):
                 if not (verb.dry_run or self.history.hold_passes):
                     raise NotReadyError(f"nothing was issued: {self.history.on_hold}")
                 is_searching = verb.dry_run
+            if not is_on_container(verb):
+                self.use.check_not_expected(verb.address, is_named=verb.is_named)
             user = self.use.stranger_against(verb.address, is_named=verb.is_named, is_new=verb.is_new)
             if user and not is_searching:
                 raise InUseError(f"{to_address(verb.address)} is used by {user}, which has no lease")

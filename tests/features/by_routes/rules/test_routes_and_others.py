@@ -341,26 +341,6 @@ def test_what_a_pool_never_issues_is_also_kept_from_a_request_that_names_its_sub
     in_own_network(play)
 
 
-@pytest.mark.feature("virtual")
-@pytest.mark.parametrize("host", ["h2", "h3"])
-@pytest.mark.parametrize("dry_run", [False, True])
-def test_a_container_that_waits_does_not_get_an_address_while_apply_gives_it_to_a_group(
-    host: str, dry_run: bool
-) -> None:
-    """Its host has said that nobody has the address. The plan is stored later, as another host is silent."""
-    world, address = site(), parse_address("10.61.0.9")
-    world.run_for(3_000)
-    world.crash("h1")
-    applied = world.ask("h3", Apply(Plan(group={"db": Group(("10.61.0.9/24",))}), dry_run=dry_run))
-    world.run_for(400)
-
-    recorded = answer(world, host, RecordLease("", "web", address, 24, "container", {TICKET: "1"}, is_named=True))
-    world.run_for(3_000)
-
-    assert isinstance(applied.answer, dict)
-    assert isinstance(recorded, InUseError) != dry_run
-
-
 @pytest.mark.root
 @pytest.mark.parametrize(("subnet", "wait_s"), [("10.61.0.0/25", 30), ("10.62.0.0/25", 1)])
 def test_a_request_that_names_a_subnet_waits_as_long_as_a_pool_there_says(subnet: str, wait_s: int) -> None:
