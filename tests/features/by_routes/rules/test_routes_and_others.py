@@ -281,7 +281,7 @@ def test_a_ring_that_forms_over_a_network_by_routes_issues_no_address_of_its_mem
     """Without copies, a host waits for nobody after an ordinary restart."""
     copies = 0 if restarts else 2
     world = World(seed=seed, address_range="10.60.0.0/28", init="consensus=3", copies=copies, checked=False)
-    by_routes = {parse_address(f"10.60.0.{number}"): f"h{1 + number % 3}" for number in (1, 5, 6, 7, 11, 12)}
+    by_routes = {parse_address(f"10.60.0.{number}"): f"h{3 - number // 6}" for number in (1, 2, 5, 6, 7, 11, 12)}
 
     def launch_with(ranges: tuple[Cidr, ...]) -> None:
         for name, host in world.hosts.items():
