@@ -20,6 +20,8 @@ class Scope(NamedTuple):
     subnet: Cidr
     parts: list[Range]
     settle_s: float
+    asked: list[Range]
+    """The parts, with what pools never issue. A holder keeps an address that was excluded after it got it."""
 
 
 def source_of(verb: Single, pools: Mapping[str, Pool]) -> Scope | None:
@@ -27,23 +29,22 @@ def source_of(verb: Single, pools: Mapping[str, Pool]) -> Scope | None:
     if isinstance(verb, ClaimAddress):
         only = [Range(verb.address, verb.address + 1)]
         if verb.settle_ms:
-            return Scope(enclosing(verb.address, verb.prefix_len), only, _settle_s(verb, only[0], pools))
-        return next(
-            (Scope(one.subnet, only, one.settle) for one in pools.values() if verb.address in one.subnet.range), None
-        )
+            return Scope(enclosing(verb.address, verb.prefix_len), only, _settle_s(verb, only[0], pools), only)
+        pool = next((one for one in pools.values() if verb.address in one.subnet.range), None)
+        return None if pool is None else Scope(pool.subnet, only, pool.settle, only)
     avoid = [(address, address + 1) for address in verb.avoid]
     if verb.settle_ms:
         assert verb.subnet is not None
         subnet, settle_s = verb.subnet, _settle_s(verb, verb.subnet.range, pools)
-        avoid += (span for one in pools.values() for span in one.never_issued)
     elif verb.pool and (pool := pools.get(verb.pool)):
         subnet, settle_s = pool.subnet, pool.settle
-        avoid += pool.never_issued
         if not pool.gateway:  # then the first address is the gateway
             avoid.append((subnet.start + 1, subnet.start + 2))
     else:
         return None
-    return Scope(subnet, difference([verb.span or subnet.issuable], avoid), settle_s)
+    asked = difference([verb.span or subnet.issuable], avoid)
+    excluded = [span for one in pools.values() for span in one.never_issued]
+    return Scope(subnet, difference(asked, excluded), settle_s, asked)
 
 
 def _settle_s(verb: Single, span: Range, pools: Mapping[str, Pool]) -> float:

@@ -56,6 +56,7 @@ from ringipam.server.routes import Asker
 BOOT_ID = Path("/proc/sys/kernel/random/boot_id")
 SEARCH_S = 3.0
 """How long a request waits at most while the network is asked whether a device has an address."""
+TRIES = 3
 NO_RIGHT = "this daemon may not change routes, so it has no addresses that are unique by routes: start it as root"
 LOST = (
     "this host has lost its lease, but keeps its route. What has the address here needs no claim until this host"
@@ -170,13 +171,15 @@ class ByRoutesAsker:
             raise OutOfRangeError(f"{source.subnet} overlaps the ranges of the ring: it cannot be unique by routes")
         due_s = trio.current_time() + verb.timeout_ms / 1000
         await self.holdings.wait_until_known(due_s)
+        if verb.settle_ms:  # the caller has left time for further tries, but does not know that a pool waits longer
+            due_s += TRIES * (source.settle_s - verb.settle_ms / 1000)
         async with self._locks.of(verb.id):
             return await self._existing(verb, source) or await self._new(verb, source, due_s)
 
     async def _existing(self, verb: Single, source: Scope) -> Leased | None:
         for lease in await leases_of(self._asker, verb.id):
             same = all(lease.labels.get(key) == verb.labels.get(key) for key in verb.same)
-            if lease.ticket and same and any(lease.at in part for part in source.parts):
+            if lease.ticket and same and any(lease.at in part for part in source.asked):
                 if kept := await self.holdings.kept(lease):
                     return await self._relabel(kept, verb)
                 if isinstance(verb, ClaimAddress) and not verb.is_new:

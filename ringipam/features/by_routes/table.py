@@ -74,8 +74,10 @@ class Table:
             if is_new:
                 self._numbers.setdefault(ticket.address, set()).add(ticket.number)
                 continue
-            is_left = leads_elsewhere(self.netlink, start)  # another route to it
-            if not (start in listed() if is_left is None else is_left):  # a null route can cover all tickets
+            has_another_route = leads_elsewhere(self.netlink, start)
+            if has_another_route is None:  # a null route covers it, so a lookup tells nothing
+                has_another_route = start in listed()
+            if not has_another_route:
                 known = self._numbers.get(ticket.address, set())
                 known.discard(ticket.number)
                 if not known:

@@ -3,15 +3,17 @@
 from __future__ import annotations
 
 import pytest
+import trio
 from holders import answer, leased
 from msgspec.structs import replace
-from test_holder_routes import site
+from test_holder_routes import daemon, in_own_network, publish_elsewhere, site
 
 from ringipam.api.cluster import Apply
-from ringipam.api.leases import Release
+from ringipam.api.leases import Allocate, Release
 from ringipam.errors import InUseError
 from ringipam.features.by_routes.requests import RecordLease
-from ringipam.model.address import parse_address
+from ringipam.features.by_routes.tickets import new_ticket
+from ringipam.model.address import IPV4, parse_address, parse_cidr
 from ringipam.model.lease import TICKET
 from ringipam.model.plan import Group, Plan, Pool
 
@@ -59,3 +61,35 @@ def test_a_refused_apply_does_not_keep_a_container_from_its_address() -> None:
     answer(world, "h2", Release("web"))
 
     leased(answer(world, "h2", WEB))
+
+
+@pytest.mark.root
+def test_a_repeated_request_keeps_an_address_that_was_excluded_meanwhile() -> None:
+    async def play() -> None:
+        world, verb = site(), Allocate("web", parse_cidr("10.61.0.0/24"), 20_000, settle_ms=100)
+        async with daemon(world, "h2") as asker:
+            first = leased(await asker.ask(verb))
+            pool = Pool("10.61.0.0/24", unique_by="routes", exclude=(str(first.address),))
+            assert isinstance(await asker.ask(Apply(Plan(pool={"edge": pool}))), dict)
+
+            assert leased(await asker.ask(verb)) == first
+
+    in_own_network(play)
+
+
+@pytest.mark.root
+def test_a_request_that_waits_as_long_as_its_pool_says_has_time_for_another_try() -> None:
+    async def play() -> None:
+        world = site()
+        answer(world, "h2", Apply(Plan(pool={"edge": Pool("10.61.0.0/24", unique_by="routes", settle=30)})))
+
+        async def win_the_first() -> None:
+            await trio.sleep(5)
+            (chosen,) = asker.holdings.held
+            publish_elsewhere(IPV4 | chosen, new_ticket(IPV4 | chosen, 1, 1).held)
+
+        async with daemon(world, "h2") as asker, trio.open_nursery() as nursery:
+            nursery.start_soon(win_the_first)
+            leased(await asker.ask(Allocate("web", parse_cidr("10.61.0.0/24"), 20_000, settle_ms=2_000)))
+
+    in_own_network(play)
