@@ -179,7 +179,7 @@ MUTANTS = (
         (
             Edit(
                 Spreading._confirm,
-                "not self.history.silent() and (self.history.heard or not self._knows_nobody)",
+                "not awaited and (self.history.heard or not self._knows_nobody)",
                 "self.history.heard",
             ),
         ),

@@ -44,7 +44,7 @@ MUTANTS = (
         "first-answer-confirms",
         19,
         "The first member that remembers a host confirms its data, although it may be as old itself.",
-        Edit(Spreading._confirm, "not self.history.silent() and ", ""),
+        Edit(Spreading._confirm, "not awaited and ", ""),
     ),
     one_user(
         "users-stay-behind",

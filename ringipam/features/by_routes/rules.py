@@ -50,30 +50,34 @@ class Records(Part):
         if verb.lease and (lease is None or lease.lease != verb.lease):
             raise NotFoundError(f"{to_address(verb.address)} was released meanwhile")
         if holder is None:
-            is_searching = verb.dry_run and verb.is_new and self.use.must_search(verb.address, verb.address + 1)
-            if verb.is_new and self.history.unconfirmed and not self.history.fenced:  # an old disk can lack a range
-                if not (verb.dry_run or self.history.hold_passes):
-                    raise NotReadyError(f"nothing was issued: {self.history.on_hold}")
-                is_searching = verb.dry_run
-            if not is_on_container(verb):
-                self.use.check_not_expected(verb.address, is_named=verb.is_named)
-            user = self.use.stranger_against(verb.address, is_named=verb.is_named, is_new=verb.is_new)
-            if user and not is_searching:
-                raise InUseError(f"{to_address(verb.address)} is used by {user}, which has no lease")
-            if verb.dry_run:
-                self._check(request, verb, is_searching=is_searching)
-                return
-            claim = Allocate(verb.id, None, 0, verb.class_, verb.labels)
-            leased = self._allocator.issue(claim, Vacancy(verb.address, enclosing(verb.address, verb.prefix_len)))
-        elif verb.lease and verb.dry_run:
+            self._record_new(request, verb)
+        elif not verb.lease or lease is None:
+            raise in_use(verb.address, holder.id, holder.host)
+        elif verb.dry_run:
             self._check(request, verb, is_searching=False)
-            return
-        elif verb.lease and lease is not None:
+        else:
             self.leases.asked[lease.lease] = self.effects.now  # it may be for a new container with the same id
             wanted = relabelled(lease, verb.class_, verb.labels)
             leased = self._allocator.save_labels(Leased(lease if wanted == lease else wanted, new=False))
-        else:
-            raise in_use(verb.address, holder.id, holder.host)
+            self.effects.reply(request, self._allocator.told(leased))
+
+    def _record_new(self, request: int, verb: RecordLease) -> None:
+        """Store the lease of an address that has no holder here, unless something else uses it or is about to."""
+        is_searching = verb.dry_run and verb.is_new and self.use.must_search(verb.address, verb.address + 1)
+        if verb.is_new and self.history.unconfirmed and not self.history.fenced:  # an old disk can lack a range
+            if not (verb.dry_run or self.history.hold_passes):
+                raise NotReadyError(f"nothing was issued: {self.history.on_hold}")
+            is_searching = verb.dry_run
+        if not is_on_container(verb):
+            self.use.check_not_expected(verb.address, is_named=verb.is_named)
+        user = self.use.stranger_against(verb.address, is_named=verb.is_named, is_new=verb.is_new)
+        if user and not is_searching:
+            raise InUseError(f"{to_address(verb.address)} is used by {user}, which has no lease")
+        if verb.dry_run:
+            self._check(request, verb, is_searching=is_searching)
+            return
+        claim = Allocate(verb.id, None, 0, verb.class_, verb.labels)
+        leased = self._allocator.issue(claim, Vacancy(verb.address, enclosing(verb.address, verb.prefix_len)))
         self.effects.reply(request, self._allocator.told(leased))
 
     def _check(self, request: int, verb: RecordLease, *, is_searching: bool) -> None:

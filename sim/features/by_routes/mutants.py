@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from ringipam.core.members.pledges import Pledges
+from ringipam.features.by_routes.rules import Records
 from ringipam.features.by_routes.tickets import may_keep
 from sim.mutants.mutant import Edit, caught_by_tests, one_user
 
@@ -26,5 +27,11 @@ TESTED = (
         "all-give-up",
         "Of two hosts that chose an address at the same moment, none keeps it.",
         Edit(may_keep, "own < min(others) if others else not is_elsewhere", "not others"),
+    ),
+    caught_by_tests(
+        "S37",
+        "waiting-container-overtakes-apply",
+        "A container gets an address by routes after its host has told `apply` that nobody has it.",
+        Edit(Records._record_new, "if not is_on_container(verb):", "if False:"),
     ),
 )
