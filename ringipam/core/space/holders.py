@@ -70,6 +70,10 @@ class Holders:
             return Holder(lease.id, lease.host, lease)
         if (reserved := self._reserved.get(address)) is not None:
             return Holder(reserved.id, reserved.host)
+        return self.group_with(address)
+
+    def group_with(self, address: int) -> Holder | None:
+        """Return the group that has an address according to the plan."""
         group = self._shared.group_at.get(address)
         return Holder(group_id(group), "all hosts") if group else None
 
@@ -127,8 +131,7 @@ class Holders:
             is_here = self._is_only_name(lease.host) or lease.lease in self._leases.by_number
             if is_own_gateway(lease) and not (is_here or is_mine):
                 return Holder(lease.id, lease.host, lease)
-        group = self._shared.group_at.get(address)
-        return Holder(group_id(group), "all hosts") if group else None
+        return self.group_with(address)
 
     def may_keep_gateway(self, address: int) -> bool:
         """Whether a gateway that is on this host has no other holder here. A group that only waits for it is none."""

@@ -53,7 +53,9 @@ class Records(Part):
             self._record_new(request, verb)
         elif not verb.lease or lease is None:
             raise in_use(verb.address, holder.id, holder.host)
-        elif verb.dry_run:
+        elif verb.dry_run:  # after a reboot
+            if (group := self.use.group_with(verb.address)) is not None:
+                raise in_use(verb.address, group.id, group.host)
             self._check(request, verb, is_searching=False)
         else:
             self.leases.asked[lease.lease] = self.effects.now  # it may be for a new container with the same id

@@ -6,10 +6,10 @@ import pytest
 import trio
 from holders import answer, leased
 from msgspec.structs import replace
-from test_holder_routes import daemon, in_own_network, publish_elsewhere, site
+from test_holder_routes import daemon, flush, in_own_network, publish_elsewhere, site
 
 from ringipam.api.cluster import Apply
-from ringipam.api.leases import Allocate, Release
+from ringipam.api.leases import Allocate, ClaimAddress, Release
 from ringipam.errors import InUseError
 from ringipam.features.by_routes.requests import RecordLease
 from ringipam.features.by_routes.tickets import new_ticket
@@ -91,5 +91,25 @@ def test_a_request_that_waits_as_long_as_its_pool_says_has_time_for_another_try(
         async with daemon(world, "h2") as asker, trio.open_nursery() as nursery:
             nursery.start_soon(win_the_first)
             leased(await asker.ask(Allocate("web", parse_cidr("10.61.0.0/24"), 20_000, settle_ms=2_000)))
+
+    in_own_network(play)
+
+
+@pytest.mark.root
+def test_after_a_reboot_a_container_does_not_get_an_address_that_a_group_got_while_its_host_was_off() -> None:
+    async def play() -> None:
+        world, claim = site(), ClaimAddress("web", WEB.address, 24, 20_000, settle_ms=100, is_new=True)
+        async with daemon(world, "h2") as asker:
+            await asker.ask(claim)
+        world.crash("h2")
+        flush()
+        world.run_for(20_000)
+        assert isinstance(answer(world, "h3", Apply(GROUP)), dict)
+        world.restart("h2")
+        world.run_for(3_000)
+
+        async with daemon(world, "h2", boot="other") as asker:
+            with pytest.raises(InUseError, match="group db"):
+                await asker.ask(claim)
 
     in_own_network(play)
