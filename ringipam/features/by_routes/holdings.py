@@ -101,10 +101,9 @@ class Holdings:
         self._check_alone(lease, self.held[encoded(lease.at)])
         return self.leased[lease.at]
 
-    def check_first(self, lease: Lease) -> None:
-        """Raise InUseError if another host had the address of a lease first."""
-        if lease.at in self._conflicts:
-            raise InUseError(f"{lease.address} is also used on another host, which had it first: restart {lease.id}")
+    def is_later(self, lease: Lease) -> bool:
+        """Whether another host had the address of a lease first."""
+        return lease.at in self._conflicts
 
     def _check_alone(self, lease: Lease, own: Ticket) -> None:
         if any(Ticket(own.address, number).held != own for number in self.table.numbers().get(own.address, ())):

@@ -174,19 +174,29 @@ class ByRoutesAsker:
         if verb.settle_ms:  # the caller has left time for further tries, but does not know that a pool waits longer
             due_s += TRIES * (source.settle_s - verb.settle_ms / 1000)
         async with self._locks.of(verb.id):
-            return await self._existing(verb, source) or await self._new(verb, source, due_s)
+            own = [lease for lease in await leases_of(self._asker, verb.id) if _fits(lease, verb, source)]
+            # Until its holder has another address, it uses one that another host had first. The lease shows that.
+            later = [lease for lease in own if isinstance(verb, Allocate) and self.holdings.is_later(lease)]
+            others = [lease for lease in own if lease not in later]
+            leased = await self._existing(verb, others) or await self._new(verb, source, due_s)
+            for lease in later:
+                await self._give_up(lease)
+            return leased
 
-    async def _existing(self, verb: Single, source: Scope) -> Leased | None:
-        for lease in await leases_of(self._asker, verb.id):
-            same = all(lease.labels.get(key) == verb.labels.get(key) for key in verb.same)
-            if lease.ticket and same and any(lease.at in part for part in source.asked):
-                if kept := await self.holdings.kept(lease):
-                    return await self._relabel(kept, verb)
-                if isinstance(verb, ClaimAddress) and not verb.is_new:
-                    self.holdings.check_first(lease)  # its holder goes on using it, so the lease stays
-                with suppress(RingIpamError):
-                    await self.ask(Release(lease.id, lease=lease.lease))  # another host has it
+    async def _existing(self, verb: Single, leases: list[Lease]) -> Leased | None:
+        for lease in leases:
+            if kept := await self.holdings.kept(lease):
+                return await self._relabel(kept, verb)
+            if isinstance(verb, ClaimAddress) and not verb.is_new and self.holdings.is_later(lease):
+                text = f"{lease.address} is also used on another host, which had it first: restart {lease.id}"
+                raise InUseError(text)
+            await self._give_up(lease)
         return None
+
+    async def _give_up(self, lease: Lease) -> None:
+        """Release a lease whose address another host has."""
+        with suppress(RingIpamError):
+            await self.ask(Release(lease.id, lease=lease.lease))
 
     async def _relabel(self, lease: Lease, verb: Single) -> Leased | None:
         """Tell the node that a lease was asked for again, and what that changes. Returns None if it has ended."""
@@ -252,6 +262,12 @@ class ByRoutesAsker:
                 await self._asker.ask(replace(wanted, dry_run=True, is_new=False))
                 return
             await trio.sleep(SEARCH_S / 100)
+
+
+def _fits(lease: Lease, verb: Single, source: Scope) -> bool:
+    """Whether a request asks again for a lease of its id."""
+    same = all(lease.labels.get(key) == verb.labels.get(key) for key in verb.same)
+    return bool(lease.ticket) and same and any(lease.at in part for part in source.asked)
 
 
 def _virtual(plan: Plan) -> dict[int, str]:

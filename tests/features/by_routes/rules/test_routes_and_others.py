@@ -275,6 +275,27 @@ def test_a_repeated_claim_keeps_its_lease_although_another_host_had_the_address_
     in_own_network(play)
 
 
+@pytest.mark.root
+def test_so_does_a_repeated_allocation_until_it_has_got_another_address() -> None:
+    async def play() -> None:
+        world, subnet = site(), parse_cidr("10.61.0.0/30")
+        async with daemon(world, "h2") as asker:
+            web = leased(await asker.ask(again := Allocate("web", subnet, 20_000, settle_ms=100)))
+            db = leased(await asker.ask(Allocate("db", subnet, 20_000, settle_ms=100)))
+            publish_elsewhere(web.at, new_ticket(web.at, 1, 1).held)
+            await pass_time(world, 3)
+
+            with pytest.raises(NoSpaceError):
+                await asker.ask(again)
+            assert "had it first" in str(asker.holdings.warnings())
+
+            await asker.ask(Release("db"))
+            assert leased(await asker.ask(again)).at == db.at
+            assert list(asker.holdings.leased) == [db.at]
+
+    in_own_network(play)
+
+
 @pytest.mark.parametrize("seed", range(5))
 @pytest.mark.parametrize("restarts", [False, True])
 def test_a_ring_that_forms_over_a_network_by_routes_issues_no_address_of_its_members(seed: int, restarts: bool) -> None:
