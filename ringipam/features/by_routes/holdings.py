@@ -15,6 +15,7 @@ from __future__ import annotations
 import secrets
 import time
 from collections.abc import Callable, Collection, Iterable, Mapping
+from contextlib import suppress
 
 import trio
 from msgspec.structs import replace
@@ -130,11 +131,10 @@ class Holdings:
             with trio.move_on_after(settle_s):
                 await self._closing.wait()
                 raise NotReadyError("this host is shutting down: repeat the request")
-            if wanted.lease and await self._has_a_member(wanted):
-                self._withdraw(address)
-                return None
+            if wanted.lease:  # a member may have got the address while this host was off, and its routes can be late
+                await answer_to(self._asker, replace(wanted, dry_run=True))
             numbers = table.numbers().get(ticket.address, set())
-            if not wanted.lease and arrived - {ticket.number} == {None}:
+            if arrived - {ticket.number} == {None}:
                 # That host has no ticket. Its routing daemon may have withdrawn the route, as it prefers ours.
                 # So our ticket keeps all hosts from choosing the address until that route is back.
                 self._replaced[address] = self.held.pop(ticket.address), trio.current_time() + settle_s
@@ -164,14 +164,6 @@ class Holdings:
             raise
         finally:
             table.arrivals.pop(ticket.address, None)
-
-    async def _has_a_member(self, wanted: RecordLease) -> bool:
-        """Whether a member has got an address while this host was off. Its routes can be late."""
-        try:
-            await answer_to(self._asker, replace(wanted, dry_run=True))
-        except InUseError:
-            return True
-        return False
 
     def end(self, leases: Iterable[Lease]) -> None:
         """Withdraw the routes of leases that were released."""
@@ -326,9 +318,11 @@ class Holdings:
                     return
                 table = self.table
                 is_taken = encoded(lease.at) in table.numbers() or not table.leads_only_here(lease.at, lease.prefix_len)
-                if is_taken or not await self.take(wanted, settle_s):
-                    await self._asker.ask(Release(lease.id, lease=lease.lease))
-                    logger.warning("%s of %s was taken by another host while this one was off", lease.address, lease.id)
+                with suppress(InUseError):
+                    if not is_taken and await self.take(wanted, settle_s):
+                        return
+                await self._asker.ask(Release(lease.id, lease=lease.lease))
+                logger.warning("%s of %s was taken by another host while this one was off", lease.address, lease.id)
         finally:
             self._returning.discard(lease.at)
 

@@ -8,7 +8,18 @@ from contextlib import suppress
 
 import pytest
 import trio
-from test_holder_routes import BIRD, CLONE_NEWNET, LOOPBACK, daemon, in_own_network, lease, pass_time, routed, site
+from test_holder_routes import (
+    BIRD,
+    CLONE_NEWNET,
+    LOOPBACK,
+    daemon,
+    flush,
+    in_own_network,
+    lease,
+    pass_time,
+    routed,
+    site,
+)
 
 from ringipam.api.leases import ClaimAddress, Release
 from ringipam.errors import InUseError
@@ -18,6 +29,7 @@ from ringipam.features.by_routes.tickets import new_ticket, read_ticket
 from ringipam.kernel.netlink import Netlink
 from ringipam.kernel.routes import Route, delete_route, put_route, routes
 from ringipam.model.address import Cidr, parse_address
+from ringipam.server.questions import leases_of
 
 pytestmark = pytest.mark.root
 
@@ -139,19 +151,19 @@ def test_a_route_that_comes_and_goes_during_the_wait_counts_unless_its_host_has_
     in_own_network(play)
 
 
+async def route_comes_and_goes(address: int) -> None:
+    with Netlink() as netlink:
+        for change in (put_route, delete_route):
+            await trio.sleep(1.5)
+            change(netlink, Route(Cidr(address, 32), LOOPBACK, parse_address("10.99.0.3"), BIRD, 32))
+
+
 def test_an_address_that_was_given_up_for_such_a_route_is_not_chosen_before_that_can_be_back() -> None:
     claim = ClaimAddress("web", parse_address("10.61.0.9"), 24, 20_000, settle_ms=SETTLE_MS)
-    learned = Route(Cidr(claim.address, 32), LOOPBACK, parse_address("10.99.0.3"), BIRD, 32)
-
-    async def come_and_go() -> None:
-        with Netlink() as netlink:
-            for change in (put_route, delete_route):
-                await trio.sleep(1.5)
-                change(netlink, learned)
 
     async def play() -> None:
         async with daemon(world := site(), "h2") as asker, trio.open_nursery() as nursery:
-            nursery.start_soon(come_and_go)
+            nursery.start_soon(route_comes_and_goes, claim.address)
             for _ in range(2):
                 with pytest.raises(InUseError, match="a route leads to it"):
                     await asker.ask(claim)
@@ -161,5 +173,23 @@ def test_an_address_that_was_given_up_for_such_a_route_is_not_chosen_before_that
             await pass_time(world, 4)
             assert not routed()
             await asker.ask(claim)
+
+    in_own_network(play)
+
+
+def test_such_a_route_also_counts_when_an_address_is_taken_again_after_a_reboot() -> None:
+    claim = ClaimAddress("web", parse_address("10.61.0.9"), 24, 20_000, settle_ms=SETTLE_MS)
+
+    async def play() -> None:
+        async with daemon(world := site(), "h2") as asker:
+            await asker.ask(claim)
+        flush()
+
+        async with daemon(world, "h2", boot="other") as asker:
+            await route_comes_and_goes(claim.address)
+            await pass_time(world, 30)
+
+            assert not routed()
+            assert not await leases_of(asker)
 
     in_own_network(play)
