@@ -10,6 +10,7 @@ from sortedcontainers import SortedDict
 
 from ringipam.core.ring.intervals import Intervals, difference, merged, to_ranges
 from ringipam.core.settings import name_of
+from ringipam.core.space.needs import OWN
 from ringipam.errors import InUseError
 from ringipam.model.address import ALL_ADDRESSES, Range, address_text
 from ringipam.model.lease import (
@@ -70,9 +71,9 @@ class Holders:
             return Holder(lease.id, lease.host, lease)
         if (reserved := self._reserved.get(address)) is not None:
             return Holder(reserved.id, reserved.host)
-        return self.group_with(address)
+        return self._group_with(address)
 
-    def group_with(self, address: int) -> Holder | None:
+    def _group_with(self, address: int) -> Holder | None:
         """Return the group that has an address according to the plan."""
         group = self._shared.group_at.get(address)
         return Holder(group_id(group), "all hosts") if group else None
@@ -131,7 +132,7 @@ class Holders:
             is_here = self._is_only_name(lease.host) or lease.lease in self._leases.by_number
             if is_own_gateway(lease) and not (is_here or is_mine):
                 return Holder(lease.id, lease.host, lease)
-        return self.group_with(address)
+        return self._group_with(address)
 
     def may_keep_gateway(self, address: int) -> bool:
         """Whether a gateway that is on this host has no other holder here. A group that only waits for it is none."""
@@ -143,6 +144,13 @@ class Holders:
         leases = (self._register.at(at) for at in self._strangers.on_bridges() if at not in self.configured)
         others = (one for one in filter(None, leases) if one.class_ == "group" or one.host != self._settings.name)
         return [lease for lease in others if not self.may_keep_gateway(lease.at)]
+
+    def own_of_another(self, address: int) -> str | None:
+        """Return which other host has an address by itself, or None."""
+        need = self._strangers.needed.get(address)
+        if need is None or need.use != OWN or address in self._strangers.own:
+            return None
+        return None if self._is_only_name(need.host) else str(need)
 
     def check_not_shared(self, address: int) -> None:
         """Raise an error if several hosts have an address by themselves. Then it is no user's or machine's (S37)."""
@@ -164,6 +172,16 @@ class Holders:
         kept = (span for pool in self._shared.plan.pool.values() for span in pool.never_issued)
         if not is_named and any(start <= address < end for start, end in kept):
             raise InUseError(f"{shown} is the gateway of its pool, or excluded from it")
+
+    def check_may_return(self, lease: Lease) -> None:
+        """Raise an error if a group or member has got an address by routes while its host was off (S37).
+
+        A claim may be meant to keep an address for a gateway, which other hosts have.
+        """
+        if (group := self._shared.group_at.get(lease.at)) is not None:
+            raise InUseError(f"{lease.address} is an address of the group {group}")
+        if lease.class_ != STATIC and (need := self.own_of_another(lease.at)) is not None:
+            raise InUseError(f"{lease.address} is used by {need}")
 
     def check_hardware(self, address: int, holder: str) -> None:
         """Raise an error if DHCP would give a machine an address that other hardware has (S37)."""

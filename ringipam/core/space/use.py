@@ -163,13 +163,6 @@ class Use(Holders):
         """Return what uses an address without a lease, as far as this host knows, or ""."""
         return self._strangers.user(address)
 
-    def own_of_another(self, address: int) -> str | None:
-        """Return which other host has an address by itself, or None."""
-        need = self._strangers.needed.get(address)
-        if need is None or need.use != OWN or address in self._strangers.own:
-            return None
-        return None if self._is_only_name(need.host) else str(need)
-
     def check_not_of_another(self, start: int, end: int) -> None:
         """Raise an error if another host has one of these addresses by itself. Nobody can claim that here (S37)."""
         for address in _among(self._strangers.needed, start, end):

@@ -54,8 +54,7 @@ class Records(Part):
         elif not verb.lease or lease is None:
             raise in_use(verb.address, holder.id, holder.host)
         elif verb.dry_run:  # after a reboot
-            if (group := self.use.group_with(verb.address)) is not None:
-                raise in_use(verb.address, group.id, group.host)
+            self.use.check_may_return(lease)
             self._check(request, verb, is_searching=False)
         else:
             self.leases.asked[lease.lease] = self.effects.now  # it may be for a new container with the same id

@@ -384,9 +384,10 @@ async def allocate_all(asker: ByRoutesAsker, subnet: str) -> set[int]:
 
 
 @pytest.mark.root
-def test_no_new_holder_gets_the_address_of_a_member_and_an_old_one_keeps_it() -> None:
+@pytest.mark.parametrize("class_", ["static", "container"])
+def test_no_new_holder_gets_the_address_of_a_member_and_only_a_claim_keeps_it_over_a_reboot(class_: str) -> None:
     def claim(holder: str, address: str) -> ClaimAddress:
-        return ClaimAddress(holder, parse_address(address), 29, 5_000, settle_ms=100)
+        return ClaimAddress(holder, parse_address(address), 29, 5_000, class_=class_, settle_ms=100)
 
     async def play() -> None:
         world = site()
@@ -401,7 +402,7 @@ def test_no_new_holder_gets_the_address_of_a_member_and_an_old_one_keeps_it() ->
             with pytest.raises(InUseError, match="h1, as its own address"):
                 await asker.ask(claim("new", "10.61.0.3"))
             assert await allocate_all(asker, "10.61.0.0/29") == {1, 4, 5, 6}
-            assert parse_address("10.61.0.2") in routed()
+            assert (parse_address("10.61.0.2") in routed()) == (class_ == "static")
 
     in_own_network(play)
 
