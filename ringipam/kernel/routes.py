@@ -46,8 +46,8 @@ LINK, NOWHERE = 253, 255
 
 REFUSED = (errno.EHOSTUNREACH, errno.EINVAL, errno.EACCES)
 """The errors of routes of the types unreachable, blackhole and prohibit."""
-MATCHING = 0x2000
-"""Makes the kernel answer with the route that it has found, not with the way of a packet."""
+MATCHING = 0x2000 | 0x1000
+"""Makes the kernel answer with the route that it has found and its table, not with the way of a packet."""
 UNUSED = parse_cidr("192.0.2.0/32")
 """For documentation only (RFC 5737)."""
 
@@ -157,12 +157,18 @@ def add_route(netlink: Netlink, route: Route) -> None:
 
 def leads_elsewhere(netlink: Netlink, address: int, within: Cidr | None = None) -> bool | None:
     """Return whether a route that is not ours leads to exactly this address, or to a part of `within` that contains it.
-    None if a route refuses packets to it, which can be ours."""
+
+    None if a lookup does not tell: a route refuses packets to it, which can be ours, or a rule prefers another table.
+    """
     with ignoring(*REFUSED):
         length_min = 8 * len(pack_address(address))
         if within is not None:
             length_min = min(length_min, within.prefix_len + 1)
-        return any(length >= length_min for length, _ in _foreign(netlink, address))
+        found = list(_foreign(netlink, address))
+        if any(length >= length_min for length, _, _ in found):
+            return True
+        if all(table == MAIN for _, _, table in found):
+            return False
     return None
 
 
@@ -176,16 +182,16 @@ def parts_elsewhere(netlink: Netlink, within: Cidr) -> list[Range]:
 def reaches_elsewhere(netlink: Netlink, address: int, within: Cidr) -> bool:
     """Return whether packets to an address of `within` take a larger route that is not ours."""
     with ignoring(*REFUSED):
-        return any(length < within.prefix_len and kind == UNICAST for length, kind in _foreign(netlink, address))
+        return any(length < within.prefix_len and kind == UNICAST for length, kind, _ in _foreign(netlink, address))
     return False
 
 
-def _foreign(netlink: Netlink, address: int) -> Iterator[tuple[int, int]]:
-    """Yield the prefix length and the type of the route to an address, if there is one and it is not ours."""
+def _foreign(netlink: Netlink, address: int) -> Iterator[tuple[int, int, int]]:
+    """Yield the prefix length, type and table of the route to an address, if there is one and it is not ours."""
     for entry in _find(netlink, address, MATCHING):
-        _, length, _, _, _, owner, _, kind, _ = HEAD.unpack_from(entry)
+        _, length, _, _, table, owner, _, kind, _ = HEAD.unpack_from(entry)
         if owner != PROTOCOL:
-            yield length, kind
+            yield length, kind, table
 
 
 def delete_route(netlink: Netlink, route: Route) -> None:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import secrets
 import socket
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Iterator, Sequence
 from contextlib import suppress
 from functools import cache
 
@@ -23,7 +23,7 @@ from ringipam.kernel.routes import (
     routes,
     way_to,
 )
-from ringipam.model.address import Cidr, enclosing, family_of
+from ringipam.model.address import Cidr, Range, enclosing, family_of
 
 LOOPBACK = 1
 READS_MAX = 5
@@ -75,7 +75,7 @@ class Table:
                 self._numbers.setdefault(ticket.address, set()).add(ticket.number)
                 continue
             has_another_route = leads_elsewhere(self.netlink, start)
-            if has_another_route is None:  # a null route covers it, so a lookup tells nothing
+            if has_another_route is None:  # a null route or a rule covers it
                 has_another_route = start in listed()
             if not has_another_route:
                 known = self._numbers.get(ticket.address, set())
@@ -91,21 +91,21 @@ class Table:
     def pick(self, source: Scope, held: Collection[int], virtual: Collection[int]) -> int | None:
         """Return a random address to which no route leads, and which is not virtual or, if encoded, held."""
         numbers = self.numbers()
-        total = sum(part.size for part in source.parts)
-        for _ in range(RANDOM_TRIES if total else 0):
-            address = nth(source.parts, secrets.randbelow(total))
-            if address in virtual or encoded(address) in held or encoded(address) in numbers:
-                continue
+
+        def is_unused(address: int) -> bool:
+            return not (address in virtual or encoded(address) in held or encoded(address) in numbers)
+
+        for address in filter(is_unused, _drawn(source.parts)):
             is_elsewhere = leads_elsewhere(self.netlink, address, source.subnet)
             if is_elsewhere is None:
-                break  # perhaps a route to the whole network refuses packets
+                break  # only the whole table tells
             if not is_elsewhere:
                 return address
-        if not total or total > LISTED_MAX:
-            return None
-        taken = {route.destination.start for route in _singles(self.netlink)}.union(virtual)
+        taken = {route.destination.start for route in _singles(self.netlink)}
         parts = difference(source.parts, parts_elsewhere(self.netlink, source.subnet))
-        free = [at for part in parts for at in range(*part) if at not in taken and encoded(at) not in numbers]
+        is_small = sum(part.size for part in parts) <= LISTED_MAX
+        tried = (at for part in parts for at in range(*part)) if is_small else _drawn(parts)
+        free = [at for at in tried if at not in taken and is_unused(at)]
         return secrets.choice(free) if free else None
 
     def is_in_foreign_network(self, address: int, prefix_len: int) -> bool:
@@ -143,6 +143,12 @@ def routed(addresses: Collection[int]) -> frozenset[int]:
     tickets = {ticket.address for route in found if (ticket := read_ticket(route.destination.start))}
     learned = {route.destination.start for route in found if route.is_learned}
     return frozenset(address for address in addresses if address in learned or encoded(address) in tickets)
+
+
+def _drawn(parts: Sequence[Range]) -> Iterator[int]:
+    """Yield some random addresses of these."""
+    total = sum(part.size for part in parts)
+    return (nth(parts, secrets.randbelow(total)) for _ in range(RANDOM_TRIES if total else 0))
 
 
 def _singles(netlink: Netlink) -> list[Route]:

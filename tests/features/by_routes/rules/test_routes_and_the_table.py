@@ -1,0 +1,41 @@
+"""Null routes and policy rules hide routes from a lookup. They count all the same (docs/edge.md)."""
+
+from __future__ import annotations
+
+import subprocess
+
+import pytest
+from holders import leased
+from test_holder_routes import daemon, in_own_network, site
+
+from ringipam.api.leases import Allocate, ClaimAddress
+from ringipam.errors import InUseError
+from ringipam.model.address import address_text, parse_cidr
+
+pytestmark = pytest.mark.root
+
+
+@pytest.mark.parametrize(
+    ("network", "commands"),
+    [
+        ("10.64.0.0/14", "route add default dev up0 table 52; rule add priority 5270 lookup 52"),
+        ("fd60::/64", "-6 route add default dev up0 table 1052; -6 rule add priority 5270 lookup 1052"),
+        ("10.64.0.0/14", "route add blackhole 10.0.0.0/8"),
+        ("fd60::/64", "route add blackhole fd60::/64"),
+    ],
+)
+def test_a_taken_address_is_refused_and_a_free_one_is_found(network: str, commands: str) -> None:
+    subnet = parse_cidr(network)
+    taken = subnet.start + 9
+
+    async def play() -> None:
+        link = "link add up0 up type veth peer name up1; link set up1 up"
+        for command in f"{link}; route add {address_text(taken)} dev up0 proto bird; {commands}".split(";"):
+            subprocess.run(["ip", *command.split()], check=True)
+
+        async with daemon(site(), "h2") as asker:
+            with pytest.raises(InUseError, match="a route leads to it"):
+                await asker.ask(ClaimAddress("web", taken, subnet.prefix_len, 20_000, settle_ms=100))
+            assert leased(await asker.ask(Allocate("web", subnet, 20_000, settle_ms=100))).at in subnet.range
+
+    in_own_network(play)
