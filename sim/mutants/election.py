@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from ringipam.core.members.dialler import Dialler
 from ringipam.core.members.election import Election
 from ringipam.core.members.greetings import Greetings
 from ringipam.core.members.links import Links
@@ -84,7 +85,7 @@ MUTANTS = (
         "weave #1881",
         "A peer that finds its own address among its listed peers goes on counting it as another host.",
         ("Convergence", "ConvergesInTime", "EveryRequestAnswered"),
-        (Edit(Links.greeted, "self.dialler.configured.pop(entry.dialled, None)", "pass"),),
+        (Edit(Dialler.dialled_itself, "self.configured.pop(address, None)", "pass"),),
         shown=Shown(32, seconds=12, faults=_ELECTIONS),
         standard=False,
     ),

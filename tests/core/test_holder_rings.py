@@ -55,7 +55,7 @@ def user_outside(world: World) -> Lease:
 def give_up(world: World, hosts: Sequence[str] = GIVEN_UP) -> None:
     """Follow the procedure, one host after the other."""
     for host in hosts:
-        answer(world, host, Connect("h1:6783"))
+        answer(world, host, Connect("h2:6783" if host == "h1" else "h1:6783"))
         world.run_for(3_000)
         assert isinstance(answer(world, host, Rejoin()), dict)
         world.run_for(10_000)

@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import pytest
-from holders import answer
+from holders import answer, leased
 
-from ringipam.api.cluster import Connect, Prime, Rejoin
+from ringipam.api.cluster import Connect, Prime, Rejoin, RemovePeers
+from ringipam.api.leases import Allocate, Leased
 from ringipam.api.request import Verb
 from ringipam.errors import RequestError
 from sim.cluster import World
@@ -83,3 +84,57 @@ def test_it_stays_while_the_named_host_does_not_answer() -> None:
     world.run_for(3_000)
 
     assert "no other ring has answered at h2:6783" in str(answer(world, "h1", Rejoin()))
+
+
+def move(world: World, host: str, to: str) -> object:
+    """Follow docs/operations/two-rings.md, and return the answer of `rejoin`."""
+    answer(world, host, Connect(f"{to}:6783"))
+    world.run_for(3_000)
+    found = answer(world, host, Rejoin())
+    world.run_for(20_000)
+    return found
+
+
+@pytest.mark.parametrize("host", ["h1", "h2"])
+def test_the_same_steps_move_no_host_out_of_the_ring_that_stays(host: str) -> None:
+    world = three_rings("h3")
+    answer(world, "h3", Connect("h2:6783"))
+    stays = ring_of(world, "h1")
+    move(world, "h2", "h1")
+
+    refusal = move(world, host, "h1")
+
+    assert "is in the ring of h1:6783 already" in str(refusal)
+    assert ring_of(world, "h1") == ring_of(world, "h2") == stays
+
+
+def test_a_host_that_was_moved_by_mistake_comes_back_with_its_addresses() -> None:
+    world = three_rings()
+    move(world, "h2", "h1")
+    old_peer = world.hosts["h2"].disk.durable.meta["peer"]
+    held = {leased(answer(world, "h2", Allocate(holder, None, 5_000))).at for holder in ("web", "user:alice")}
+    move(world, "h2", "h3")
+    held.add(leased(answer(world, "h2", Allocate("db", None, 5_000))).at)
+
+    move(world, "h2", "h1")
+    assert isinstance(answer(world, "h1", RemovePeers((old_peer,), 10_000, off=True)), dict)
+    world.run_for(40_000)
+
+    assert ring_of(world, "h2") == ring_of(world, "h1")
+    answers = [answer(world, "h1", Allocate(f"c{number}", None, 5_000)) for number in range(30)]
+    issued = {one.lease.at for one in answers if isinstance(one, Leased)}
+    assert len(issued | held) == len(issued) + len(held) == 30
+
+
+def test_the_connect_by_which_a_host_once_joined_its_former_ring_does_not_bring_it_back() -> None:
+    world = three_rings()
+    move(world, "h2", "h1")
+    world.crash("h2")
+    world.restart("h2")
+    answer(world, "h3", Connect("h2:6783"))
+    world.run_for(3_000)
+    answer(world, "h2", Rejoin())
+    world.run_for(40_000)
+
+    assert "no need to rejoin" in str(answer(world, "h2", Rejoin()))
+    assert ring_of(world, "h2") == ring_of(world, "h3")

@@ -46,6 +46,8 @@ class Dialler(Part):
         self._wishes = Wishes(stored, state.effects)
         self.connected = next(reversed(self._wishes.connected), "") if self.is_changing_rings else ""
         """The address of the latest `connect` in this process, or since this host has given up its ring."""
+        self.own_address = ""
+        """The address at which this host has last reached itself."""
         for address in (*self.settings.dial, *self._wishes.connected):
             if address not in self._wishes.forgotten:  # a member there is dialled all the same
                 self.add_target(address, configured=True)
@@ -183,6 +185,11 @@ class Dialler(Part):
             if address in self.configured:
                 self.configured[address] = peer
         self._wishes.heard(peer, dialled, listens_at)
+
+    def dialled_itself(self, address: str) -> None:
+        self.targets.pop(address, None)
+        self.configured.pop(address, None)
+        self.own_address = address or self.own_address
 
     def refused(self, dialled: str, peer: str) -> None:
         """This host refuses `peer`, or, if that is "", was refused."""

@@ -251,22 +251,23 @@ class Links(Part):
         entry.peer = hello.peer
         if hello.peer == self.me:
             # The list of peers to dial contains this host's own address (weave #1881).
-            self.dialler.targets.pop(entry.dialled, None)
-            self.dialler.configured.pop(entry.dialled, None)
+            self.dialler.dialled_itself(entry.dialled)
             if hello.nonce not in ("", self.history.commits.nonce):
                 # An earlier process of this host would have no connection any more, so this one is a copy (S13).
                 self.history.meet_copy(f"the host at {entry.host} has this host's identity")
             self.effects.emit(Close(link, "this host dialled itself"))
             return False
-        is_named = self.dialler.is_changing_rings and self.dialler.answers_connect(hello.peer, entry.dialled)
-        if is_named and hello.cluster not in ("", self.history.given_up, self.history.returns_to):
+        is_named = self.dialler.answers_connect(hello.peer, entry.dialled)
+        is_new = hello.cluster not in ("", self.history.given_up, self.history.returns_to)
+        if is_named and is_new and self.dialler.is_changing_rings:
             self.history.returns_to = hello.cluster  # the ring that it was to join may be gone
             self.effects.change(PutMeta("returns to", hello.cluster))
         reason = self._greetings.objection(hello)
         if reason is not None:
             here, there = bool(self.possession.cluster), bool(hello.cluster)
-            # A host of the ring that this one has given up has to change, not this one. So has an older release.
-            is_left = there and hello.cluster == self.history.given_up
+            # A host of the ring that this one has given up has to change, not this one, unless its operator wants it
+            # back there. So has an older release.
+            is_left = there and hello.cluster == self.history.given_up and not (here and is_named)
             is_older = here and hello.cluster == self.possession.cluster and hello.protocol_max < PROTOCOL_MIN
             alone = is_left or is_older or (here and not there and not self._greetings.manages(hello.ranges))
             foreign = hello.cluster if self._greetings.foreign(hello) else ""
@@ -352,8 +353,10 @@ class Links(Part):
         chosen = self.chosen_ring()
         met = {peer: one for peer, one in self._refusals.items() if one.foreign and chosen in ("", one.foreign)}
         advice = "run `ringipam connect HOST` with a host of the ring that stays, then repeat `rejoin`"
-        if met and not chosen and (named := self.dialler.named) is not None and named not in self.members:
-            raise RequestError(f"no other ring has answered at {self.dialler.connected}: {advice}")
+        if met and not chosen and (named := self.dialler.connected):
+            if (self.dialler.named or "") in self.members or named == self.dialler.own_address:
+                raise RequestError(f"this host is in the ring of {named} already. If that ring stays, leave it there")
+            raise RequestError(f"no other ring has answered at {named}: {advice}")
         if len(rings := {one.foreign: name_of(peer) for peer, one in met.items()}) > 1:
             raise RequestError(f"{' and '.join(sorted(rings.values()))} belong to different rings: {advice}")
         offered = [refusal.ranges for refusal in met.values()]
