@@ -108,6 +108,14 @@ def test_the_same_steps_move_no_host_out_of_the_ring_that_stays(host: str) -> No
     assert ring_of(world, "h1") == ring_of(world, "h2") == stays
 
 
+def test_nor_does_a_repeated_rejoin() -> None:
+    world = three_rings()
+    answer(world, "h3", Connect("h2:6783"))
+    move(world, "h2", "h1")
+
+    assert "To move it again, run `ringipam connect HOST`" in str(answer(world, "h2", Rejoin()))
+
+
 def test_a_host_that_was_moved_by_mistake_comes_back_with_its_addresses() -> None:
     world = three_rings()
     move(world, "h2", "h1")

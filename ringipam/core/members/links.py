@@ -357,6 +357,8 @@ class Links(Part):
             if (self.dialler.named or "") in self.members or named == self.dialler.own_address:
                 raise RequestError(f"this host is in the ring of {named} already. If that ring stays, leave it there")
             raise RequestError(f"no other ring has answered at {named}: {advice}")
+        if met and not chosen and self.history.given_up:  # `rejoin` may have been repeated
+            raise RequestError(f"this host has changed to another ring before. To move it again, {advice}")
         if len(rings := {one.foreign: name_of(peer) for peer, one in met.items()}) > 1:
             raise RequestError(f"{' and '.join(sorted(rings.values()))} belong to different rings: {advice}")
         offered = [refusal.ranges for refusal in met.values()]
