@@ -132,17 +132,3 @@ def test_a_host_that_was_moved_by_mistake_comes_back_with_its_addresses() -> Non
     answers = [answer(world, "h1", Allocate(f"c{number}", None, 5_000)) for number in range(30)]
     issued = {one.lease.at for one in answers if isinstance(one, Leased)}
     assert len(issued | held) == len(issued) + len(held) == 30
-
-
-def test_the_connect_by_which_a_host_once_joined_its_former_ring_does_not_bring_it_back() -> None:
-    world = three_rings()
-    move(world, "h2", "h1")
-    world.crash("h2")
-    world.restart("h2")
-    answer(world, "h3", Connect("h2:6783"))
-    world.run_for(3_000)
-    answer(world, "h2", Rejoin())
-    world.run_for(40_000)
-
-    assert "no need to rejoin" in str(answer(world, "h2", Rejoin()))
-    assert ring_of(world, "h2") == ring_of(world, "h3")

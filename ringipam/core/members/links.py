@@ -265,8 +265,8 @@ class Links(Part):
         reason = self._greetings.objection(hello)
         if reason is not None:
             here, there = bool(self.possession.cluster), bool(hello.cluster)
-            # A host of the ring that this one has given up has to change, not this one, unless its operator wants it
-            # back there. So has an older release.
+            # An older release has to change, not this host. So has a host of the ring that this one has given up,
+            # unless `connect` has named it.
             is_left = there and hello.cluster == self.history.given_up and not (here and is_named)
             is_older = here and hello.cluster == self.possession.cluster and hello.protocol_max < PROTOCOL_MIN
             alone = is_left or is_older or (here and not there and not self._greetings.manages(hello.ranges))
@@ -355,7 +355,7 @@ class Links(Part):
         advice = "run `ringipam connect HOST` with a host of the ring that stays, then repeat `rejoin`"
         if met and not chosen and (named := self.dialler.connected):
             if (self.dialler.named or "") in self.members or named == self.dialler.own_address:
-                raise RequestError(f"this host is in the ring of {named} already. If that ring stays, leave it there")
+                raise RequestError(f"this host is in the ring of {named} already. If that one is given up, {advice}")
             raise RequestError(f"no other ring has answered at {named}: {advice}")
         if met and not chosen and self.history.given_up:  # `rejoin` may have been repeated
             raise RequestError(f"this host has changed to another ring before. To move it again, {advice}")
