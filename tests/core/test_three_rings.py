@@ -6,7 +6,7 @@ import pytest
 from holders import answer, leased
 
 from ringipam.api.cluster import Connect, Prime, Rejoin, RemovePeers
-from ringipam.api.leases import Allocate, Leased
+from ringipam.api.leases import Allocate, Leased, Release
 from ringipam.api.request import Verb
 from ringipam.errors import RequestError
 from sim.cluster import World
@@ -121,7 +121,10 @@ def test_a_host_that_was_moved_by_mistake_comes_back_with_its_addresses() -> Non
     move(world, "h2", "h1")
     old_peer = world.hosts["h2"].disk.durable.meta["peer"]
     held = {leased(answer(world, "h2", Allocate(holder, None, 5_000))).at for holder in ("web", "user:alice")}
+    leased(answer(world, "h2", Allocate("ended", None, 5_000)))
+    world.run_for(5_000)
     move(world, "h2", "h3")
+    answer(world, "h2", Release("ended"))
     held.add(leased(answer(world, "h2", Allocate("db", None, 5_000))).at)
 
     move(world, "h2", "h1")

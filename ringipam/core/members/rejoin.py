@@ -268,10 +268,11 @@ class Rejoins(Part):
                 in_conflict.add(*piece)
                 peers = tuple(sorted({source, successor}))
                 self.effects.change(PutConflict(Conflict(*piece, peers, self.effects.now, source)))
+        # This disk is newer than their replicas, also if the host comes back to this ring from another one.
+        self.history.accounted.update((self.me, *self.history.former))
+        self.history.store_accounted()
         if same_ring:
             self.effects.change(PutMeta("returns to", self.possession.cluster))
-            self.history.accounted.update((self.me, *self.history.former))
-            self.history.store_accounted()
             if self.history.sought:
                 self.history.store_sought()
 
