@@ -533,7 +533,7 @@ TESTED = (
         "S12",
         "first-share-is-issued-at-once",
         "A new ring issues the addresses that its members have by routes.",
-        Edit(Spreading.enter, "if self.history.with_leases:", "if False:"),
+        Edit(Spreading.enter, "if self.history.in_first_wait:", "if False:"),
     ),
     caught_by_tests(
         "S37",

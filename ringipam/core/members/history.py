@@ -98,7 +98,7 @@ class History:
         self.with_leases: set[str] = set()
         """Peers that had leases before the first ring. These can lie in the first share of this host."""
         self.in_first_wait = FIRST_WAIT in stored.meta
-        """This host has got its first ring beside such peers, and has not waited for their reports yet."""
+        """This host has met such peers, and has not waited for their reports yet."""
         self.heard: set[str] = set()
         """The peers that have said since then what they remember of this host, before anybody contradicted."""
         self.once_heard: set[str] = set()
@@ -201,11 +201,12 @@ class History:
             self.trusts_from_ms = None if verify else self._effects.now + TRUST_MS
         self.heard.clear()
 
-    def begin_first_wait(self) -> None:
-        """Possess nothing until the peers `with_leases` have reported them. A restart does not end that (S12)."""
-        self.in_first_wait = True
-        self._effects.change(PutMeta(FIRST_WAIT, "1"))
-        self.doubt(verify=False)
+    def expect_report(self, peer: str) -> None:
+        """A peer has leases before the first ring. This host will wait for its report, also after a restart (S12)."""
+        self.with_leases.add(peer)
+        if not self.in_first_wait:
+            self.in_first_wait = True
+            self._effects.change(PutMeta(FIRST_WAIT, "1"))
 
     def silent(self, removed: Sequence[str] = ()) -> list[str]:
         """The members that have not said yet what they remember of this host, except those that are being removed."""

@@ -280,7 +280,7 @@ class Links(Part):
         self.dialler.answered(hello.peer, entry.dialled, self.address_at(link, hello))
         entry.hello = hello
         if hello.has_leases and not self.possession.cluster:
-            self.history.with_leases.add(hello.peer)
+            self.history.expect_report(hello.peer)
         for known in [peer for peer in self._refusals if name_of(peer) == name_of(hello.peer)]:
             del self._refusals[known]  # the host was repaired, and may be a new peer now
         if self.possession.cluster and hello.cluster == self.possession.cluster:

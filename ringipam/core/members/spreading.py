@@ -117,8 +117,8 @@ class Spreading(Part):
     # ── time ─────────────────────────────────────────────────────────────────────────────────────
 
     def enter(self) -> None:
-        if self.history.with_leases:
-            self.history.begin_first_wait()
+        if self.history.in_first_wait:
+            self.history.doubt(verify=False)
             self.members.position = None
         self._probing.within()
         self._cycling.within()
@@ -284,7 +284,7 @@ class Spreading(Part):
             # A host that knows nobody may have been put back to the time before the others joined.
             doubts = bool(self.possession.cluster and (others or (self.settings.dial and self._knows_nobody)))
         else:
-            doubts = bool((self.settings.copies or self.history.in_first_wait) and others)
+            doubts = bool(self.settings.copies and others)
         if doubts:
             self.history.doubt(verify=verify)
             self.members.position = None

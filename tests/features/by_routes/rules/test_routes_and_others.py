@@ -297,10 +297,10 @@ def test_so_does_a_repeated_allocation_until_it_has_got_another_address() -> Non
 
 
 @pytest.mark.parametrize("seed", range(5))
-@pytest.mark.parametrize("restarts", [False, True])
-def test_a_ring_that_forms_over_a_network_by_routes_issues_no_address_of_its_members(seed: int, restarts: bool) -> None:
-    """Without copies, a host waits for nobody after an ordinary restart."""
-    copies = 0 if restarts else 2
+@pytest.mark.parametrize("crash_ms", [0, 25, 400])
+def test_a_ring_that_forms_over_a_network_by_routes_issues_no_address_of_its_members(seed: int, crash_ms: int) -> None:
+    """A host may crash before or after it has stored the ring. Without copies, it waits for nobody after a start."""
+    copies = 0 if crash_ms else 2
     world = World(seed=seed, address_range="10.60.0.0/28", init="consensus=3", copies=copies, checked=False)
     by_routes = {parse_address(f"10.60.0.{number}"): f"h{3 - number // 6}" for number in (1, 2, 5, 6, 7, 11, 12)}
 
@@ -316,9 +316,9 @@ def test_a_ring_that_forms_over_a_network_by_routes_issues_no_address_of_its_mem
         leased(answer(world, name, RecordLease("", f"old-{address}", address, 28, "container", {TICKET: "1"})))
     launch_with((world.address_range,))
     world.run_for(5_000)
-    if restarts:
+    if crash_ms:
         world.ask("h2", Allocate("first", None, 10_000))
-        world.run_for(400)
+        world.run_for(crash_ms)
         world.crash("h1")
         world.restart("h1")
 
