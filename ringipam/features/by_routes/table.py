@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import random
 import secrets
 import socket
 from collections.abc import Callable, Collection, Iterator, Sequence
 from contextlib import suppress
 from functools import cache
+from itertools import chain
 
 from ringipam.core.ring.intervals import difference
 from ringipam.features.by_routes.choices import Scope, nth
@@ -103,10 +105,8 @@ class Table:
                 return address
         taken = {route.destination.start for route in _singles(self.netlink)}
         parts = difference(source.parts, parts_elsewhere(self.netlink, source.subnet))
-        is_small = sum(part.size for part in parts) <= LISTED_MAX
-        tried = (at for part in parts for at in range(*part)) if is_small else _drawn(parts)
-        free = [at for at in tried if at not in taken and is_unused(at)]
-        return secrets.choice(free) if free else None
+        free = (at for at in chain(_drawn(parts), _shuffled(parts)) if at not in taken and is_unused(at))
+        return next((at for at in free if not leads_elsewhere(self.netlink, at, source.subnet)), None)  # other tables
 
     def is_in_foreign_network(self, address: int, prefix_len: int) -> bool:
         """Whether a route leads to a part of the subnet with this address. A lookup would only find our own route."""
@@ -149,6 +149,14 @@ def _drawn(parts: Sequence[Range]) -> Iterator[int]:
     """Yield some random addresses of these."""
     total = sum(part.size for part in parts)
     return (nth(parts, secrets.randbelow(total)) for _ in range(RANDOM_TRIES if total else 0))
+
+
+def _shuffled(parts: Sequence[Range]) -> Iterator[int]:
+    """Yield all addresses of these in a random order, unless they are too many."""
+    if sum(part.size for part in parts) <= LISTED_MAX:
+        addresses = [at for part in parts for at in range(*part)]
+        random.shuffle(addresses)
+        yield from addresses
 
 
 def _singles(netlink: Netlink) -> list[Route]:

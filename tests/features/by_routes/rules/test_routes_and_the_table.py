@@ -39,3 +39,22 @@ def test_a_taken_address_is_refused_and_a_free_one_is_found(network: str, comman
             assert leased(await asker.ask(Allocate("web", subnet, 20_000, settle_ms=100))).at in subnet.range
 
     in_own_network(play)
+
+
+def test_the_routes_of_the_table_that_a_rule_prefers_count_too() -> None:
+    async def play() -> None:
+        for command in (
+            "link add up0 up type veth peer name up1",
+            "link set up1 up",
+            "route add default dev up0 table 52",
+            "route add 10.64.0.128/25 dev up0 table 52",
+            "rule add priority 5270 lookup 52",
+        ):
+            subprocess.run(["ip", *command.split()], check=True)
+
+        async with daemon(site(), "h2") as asker:
+            for number in range(20):
+                verb = Allocate(f"c{number}", parse_cidr("10.64.0.0/24"), 20_000, settle_ms=100)
+                assert leased(await asker.ask(verb)).at in parse_cidr("10.64.0.0/25").range
+
+    in_own_network(play)
