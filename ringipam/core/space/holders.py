@@ -12,7 +12,7 @@ from ringipam.core.ring.intervals import Intervals, difference, merged, to_range
 from ringipam.core.settings import name_of
 from ringipam.core.space.needs import OWN
 from ringipam.errors import InUseError
-from ringipam.model.address import ALL_ADDRESSES, Range, address_text
+from ringipam.model.address import ALL_ADDRESSES, Range, address_text, parse_address
 from ringipam.model.lease import (
     BLOCK,
     STATIC,
@@ -146,7 +146,7 @@ class Holders:
         return [lease for lease in others if not self.may_keep_gateway(lease.at)]
 
     def own_of_another(self, address: int) -> str | None:
-        """Return which other host has an address by itself, or None."""
+        """Return a description of the other host that has an address by itself, or None."""
         need = self._strangers.needed.get(address)
         if need is None or need.use != OWN or address in self._strangers.own:
             return None
@@ -166,11 +166,12 @@ class Holders:
         The holder has waited for the routes of others, so the plan may have changed since it chose.
         """
         shown, left_ms = address_text(address), self._strangers.expected_ms.get(address, 0) - self._effects.now
-        if left_ms > 0:
+        pools = self._shared.plan.pool.values()
+        is_gateway = any(parse_address(pool.gateway) == address for pool in pools if pool.gateway)
+        if left_ms > 0 and not (is_named and is_gateway):  # the router of a pool can be claimed
             wait = age_text(left_ms / 1000 + 1)
             raise InUseError(f"{shown} was just asked for as a gateway or for a group: try again in {wait}")
-        kept = (span for pool in self._shared.plan.pool.values() for span in pool.never_issued)
-        if not is_named and any(start <= address < end for start, end in kept):
+        if not is_named and any(address in span for pool in pools for span in pool.never_issued):
             raise InUseError(f"{shown} is the gateway of its pool, or excluded from it")
 
     def check_may_return(self, lease: Lease) -> None:

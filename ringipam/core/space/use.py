@@ -370,7 +370,7 @@ class Use(Holders):
             self._rest_strictly(address, address + 1, until)
         elif self._ranges.of(address) is not None:
             self._objections.keep(Resting(address, address + 1, until, strict=True))
-        elif self.holder(address) is None:  # otherwise the asker is told of the holder, and gives up
+        elif self.holder(address) is None:  # otherwise the asker is told of the holder
             self._strangers.expected_ms[address] = until
 
     def rest_own_of_others(self, span: Range, asker: str) -> None:

@@ -44,10 +44,11 @@ def test_a_container_that_waits_does_not_get_an_address_while_apply_gives_it_to_
     assert isinstance(recorded, InUseError) != dry_run
 
 
-def test_nor_after_a_long_wait_unless_it_has_asked_for_just_that_one() -> None:
+@pytest.mark.parametrize("wait_ms", [2_000, 40_000])
+def test_once_the_plan_is_known_only_a_claim_gets_its_gateway(wait_ms: int) -> None:
     world = site()
     answer(world, "h3", Apply(GATEWAY))
-    world.run_for(40_000)
+    world.run_for(wait_ms)
 
     assert isinstance(answer(world, "h2", replace(WEB, is_named=False)), InUseError)
     leased(answer(world, "h2", WEB))
