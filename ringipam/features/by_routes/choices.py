@@ -20,8 +20,8 @@ class Scope(NamedTuple):
     subnet: Cidr
     parts: list[Range]
     settle_s: float
-    asked: list[Range]
-    """The parts, with what pools never issue. A holder keeps an address that was excluded after it got it."""
+    accepted: list[Range]
+    """Where the address of a repeated request may lie. A holder keeps one that a pool has excluded since."""
 
 
 def source_of(verb: Single, pools: Mapping[str, Pool]) -> Scope | None:
@@ -42,9 +42,9 @@ def source_of(verb: Single, pools: Mapping[str, Pool]) -> Scope | None:
             avoid.append((subnet.start + 1, subnet.start + 2))
     else:
         return None
-    asked = difference([verb.span or subnet.issuable], avoid)
+    accepted = difference([verb.span or subnet.issuable], avoid)
     excluded = [span for one in pools.values() for span in one.never_issued]
-    return Scope(subnet, difference(asked, excluded), settle_s, asked)
+    return Scope(subnet, difference(accepted, excluded), settle_s, accepted)
 
 
 def _settle_s(verb: Single, span: Range, pools: Mapping[str, Pool]) -> float:

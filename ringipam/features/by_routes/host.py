@@ -56,7 +56,8 @@ from ringipam.server.routes import Asker
 BOOT_ID = Path("/proc/sys/kernel/random/boot_id")
 SEARCH_S = 3.0
 """How long a request waits at most while the network is asked whether a device has an address."""
-TRIES = 3
+TRIES_PER_REQUEST = 3
+"""For how many waits a runtime leaves time in the timeout of its request."""
 NO_RIGHT = "this daemon may not change routes, so it has no addresses that are unique by routes: start it as root"
 LOST = (
     "this host has lost its lease, but keeps its route. What has the address here needs no claim until this host"
@@ -93,7 +94,11 @@ class ByRoutesAsker:
         match verb:
             case Allocate() | ClaimAddress():
                 source = await self._source(verb)
-                return await self._asker.ask(verb) if source is None else await self._lease(verb, source)
+                if source is None:
+                    return await self._asker.ask(verb)
+                leased = await self._lease(verb, source)
+                await self._give_up_replaced(verb, source, leased)
+                return leased
             case AllocateAll():
                 return await self._lease_all(verb)
             case Apply() if verb.plan.group:
@@ -158,6 +163,8 @@ class ByRoutesAsker:
                     if done.new:
                         await self.ask(Release(done.lease.id, lease=done.lease.lease))
             raise
+        for index, (one, source) in ours.items():
+            await self._give_up_replaced(one, source, leased[index])
         return AllLeased(tuple(leased[index] for index in sorted(leased)))
 
     async def _lease(self, verb: Single, source: Scope) -> Leased:
@@ -172,22 +179,34 @@ class ByRoutesAsker:
         due_s = trio.current_time() + verb.timeout_ms / 1000
         await self.holdings.wait_until_known(due_s)
         if verb.settle_ms:  # the caller has left time for further tries, but does not know that a pool waits longer
-            due_s += TRIES * (source.settle_s - verb.settle_ms / 1000)
+            due_s += TRIES_PER_REQUEST * (source.settle_s - verb.settle_ms / 1000)
         async with self._locks.of(verb.id):
-            own = [lease for lease in await leases_of(self._asker, verb.id) if _fits(lease, verb, source)]
-            # Until its holder has another address, it uses one that another host had first. The lease shows that.
-            later = [lease for lease in own if isinstance(verb, Allocate) and self.holdings.is_later(lease)]
-            others = [lease for lease in own if lease not in later]
-            leased = await self._existing(verb, others) or await self._new(verb, source, due_s)
-            for lease in later:
+            own = [lease for lease in await self._asked_again(verb, source) if not self._must_replace(verb, lease)]
+            return await self._existing(verb, own) or await self._new(verb, source, due_s)
+
+    async def _asked_again(self, verb: Single, source: Scope) -> list[Lease]:
+        """Return the leases by routes that a request asks for again."""
+        return [
+            lease
+            for lease in await leases_of(self._asker, verb.id)
+            if lease.ticket and any(lease.at in part for part in source.accepted)
+            if all(lease.labels.get(key) == verb.labels.get(key) for key in verb.same)
+        ]
+
+    def _must_replace(self, verb: Single, lease: Lease) -> bool:
+        return isinstance(verb, Allocate) and self.holdings.is_in_conflict(lease)
+
+    async def _give_up_replaced(self, verb: Single, source: Scope, leased: Leased) -> None:
+        """Release addresses that another host had first. Their holder uses them until its request has succeeded."""
+        for lease in await self._asked_again(verb, source) if self.holdings.has_conflicts else ():
+            if self._must_replace(verb, lease) and lease.at != leased.lease.at:
                 await self._give_up(lease)
-            return leased
 
     async def _existing(self, verb: Single, leases: list[Lease]) -> Leased | None:
         for lease in leases:
             if kept := await self.holdings.kept(lease):
                 return await self._relabel(kept, verb)
-            if isinstance(verb, ClaimAddress) and not verb.is_new and self.holdings.is_later(lease):
+            if isinstance(verb, ClaimAddress) and not verb.is_new and self.holdings.is_in_conflict(lease):
                 text = f"{lease.address} is also used on another host, which had it first: restart {lease.id}"
                 raise InUseError(text)
             await self._give_up(lease)
@@ -262,12 +281,6 @@ class ByRoutesAsker:
                 await self._asker.ask(replace(wanted, dry_run=True, is_new=False))
                 return
             await trio.sleep(SEARCH_S / 100)
-
-
-def _fits(lease: Lease, verb: Single, source: Scope) -> bool:
-    """Whether a request asks again for a lease of its id."""
-    same = all(lease.labels.get(key) == verb.labels.get(key) for key in verb.same)
-    return bool(lease.ticket) and same and any(lease.at in part for part in source.asked)
 
 
 def _virtual(plan: Plan) -> dict[int, str]:

@@ -39,7 +39,7 @@ class Records(Part):
 
     def record(self, request: int, verb: RecordLease) -> None:
         """Store a lease of an address that is unique by routes, or its new labels. The ring need not exist."""
-        if lasting_class(verb.id) or (is_address(verb.id) and not verb.lease):  # `_` has become its address
+        if lasting_class(verb.id) or (is_address(verb.id) and not verb.lease):  # a lease for `_` has such an id
             raise RequestError(f"{verb.id} can have no address that is unique by routes: only containers can")
         if self.ranges.of(verb.address) is not None:
             raise OutOfRangeError(f"{to_address(verb.address)} lies inside {self.ranges}, where the ring decides")

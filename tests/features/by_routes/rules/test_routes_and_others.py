@@ -23,10 +23,10 @@ from test_holder_routes import (
 )
 
 from ringipam.api.cluster import Apply
-from ringipam.api.leases import Allocate, ClaimAddress, LeaseList, Release
+from ringipam.api.leases import Allocate, AllocateAll, ClaimAddress, LeaseList, Release
 from ringipam.api.request import Answer, Verb
 from ringipam.api.views import ShowStatus
-from ringipam.errors import InUseError, NoSpaceError, StoreError
+from ringipam.errors import InUseError, NoSpaceError, RingIpamError, StoreError
 from ringipam.features.by_routes.holdings import Holdings
 from ringipam.features.by_routes.host import ByRoutesAsker
 from ringipam.features.by_routes.requests import LeaseChecked, RecordLease
@@ -290,6 +290,10 @@ def test_so_does_a_repeated_allocation_until_it_has_got_another_address() -> Non
             assert "had it first" in str(asker.holdings.warnings())
 
             await asker.ask(Release("db"))
+            with pytest.raises(RingIpamError):
+                await asker.ask(AllocateAll((again, Allocate("web", parse_cidr("10.7.0.0/24"), 1_000)), 1_000))
+            assert "had it first" in str(asker.holdings.warnings())
+
             assert leased(await asker.ask(again)).at == db.at
             assert list(asker.holdings.leased) == [db.at]
 
