@@ -131,6 +131,7 @@ class Recovery(Part):
     def _former_peers(self, known: Iterable[str]) -> list[str]:
         """The peers that this host was before its disk was lost. With an old disk, that is also this peer itself."""
         done = {*self.history.former, *self._settled, self.me, *(self._earlier if self.history.fenced else ())}
+        done |= self.history.left_behind
         found = [peer for peer in known if name_of(peer) == self.settings.name and peer not in done]
         return [self.me, *found] if self.history.lost_data and self.me not in self._settled else found
 
@@ -332,7 +333,8 @@ class Recovery(Part):
         history = self.history
         if name_of(peer) != self.settings.name or not self.settings.copies or self.members.gone(peer):
             return False
-        return peer not in {self.me, history.formerly, *history.former, *history.sought, *history.accounted}
+        known = self.me, history.formerly, *history.former, *history.sought, *history.accounted, *history.left_behind
+        return peer not in known
 
     def _ask_returned(self) -> None:
         """Ask the members that have not answered, once they can be reached. Some may have joined during a partition."""

@@ -31,6 +31,8 @@ SOUGHT = "sought"
 """The key in `meta` of `History.sought`."""
 ACCOUNTED = "accounted"
 """The key in `meta` of `History.accounted`."""
+LEFT_BEHIND = "left behind"
+"""The key in `meta` of `History.left_behind`."""
 FIRST_WAIT = "first wait"
 """The key in `meta` of `History.in_first_wait`."""
 NAMES_MAX = 5
@@ -70,6 +72,8 @@ class History:
         """This host was another peer before. It joins an existing ring, and never forms one."""
         self.given_up = stored.meta.get("given up", "")
         """The ring that this host left for another. It does not join that ring again."""
+        self.left_behind = frozenset(stored.meta.get(LEFT_BEHIND, "").split())
+        """Its peers in the rings that it has given up. If it comes back, their replicas are older than its disk."""
         self.restores = 0
         """How often this process has taken leases from a replica."""
         self.returns_to = stored.meta.get("returns to", "")

@@ -14,6 +14,7 @@ from ringipam.core.events import Rebuild
 from ringipam.core.exchange import REPEAT_MS
 from ringipam.core.gossip.antientropy import compare_register
 from ringipam.core.members.election import Election
+from ringipam.core.members.history import LEFT_BEHIND
 from ringipam.core.members.links import Links
 from ringipam.core.part import Messages, Part, Verbs
 from ringipam.core.ring.intervals import Intervals, difference
@@ -268,11 +269,13 @@ class Rejoins(Part):
                 in_conflict.add(*piece)
                 peers = tuple(sorted({source, successor}))
                 self.effects.change(PutConflict(Conflict(*piece, peers, self.effects.now, source)))
-        # This disk is newer than their replicas, also if the host comes back to this ring from another one.
-        self.history.accounted.update((self.me, *self.history.former))
-        self.history.store_accounted()
+        known = {self.me, *self.history.former, *self.history.accounted}.difference(self.history.sought)
+        if left := self.history.left_behind.union(() if same_ring else known):
+            self.effects.change(PutMeta(LEFT_BEHIND, " ".join(sorted(left))))
         if same_ring:
             self.effects.change(PutMeta("returns to", self.possession.cluster))
+            self.history.accounted.update((self.me, *self.history.former))
+            self.history.store_accounted()
             if self.history.sought:
                 self.history.store_sought()
 
