@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import pytest
 from holders import answer, leased
+from test_holder_rings import two_rings
+from test_replicas import leases_on
 
 from ringipam.api.cluster import Connect, Prime, Rejoin, RemovePeers
-from ringipam.api.leases import Allocate, Leased, Release
+from ringipam.api.leases import Allocate, ClaimAddress, Leased, Release
 from ringipam.api.request import Verb
 from ringipam.errors import RequestError
 from sim.cluster import World
@@ -135,3 +137,15 @@ def test_a_host_that_was_moved_by_mistake_comes_back_with_its_addresses() -> Non
     answers = [answer(world, "h1", Allocate(f"c{number}", None, 5_000)) for number in range(30)]
     issued = {one.lease.at for one in answers if isinstance(one, Leased)}
     assert len(issued | held) == len(issued) + len(held) == 30
+
+
+def test_it_keeps_the_conflicting_lease_of_a_user_again_when_it_comes_a_second_time() -> None:
+    world, ann = two_rings()
+    world.run_for(3_000)
+    answer(world, "h1", Release("first-on-h1"))
+    leased(answer(world, "h1", ClaimAddress("web", ann.at, 27, 10_000)))
+
+    for ring in ("h1", "h5", "h1"):
+        move(world, "h4", ring)
+
+    assert ann.id in leases_on(world, "h4")

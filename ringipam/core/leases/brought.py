@@ -183,6 +183,8 @@ class Brought(Part):
     def _published(self, lease: Lease) -> tuple[str, bool]:
         """Return the peer that has said that it keeps a lease, or "", and whether the owner was untold then."""
         keeper, untold, _ = self.shared.contents.get(f"{KEPT}{lease.lease}", "").partition(UNTOLD)
+        if keeper in self.history.left_behind:
+            return "", False  # this host has kept it before, and has given it back to the other ring
         return keeper, bool(untold)
 
     def _publish(self, kept: Lease, keeper: str) -> None:
