@@ -169,6 +169,32 @@ def test_a_late_replica_shows_the_first_container_also_if_ids_are_addresses(
     assert advice(world).startswith(f"{shown} had {forgotten.address} ")
 
 
+def test_a_host_with_new_leases_does_not_take_itself_for_a_former_peer_after_a_late_replica() -> None:
+    world = world_of(hosts=4, checked=False)
+    host = world.hosts["h1"]
+    allocate(world, "early")
+    world.run_for(4_000)
+    for name in ("h3", "h4"):
+        world.crash(name)
+    world.run_for(8_000)
+    allocate(world, "web")
+    world.run_for(4_000)
+    for name in ("h1", "h2"):
+        world.crash(name)
+    world.lose_disk(host, parse_init("observer", host.settings.dial))
+    for name in ("h3", "h4", "h1"):
+        world.restart(name)
+    world.run_for(20_000)
+    own = allocate(world, "cache")
+    world.restart("h2")
+    world.run_for(60_000)
+    assert host.peer is not None
+
+    host.peer.disputes.possession.add_conflict(*own.span, (host.settings.peer, world.hosts["h3"].settings.peer), "")
+
+    assert "has run again" not in advice(world)
+
+
 def test_a_resolution_does_not_count_for_a_holder_that_becomes_known_after_it() -> None:
     world, forgotten = issued_again_before_a_late_replica("web", "db")
     peer = world.hosts["h1"].peer

@@ -242,7 +242,7 @@ class Recovery(Part):
         def result() -> Restored:
             restored, lost = self._restorable(fetched)
             owners = (self.possession.ring.at(lease.at).owner for lease in restored)
-            earlier = (owner for owner in owners if name_of(owner) == self.settings.name)
+            earlier = (owner for owner in owners if name_of(owner) == self.settings.name and owner != self.me)
             mine = [self.me] if self.history.fenced else []
             former = tuple(dict.fromkeys([*self.history.former, *mine, peer, *earlier]))
             note()

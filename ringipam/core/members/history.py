@@ -84,7 +84,7 @@ class History:
         """Why this peer never issues anything again, while it still serves its leases; "" if it is not fenced."""
         self.lost_data = "lost" in stored.meta
         """This peer is fenced as its disk has lost data. Replicas may have its leases (core/leases/recovery.py)."""
-        self.former = tuple(stored.meta.get("former", "").split())
+        self.former = tuple(peer for peer in stored.meta.get("former", "").split() if peer != stored.meta.get("peer"))
         """Former peers of this host whose leases were restored from replicas (safety.md S27)."""
         self.rivals = Rivals(stored, effects)
         self.sought = json.decode(stored.meta.get(SOUGHT, "{}"), type=dict[str, Sought])
