@@ -166,28 +166,23 @@ class Holders:
         The holder has waited for the routes of others, so the plan may have changed since it chose.
         """
         shown, left_ms = address_text(address), self._strangers.expected_ms.get(address, 0) - self._effects.now
-        gateways = (parse_address(pool.gateway) for pool in self._shared.plan.pool.values() if pool.gateway)
-        if left_ms > 0 and not (is_named and address in gateways):  # the router of a pool can be claimed
+        pools = self._shared.plan.pool.values()
+        is_gateway = any(parse_address(pool.gateway) == address for pool in pools if pool.gateway)
+        if left_ms > 0 and not (is_named and is_gateway):  # the router of a pool can be claimed
             wait = age_text(left_ms / 1000 + 1)
             raise InUseError(f"{shown} was just asked for as a gateway or for a group: try again in {wait}")
-        if not is_named:
-            self._check_not_excluded(address)
+        if not is_named and any(address in span for pool in pools for span in pool.never_issued):
+            raise InUseError(f"{shown} is the gateway of its pool, or excluded from it")
 
     def check_may_return(self, lease: Lease) -> None:
-        """Raise an error if an address by routes was taken or excluded while its host was off (S37).
+        """Raise an error if a group or member has got an address by routes while its host was off (S37).
 
         A claim may be meant to keep an address for a gateway, which other hosts have.
         """
         if (group := self._shared.group_at.get(lease.at)) is not None:
             raise InUseError(f"{lease.address} is an address of the group {group}")
-        if lease.class_ != STATIC:
-            if (need := self.own_of_another(lease.at)) is not None:
-                raise InUseError(f"{lease.address} is used by {need}")
-            self._check_not_excluded(lease.at)
-
-    def _check_not_excluded(self, address: int) -> None:
-        if any(address in span for pool in self._shared.plan.pool.values() for span in pool.never_issued):
-            raise InUseError(f"{address_text(address)} is the gateway of its pool, or excluded from it")
+        if lease.class_ != STATIC and (need := self.own_of_another(lease.at)) is not None:
+            raise InUseError(f"{lease.address} is used by {need}")
 
     def check_hardware(self, address: int, holder: str) -> None:
         """Raise an error if DHCP would give a machine an address that other hardware has (S37)."""

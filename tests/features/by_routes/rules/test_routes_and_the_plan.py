@@ -114,19 +114,3 @@ def test_after_a_reboot_a_container_does_not_get_an_address_that_a_group_got_whi
                 await asker.ask(claim)
 
     in_own_network(play)
-
-
-@pytest.mark.root
-def test_nor_one_that_was_excluded_meanwhile() -> None:
-    async def play() -> None:
-        world, verb = site(), Allocate("web", parse_cidr("10.61.0.0/24"), 20_000, settle_ms=100)
-        async with daemon(world, "h2") as asker:
-            first = leased(await asker.ask(verb))
-        flush()
-        pool = Pool("10.61.0.0/24", unique_by="routes", exclude=(str(first.address),))
-        assert isinstance(answer(world, "h2", Apply(Plan(pool={"edge": pool}))), dict)
-
-        async with daemon(world, "h2", boot="other") as asker:
-            assert leased(await asker.ask(verb)).at != first.at
-
-    in_own_network(play)
