@@ -149,3 +149,21 @@ def test_it_keeps_the_conflicting_lease_of_a_user_again_when_it_comes_a_second_t
         move(world, "h4", ring)
 
     assert ann.id in leases_on(world, "h4")
+
+
+def test_it_gets_back_the_leases_that_its_disk_had_lost_unnoticed_before_it_left() -> None:
+    world = three_rings()
+    move(world, "h2", "h1")
+    earlier = world.hosts["h2"].disk.read()
+    leased(answer(world, "h2", Allocate("web", None, 5_000)))
+    world.run_for(8_000)
+    world.crash("h2")
+    world.went_back(world.hosts["h2"], earlier, "its disk was put back")
+    world.cut("h1", "h2")
+    world.restart("h2")
+    move(world, "h2", "h3")
+    world.network.mend_all()
+
+    move(world, "h2", "h1")
+
+    assert "web" in leases_on(world, "h2")

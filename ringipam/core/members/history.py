@@ -73,7 +73,7 @@ class History:
         self.given_up = stored.meta.get("given up", "")
         """The ring that this host left for another. It does not join that ring again."""
         self.left_behind = frozenset(stored.meta.get(LEFT_BEHIND, "").split())
-        """Its peers in the rings that it has given up. If it comes back, their replicas are older than its disk."""
+        """Peers with its name in the rings that it has given up, whose replicas it does not need if it comes back."""
         self.restores = 0
         """How often this process has taken leases from a replica."""
         self.returns_to = stored.meta.get("returns to", "")
@@ -85,7 +85,8 @@ class History:
         self.lost_data = "lost" in stored.meta
         """This peer is fenced as its disk has lost data. Replicas may have its leases (core/leases/recovery.py)."""
         self.former = tuple(peer for peer in stored.meta.get("former", "").split() if peer != stored.meta.get("peer"))
-        """Former peers of this host whose leases were restored from replicas (safety.md S27)."""
+        """Former peers of this host whose leases were restored from replicas (safety.md S27). Older data can name this
+        peer, too."""
         self.rivals = Rivals(stored, effects)
         self.sought = json.decode(stored.meta.get(SOUGHT, "{}"), type=dict[str, Sought])
         """Former peers of this host that are not removed yet, and who was asked for their replicas."""
