@@ -102,10 +102,6 @@ class Holdings:
         self._check_alone(lease, self.held[encoded(lease.at)])
         return self.leased[lease.at]
 
-    @property
-    def has_conflicts(self) -> bool:
-        return bool(self._conflicts)
-
     def is_in_conflict(self, lease: Lease) -> bool:
         """Whether another host had the address of a lease first."""
         return lease.at in self._conflicts

@@ -57,7 +57,7 @@ BOOT_ID = Path("/proc/sys/kernel/random/boot_id")
 SEARCH_S = 3.0
 """How long a request waits at most while the network is asked whether a device has an address."""
 TRIES_PER_REQUEST = 3
-"""For how many waits a runtime leaves time in the timeout of its request."""
+"""How many tries fit into the timeout of a runtime's request."""
 NO_RIGHT = "this daemon may not change routes, so it has no addresses that are unique by routes: start it as root"
 LOST = (
     "this host has lost its lease, but keeps its route. What has the address here needs no claim until this host"
@@ -96,8 +96,8 @@ class ByRoutesAsker:
                 source = await self._source(verb)
                 if source is None:
                     return await self._asker.ask(verb)
-                leased = await self._lease(verb, source)
-                await self._give_up_replaced(verb, source, leased)
+                leased, replaced = await self._lease(verb, source)
+                await self._give_up(*replaced)
                 return leased
             case AllocateAll():
                 return await self._lease_all(verb)
@@ -139,11 +139,13 @@ class ByRoutesAsker:
             return await self._asker.ask(verb)
         rest = {index: one for index, one in enumerate(verb.requests) if index not in ours}
         leased: dict[int, Leased] = {}
+        replaced: list[Lease] = []
         errors: list[RingIpamError] = []
 
         async def lease(index: int) -> None:
             try:
-                leased[index] = await self._lease(*ours[index])
+                leased[index], old = await self._lease(*ours[index])
+                replaced.extend(old)
             except RingIpamError as error:
                 errors.append(error)
                 nursery.cancel_scope.cancel()
@@ -163,12 +165,14 @@ class ByRoutesAsker:
                     if done.new:
                         await self.ask(Release(done.lease.id, lease=done.lease.lease))
             raise
-        for index, (one, source) in ours.items():
-            await self._give_up_replaced(one, source, leased[index])
+        await self._give_up(*replaced)
         return AllLeased(tuple(leased[index] for index in sorted(leased)))
 
-    async def _lease(self, verb: Single, source: Scope) -> Leased:
-        """Publish an address, wait for the routes of others, and store the lease if this host may keep it."""
+    async def _lease(self, verb: Single, source: Scope) -> tuple[Leased, list[Lease]]:
+        """Publish an address, wait for the routes of others, and store the lease if this host may keep it.
+
+        Also returns the leases that it replaces, as another host had them first. They are in use until the answer.
+        """
         if not self.holdings.is_able:
             raise RequestError(NO_RIGHT)
         if lasting_class(verb.id):
@@ -181,8 +185,10 @@ class ByRoutesAsker:
         if verb.settle_ms:  # the caller has left time for further tries, but does not know that a pool waits longer
             due_s += TRIES_PER_REQUEST * (source.settle_s - verb.settle_ms / 1000)
         async with self._locks.of(verb.id):
-            own = [lease for lease in await self._asked_again(verb, source) if not self._must_replace(verb, lease)]
-            return await self._existing(verb, own) or await self._new(verb, source, due_s)
+            own = await self._asked_again(verb, source)
+            replaced = [one for one in own if isinstance(verb, Allocate) and self.holdings.is_in_conflict(one)]
+            leased = await self._existing(verb, [one for one in own if one not in replaced])
+            return leased or await self._new(verb, source, due_s), replaced
 
     async def _asked_again(self, verb: Single, source: Scope) -> list[Lease]:
         """Return the leases by routes that a request asks for again."""
@@ -192,15 +198,6 @@ class ByRoutesAsker:
             if lease.ticket and any(lease.at in part for part in source.accepted)
             if all(lease.labels.get(key) == verb.labels.get(key) for key in verb.same)
         ]
-
-    def _must_replace(self, verb: Single, lease: Lease) -> bool:
-        return isinstance(verb, Allocate) and self.holdings.is_in_conflict(lease)
-
-    async def _give_up_replaced(self, verb: Single, source: Scope, leased: Leased) -> None:
-        """Release addresses that another host had first. Their holder uses them until its request has succeeded."""
-        for lease in await self._asked_again(verb, source) if self.holdings.has_conflicts else ():
-            if self._must_replace(verb, lease) and lease.at != leased.lease.at:
-                await self._give_up(lease)
 
     async def _existing(self, verb: Single, leases: list[Lease]) -> Leased | None:
         for lease in leases:
@@ -212,10 +209,11 @@ class ByRoutesAsker:
             await self._give_up(lease)
         return None
 
-    async def _give_up(self, lease: Lease) -> None:
-        """Release a lease whose address another host has."""
-        with suppress(RingIpamError):
-            await self.ask(Release(lease.id, lease=lease.lease))
+    async def _give_up(self, *leases: Lease) -> None:
+        """Release leases whose addresses another host has."""
+        for lease in leases:
+            with suppress(RingIpamError):
+                await self.ask(Release(lease.id, lease=lease.lease))
 
     async def _relabel(self, lease: Lease, verb: Single) -> Leased | None:
         """Tell the node that a lease was asked for again, and what that changes. Returns None if it has ended."""

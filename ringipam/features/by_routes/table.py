@@ -8,7 +8,7 @@ import socket
 from collections.abc import Callable, Collection, Iterator, Sequence
 from contextlib import suppress
 from functools import cache
-from itertools import chain
+from itertools import chain, islice
 
 from ringipam.core.ring.intervals import difference
 from ringipam.features.by_routes.choices import Scope, nth
@@ -31,6 +31,7 @@ LOOPBACK = 1
 READS_MAX = 5
 """How often all routes are read until none changes meanwhile."""
 RANDOM_TRIES = 64
+LOOKUPS_MAX = 1_024
 LISTED_MAX = 1 << 16
 """In networks with more addresses, a free one is only searched for at random."""
 
@@ -106,7 +107,8 @@ class Table:
         taken = {route.destination.start for route in _singles(self.netlink)}
         parts = difference(source.parts, parts_elsewhere(self.netlink, source.subnet))
         free = (at for at in chain(_drawn(parts), _shuffled(parts)) if at not in taken and is_unused(at))
-        return next((at for at in free if not leads_elsewhere(self.netlink, at, source.subnet)), None)  # other tables
+        tried = islice(free, LOOKUPS_MAX)  # a table that a rule prefers can have routes to them, too
+        return next((at for at in tried if not leads_elsewhere(self.netlink, at, source.subnet)), None)
 
     def is_in_foreign_network(self, address: int, prefix_len: int) -> bool:
         """Whether a route leads to a part of the subnet with this address. A lookup would only find our own route."""

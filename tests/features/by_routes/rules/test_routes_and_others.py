@@ -300,6 +300,27 @@ def test_so_does_a_repeated_allocation_until_it_has_got_another_address() -> Non
     in_own_network(play)
 
 
+@pytest.mark.root
+def test_the_old_lease_ends_also_if_the_other_host_releases_the_address_during_the_wait() -> None:
+    async def release_there() -> None:
+        await trio.sleep(2)
+        subprocess.run(["ip", "-6", "route", "flush", "proto", "bird"], check=True)
+
+    async def play() -> None:
+        world, verb = site(), Allocate("web", parse_cidr("10.61.0.0/24"), 20_000, settle_ms=6_000)
+        async with daemon(world, "h2") as asker, trio.open_nursery() as nursery:
+            first = leased(await asker.ask(verb))
+            publish_elsewhere(first.at, new_ticket(first.at, 1, 1).held)
+            await pass_time(world, 3)
+
+            nursery.start_soon(release_there)
+            second = leased(await asker.ask(verb))
+
+            assert list(asker.holdings.leased) == [second.at]
+
+    in_own_network(play)
+
+
 @pytest.mark.parametrize("seed", range(5))
 @pytest.mark.parametrize("crash_ms", [0, 25, 400])
 def test_a_ring_that_forms_over_a_network_by_routes_issues_no_address_of_its_members(seed: int, crash_ms: int) -> None:
