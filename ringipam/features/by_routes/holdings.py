@@ -21,7 +21,7 @@ import trio
 from msgspec.structs import replace
 
 from ringipam.api.leases import Leased, Leases, Release
-from ringipam.errors import InUseError, NotReadyError, RequestTimeoutError, StoreError
+from ringipam.errors import InUseError, NotFoundError, NotReadyError, OutOfRangeError, RequestTimeoutError, StoreError
 from ringipam.features.by_routes.choices import leftovers, replaced_tickets
 from ringipam.features.by_routes.requests import RecordLease, is_on_container
 from ringipam.features.by_routes.table import Table, route_to
@@ -30,7 +30,7 @@ from ringipam.host.upkeep import answer_to, going_on, logger
 from ringipam.kernel.netlink import Netlink
 from ringipam.kernel.routes import METRIC, RouteChanges, add_route, leads_elsewhere, put_route, routes
 from ringipam.model.address import Cidr, address_text
-from ringipam.model.lease import TICKET, Lease
+from ringipam.model.lease import STATIC, TICKET, Lease
 from ringipam.model.plan import SETTLE_S
 from ringipam.server.questions import ranges
 from ringipam.server.routes import Asker
@@ -57,6 +57,8 @@ class Holdings:
         """Address → the ticket with which this host has won it or given it up, and until when that stays."""
         self._returning: set[int] = set()
         """Addresses that this host is taking again after its restart."""
+        self._unasked: set[str] = set()
+        """The leases of containers that it has taken again, and for which no request has come since."""
         self._ended: set[Ticket] = set()
         """Tickets whose leases were released, or which were given up, since the last comparison."""
         self._failed: set[Ticket] = set()
@@ -90,6 +92,14 @@ class Holdings:
         """
         while lease.at in self._returning:
             await trio.sleep(CHECK_S / 10)
+        if lease.lease in self._unasked:  # the link may have come up only after the wait
+            try:
+                await answer_to(self._asker, replace(recorded_again(lease, lease.labels), dry_run=True))
+            except (InUseError, NotFoundError):
+                return None
+            except OutOfRangeError:
+                pass  # a range was added, in which the ring keeps the address
+            self._unasked.discard(lease.lease)
         record = _record(lease)
         if lease.at not in self.leased and self._has_stayed(record) and record.ticket not in self._ended:
             # It was restored a moment ago. The routes may be those of a later decision of this host.
@@ -188,7 +198,8 @@ class Holdings:
     # ── routes ───────────────────────────────────────────────────────────────────────────────────
 
     def _withdraw(self, address: int) -> None:
-        self.leased.pop(address, None)
+        if lease := self.leased.pop(address, None):
+            self._unasked.discard(lease.lease)
         self._conflicts.pop(address, None)
         if ticket := self.held.pop(encoded(address), None):
             self._ended.add(ticket.held)
@@ -320,6 +331,8 @@ class Holdings:
                 is_taken = encoded(lease.at) in table.numbers() or not table.leads_only_here(lease.at, lease.prefix_len)
                 with suppress(InUseError):
                     if not is_taken and await self.take(wanted, settle_s):
+                        if lease.class_ != STATIC:
+                            self._unasked.add(lease.lease)
                         return
                 await self._asker.ask(Release(lease.id, lease=lease.lease))
                 logger.warning("%s of %s was taken by another host while this one was off", lease.address, lease.id)

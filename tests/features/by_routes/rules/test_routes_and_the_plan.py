@@ -6,7 +6,7 @@ import pytest
 import trio
 from holders import answer, leased
 from msgspec.structs import replace
-from test_holder_routes import daemon, flush, in_own_network, publish_elsewhere, site
+from test_holder_routes import daemon, flush, in_own_network, pass_time, publish_elsewhere, site
 
 from ringipam.api.cluster import Apply
 from ringipam.api.leases import Allocate, ClaimAddress, Release
@@ -97,19 +97,28 @@ def test_a_request_that_waits_as_long_as_its_pool_says_has_time_for_another_try(
 
 
 @pytest.mark.root
-def test_after_a_reboot_a_container_does_not_get_an_address_that_a_group_got_while_its_host_was_off() -> None:
+@pytest.mark.parametrize("link_s", [0, 15])
+def test_after_a_reboot_a_container_does_not_get_an_address_that_a_group_got_while_its_host_was_off(
+    link_s: int,
+) -> None:
     async def play() -> None:
-        world, claim = site(), ClaimAddress("web", WEB.address, 24, 20_000, settle_ms=100, is_new=True)
+        world = site()
+        claim = ClaimAddress("web", WEB.address, 24, 20_000, class_="container", settle_ms=100, is_new=True)
         async with daemon(world, "h2") as asker:
             await asker.ask(claim)
         world.crash("h2")
         flush()
         world.run_for(20_000)
         assert isinstance(answer(world, "h3", Apply(GROUP)), dict)
+        if link_s:
+            world.network.cut_between(["h2"], ["h1", "h3", "h4"])
         world.restart("h2")
         world.run_for(3_000)
 
         async with daemon(world, "h2", boot="other") as asker:
+            await pass_time(world, link_s)
+            world.network.mend_all()
+            await pass_time(world, link_s)
             with pytest.raises(InUseError, match="group db"):
                 await asker.ask(claim)
 
