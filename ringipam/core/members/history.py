@@ -71,7 +71,7 @@ class History:
         self.rejoining = "formerly" in stored.meta
         """This host was another peer before. It joins an existing ring, and never forms one."""
         self.given_up = stored.meta.get("given up", "")
-        """The ring that this host left for another. It does not join that ring again."""
+        """The ring that this host left for another. It comes back only after a `connect` that names it."""
         self.left_behind = frozenset(stored.meta.get(LEFT_BEHIND, "").split())
         """Peers with its name in the rings that it has given up, whose replicas it does not need if it comes back."""
         self.restores = 0
