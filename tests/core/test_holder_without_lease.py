@@ -192,6 +192,7 @@ def test_a_host_with_new_leases_does_not_take_itself_for_a_former_peer_after_a_l
 
     host.peer.disputes.possession.add_conflict(*own.span, (host.settings.peer, world.hosts["h3"].settings.peer), "")
 
+    assert in_doubt(world, "h1") == [str(own.address)]
     assert "has run again" not in advice(world)
 
 

@@ -79,6 +79,11 @@ async def pass_time(world: World, seconds: int) -> None:
         await trio.sleep(STEP_MS / 1000)
 
 
+def run_ip(*commands: str) -> None:
+    for command in commands:
+        subprocess.run(["ip", *command.split()], check=True)
+
+
 def in_own_network(play: Callable[[], Awaitable[None]]) -> None:
     """Run a function in a network namespace that ends with it."""
 
@@ -90,8 +95,7 @@ def in_own_network(play: Callable[[], Awaitable[None]]) -> None:
     def run() -> None:
         if ctypes.CDLL(None, use_errno=True).unshare(CLONE_NEWNET):
             raise OSError(ctypes.get_errno(), "unshare")
-        for command in ("link set lo up", "address add 10.99.0.1/24 dev lo"):  # otherwise it has no routing table
-            subprocess.run(["ip", *command.split()], check=True)
+        run_ip("link set lo up", "address add 10.99.0.1/24 dev lo")  # otherwise it has no routing table
         trio.run(play, clock=MockClock(autojump_threshold=0))
 
     with patch("trio.to_thread.run_sync", in_this_thread), ThreadPoolExecutor(1) as thread:

@@ -19,6 +19,7 @@ from test_holder_routes import (
     pass_time,
     publish_elsewhere,
     routed,
+    run_ip,
     site,
 )
 
@@ -114,8 +115,7 @@ def test_after_a_reboot_the_holders_own_route_is_not_taken_for_another_host(comm
             await pass_time(world, 3)
 
         flush()
-        for part in command.split(";"):
-            subprocess.run(["ip", *part.split()], check=True)
+        run_ip(*command.split(";"))
         async with daemon(world, "h2", boot="other"):
             await pass_time(world, 15)
 
@@ -220,13 +220,12 @@ def test_a_host_does_not_take_its_own_lease_for_that_of_a_namesake() -> None:
 @pytest.mark.parametrize(("address", "hop"), [("10.61.0.9/24", "10.99.0."), ("fd61::9/64", "fe80::")])
 def test_a_group_gets_no_address_to_which_a_route_with_several_next_hops_leads(address: str, hop: str) -> None:
     async def play() -> None:
-        for command in (
+        run_ip(
             "link add up0 up type veth peer name up1",
             "link set up1 up",
             "route add 10.99.0.0/25 dev up0",
             f"route add {address.partition('/')[0]} proto bird nexthop via {hop}2 dev up0 nexthop via {hop}3 dev up0",
-        ):
-            subprocess.run(["ip", *command.split()], check=True)
+        )
 
         async with daemon(site(), "h2") as asker:
             with pytest.raises(InUseError, match="a route leads to it"):
@@ -238,12 +237,11 @@ def test_a_group_gets_no_address_to_which_a_route_with_several_next_hops_leads(a
 @pytest.mark.root
 def test_a_container_whose_main_plugin_has_set_a_route_to_it_gets_its_lease_again_and_nobody_else() -> None:
     async def play() -> None:
-        for command in (
+        run_ip(
             "link add ptp0 up type veth peer name ptp1",
             "link set ptp1 up",
             "route add 10.61.0.9 dev ptp0",
-        ):
-            subprocess.run(["ip", *command.split()], check=True)
+        )
         claim = ClaimAddress("web", parse_address("10.61.0.9"), 24, 20_000, labels={VIA: "cni"}, settle_ms=100)
 
         async with daemon(site(), "h2") as asker:

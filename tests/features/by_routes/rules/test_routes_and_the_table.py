@@ -2,11 +2,9 @@
 
 from __future__ import annotations
 
-import subprocess
-
 import pytest
 from holders import leased
-from test_holder_routes import daemon, in_own_network, site
+from test_holder_routes import daemon, in_own_network, run_ip, site
 
 from ringipam.api.leases import Allocate, ClaimAddress
 from ringipam.errors import InUseError
@@ -30,8 +28,7 @@ def test_a_taken_address_is_refused_and_a_free_one_is_found(network: str, comman
 
     async def play() -> None:
         link = "link add up0 up type veth peer name up1; link set up1 up"
-        for command in f"{link}; route add {address_text(taken)} dev up0 proto bird; {commands}".split(";"):
-            subprocess.run(["ip", *command.split()], check=True)
+        run_ip(*f"{link}; route add {address_text(taken)} dev up0 proto bird; {commands}".split(";"))
 
         async with daemon(site(), "h2") as asker:
             with pytest.raises(InUseError, match="a route leads to it"):
@@ -43,14 +40,13 @@ def test_a_taken_address_is_refused_and_a_free_one_is_found(network: str, comman
 
 def test_the_routes_of_the_table_that_a_rule_prefers_count_too() -> None:
     async def play() -> None:
-        for command in (
+        run_ip(
             "link add up0 up type veth peer name up1",
             "link set up1 up",
             "route add default dev up0 table 52",
             "route add 10.64.0.128/25 dev up0 table 52",
             "rule add priority 5270 lookup 52",
-        ):
-            subprocess.run(["ip", *command.split()], check=True)
+        )
 
         async with daemon(site(), "h2") as asker:
             for number in range(20):

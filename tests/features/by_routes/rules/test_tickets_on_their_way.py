@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import ctypes
-import subprocess
 from contextlib import suppress
 
 import pytest
@@ -18,6 +17,7 @@ from test_holder_routes import (
     lease,
     pass_time,
     routed,
+    run_ip,
     site,
 )
 
@@ -66,8 +66,7 @@ def test_one_host_keeps_an_address_although_a_deletion_overtakes_a_new_ticket() 
         async with daemon(world, "h1") as first:
             await trio.sleep(0.1)
             assert ctypes.CDLL(None).unshare(CLONE_NEWNET) == 0  # the sockets of the first host stay where they are
-            for command in ("link set lo up", "address add 10.99.0.2/24 dev lo"):
-                subprocess.run(["ip", *command.split()], check=True)
+            run_ip("link set lo up", "address add 10.99.0.2/24 dev lo")
             async with daemon(world, "h2") as second, trio.open_nursery() as nursery:
                 await trio.sleep(0.1)
                 nursery.start_soon(carry, first.holdings, second.holdings)
