@@ -46,6 +46,8 @@ DHCP_POOLS_MAX = 64
 DHCP_LEASE_S = 600
 """How long a machine may use its address until it has to ask the DHCP server again."""
 DNS_MAX = 3
+TRIES_PER_REQUEST = 3
+"""How many waits for the routes of others fit into the timeout of a runtime's request."""
 SETTLE_S, SETTLE_S_MAX = 12.0, 60.0
 """The default is twice the time for which OSPF can hold a route back."""
 RELEASE_AFTER_S_MAX = 10_000_000

@@ -68,14 +68,14 @@ class Dialler(Part):
         self.effects.reply(request, None)
 
     @property
-    def named(self) -> str | None:
-        """The peer that has answered the latest `connect`; "" if none has yet, None if no such address is dialled."""
+    def named(self) -> str:
+        """The peer that has answered the latest `connect`, or ""."""
         target = self.targets.get(self.connected)
-        return target.peer if target is not None else None
+        return target.peer if target is not None else ""
 
     def answers_connect(self, peer: str, dialled: str) -> bool:
         """Whether a peer is the one that the latest `connect` has named."""
-        return self.named is not None and (dialled == self.connected or self.named == peer)
+        return self.connected in self.targets and (dialled == self.connected or self.named == peer)
 
     def add_target(self, address: str, *, configured: bool, after_ms: int = 0) -> None:
         new = _Target(configured, self.effects.now + after_ms, self.settings.redial_min_ms)

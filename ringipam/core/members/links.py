@@ -345,7 +345,7 @@ class Links(Part):
 
     def chosen_ring(self) -> str:
         """The other ring that has answered the latest `connect`, or ""."""
-        refusal = self._refusals.get(self.dialler.named or "")
+        refusal = self._refusals.get(self.dialler.named)
         return refusal.foreign if refusal is not None else ""
 
     def check_other_ring(self) -> None:
@@ -354,7 +354,7 @@ class Links(Part):
         met = {peer: one for peer, one in self._refusals.items() if one.foreign and chosen in ("", one.foreign)}
         advice = "run `ringipam connect HOST` with a host of the ring that stays, then repeat `rejoin`"
         if met and not chosen and (named := self.dialler.connected):
-            if (self.dialler.named or "") in self.members or named == self.dialler.own_address:
+            if self.dialler.named in self.members or named == self.dialler.own_address:
                 raise RequestError(f"this host is in the ring of {named} already. If that one is given up, {advice}")
             raise RequestError(f"no other ring has answered at {named}: {advice}")
         if met and not chosen and self.history.given_up:  # `rejoin` may have been repeated

@@ -167,8 +167,8 @@ class Holders:
         """
         shown, left_ms = address_text(address), self._strangers.expected_ms.get(address, 0) - self._effects.now
         pools = self._shared.plan.pool.values()
-        is_gateway = any(parse_address(pool.gateway) == address for pool in pools if pool.gateway)
-        if left_ms > 0 and not (is_named and is_gateway):  # the router of a pool can be claimed
+        gateways = (parse_address(pool.gateway) for pool in pools if pool.gateway)
+        if left_ms > 0 and not (is_named and address in gateways):  # the router of a pool can be claimed
             wait = age_text(left_ms / 1000 + 1)
             raise InUseError(f"{shown} was just asked for as a gateway or for a group: try again in {wait}")
         if not is_named and any(address in span for pool in pools for span in pool.never_issued):

@@ -49,15 +49,13 @@ from ringipam.host.upkeep import PlanReader, answer_to, running
 from ringipam.kernel.routes import may_change_routes
 from ringipam.model.address import Range, address_text
 from ringipam.model.lease import TICKET, Lease, lasting_class
-from ringipam.model.plan import Plan, Pool
+from ringipam.model.plan import TRIES_PER_REQUEST, Plan, Pool
 from ringipam.server.questions import leases_of, ranges
 from ringipam.server.routes import Asker
 
 BOOT_ID = Path("/proc/sys/kernel/random/boot_id")
 SEARCH_S = 3.0
 """How long a request waits at most while the network is asked whether a device has an address."""
-TRIES_PER_REQUEST = 3
-"""How many tries fit into the timeout of a runtime's request."""
 NO_RIGHT = "this daemon may not change routes, so it has no addresses that are unique by routes: start it as root"
 LOST = (
     "this host has lost its lease, but keeps its route. What has the address here needs no claim until this host"

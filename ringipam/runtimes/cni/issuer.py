@@ -17,6 +17,7 @@ from ringipam.kernel.routes import way_to
 from ringipam.model.address import Cidr
 from ringipam.model.attachment import SAME, SET
 from ringipam.model.lease import NAMED, VIA, Lease, gateway_id, network
+from ringipam.model.plan import TRIES_PER_REQUEST
 from ringipam.runtimes.cni.attachments import Attachments
 from ringipam.runtimes.cni.ranges import AddressRange, Ipam, RangeSet, range_with
 from ringipam.runtimes.cni.results import Issued
@@ -61,7 +62,7 @@ def address_request(
     return Allocate(
         container,
         first.subnet,
-        ADD_MS + 3 * settle_ms,
+        ADD_MS + TRIES_PER_REQUEST * settle_ms,
         "container",
         labels,
         first.span,

@@ -16,7 +16,7 @@ from ringipam.api.leases import ClaimAddress
 from ringipam.errors import InUseError, OutOfRangeError, RingIpamError
 from ringipam.model.attachment import ASKED_FOR, BOOT, NETNS_ID
 from ringipam.model.lease import TICKET, Lease
-from ringipam.model.plan import SETTLE_S
+from ringipam.model.plan import SETTLE_S, TRIES_PER_REQUEST
 from ringipam.runtimes.cni.attachments import Attachments
 from ringipam.runtimes.engine import addresses_in_containers
 from ringipam.server.questions import leases_of, ranges
@@ -90,7 +90,7 @@ def _claim_of(lease: Lease, *, is_by_routes: bool) -> ClaimAddress:
     """Return the request that makes a released lease anew. It has to win a ticket again, unless a range was added."""
     labels = {key: value for key, value in lease.labels.items() if key not in ENDED}
     settle_ms = round(SETTLE_S * 1000) if is_by_routes else 0
-    timeout_ms = CLAIM_MS + 3 * settle_ms
+    timeout_ms = CLAIM_MS + TRIES_PER_REQUEST * settle_ms
     return ClaimAddress(
         lease.id, lease.at, lease.prefix_len, timeout_ms, labels=labels, class_="container", settle_ms=settle_ms
     )
