@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 import pytest
 from holders import answer, leased
 from test_holder_rings import two_rings
@@ -139,22 +141,37 @@ def test_a_host_that_was_moved_by_mistake_comes_back_with_its_addresses() -> Non
     assert len(issued | held) == len(issued) + len(held) == 30
 
 
-def test_it_keeps_the_conflicting_lease_of_a_user_again_when_it_comes_a_second_time() -> None:
+@pytest.mark.parametrize("reboots", [False, True])
+def test_it_keeps_the_conflicting_lease_of_a_user_again_when_it_comes_a_second_time(reboots: bool) -> None:
+    """After a reboot no replica brings it back. It leaves before all members have confirmed its data."""
     world, ann = two_rings()
     world.run_for(3_000)
     answer(world, "h1", Release("first-on-h1"))
     leased(answer(world, "h1", ClaimAddress("web", ann.at, 27, 10_000)))
+    move(world, "h4", "h1")
+    world.crash("h3")
+    world.crash("h4")
+    world.restart("h4")
+    world.run_for(15_000)
+    move(world, "h4", "h5")
+    world.restart("h3")
+    if reboots:
+        world.crash("h4")
+        world.hosts["h4"].settings = replace(world.hosts["h4"].settings, boot_id="rebooted")
+        world.restart("h4")
 
-    for ring in ("h1", "h5", "h1"):
-        move(world, "h4", ring)
+    move(world, "h4", "h1")
 
     assert ann.id in leases_on(world, "h4")
 
 
-def test_it_gets_back_the_leases_that_its_disk_had_lost_unnoticed_before_it_left() -> None:
+@pytest.mark.parametrize("knows_a_member", [True, False])
+def test_it_gets_back_the_leases_that_its_disk_had_lost_unnoticed_before_it_left(knows_a_member: bool) -> None:
     world = three_rings()
-    move(world, "h2", "h1")
     earlier = world.hosts["h2"].disk.read()
+    move(world, "h1", "h2")
+    if knows_a_member:
+        earlier = world.hosts["h2"].disk.read()
     leased(answer(world, "h2", Allocate("web", None, 5_000)))
     world.run_for(8_000)
     world.crash("h2")
@@ -167,3 +184,19 @@ def test_it_gets_back_the_leases_that_its_disk_had_lost_unnoticed_before_it_left
     move(world, "h2", "h1")
 
     assert "web" in leases_on(world, "h2")
+
+
+def test_but_none_that_has_ended_if_it_had_only_lost_its_links() -> None:
+    world = three_rings()
+    move(world, "h2", "h1")
+    leased(answer(world, "h2", Allocate("web", None, 5_000)))
+    world.run_for(8_000)
+    world.cut("h1", "h2")
+    world.run_for(30_000)
+    move(world, "h2", "h3")
+    world.network.mend_all()
+    answer(world, "h2", Release("web"))
+
+    move(world, "h2", "h1")
+
+    assert "web" not in leases_on(world, "h2")

@@ -270,7 +270,7 @@ class Rejoins(Part):
                 peers = tuple(sorted({source, successor}))
                 self.effects.change(PutConflict(Conflict(*piece, peers, self.effects.now, source)))
         known = {self.me, *self.history.former, *self.history.accounted}.difference(self.history.sought)
-        if self.history.not_heard():  # this disk may be an old one, and a silent member may have a newer replica
+        if not self.history.was_current:  # this disk may be an old one, and a member may have a newer replica
             known.discard(self.me)
         if left := self.history.left_behind.union(() if same_ring else known):
             self.effects.change(PutMeta(LEFT_BEHIND, " ".join(sorted(left))))
