@@ -167,22 +167,28 @@ class Holders:
         """
         shown, left_ms = address_text(address), self._strangers.expected_ms.get(address, 0) - self._effects.now
         pools = self._shared.plan.pool.values()
-        gateways = (parse_address(pool.gateway) for pool in pools if pool.gateway)
-        if left_ms > 0 and not (is_named and address in gateways):  # the router of a pool can be claimed
+        if left_ms > 0 and not (is_named and self._is_pool_gateway(address)):  # the router of a pool can be claimed
             wait = age_text(left_ms / 1000 + 1)
             raise InUseError(f"{shown} was just asked for as a gateway or for a group: try again in {wait}")
         if not is_named and any(address in span for pool in pools for span in pool.never_issued):
             raise InUseError(f"{shown} is the gateway of its pool, or excluded from it")
 
     def check_may_return(self, lease: Lease) -> None:
-        """Raise an error if a group or member has got an address by routes while its host was off (S37).
+        """Raise an error if a group, pool or member has got an address by routes while its host was away (S37).
 
         A claim may be meant to keep an address for a gateway, which other hosts have.
         """
         if (group := self._shared.group_at.get(lease.at)) is not None:
             raise InUseError(f"{lease.address} is an address of the group {group}")
-        if lease.class_ != STATIC and (need := self.own_of_another(lease.at)) is not None:
+        if lease.class_ == STATIC:
+            return
+        if (need := self.own_of_another(lease.at)) is not None:
             raise InUseError(f"{lease.address} is used by {need}")
+        if self._is_pool_gateway(lease.at):
+            raise InUseError(f"{lease.address} is the gateway of its pool")
+
+    def _is_pool_gateway(self, address: int) -> bool:
+        return any(pool.gateway and parse_address(pool.gateway) == address for pool in self._shared.plan.pool.values())
 
     def check_hardware(self, address: int, holder: str) -> None:
         """Raise an error if DHCP would give a machine an address that other hardware has (S37)."""

@@ -21,7 +21,7 @@ import trio
 from msgspec.structs import replace
 
 from ringipam.api.leases import Leased, Leases, Release
-from ringipam.errors import InUseError, NotFoundError, NotReadyError, OutOfRangeError, RequestTimeoutError, StoreError
+from ringipam.errors import InUseError, NotFoundError, NotReadyError, RequestTimeoutError, StoreError
 from ringipam.features.by_routes.choices import leftovers, replaced_tickets
 from ringipam.features.by_routes.requests import RecordLease, is_on_container
 from ringipam.features.by_routes.table import Table, route_to
@@ -30,7 +30,7 @@ from ringipam.host.upkeep import answer_to, going_on, logger
 from ringipam.kernel.netlink import Netlink
 from ringipam.kernel.routes import METRIC, RouteChanges, add_route, leads_elsewhere, put_route, routes
 from ringipam.model.address import Cidr, address_text
-from ringipam.model.lease import STATIC, TICKET, Lease
+from ringipam.model.lease import TICKET, Lease
 from ringipam.model.plan import SETTLE_S
 from ringipam.server.questions import ranges
 from ringipam.server.routes import Asker
@@ -57,8 +57,6 @@ class Holdings:
         """Address → the ticket with which this host has won it or given it up, and until when that stays."""
         self._returning: set[int] = set()
         """Addresses that this host is taking again after its restart."""
-        self._unasked: set[str] = set()
-        """The leases of containers that it has taken again, and for which no request has come since."""
         self._ended: set[Ticket] = set()
         """Tickets whose leases were released, or which were given up, since the last comparison."""
         self._failed: set[Ticket] = set()
@@ -86,20 +84,13 @@ class Holdings:
             )
 
     async def kept(self, lease: Lease) -> Lease | None:
-        """Return the present lease of the address of a stored one, or None if another host had the address first.
+        """Return the present lease of the address of a stored one, or None if this host has lost the address.
 
-        Raises NotReadyError if one took it later: this lease may have been released, and come back from a replica.
+        Raises InUseError if another host had it first, or the ring knows another user. Raises NotReadyError if a host
+        took it later: this lease may have been released, and come back from a replica.
         """
         while lease.at in self._returning:
             await trio.sleep(CHECK_S / 10)
-        if lease.lease in self._unasked:  # the link may have come up only after the wait
-            try:
-                await answer_to(self._asker, replace(recorded_again(lease, lease.labels), dry_run=True))
-            except (InUseError, NotFoundError):
-                return None
-            except OutOfRangeError:
-                pass  # a range was added, in which the ring keeps the address
-            self._unasked.discard(lease.lease)
         record = _record(lease)
         if lease.at not in self.leased and self._has_stayed(record) and record.ticket not in self._ended:
             # It was restored a moment ago. The routes may be those of a later decision of this host.
@@ -107,14 +98,16 @@ class Holdings:
             self._keep(lease, record)
             self._restore_routes([lease.at])
             self._look_for_conflicts()
-        if lease.at in self._conflicts or lease.at not in self.leased:
+        if lease.at not in self.leased:
             return None
+        if lease.at in self._conflicts:
+            raise InUseError(_came_later(lease.at, lease.id))
         self._check_alone(lease, self.held[encoded(lease.at)])
-        return self.leased[lease.at]
-
-    def is_in_conflict(self, lease: Lease) -> bool:
-        """Whether another host had the address of a lease first."""
-        return lease.at in self._conflicts
+        try:  # this host may have been cut off when it took the address, also again after a reboot
+            await answer_to(self._asker, replace(recorded_again(lease, lease.labels), dry_run=True))
+        except NotFoundError:
+            return None
+        return self.leased.get(lease.at)
 
     def _check_alone(self, lease: Lease, own: Ticket) -> None:
         if any(Ticket(own.address, number).held != own for number in self.table.numbers().get(own.address, ())):
@@ -198,8 +191,7 @@ class Holdings:
     # ── routes ───────────────────────────────────────────────────────────────────────────────────
 
     def _withdraw(self, address: int) -> None:
-        if lease := self.leased.pop(address, None):
-            self._unasked.discard(lease.lease)
+        self.leased.pop(address, None)
         self._conflicts.pop(address, None)
         if ticket := self.held.pop(encoded(address), None):
             self._ended.add(ticket.held)
@@ -331,8 +323,6 @@ class Holdings:
                 is_taken = encoded(lease.at) in table.numbers() or not table.leads_only_here(lease.at, lease.prefix_len)
                 with suppress(InUseError):
                     if not is_taken and await self.take(wanted, settle_s):
-                        if lease.class_ != STATIC:
-                            self._unasked.add(lease.lease)
                         return
                 await self._asker.ask(Release(lease.id, lease=lease.lease))
                 logger.warning("%s of %s was taken by another host while this one was off", lease.address, lease.id)
@@ -362,10 +352,7 @@ class Holdings:
                 logger.warning("%s of %s is also used on another host, which had it first", lease.address, lease.id)
 
     def warnings(self) -> list[str]:
-        found = [
-            f"{address_text(address)} of {holder} is also used on another host, which had it first: restart {holder}"
-            for address, holder in self._conflicts.items()
-        ]
+        found = [_came_later(address, holder) for address, holder in self._conflicts.items()]
         if self.unexplained:
             first = address_text(min(self.unexplained))
             more = f" and {len(self.unexplained) - 1} more" if len(self.unexplained) > 1 else ""
@@ -383,6 +370,10 @@ class Holdings:
 def recorded_again(lease: Lease, labels: Mapping[str, str]) -> RecordLease:
     """Return the request that stores a lease with other labels."""
     return RecordLease(lease.lease, lease.id, lease.at, lease.prefix_len, lease.class_, labels)
+
+
+def _came_later(address: int, holder: str) -> str:
+    return f"{address_text(address)} of {holder} is also used on another host, which had it first: restart {holder}"
 
 
 def _record(lease: Lease) -> Record:

@@ -6,7 +6,7 @@ keeps the leases and routes of this host in agreement.
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator, Callable, Mapping, Sequence
 from contextlib import asynccontextmanager, suppress
 from functools import partial
 from pathlib import Path
@@ -94,11 +94,10 @@ class ByRoutesAsker:
                 source = await self._source(verb)
                 if source is None:
                     return await self._asker.ask(verb)
-                leased, replaced = await self._lease(verb, source)
-                await self._give_up(*replaced)
-                return leased
+                return (await self._lease_all((verb,), {0: source}, verb.timeout_ms))[0]
             case AllocateAll():
-                return await self._lease_all(verb)
+                if sources := {at: scope for at, one in enumerate(verb.requests) if (scope := await self._source(one))}:
+                    return AllLeased(await self._lease_all(verb.requests, sources, verb.timeout_ms))
             case Apply() if verb.plan.group:
                 taken = await trio.to_thread.run_sync(routed, _virtual(verb.plan))  # a table can be large
                 verb = replace(verb, routed=taken)
@@ -126,51 +125,33 @@ class ByRoutesAsker:
             return None  # the most frequent requests need no plan
         return source_of(verb, await self._planned())
 
-    async def _lease_all(self, verb: AllocateAll) -> Answer:
-        """Lease all addresses, or none."""
-        ours = {
-            index: (one, source)
-            for index, one in enumerate(verb.requests)
-            if not isinstance(one, AllocateBlock) and (source := await self._source(one))
-        }
-        if not ours:
-            return await self._asker.ask(verb)
-        rest = {index: one for index, one in enumerate(verb.requests) if index not in ours}
+    async def _lease_all(
+        self, requests: Sequence[Single], sources: Mapping[int, Scope], timeout_ms: int
+    ) -> tuple[Leased, ...]:
+        """Lease all addresses of one holder, or none. The ring answers the requests whose place has no source."""
+        since_s = trio.current_time()
+        for place, source in sources.items():
+            await self._check_request(requests[place], source)
+        await self.holdings.wait_until_known(since_s + min(requests[place].timeout_ms for place in sources) / 1000)
         leased: dict[int, Leased] = {}
         replaced: list[Lease] = []
-        errors: list[RingIpamError] = []
-
-        async def lease(index: int) -> None:
+        async with self._locks.of(requests[0].id):
             try:
-                leased[index], old = await self._lease(*ours[index])
-                replaced.extend(old)
-            except RingIpamError as error:
-                errors.append(error)
-                nursery.cancel_scope.cancel()
+                for place, source in sources.items():
+                    kept, lost = await self._existing(requests[place], source)
+                    leased[place] = kept or await self._new(requests[place], source, since_s)
+                    replaced += lost
+                if rest := {place: one for place, one in enumerate(requests) if place not in sources}:
+                    answer = await answer_to(self._asker, AllocateAll(tuple(rest.values()), timeout_ms))
+                    leased.update(zip(rest, answer.leased, strict=True))
+            except BaseException:
+                with trio.CancelScope(shield=True):
+                    await self._give_up(*(done.lease for done in leased.values() if done.new))
+                raise
+            await self._give_up(*replaced)
+        return tuple(leased[place] for place in sorted(leased))
 
-        try:
-            async with trio.open_nursery() as nursery:
-                for index in ours:
-                    nursery.start_soon(lease, index)
-            if errors:
-                raise errors[0]
-            if rest:
-                answer = await answer_to(self._asker, AllocateAll(tuple(rest.values()), verb.timeout_ms))
-                leased.update(zip(rest, answer.leased, strict=True))
-        except BaseException:
-            with trio.CancelScope(shield=True):
-                for done in leased.values():
-                    if done.new:
-                        await self.ask(Release(done.lease.id, lease=done.lease.lease))
-            raise
-        await self._give_up(*replaced)
-        return AllLeased(tuple(leased[index] for index in sorted(leased)))
-
-    async def _lease(self, verb: Single, source: Scope) -> tuple[Leased, list[Lease]]:
-        """Publish an address, wait for the routes of others, and store the lease if this host may keep it.
-
-        Also returns the leases that it replaces, as another host had them first. They are in use until the answer.
-        """
+    async def _check_request(self, verb: Single, source: Scope) -> None:
         if not self.holdings.is_able:
             raise RequestError(NO_RIGHT)
         if lasting_class(verb.id):
@@ -178,15 +159,6 @@ class ByRoutesAsker:
         managed = await ranges(self._asker) if verb.settle_ms else ()  # pools were checked when the plan was applied
         if any(one.range.intersect(source.subnet.range) for one in managed):
             raise OutOfRangeError(f"{source.subnet} overlaps the ranges of the ring: it cannot be unique by routes")
-        due_s = trio.current_time() + verb.timeout_ms / 1000
-        await self.holdings.wait_until_known(due_s)
-        if verb.settle_ms:  # the caller has left time for further tries, but does not know that a pool waits longer
-            due_s += TRIES_PER_REQUEST * (source.settle_s - verb.settle_ms / 1000)
-        async with self._locks.of(verb.id):
-            own = await self._asked_again(verb, source)
-            replaced = [one for one in own if isinstance(verb, Allocate) and self.holdings.is_in_conflict(one)]
-            leased = await self._existing(verb, [one for one in own if one not in replaced])
-            return leased or await self._new(verb, source, due_s), replaced
 
     async def _asked_again(self, verb: Single, source: Scope) -> list[Lease]:
         """Return the leases by routes that a request asks for again."""
@@ -197,18 +169,27 @@ class ByRoutesAsker:
             if all(lease.labels.get(key) == verb.labels.get(key) for key in verb.same)
         ]
 
-    async def _existing(self, verb: Single, leases: list[Lease]) -> Leased | None:
-        for lease in leases:
-            if kept := await self.holdings.kept(lease):
-                return await self._relabel(kept, verb)
-            if isinstance(verb, ClaimAddress) and not verb.is_new and self.holdings.is_in_conflict(lease):
-                text = f"{lease.address} is also used on another host, which had it first: restart {lease.id}"
-                raise InUseError(text)
+    async def _existing(self, verb: Single, source: Scope) -> tuple[Leased | None, list[Lease]]:
+        """Return the lease that a request gets again, if any, and those that its answer replaces.
+
+        Somebody else has their addresses too. They stay until the answer, as they show that.
+        """
+        replaced: list[Lease] = []
+        for lease in await self._asked_again(verb, source):
+            try:
+                if kept := await self.holdings.kept(lease):
+                    return await self._relabel(kept, verb), replaced
+            except InUseError:
+                if isinstance(verb, Allocate):
+                    replaced.append(lease)
+                    continue
+                if not verb.is_new:
+                    raise
             await self._give_up(lease)
-        return None
+        return None, replaced
 
     async def _give_up(self, *leases: Lease) -> None:
-        """Release leases whose addresses another host has."""
+        """Release leases that nobody is to use."""
         for lease in leases:
             with suppress(RingIpamError):
                 await self.ask(Release(lease.id, lease=lease.lease))
@@ -226,10 +207,13 @@ class ByRoutesAsker:
         self.holdings.leased[lease.at] = answer.lease
         return answer
 
-    async def _new(self, verb: Single, source: Scope, due_s: float) -> Leased:
+    async def _new(self, verb: Single, source: Scope, since_s: float) -> Leased:
+        """Publish an address, wait for the routes of others, and store the lease if this host may keep it."""
         if isinstance(verb, ClaimAddress) and (group := self._virtual.get(verb.address)):
             raise InUseError(f"{address_text(verb.address)} is an address of the group {group}")
-        tries = 0
+        tries, due_s = 0, since_s + verb.timeout_ms / 1000
+        if verb.settle_ms:  # the caller has left time for further tries, but does not know that a pool waits longer
+            due_s += TRIES_PER_REQUEST * (source.settle_s - verb.settle_ms / 1000)
         while not tries or trio.current_time() < due_s:
             tries += 1
             address = self._pick(verb, source)

@@ -53,7 +53,7 @@ class Records(Part):
             self._record_new(request, verb)
         elif not verb.lease or lease is None:
             raise in_use(verb.address, holder.id, holder.host)
-        elif verb.dry_run:  # after a reboot
+        elif verb.dry_run:  # it is asked for again, or this host has rebooted
             self.use.check_may_return(lease)
             self._check(request, verb, is_searching=False)
         else:

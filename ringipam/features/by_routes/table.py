@@ -31,7 +31,8 @@ LOOPBACK = 1
 READS_MAX = 5
 """How often all routes are read until none changes meanwhile."""
 RANDOM_TRIES = 64
-LOOKUPS_MAX = 1_024
+LOOKUPS_MAX = 4_096
+"""How many addresses that are free by the main table are looked up, in case a rule prefers another table."""
 LISTED_MAX = 1 << 16
 """In networks with more addresses, a free one is only searched for at random."""
 

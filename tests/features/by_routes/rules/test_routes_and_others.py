@@ -319,6 +319,39 @@ def test_the_old_lease_ends_also_if_the_other_host_releases_the_address_during_t
     in_own_network(play)
 
 
+class SlowRing(Node):
+    """It waits for space from another host."""
+
+    async def ask(self, verb: Verb) -> Answer:
+        await trio.sleep(5 if isinstance(verb, AllocateAll) else 0)
+        return await super().ask(verb)
+
+
+@pytest.mark.root
+def test_a_second_request_does_not_get_the_lease_that_the_first_one_is_replacing() -> None:
+    async def play() -> None:
+        world, verb = site(), Allocate("web", parse_cidr("10.61.0.0/24"), 20_000, settle_ms=3_000)
+        node = SlowRing(world, "h2")
+        asker = ByRoutesAsker(node, Holdings(node, "boot", is_able=True))
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(asker.holdings.run)
+            old = leased(await asker.ask(verb))
+            publish_elsewhere(old.at, new_ticket(old.at, 1, 1).held)
+            await pass_time(world, 3)
+            nursery.start_soon(asker.ask, AllocateAll((verb, Allocate("web", None, 5_000)), 20_000))
+            await trio.sleep(1)
+            run_ip("-6 route flush proto bird")
+            await trio.sleep(3)
+
+            second = leased(await asker.ask(verb))
+            await trio.sleep(10)
+
+            assert list(asker.holdings.leased) == [second.at]
+            nursery.cancel_scope.cancel()
+
+    in_own_network(play)
+
+
 @pytest.mark.parametrize("seed", range(5))
 @pytest.mark.parametrize("crash_ms", [0, 25, 400])
 def test_a_ring_that_forms_over_a_network_by_routes_issues_no_address_of_its_members(seed: int, crash_ms: int) -> None:

@@ -6,7 +6,8 @@ import pytest
 import trio
 from holders import answer, leased
 from msgspec.structs import replace
-from test_holder_routes import daemon, flush, in_own_network, pass_time, publish_elsewhere, site
+from test_holder_routes import daemon, flush, in_own_network, pass_time, publish_elsewhere, routed, site
+from test_replicas import leases_on, world_of
 
 from ringipam.api.cluster import Apply
 from ringipam.api.leases import Allocate, ClaimAddress, Release
@@ -16,6 +17,7 @@ from ringipam.features.by_routes.tickets import new_ticket
 from ringipam.model.address import IPV4, parse_address, parse_cidr
 from ringipam.model.lease import TICKET
 from ringipam.model.plan import Group, Plan, Pool
+from sim.cluster import World
 
 pytestmark = pytest.mark.feature("virtual")
 
@@ -121,5 +123,52 @@ def test_after_a_reboot_a_container_does_not_get_an_address_that_a_group_got_whi
             await pass_time(world, link_s)
             with pytest.raises(InUseError, match="group db"):
                 await asker.ask(claim)
+
+    in_own_network(play)
+
+
+async def apply_without_h2(world: World, plan: Plan) -> None:
+    """No other host may have a copy of its leases, or `apply` refuses."""
+    world.network.cut_between(["h2"], ["h1", "h3", "h4"])
+    await pass_time(world, 20)
+    assert isinstance(answer(world, "h3", Apply(plan)), dict)
+    world.network.mend_all()
+    await pass_time(world, 20)
+
+
+@pytest.mark.root
+@pytest.mark.parametrize("plan", [GROUP, GATEWAY], ids=["group", "gateway"])
+def test_a_container_that_starts_again_gets_another_address_if_the_plan_has_taken_its_own(plan: Plan) -> None:
+    async def play() -> None:
+        world = world_of(checked=False, copies=0)
+        async with daemon(world, "h2") as asker:
+            await asker.ask(ClaimAddress("web", WEB.address, 24, 20_000, class_="container", settle_ms=100))
+            await apply_without_h2(world, plan)
+
+            again = leased(await asker.ask(Allocate("web", parse_cidr("10.61.0.0/24"), 20_000, settle_ms=100)))
+
+            assert list(asker.holdings.leased) == [again.at] != [WEB.address]
+
+    in_own_network(play)
+
+
+@pytest.mark.root
+def test_one_that_is_running_keeps_its_lease_when_it_is_refused() -> None:
+    """Only that shows that the group has its address too."""
+
+    async def play() -> None:
+        world = world_of(checked=False, copies=0)
+        claim = ClaimAddress("web", WEB.address, 24, 20_000, class_="container", settle_ms=100)
+        async with daemon(world, "h2") as asker:
+            await asker.ask(claim)
+        flush()
+        async with daemon(world, "h2", boot="other") as asker:
+            await apply_without_h2(world, GROUP)
+
+            with pytest.raises(InUseError, match="group db"):
+                await asker.ask(claim)
+
+            assert "web" in leases_on(world, "h2")
+            assert WEB.address in routed()
 
     in_own_network(play)
