@@ -26,7 +26,7 @@ from ringipam.features.by_routes.choices import leftovers, replaced_tickets
 from ringipam.features.by_routes.requests import RecordLease, is_on_container
 from ringipam.features.by_routes.table import Table, route_to
 from ringipam.features.by_routes.tickets import Record, Ticket, encoded, may_keep, new_ticket, read_record, read_ticket
-from ringipam.host.upkeep import answer_to, going_on, logger
+from ringipam.host.upkeep import PlanReader, answer_to, going_on, logger
 from ringipam.kernel.netlink import Netlink
 from ringipam.kernel.routes import METRIC, RouteChanges, add_route, leads_elsewhere, put_route, routes
 from ringipam.model.address import Cidr, address_text
@@ -51,6 +51,7 @@ class Holdings:
         """Encoded address → the ticket that this host has published."""
         self.leased: dict[int, Lease] = {}
         self._asker = asker
+        self._plan = PlanReader(asker)
         self._boot = boot
         self._needed, self._ready, self._closing = trio.Event(), trio.Event(), trio.Event()
         self._replaced: dict[int, tuple[Ticket, float]] = {}
@@ -320,6 +321,8 @@ class Holdings:
                     self.compare_soon()  # which publishes its routes, unless it was released meanwhile
                     return
                 table = self.table
+                pools = (await self._plan.read()).pool.values()
+                settle_s = max([settle_s, *(pool.settle for pool in pools if lease.at in pool.subnet.range)])
                 is_taken = encoded(lease.at) in table.numbers() or not table.leads_only_here(lease.at, lease.prefix_len)
                 with suppress(InUseError):
                     if not is_taken and await self.take(wanted, settle_s):

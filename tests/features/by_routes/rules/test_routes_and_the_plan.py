@@ -172,3 +172,21 @@ def test_one_that_is_running_keeps_its_lease_when_it_is_refused() -> None:
             assert WEB.address in routed()
 
     in_own_network(play)
+
+
+@pytest.mark.root
+def test_after_a_reboot_an_address_waits_as_long_as_its_pool_says_by_then() -> None:
+    async def play() -> None:
+        world, claim = site(), ClaimAddress("web", WEB.address, 24, 20_000, settle_ms=1_000)
+        async with daemon(world, "h2") as asker:
+            await asker.ask(claim)
+        answer(world, "h2", Apply(Plan(pool={"edge": Pool("10.61.0.0/24", unique_by="routes", settle=20)})))
+        flush()
+
+        async with daemon(world, "h2", boot="other") as asker:
+            start_s = trio.current_time()
+            await asker.ask(claim)
+
+            assert int(trio.current_time() - start_s) == 20
+
+    in_own_network(play)
