@@ -121,6 +121,11 @@ class GroupReports(Part):
                 f"removed voters count until {', '.join(map(self.members.title, silent))} can be reached, where the"
                 " group may be up: bring that back, or remove it if it is off for good"
             )
+        if group.mode == "majority" and not holder and (silent := self._voters.missing()):
+            return (
+                f"most voters are out of reach ({', '.join(map(self.members.title, silent))}), and the group may be up"
+                " there: bring them back, or remove those that are off for good"
+            )
         return self._groups.missing_tag(group)
 
     def _why(self, name: str, group: Group, host: str, best: str) -> str:

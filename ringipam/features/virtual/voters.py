@@ -6,6 +6,7 @@ before it has voted for it, and differs from that by one host.
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from dataclasses import dataclass, field
 
 from msgspec import json
@@ -132,11 +133,18 @@ class Voters(Part):
     def awaited(self) -> list[str]:
         """Return the silent members, if a majority is missing only because departed voters count for their sake."""
         able, majority = self.majority_of(self.current)
-        staying = [voter for voter in able if not self.members.gone(voter)]
-        alive = sum(voter == self.me or self.members.reachable(voter) for voter in staying)
-        if alive >= majority or (staying and alive <= len(staying) // 2):
+        if sum(not self.members.gone(voter) for voter in self._in_reach(able)) >= majority or self.missing():
             return []
         return [peer for peer in self.members.others() if not self.members.reachable(peer)]
+
+    def missing(self) -> list[str]:
+        """Return the silent voters, if the others are no majority even without the departed ones."""
+        staying = [voter for voter in self.current.members if not self.members.gone(voter)]
+        alive = self._in_reach(staying)
+        return [] if 2 * len(alive) > len(staying) else [voter for voter in staying if voter not in alive]
+
+    def _in_reach(self, voters: Iterable[str]) -> list[str]:
+        return [voter for voter in voters if voter == self.me or self.members.reachable(voter)]
 
     def may_answer(self) -> bool:
         """Whether this voter's answers count now."""
@@ -179,7 +187,7 @@ class Voters(Part):
         if not able:
             self._succeed()
             return
-        alive = [voter for voter in self.current.members if voter == self.me or self.members.reachable(voter)]
+        alive = self._in_reach(self.current.members)
         wanted = self._next()
         if self.effects.now >= self._retry_ms and alive[:1] == [self.me] and wanted != self.current.members:
             self._retry_ms = self.effects.now + RETRY_MS + self.rng.below(RETRY_MS)

@@ -262,3 +262,18 @@ def test_a_newcomer_is_still_one_after_a_restart() -> None:
     world.run_for(20_000)
 
     assert "h4" not in daemons.up(WEB)
+
+
+def test_status_names_the_voters_without_which_a_group_is_down() -> None:
+    world, daemons = ring_with_daemons(3, "10.0.0.0/26")
+    apply(world, "h1", web=ON_H1)
+    world.run_for(15_000)
+    world.crash("h3")
+    world.run_for(15_000)
+    assert "voters" not in str(answer(world, "h1", ShowStatus())["warnings"])
+
+    world.crash("h2")
+    world.run_for(15_000)
+
+    assert daemons.up(OUTSIDE) == []
+    assert "most voters are out of reach (h2, h3)" in str(answer(world, "h1", ShowStatus())["warnings"])
