@@ -40,7 +40,7 @@ class _Change(Struct, frozen=True, gc=False):
 class PutMeta(_Change):
     """A single value: `peer`, `cluster`, `boots`, `commit`, `epoch`, `fenced`, `lost`, `successor`, `former`,
     `continues`, `recovering`, `given up`, `returns to`, `dial`, `brought`, `taken`, `issued after`, `promised range`,
-    `copied to`, `connected`, `forgotten`, `formerly`, `sought`, `accounted`, `reached`, `left behind`, `first wait`,
+    `copied to`, `connected`, `forgotten`, `formerly`, `sought`, `accounted`, `reached`, `left peers`, `first wait`,
     or one for each of many things, such as `rival LEASE`."""
 
     key: str

@@ -186,12 +186,16 @@ def test_it_gets_back_the_leases_that_its_disk_had_lost_unnoticed_before_it_left
     assert "web" in leases_on(world, "h2")
 
 
-def test_but_none_that_has_ended_if_it_had_only_lost_its_links() -> None:
+@pytest.mark.parametrize("restarts", [False, True])
+def test_but_none_that_has_ended_although_a_member_was_silent_when_it_left(restarts: bool) -> None:
     world = three_rings()
     move(world, "h2", "h1")
     leased(answer(world, "h2", Allocate("web", None, 5_000)))
     world.run_for(8_000)
     world.cut("h1", "h2")
+    if restarts:
+        world.crash("h2")
+        world.restart("h2")
     world.run_for(30_000)
     move(world, "h2", "h3")
     world.network.mend_all()
@@ -200,3 +204,25 @@ def test_but_none_that_has_ended_if_it_had_only_lost_its_links() -> None:
     move(world, "h2", "h1")
 
     assert "web" not in leases_on(world, "h2")
+
+
+def test_a_released_user_stays_released_if_the_disk_of_her_keeper_is_put_back() -> None:
+    world, ann = two_rings()
+    world.run_for(3_000)
+    answer(world, "h1", Release("first-on-h1"))
+    leased(answer(world, "h1", ClaimAddress("web", ann.at, 27, 10_000)))
+    answer(world, "h4", Connect("h1:6783"))
+    world.run_for(3_000)
+    answer(world, "h4", Rejoin())
+    world.run_for(1_000)
+    earlier = world.hosts["h4"].disk.read()
+    world.run_for(20_000)
+    answer(world, "h4", Release(ann.id))
+    world.run_for(30_000)
+
+    world.crash("h4")
+    world.went_back(world.hosts["h4"], earlier, "its disk was put back")
+    world.restart("h4")
+    world.run_for(90_000)
+
+    assert ann.id not in leases_on(world, "h4")

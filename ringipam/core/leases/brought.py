@@ -26,7 +26,6 @@ from ringipam.core.leases.lasting import Lasting
 from ringipam.core.members.rejoin import BROUGHT, brought
 from ringipam.core.members.shared import KEPT
 from ringipam.core.part import Part
-from ringipam.core.settings import name_of
 from ringipam.core.space.disputes import Disputes
 from ringipam.core.space.search import Searches, Waiter
 from ringipam.core.state import State
@@ -184,8 +183,8 @@ class Brought(Part):
     def _published(self, lease: Lease) -> tuple[str, bool]:
         """Return the peer that has said that it keeps a lease, or "", and whether the owner was untold then."""
         keeper, untold, _ = self.shared.contents.get(f"{KEPT}{lease.lease}", "").partition(UNTOLD)
-        if keeper != self.me and name_of(keeper) == self.settings.name:
-            return "", False  # this host may have kept it before, and have given it back to the other ring
+        if keeper in self.history.left_behind:
+            return "", False  # this host has kept it before, and has given it back to the other ring
         return keeper, bool(untold)
 
     def _publish(self, kept: Lease, keeper: str) -> None:

@@ -131,7 +131,7 @@ class Recovery(Part):
     def _former_peers(self, known: Iterable[str]) -> list[str]:
         """The peers that this host was before its disk was lost. With an old disk, that is also this peer itself."""
         done = {*self.history.former, *self._settled, self.me, *(self._earlier if self.history.fenced else ())}
-        done |= self.history.left_behind
+        done.update(self.history.left_behind)  # `_ask_returned` knows which of their replicas count
         found = [peer for peer in known if name_of(peer) == self.settings.name and peer not in done]
         return [self.me, *found] if self.history.lost_data and self.me not in self._settled else found
 
@@ -323,7 +323,8 @@ class Recovery(Part):
 
         Leases that this host has already do not count: those made with an old disk are later than the forgotten ones.
         """
-        before = self.history.sought.get(peer) or Sought(0, self.history.issued_after if peer == self.me else "", ())
+        first = Sought(0, self.history.issued_after if peer == self.me else "", ())
+        before = self.history.sought.get(peer) or self.history.left_behind.get(peer, first)
         after = max([before.after, *(lease.lease for lease in leases if lease.lease not in self.leases.by_number)])
         heard = sorted(one for one in {*before.answered, *answered} if not self.members.gone(one))
         self.history.seek(peer, Sought(max(commit, before.commit), after, tuple(heard)))
@@ -333,8 +334,7 @@ class Recovery(Part):
         history = self.history
         if name_of(peer) != self.settings.name or not self.settings.copies or self.members.gone(peer):
             return False
-        known = self.me, history.formerly, *history.former, *history.sought, *history.accounted, *history.left_behind
-        return peer not in known
+        return peer not in (self.me, history.formerly, *history.former, *history.sought, *history.accounted)
 
     def _ask_returned(self) -> None:
         """Ask the members that have not answered, once they can be reached. Some may have joined during a partition."""

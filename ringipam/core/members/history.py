@@ -18,6 +18,7 @@ from ringipam.core.effects import Effects
 from ringipam.core.leases.rivals import Rivals
 from ringipam.core.members.commits import ROLLED_BACK, CommitHistory
 from ringipam.core.settings import name_of
+from ringipam.core.wire.limits import COUNTER_MAX
 from ringipam.core.wire.links import Position
 from ringipam.model.lease import LASTING, Lease
 
@@ -31,7 +32,7 @@ SOUGHT = "sought"
 """The key in `meta` of `History.sought`."""
 ACCOUNTED = "accounted"
 """The key in `meta` of `History.accounted`."""
-LEFT_BEHIND = "left behind"
+LEFT_BEHIND = "left peers"
 """The key in `meta` of `History.left_behind`."""
 FIRST_WAIT = "first wait"
 """The key in `meta` of `History.in_first_wait`."""
@@ -48,6 +49,10 @@ class Sought(NamedTuple):
     """This host has had the leases up to this one, and may have released them."""
     answered: tuple[str, ...]
     """The members that have no newer replica."""
+
+
+NOT_NEEDED = Sought(COUNTER_MAX, "", ())
+"""No replica is newer than this."""
 
 
 def still_asks(silent: Sequence[str]) -> str:
@@ -72,8 +77,8 @@ class History:
         """This host was another peer before. It joins an existing ring, and never forms one."""
         self.given_up = stored.meta.get("given up", "")
         """The ring that this host left for another. It comes back only after a `connect` that names it."""
-        self.left_behind = frozenset(stored.meta.get(LEFT_BEHIND, "").split())
-        """Peers with its name in the rings that it has given up, whose replicas it does not need if it comes back."""
+        self.left_behind = json.decode(stored.meta.get(LEFT_BEHIND, "{}"), type=dict[str, Sought])
+        """Its peers in the rings that it has given up, and where the search for their leases begins if it returns."""
         self.restores = 0
         """How often this process has taken leases from a replica."""
         self.returns_to = stored.meta.get("returns to", "")
@@ -247,6 +252,18 @@ class History:
 
     def store_sought(self) -> None:
         self._effects.change(PutMeta(SOUGHT, json.encode(self.sought).decode()) if self.sought else DropMeta(SOUGHT))
+
+    def store_left_behind(self, me: str, *, leaves_ring: bool) -> None:
+        """Pass `left_behind` on to the next peer of this host.
+
+        That keeps the leases of this one, so a replica can only add what an old disk had lost. It is then newer than
+        the start of this process, and with a member that has not confirmed its data.
+        """
+        if leaves_ring:
+            self.left_behind[me] = Sought(self.commits.at_start, self.issued_after, tuple(sorted(self.once_heard)))
+            self.left_behind |= dict.fromkeys(sorted({*self.former, *self.accounted}), NOT_NEEDED) | self.sought
+        if self.left_behind:
+            self._effects.change(PutMeta(LEFT_BEHIND, json.encode(self.left_behind).decode()))
 
     def account_for(self, peer: str) -> None:
         """A peer with this host's name is running, so it is no former peer of this host."""

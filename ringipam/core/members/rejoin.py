@@ -14,7 +14,6 @@ from ringipam.core.events import Rebuild
 from ringipam.core.exchange import REPEAT_MS
 from ringipam.core.gossip.antientropy import compare_register
 from ringipam.core.members.election import Election
-from ringipam.core.members.history import LEFT_BEHIND
 from ringipam.core.members.links import Links
 from ringipam.core.part import Messages, Part, Verbs
 from ringipam.core.ring.intervals import Intervals, difference
@@ -237,7 +236,8 @@ class Rejoins(Part):
         if verb.drop_leases:
             self.use.keep_only(list(self.leases.lasting.values()) if same_ring else ())  # users are no containers
             self.history.sought.clear()
-            self.history.accounted.update(peer for peer in self.members.others() if name_of(peer) == self.settings.name)
+            known = self.me, *self.members.others()
+            self.history.accounted.update(peer for peer in known if name_of(peer) == self.settings.name)
             rivals = [one for one in rivals if same_ring and one.class_ in LASTING]
         self._begin_anew(rivals, same_ring=same_ring)
         if self.members.me.standing is Standing.REMOVED:
@@ -269,11 +269,7 @@ class Rejoins(Part):
                 in_conflict.add(*piece)
                 peers = tuple(sorted({source, successor}))
                 self.effects.change(PutConflict(Conflict(*piece, peers, self.effects.now, source)))
-        known = {self.me, *self.history.former, *self.history.accounted}.difference(self.history.sought)
-        if not self.history.was_current:  # this disk may be an old one, and a member may have a newer replica
-            known.discard(self.me)
-        if left := self.history.left_behind.union(() if same_ring else known):
-            self.effects.change(PutMeta(LEFT_BEHIND, " ".join(sorted(left))))
+        self.history.store_left_behind(self.me, leaves_ring=not same_ring)
         if same_ring:
             self.effects.change(PutMeta("returns to", self.possession.cluster))
             self.history.accounted.update((self.me, *self.history.former))
