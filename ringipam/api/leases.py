@@ -241,7 +241,7 @@ class ClaimAddress(Request[Leased], frozen=True):
 
 @served("POST /v1/leases/all", "allocate", "allocate", method=False)
 class AllocateAll(Request[AllLeased], frozen=True):
-    """Allocate several addresses for one holder, or none at all. The answer has them in the same order."""
+    """Allocate several addresses, or none at all. The answer has them in the same order."""
 
     requests: tuple[Allocate | ClaimAddress, ...]
     timeout_ms: int

@@ -173,18 +173,19 @@ class Holders:
         if not is_named and any(address in span for pool in pools for span in pool.never_issued):
             raise InUseError(f"{shown} is the gateway of its pool, or excluded from it")
 
-    def check_may_return(self, lease: Lease) -> None:
-        """Raise an error if a group, pool or member has got an address by routes while its host was away (S37).
+    def check_may_return(self, lease: Lease, *, was_off: bool) -> None:
+        """Raise an error if a holder is not to get its address by routes again, as somebody else has got it (S37).
 
-        A claim may be meant to keep an address for a gateway, which other hosts have.
+        A member with the address may be the holder itself, unless this host `was_off`. A claim may be meant to keep an
+        address for a gateway, which other hosts have.
         """
         if (group := self._shared.group_at.get(lease.at)) is not None:
             raise InUseError(f"{lease.address} is an address of the group {group}")
-        if lease.class_ == STATIC:
+        if not was_off or lease.class_ == STATIC:
             return
         if (need := self.own_of_another(lease.at)) is not None:
             raise InUseError(f"{lease.address} is used by {need}")
-        if self._is_pool_gateway(lease.at):
+        if not lease.is_named and self._is_pool_gateway(lease.at):
             raise InUseError(f"{lease.address} is the gateway of its pool")
 
     def _is_pool_gateway(self, address: int) -> bool:

@@ -30,7 +30,7 @@ from ringipam.host.upkeep import PlanReader, answer_to, going_on, logger
 from ringipam.kernel.netlink import Netlink
 from ringipam.kernel.routes import METRIC, RouteChanges, add_route, leads_elsewhere, put_route, routes
 from ringipam.model.address import Cidr, address_text
-from ringipam.model.lease import TICKET, Lease
+from ringipam.model.lease import STATIC, TICKET, Lease
 from ringipam.model.plan import SETTLE_S
 from ringipam.server.questions import ranges
 from ringipam.server.routes import Asker
@@ -58,6 +58,8 @@ class Holdings:
         """Address → the ticket with which this host has won it or given it up, and until when that stays."""
         self._returning: set[int] = set()
         """Addresses that this host is taking again after its restart."""
+        self._returned: set[str] = set()
+        """The leases of containers that it has taken again, and for which no request has come since."""
         self._ended: set[Ticket] = set()
         """Tickets whose leases were released, or which were given up, since the last comparison."""
         self._failed: set[Ticket] = set()
@@ -87,11 +89,17 @@ class Holdings:
     async def kept(self, lease: Lease) -> Lease | None:
         """Return the present lease of the address of a stored one, or None if this host has lost the address.
 
-        Raises InUseError if another host had it first, or the ring knows another user. Raises NotReadyError if a host
+        Raises InUseError if another host had it first, or got it while this one was off. Raises NotReadyError if one
         took it later: this lease may have been released, and come back from a replica.
         """
         while lease.at in self._returning:
             await trio.sleep(CHECK_S / 10)
+        if lease.lease in self._returned:  # the link may have come up only after the wait
+            with suppress(NotFoundError):
+                await answer_to(self._asker, replace(recorded_again(lease, lease.labels), dry_run=True))
+            if lease.lease not in self._returned:
+                return None  # it was released meanwhile
+            self._returned.remove(lease.lease)
         record = _record(lease)
         if lease.at not in self.leased and self._has_stayed(record) and record.ticket not in self._ended:
             # It was restored a moment ago. The routes may be those of a later decision of this host.
@@ -104,11 +112,7 @@ class Holdings:
         if lease.at in self._conflicts:
             raise InUseError(_came_later(lease.at, lease.id))
         self._check_alone(lease, self.held[encoded(lease.at)])
-        try:  # this host may have been cut off when it took the address, also again after a reboot
-            await answer_to(self._asker, replace(recorded_again(lease, lease.labels), dry_run=True))
-        except NotFoundError:
-            return None
-        return self.leased.get(lease.at)
+        return self.leased[lease.at]
 
     def _check_alone(self, lease: Lease, own: Ticket) -> None:
         if any(Ticket(own.address, number).held != own for number in self.table.numbers().get(own.address, ())):
@@ -192,7 +196,8 @@ class Holdings:
     # ── routes ───────────────────────────────────────────────────────────────────────────────────
 
     def _withdraw(self, address: int) -> None:
-        self.leased.pop(address, None)
+        if lease := self.leased.pop(address, None):
+            self._returned.discard(lease.lease)
         self._conflicts.pop(address, None)
         if ticket := self.held.pop(encoded(address), None):
             self._ended.add(ticket.held)
@@ -326,6 +331,8 @@ class Holdings:
                 is_taken = encoded(lease.at) in table.numbers() or not table.leads_only_here(lease.at, lease.prefix_len)
                 with suppress(InUseError):
                     if not is_taken and await self.take(wanted, settle_s):
+                        if lease.class_ != STATIC:
+                            self._returned.add(lease.lease)
                         return
                 await self._asker.ask(Release(lease.id, lease=lease.lease))
                 logger.warning("%s of %s was taken by another host while this one was off", lease.address, lease.id)

@@ -96,7 +96,7 @@ class ByRoutesAsker:
                     return await self._asker.ask(verb)
                 return (await self._lease_all((verb,), {0: source}, verb.timeout_ms))[0]
             case AllocateAll():
-                if sources := {at: scope for at, one in enumerate(verb.requests) if (scope := await self._source(one))}:
+                if sources := {n: scope for n, one in enumerate(verb.requests) if (scope := await self._source(one))}:
                     return AllLeased(await self._lease_all(verb.requests, sources, verb.timeout_ms))
             case Apply() if verb.plan.group:
                 taken = await trio.to_thread.run_sync(routed, _virtual(verb.plan))  # a table can be large
@@ -128,20 +128,20 @@ class ByRoutesAsker:
     async def _lease_all(
         self, requests: Sequence[Single], sources: Mapping[int, Scope], timeout_ms: int
     ) -> tuple[Leased, ...]:
-        """Lease all addresses of one holder, or none. The ring answers the requests whose place has no source."""
+        """Lease all addresses, or none. The requests with a source have one holder. The ring answers the others."""
         since_s = trio.current_time()
-        for place, source in sources.items():
-            await self._check_request(requests[place], source)
-        await self.holdings.wait_until_known(since_s + min(requests[place].timeout_ms for place in sources) / 1000)
+        for index, source in sources.items():
+            await self._check_request(requests[index], source)
+        await self.holdings.wait_until_known(since_s + min(requests[index].timeout_ms for index in sources) / 1000)
         leased: dict[int, Leased] = {}
         replaced: list[Lease] = []
-        async with self._locks.of(requests[0].id):
+        async with self._locks.of(requests[min(sources)].id):
             try:
-                for place, source in sources.items():
-                    kept, lost = await self._existing(requests[place], source)
-                    leased[place] = kept or await self._new(requests[place], source, since_s)
-                    replaced += lost
-                if rest := {place: one for place, one in enumerate(requests) if place not in sources}:
+                for index, source in sources.items():
+                    kept, old = await self._existing(requests[index], source)
+                    leased[index] = kept or await self._new(requests[index], source, since_s)
+                    replaced += old
+                if rest := {index: one for index, one in enumerate(requests) if index not in sources}:
                     answer = await answer_to(self._asker, AllocateAll(tuple(rest.values()), timeout_ms))
                     leased.update(zip(rest, answer.leased, strict=True))
             except BaseException:
@@ -149,7 +149,7 @@ class ByRoutesAsker:
                     await self._give_up(*(done.lease for done in leased.values() if done.new))
                 raise
             await self._give_up(*replaced)
-        return tuple(leased[place] for place in sorted(leased))
+        return tuple(leased[index] for index in sorted(leased))
 
     async def _check_request(self, verb: Single, source: Scope) -> None:
         if not self.holdings.is_able:

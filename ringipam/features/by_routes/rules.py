@@ -53,10 +53,11 @@ class Records(Part):
             self._record_new(request, verb)
         elif not verb.lease or lease is None:
             raise in_use(verb.address, holder.id, holder.host)
-        elif verb.dry_run:  # it is asked for again, or this host has rebooted
-            self.use.check_may_return(lease)
+        elif verb.dry_run:  # after a reboot
+            self.use.check_may_return(lease, was_off=True)
             self._check(request, verb, is_searching=False)
         else:
+            self.use.check_may_return(lease, was_off=False)
             self.leases.asked[lease.lease] = self.effects.now  # it may be for a new container with the same id
             wanted = relabelled(lease, verb.class_, verb.labels)
             leased = self._allocator.save_labels(Leased(lease if wanted == lease else wanted, new=False))

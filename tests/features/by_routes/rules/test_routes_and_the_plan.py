@@ -10,12 +10,14 @@ from test_holder_routes import daemon, flush, in_own_network, pass_time, publish
 from test_replicas import leases_on, world_of
 
 from ringipam.api.cluster import Apply
+from ringipam.api.host import LookAround
 from ringipam.api.leases import Allocate, ClaimAddress, Release
+from ringipam.core.space.needs import OWN
 from ringipam.errors import InUseError
 from ringipam.features.by_routes.requests import RecordLease
 from ringipam.features.by_routes.tickets import new_ticket
 from ringipam.model.address import IPV4, parse_address, parse_cidr
-from ringipam.model.lease import TICKET
+from ringipam.model.lease import NAMED, TICKET, VIA
 from ringipam.model.plan import Group, Plan, Pool
 from sim.cluster import World
 
@@ -137,12 +139,14 @@ async def apply_without_h2(world: World, plan: Plan) -> None:
 
 
 @pytest.mark.root
-@pytest.mark.parametrize("plan", [GROUP, GATEWAY], ids=["group", "gateway"])
-def test_a_container_that_starts_again_gets_another_address_if_the_plan_has_taken_its_own(plan: Plan) -> None:
+@pytest.mark.parametrize(("plan", "boot"), [(GROUP, "boot"), (GATEWAY, "other")], ids=["group", "gateway"])
+def test_a_container_that_starts_again_gets_another_address_if_the_plan_has_its_own(plan: Plan, boot: str) -> None:
     async def play() -> None:
         world = world_of(checked=False, copies=0)
         async with daemon(world, "h2") as asker:
             await asker.ask(ClaimAddress("web", WEB.address, 24, 20_000, class_="container", settle_ms=100))
+        flush()
+        async with daemon(world, "h2", boot=boot) as asker:
             await apply_without_h2(world, plan)
 
             again = leased(await asker.ask(Allocate("web", parse_cidr("10.61.0.0/24"), 20_000, settle_ms=100)))
@@ -188,5 +192,37 @@ def test_after_a_reboot_an_address_waits_as_long_as_its_pool_says_by_then() -> N
             await asker.ask(claim)
 
             assert int(trio.current_time() - start_s) == 20
+
+    in_own_network(play)
+
+
+@pytest.mark.root
+def test_a_router_that_has_asked_for_the_gateway_of_its_pool_keeps_it_over_a_reboot() -> None:
+    async def play() -> None:
+        world, labels = site(), {VIA: "cni", NAMED: "1"}
+        claim = ClaimAddress("router", WEB.address, 24, 20_000, class_="container", labels=labels, settle_ms=100)
+        answer(world, "h2", Apply(GATEWAY))
+        async with daemon(world, "h2") as asker:
+            await asker.ask(claim)
+        flush()
+
+        async with daemon(world, "h2", boot="other"):
+            await pass_time(world, 30)
+
+            assert WEB.address in routed()
+
+    in_own_network(play)
+
+
+@pytest.mark.root
+def test_a_holder_that_has_joined_the_ring_with_its_address_gets_that_again() -> None:
+    async def play() -> None:
+        world, verb = site(), Allocate("vm", None, 20_000, pool="edge")
+        async with daemon(world, "h2") as asker:
+            first = leased(await asker.ask(verb))
+            world.ask("h1", LookAround((), (), {first.at: OWN}, {}))
+            await pass_time(world, 5)
+
+            assert leased(await asker.ask(verb)).at == first.at
 
     in_own_network(play)
