@@ -21,7 +21,7 @@ import trio
 from msgspec.structs import replace
 
 from ringipam.api.leases import Leased, Leases, Release
-from ringipam.errors import InUseError, NotFoundError, NotReadyError, RequestTimeoutError, StoreError
+from ringipam.errors import InUseError, NotFoundError, NotReadyError, RequestTimeoutError, RingIpamError, StoreError
 from ringipam.features.by_routes.choices import leftovers, replaced_tickets
 from ringipam.features.by_routes.requests import RecordLease, is_on_container
 from ringipam.features.by_routes.table import Table, route_to
@@ -30,7 +30,7 @@ from ringipam.host.upkeep import PlanReader, answer_to, going_on, logger
 from ringipam.kernel.netlink import Netlink
 from ringipam.kernel.routes import METRIC, RouteChanges, add_route, leads_elsewhere, put_route, routes
 from ringipam.model.address import Cidr, address_text
-from ringipam.model.lease import STATIC, TICKET, Lease
+from ringipam.model.lease import NO_LABELS, STATIC, TICKET, Lease
 from ringipam.model.plan import SETTLE_S
 from ringipam.server.questions import ranges
 from ringipam.server.routes import Asker
@@ -96,7 +96,7 @@ class Holdings:
             await trio.sleep(CHECK_S / 10)
         if lease.lease in self._returned:  # the link may have come up only after the wait
             with suppress(NotFoundError):
-                await answer_to(self._asker, replace(recorded_again(lease, lease.labels), dry_run=True))
+                await answer_to(self._asker, replace(recorded_again(lease), dry_run=True, was_off=True))
             if lease.lease not in self._returned:
                 return None  # it was released meanwhile
             self._returned.remove(lease.lease)
@@ -140,7 +140,7 @@ class Holdings:
                 await self._closing.wait()
                 raise NotReadyError("this host is shutting down: repeat the request")
             if wanted.lease:  # a member may have got the address while this host was off, and its routes can be late
-                await answer_to(self._asker, replace(wanted, dry_run=True))
+                await answer_to(self._asker, replace(wanted, dry_run=True, was_off=True))
             numbers = table.numbers().get(ticket.address, set())
             if arrived - {ticket.number} == {None}:
                 # That host has no ticket. Its routing daemon may have withdrawn the route, as it prefers ours.
@@ -162,6 +162,8 @@ class Holdings:
             labels = {**wanted.labels, TICKET: str(Record(ticket.held, self._boot, settle_s))}
             answer = await answer_to(self._asker, replace(wanted, labels=labels))
             assert isinstance(answer, Leased)
+            if not wanted.lease:
+                await self._check_members(answer.lease)
             self.leased[address] = answer.lease
             self._publish_decision(address, ticket, settle_s)
             return answer
@@ -172,6 +174,20 @@ class Holdings:
             raise
         finally:
             table.arrivals.pop(ticket.address, None)
+
+    async def _check_members(self, lease: Lease) -> None:
+        """Release a new lease and raise InUseError if a member has stored one of its address, too.
+
+        Their tickets may not have got through. Each asks after it has stored its lease, so at least one sees the other.
+        """
+        try:
+            await answer_to(self._asker, replace(recorded_again(lease), dry_run=True))
+        except BaseException:
+            self._failed.add(_record(lease).ticket)  # if the lease stays, it has to win another one
+            with trio.CancelScope(shield=True), suppress(RingIpamError):
+                await self._asker.ask(Release(lease.id, lease=lease.lease))
+                self._failed.discard(_record(lease).ticket)
+            raise
 
     def end(self, leases: Iterable[Lease]) -> None:
         """Withdraw the routes of leases that were released."""
@@ -377,8 +393,8 @@ class Holdings:
         return [(route_to(at).destination, name) for at in sorted({*self.leased, *self._unleased})]
 
 
-def recorded_again(lease: Lease, labels: Mapping[str, str]) -> RecordLease:
-    """Return the request that stores a lease with other labels."""
+def recorded_again(lease: Lease, labels: Mapping[str, str] = NO_LABELS) -> RecordLease:
+    """Return the request that stores a lease with other labels. A dry run needs none."""
     return RecordLease(lease.lease, lease.id, lease.at, lease.prefix_len, lease.class_, labels)
 
 

@@ -30,7 +30,9 @@ class RecordLease(Request[Leased | LeaseChecked], frozen=True):
     is_new: bool = True
     """The holder does not use the address yet."""
     dry_run: bool = False
-    """Only check a new lease, or that no member has the address of an old one. Answered with `LeaseChecked`."""
+    """Only check a new lease, or that no member has the address of a stored one. Answered with `LeaseChecked`."""
+    was_off: bool = False
+    """This host takes the address of a stored lease again, after a time in which others could get it."""
 
 
 def is_on_container(claim: ClaimAddress | RecordLease) -> bool:

@@ -53,15 +53,18 @@ class Records(Part):
             self._record_new(request, verb)
         elif not verb.lease or lease is None:
             raise in_use(verb.address, holder.id, holder.host)
-        elif verb.dry_run:  # after a reboot
-            self.use.check_may_return(lease, was_off=True)
-            self._check(request, verb, is_searching=False)
         else:
-            self.use.check_may_return(lease, was_off=False)
-            self.leases.asked[lease.lease] = self.effects.now  # it may be for a new container with the same id
-            wanted = relabelled(lease, verb.class_, verb.labels)
-            leased = self._allocator.save_labels(Leased(lease if wanted == lease else wanted, new=False))
-            self.effects.reply(request, self._allocator.told(leased))
+            self._record_again(request, verb, lease)
+
+    def _record_again(self, request: int, verb: RecordLease, lease: Lease) -> None:
+        self.use.check_may_return(lease, was_off=verb.was_off)
+        if verb.dry_run:
+            self._check(request, verb, is_searching=False)
+            return
+        self.leases.asked[lease.lease] = self.effects.now  # it may be for a new container with the same id
+        wanted = relabelled(lease, verb.class_, verb.labels)
+        leased = self._allocator.save_labels(Leased(lease if wanted == lease else wanted, new=False))
+        self.effects.reply(request, self._allocator.told(leased))
 
     def _record_new(self, request: int, verb: RecordLease) -> None:
         """Store the lease of an address that has no holder here, unless something else uses it or is about to."""
@@ -91,13 +94,13 @@ class Records(Part):
             self.effects.reply(request, LeaseChecked(is_searching=True))
         else:
             self._checks.add(request, verb)
-            self._explaining.find_with_hosts(verb.address, ASK_MS, partial(self._found, request, verb.address))
+            self._explaining.find_with_hosts(verb.address, ASK_MS, partial(self._found, request, verb))
 
-    def _found(self, request: int, address: int, leases: list[Lease], theirs: set[str]) -> None:
+    def _found(self, request: int, verb: RecordLease, leases: list[Lease], theirs: set[str]) -> None:
         """A host that is silent and whose routes are gone may be off. Its addresses with a ticket are free then.
 
         So a lease with a ticket counts only if its host reports it: a replica can list leases that have ended.
         """
         held = (lease for lease in leases if not lease.ticket or lease.lease in theirs)
-        refusals = (in_use(address, lease.id, lease.host) for lease in held)
+        refusals = (in_use(verb.address, lease.id, lease.host) for lease in held if lease.lease != verb.lease)
         self._checks.answer(request, next(refusals, LeaseChecked(is_searching=False)))

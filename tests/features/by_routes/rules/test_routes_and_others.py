@@ -22,6 +22,7 @@ from test_holder_routes import (
     run_ip,
     site,
 )
+from test_replicas import leases_on
 
 from ringipam.api.cluster import Apply
 from ringipam.api.leases import Allocate, AllocateAll, ClaimAddress, LeaseList, Release
@@ -156,6 +157,31 @@ def test_an_address_whose_routes_are_missing_is_not_chosen_while_its_member_answ
             world.crash("h3")
             world.run_for(20_000)
             assert leased(await asker.ask(ClaimAddress("moved", address, 30, 20_000, settle_ms=100))).at == address
+
+    in_own_network(play)
+
+
+@pytest.mark.root
+def test_nor_is_one_kept_that_a_member_gets_during_the_wait_although_its_ticket_does_not_arrive() -> None:
+    class Racing(Node):
+        async def ask(self, verb: Verb) -> Answer:
+            if isinstance(verb, RecordLease) and not verb.dry_run:
+                leased(answer(self._world, "h3", RecordLease("", "db", ADDRESS, 25, "container", {TICKET: "1"})))
+            return await super().ask(verb)
+
+    async def play() -> None:
+        world = site()
+        node = Racing(world, "h2")
+        asker = ByRoutesAsker(node, Holdings(node, "boot", is_able=True))
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(asker.holdings.run)
+            with pytest.raises(InUseError, match="in use by db on h3"):
+                await asker.ask(ClaimAddress("web", ADDRESS, 25, 20_000, settle_ms=1_000))
+            await pass_time(world, 25)
+
+            assert ADDRESS not in routed()
+            assert "web" not in leases_on(world, "h2")
+            nursery.cancel_scope.cancel()
 
     in_own_network(play)
 
