@@ -6,7 +6,7 @@ keeps the leases and routes of this host in agreement.
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Callable, Mapping, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping, Sequence
 from contextlib import asynccontextmanager, suppress
 from functools import partial
 from pathlib import Path
@@ -135,12 +135,15 @@ class ByRoutesAsker:
         await self.holdings.wait_until_known(since_s + min(requests[index].timeout_ms for index in sources) / 1000)
         leased: dict[int, Leased] = {}
         replaced: list[Lease] = []
+
+        async def lease(index: int) -> None:
+            kept, old = await self._existing(requests[index], sources[index])
+            leased[index] = kept or await self._new(requests[index], sources[index], since_s)
+            replaced.extend(old)
+
         async with self._locks.of(requests[min(sources)].id):
             try:
-                for index, source in sources.items():
-                    kept, old = await self._existing(requests[index], source)
-                    leased[index] = kept or await self._new(requests[index], source, since_s)
-                    replaced += old
+                await _side_by_side([partial(lease, index) for index in sources])
                 if rest := {index: one for index, one in enumerate(requests) if index not in sources}:
                     answer = await answer_to(self._asker, AllocateAll(tuple(rest.values()), timeout_ms))
                     leased.update(zip(rest, answer.leased, strict=True))
@@ -261,6 +264,24 @@ class ByRoutesAsker:
                 await self._asker.ask(replace(wanted, dry_run=True, is_new=False))
                 return
             await trio.sleep(SEARCH_S / 100)
+
+
+async def _side_by_side(tasks: Iterable[Callable[[], Awaitable[None]]]) -> None:
+    """Run tasks at the same time. The first error ends the others, and is raised."""
+    errors: list[Exception] = []
+
+    async def run(task: Callable[[], Awaitable[None]]) -> None:
+        try:
+            await task()
+        except (RingIpamError, OSError) as error:
+            errors.append(error)
+            nursery.cancel_scope.cancel()
+
+    async with trio.open_nursery() as nursery:
+        for task in tasks:
+            nursery.start_soon(run, task)
+    if errors:
+        raise errors[0]
 
 
 def _virtual(plan: Plan) -> dict[int, str]:

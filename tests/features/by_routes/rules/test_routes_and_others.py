@@ -345,6 +345,20 @@ def test_the_old_lease_ends_also_if_the_other_host_releases_the_address_during_t
     in_own_network(play)
 
 
+@pytest.mark.root
+def test_a_container_waits_for_both_families_at_once() -> None:
+    async def play() -> None:
+        subnets = parse_cidr("10.61.0.0/24"), parse_cidr("fd61::/64")
+        async with daemon(site(), "h2") as asker:
+            start_s = trio.current_time()
+
+            await asker.ask(AllocateAll(tuple(Allocate("web", one, 60_000, settle_ms=12_000) for one in subnets), 0))
+
+            assert (len(asker.holdings.leased), int(trio.current_time() - start_s)) == (2, 12)
+
+    in_own_network(play)
+
+
 class SlowRing(Node):
     """It waits for space from another host."""
 
