@@ -167,6 +167,22 @@ def test_a_container_is_not_started_again_while_its_sidecar_has_its_address(alon
     alone.run("c")
 
 
+def test_an_address_stays_leased_while_it_is_in_a_namespace_with_a_name(alone: Containerd) -> None:
+    """`ctr` leaves the interface there. The release of the second container shows that the reaper has looked."""
+    alone.machine.run("ip", "netns", "add", "pod")
+    try:
+        alone("run", "--rm", "--with-ns", "network:/run/netns/pod", *alone.options("init"), "/bin/sleep", "1")
+        alone.run("other")
+        alone("tasks", "rm", "--force", "other")
+        until("the other one is released", lambda: "other" not in held(alone))
+
+        assert held(alone)["init"] in alone.machine.run("ip", "-n", "pod", "-o", "address")
+    finally:
+        alone.machine.run("ip", "netns", "del", "pod")
+
+    held_is(alone, {})
+
+
 @pytest.mark.parametrize("victim", ["containerd-shim-runc-v2", "ctr"])
 def test_a_killed_monitor_or_client_leaks_and_doubles_nothing(alone: Containerd, victim: str) -> None:
     address = alone.attend("c")

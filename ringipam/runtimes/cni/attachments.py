@@ -87,6 +87,8 @@ class Attachments(RuntimeLeases):
         named = at(netns) if is_quick(netns) else await trio.to_thread.run_sync(at, netns)
         if namespace in (named, self.host_netns):
             return False
+        if _is_of_ctr(lease) and await trio.to_thread.run_sync(self._stays_in_named, lease):
+            return True
         in_use = await self._namespaces.after(searches)
         if in_use is None and self._has_process(lease, netns):
             return True
@@ -99,8 +101,11 @@ class Attachments(RuntimeLeases):
 
         Other runtimes send DEL after the end.
         """
-        is_of_ctr = ASKED_FOR in lease.labels and PROCESS_PATH.fullmatch(lease.labels.get(NETNS, "")) is not None
-        return is_of_ctr and await self._namespaces.after(searches) is None
+        return ASKED_FOR in lease.labels and _is_of_ctr(lease) and await self._namespaces.after(searches) is None
+
+    def _stays_in_named(self, lease: Lease) -> bool:
+        """Whether an address is still in a namespace with a name, where the next process finds it."""
+        return str(lease.address) in self.machine.addresses_in_named(lease.labels.get(NETNS_ID, ""))
 
     def _has_process(self, lease: Lease, netns: str) -> bool:
         return not netns and self.machine.names_process(lease.labels.get(NETNS, ""))
@@ -117,7 +122,13 @@ class Attachments(RuntimeLeases):
         gone = []
         for lease in leases:
             path, namespace = lease.labels.get(NETNS, ""), lease.labels.get(NETNS_ID, "")
-            if namespace == own or self.machine.is_gone_from(path, namespace):
+            is_gone = namespace == own or self.machine.is_gone_from(path, namespace)
+            if is_gone and not (_is_of_ctr(lease) and self._stays_in_named(lease)):
                 gone.append((lease, namespace))
         in_use = self.machine.in_use() if gone else None
         return [] if in_use is None else [lease for lease, namespace in gone if namespace not in in_use - {own}]
+
+
+def _is_of_ctr(lease: Lease) -> bool:
+    """`ctr` names a namespace by a process, also one that has a name of its own."""
+    return PROCESS_PATH.fullmatch(lease.labels.get(NETNS, "")) is not None

@@ -5,10 +5,12 @@ from __future__ import annotations
 import os
 import re
 from collections.abc import Iterator
+from contextlib import suppress
 from dataclasses import dataclass
 from ipaddress import IPv6Address
 from pathlib import Path
 
+from ringipam.kernel.namespaces import NAMED, inside
 from ringipam.node.boot_id import BOOT_ID, boot_id
 
 PROC = Path("/proc")
@@ -93,6 +95,13 @@ class Kernel:
         for _, task in self._tasks():
             if self.at(f"{task}/ns/net") == namespace and (found := addresses_seen_by(Path(task))):
                 return found
+        return frozenset()
+
+    def addresses_in_named(self, namespace: str) -> frozenset[str]:
+        """Return the addresses in a namespace of `ip netns`. It needs no thread, but the right to enter it."""
+        for path in (one for one in NAMED.glob("*") if self.at(str(one)) == namespace):
+            with suppress(OSError):
+                return inside(path, lambda: addresses_seen_by(self.proc / "thread-self"))
         return frozenset()
 
     def names_process(self, path: str) -> bool:

@@ -153,7 +153,7 @@ class Plugin:
             raise CniError(
                 ATTACHED,
                 f"{call.container} already has {used[0].address}, and a process still runs in its former network"
-                " namespace: stop that container and its sidecars before you add it again",
+                " namespace, or that has a name: stop that container and its sidecars, or delete the namespace",
             )
 
     async def _check_elsewhere(self, call: Call, held: Sequence[Lease]) -> None:
