@@ -46,3 +46,16 @@ async def test_a_pool_that_is_leased_as_a_block_is_refused(tmp_path: Path) -> No
 async def test_a_block_is_wholly_free_even_if_it_is_as_large_as_the_range(tmp_path: Path) -> None:
     async with plugin(tmp_path, "10.32.0.0/24", exclude=("10.32.0.9/32",)) as docker:
         assert "no free block" in (await docker.pool("0.0.0.0/24"))["Err"]
+
+
+async def test_docker_gets_an_end_where_it_asks_for_a_pool_again_and_again(tmp_path: Path) -> None:
+    """It does so if a route overlaps the subnet. Networks that are made and removed do not count."""
+    async with plugin(tmp_path) as docker:
+        await docker.node.apply(PLAN)
+        for _ in range(40):
+            await docker.give_back_pool((await pool(docker, pool="pods"))["PoolID"])
+
+        answers = [await pool(docker, pool="pods") for _ in range(33)]
+
+        assert ["Err" in one for one in answers] == [False] * 32 + [True]
+        assert "name it with --subnet 10.32.4.0/24 instead" in answers[-1]["Err"]

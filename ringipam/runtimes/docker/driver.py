@@ -6,6 +6,7 @@ Nothing that it needs is lost by a restart.
 from __future__ import annotations
 
 import secrets
+from collections import Counter
 from collections.abc import Sequence
 from contextlib import suppress
 
@@ -52,6 +53,8 @@ class Driver:
         """Set when Docker has started or released a gateway. Then the reconciler compares soon, and replaces it."""
         self.unused_blocks: set[str] = set()
         """Ids of the blocks from which no address was requested yet."""
+        self._offers = Counter[Cidr]()
+        """How often Docker has got the subnet of a pool of the plan, since it last released that."""
         self.gateways: dict[Gateway, float] = {}
         """Gateways of the networks on this host, and when each was last requested. Another host may hold the lease."""
         self.released_gateways: set[Gateway] = set()
@@ -78,7 +81,10 @@ class Driver:
             request = replace(request, pool=await self._subnet_of(name))
         request = pools.without_subnet(request)
         if request.pool:
-            return pools.named_pool(request, known)
+            pool = pools.named_pool(request, known)
+            if name:
+                self._count_offer(name, pool.subnet)
+            return pool
         wanted = pools.blocks_wanted(request, known)
         if len(self.unused_blocks) >= UNUSED_BLOCKS_MAX:
             places = " or ".join(str(whole) for whole, _ in wanted)
@@ -90,6 +96,16 @@ class Driver:
         lease = await self._block(holder, wanted)
         self.unused_blocks.add(holder)
         return DockerPool(request.address_space, lease.block, block=(holder, lease.lease))
+
+    def _count_offer(self, name: str, subnet: Cidr) -> None:
+        """Raise RequestError if Docker asks for a pool of the plan again and again, as it does for blocks."""
+        self._offers[subnet] += 1
+        if self._offers[subnet] > UNUSED_BLOCKS_MAX:
+            del self._offers[subnet]
+            raise RequestError(
+                f"Docker does not take the pool {name}, as a route or network of this host overlaps it: name it with"
+                f" --subnet {subnet} instead"
+            )
 
     async def _subnet_of(self, name: str) -> str:
         """Return the subnet of a pool of the address plan. Containers would get addresses of a block that covers it."""
@@ -114,6 +130,7 @@ class Driver:
     async def release_pool(self, pool_id: str) -> None:
         """Release the lease of a block. A pool whose subnet was named by the user has no lease."""
         pool = parse_pool_id(pool_id)
+        del self._offers[pool.subnet]
         if pool.block is not None:
             self.unused_blocks.discard(pool.block[0])
             await release(self._asker, *pool.block)
