@@ -40,8 +40,8 @@ class _Change(Struct, frozen=True, gc=False):
 class PutMeta(_Change):
     """A single value: `peer`, `cluster`, `boots`, `commit`, `epoch`, `fenced`, `lost`, `successor`, `former`,
     `continues`, `recovering`, `given up`, `returns to`, `dial`, `brought`, `taken`, `issued after`, `promised range`,
-    `copied to`, `connected`, `forgotten`, `formerly`, `sought`, `accounted`, `reached`, `left peers`, `first wait`,
-    or one for each of many things, such as `rival LEASE`."""
+    `copied to`, `connected`, `forgotten`, `formerly`, `sought`, `accounted`, `reached`, `peers left behind`,
+    `first wait`, `doubted at`, or one for each of many things, such as `rival LEASE`."""
 
     key: str
     value: str

@@ -165,8 +165,8 @@ def test_it_keeps_the_conflicting_lease_of_a_user_again_when_it_comes_a_second_t
     assert ann.id in leases_on(world, "h4")
 
 
-@pytest.mark.parametrize("knows_a_member", [True, False])
-def test_it_gets_back_the_leases_that_its_disk_had_lost_unnoticed_before_it_left(knows_a_member: bool) -> None:
+@pytest.mark.parametrize(("knows_a_member", "restarts"), [(True, 0), (True, 3), (False, 0)])
+def test_it_gets_back_what_its_disk_had_lost_unnoticed_before_it_left(knows_a_member: bool, restarts: int) -> None:
     world = three_rings()
     earlier = world.hosts["h2"].disk.read()
     move(world, "h1", "h2")
@@ -178,6 +178,10 @@ def test_it_gets_back_the_leases_that_its_disk_had_lost_unnoticed_before_it_left
     world.went_back(world.hosts["h2"], earlier, "its disk was put back")
     world.cut("h1", "h2")
     world.restart("h2")
+    for _ in range(restarts):
+        world.run_for(5_000)
+        world.crash("h2")
+        world.restart("h2")
     move(world, "h2", "h3")
     world.network.mend_all()
 

@@ -17,7 +17,7 @@ from msgspec.structs import replace
 from ringipam.core.leases.book import exclude_each_other, takes_place_of
 from ringipam.core.leases.listing import Found, Listings
 from ringipam.core.leases.repeated import merged
-from ringipam.core.members.history import Sought
+from ringipam.core.members.history import NOT_NEEDED, Sought
 from ringipam.core.members.links import Links
 from ringipam.core.members.rejoin import Rejoins, Restored
 from ringipam.core.members.shared import FORMER
@@ -334,7 +334,8 @@ class Recovery(Part):
         history = self.history
         if name_of(peer) != self.settings.name or not self.settings.copies or self.members.gone(peer):
             return False
-        return peer not in (self.me, history.formerly, *history.former, *history.sought, *history.accounted)
+        known = self.me, history.formerly, *history.former, *history.sought, *history.accounted
+        return peer not in known and history.left_behind.get(peer) != NOT_NEEDED
 
     def _ask_returned(self) -> None:
         """Ask the members that have not answered, once they can be reached. Some may have joined during a partition."""

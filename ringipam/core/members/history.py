@@ -28,11 +28,13 @@ COPY_MS = 5_000
 """A copy that is running dials the members again within this time, and they report it again."""
 ISSUED_AFTER = "issued after"
 """The key in `meta` of `History.issued_after`."""
+DOUBTED_AT = "doubted at"
+"""The key in `meta` of `History.doubted_at`."""
 SOUGHT = "sought"
 """The key in `meta` of `History.sought`."""
 ACCOUNTED = "accounted"
 """The key in `meta` of `History.accounted`."""
-LEFT_BEHIND = "left peers"
+LEFT_BEHIND = "peers left behind"
 """The key in `meta` of `History.left_behind`."""
 FIRST_WAIT = "first wait"
 """The key in `meta` of `History.in_first_wait`."""
@@ -116,6 +118,8 @@ class History:
         self.issued_after = stored.meta.get(ISSUED_AFTER, "")
         """The last lease from before the data became doubtful; "" once all members have confirmed it. If it is
         old, this host has answered with later leases without knowing that (core/leases/recovery.py)."""
+        self.doubted_at = int(stored.meta.get(DOUBTED_AT, self.commits.at_start))
+        """The last commit from before that doubt. An old disk can have made many since."""
         self.was_current = False
         """All members have confirmed the data of this process once. So its containers have the leases that it knows."""
         self.copy_until_ms = 0
@@ -177,7 +181,8 @@ class History:
     def begin(self) -> None:
         """From now on, this host may make leases from old data."""
         if not self.issued_after:
-            self.issued_after = self.last_lease()
+            self.issued_after, self.doubted_at = self.last_lease(), self.commits.number
+            self._effects.change(PutMeta(DOUBTED_AT, str(self.doubted_at)))
             self._effects.change(PutMeta(ISSUED_AFTER, self.issued_after))
 
     def note_answer(self, lease: Lease) -> None:
@@ -256,11 +261,11 @@ class History:
     def store_left_behind(self, me: str, *, leaves_ring: bool) -> None:
         """Pass `left_behind` on to the next peer of this host.
 
-        That keeps the leases of this one, so a replica can only add what an old disk had lost. It is then newer than
-        the start of this process, and with a member that has not confirmed its data.
+        The next peer keeps the leases of this one, so it needs a replica only for those that an old disk has lost. Such
+        a replica is newer than `doubted_at`, and its member has not confirmed the data of this process.
         """
         if leaves_ring:
-            self.left_behind[me] = Sought(self.commits.at_start, self.issued_after, tuple(sorted(self.once_heard)))
+            self.left_behind[me] = Sought(self.doubted_at, self.issued_after, tuple(sorted(self.once_heard)))
             self.left_behind |= dict.fromkeys(sorted({*self.former, *self.accounted}), NOT_NEEDED) | self.sought
         if self.left_behind:
             self._effects.change(PutMeta(LEFT_BEHIND, json.encode(self.left_behind).decode()))
