@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 
 import pytest
-from holders import answer, leased
+from holders import answer, in_doubt, leased
 from test_holder_rings import two_rings
 from test_replicas import leases_on
 
@@ -13,6 +13,7 @@ from ringipam.api.cluster import Connect, Prime, Rejoin, RemovePeers
 from ringipam.api.leases import Allocate, ClaimAddress, Leased, Release
 from ringipam.api.request import Verb
 from ringipam.errors import RequestError
+from ringipam.model.config import parse_init
 from sim.cluster import World
 
 
@@ -230,3 +231,27 @@ def test_a_released_user_stays_released_if_the_disk_of_her_keeper_is_put_back() 
     world.run_for(90_000)
 
     assert ann.id not in leases_on(world, "h4")
+
+
+@pytest.mark.parametrize("first", ["h2", "h3"])
+def test_a_restored_lease_that_had_ended_in_the_wrong_ring_is_in_conflict_with_the_next_holder(first: str) -> None:
+    """The owner is the former peer of h2, which hears nothing."""
+    world = three_rings()
+    move(world, "h1", "h2")
+    web = leased(answer(world, "h2", Allocate("web", None, 5_000)))
+    world.run_for(8_000)
+    world.crash("h2")
+    world.lose_disk(world.hosts["h2"], parse_init("observer", ("h3:6783",)))
+    world.cut("h1", "h2")
+    world.restart("h2")
+    answer(world, "h2", Connect("h3:6783"))
+    world.run_for(20_000)
+    world.network.mend_all()
+    assert ring_of(world, "h2") == ring_of(world, "h3")
+    leased(answer(world, "h3", ClaimAddress("other", web.at, 27, 10_000)))
+
+    for host in sorted(("h2", "h3"), reverse=first == "h3"):
+        move(world, host, "h1")
+
+    assert not isinstance(answer(world, "h2", Allocate("web", None, 5_000)), Leased)
+    assert in_doubt(world, "h2") == [str(web.address)]

@@ -147,7 +147,10 @@ class Disputes(Part):
                 # The owner may not have got these claims yet, or may have granted them on. Then it sends newer ones.
                 for page in segments_in(self.possession.ring, () if self.history.fenced else report.owned):
                     self.effects.send(owner, page)
-                self.effects.send(owner, Dispute(self._number, report.ranges, self.history.continues))
+                dispute = Dispute(self._number, report.ranges, self.history.continues)
+                self.effects.send(owner, dispute)
+                if (successor := self.shared.successor_of(owner)) not in ("", self.me):
+                    self.effects.send(successor, dispute)  # it answers with the leases that it has restored there
 
     def _unreported(self, peer: str) -> tuple[bool, tuple[Range, ...]]:
         """Return whether a peer has yet to confirm a report, and the addresses of all unconfirmed reports.
@@ -192,7 +195,7 @@ class Disputes(Part):
         return difference(self.possession.ring.ranges_of(owner, *piece), told)
 
     def raised(self, holder: str, dispute: Dispute) -> None:
-        """Another host has leases in this peer's ranges. Store a conflict for them, then confirm.
+        """Another host has leases in this peer's ranges, or a former one's. Store a conflict, then confirm.
 
         That host may take them over once it has the answer. So it is first sent their lasting leases (S34).
         """
@@ -203,7 +206,7 @@ class Disputes(Part):
                 # from now on the conflict is with the new peer, which can end it by a claim
                 self.members.note_stopped(dispute.continues)
                 self.possession.end_conflict(start, end, dispute.continues)
-            for piece in self.possession.ring.ranges_of(self.me, start, end):
+            for piece in (*self.possession.ring.ranges_of(self.me, start, end), *self.use.restored_within(start, end)):
                 self.possession.add_conflict(*piece, (self.me, holder), holder)
         lasting = [change for piece in dispute.ranges for change in self.register.within(*piece) if change.held]
         for page in pages(lasting, CHANGES_PAGE):
