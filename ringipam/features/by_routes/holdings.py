@@ -58,8 +58,8 @@ class Holdings:
         """Address → the ticket with which this host has won it or given it up, and until when that stays."""
         self._returning: set[int] = set()
         """Addresses that this host is taking again after its restart."""
-        self._returned: set[str] = set()
-        """The leases of containers that it has taken again, and for which no request has come since."""
+        self._unchecked: set[str] = set()
+        """Leases about which the members are asked at the next request, such as those that were taken again."""
         self._ended: set[Ticket] = set()
         """Tickets whose leases were released, or which were given up, since the last comparison."""
         self._failed: set[Ticket] = set()
@@ -94,12 +94,12 @@ class Holdings:
         """
         while lease.at in self._returning:
             await trio.sleep(CHECK_S / 10)
-        if lease.lease in self._returned:  # the link may have come up only after the wait
+        if lease.lease in self._unchecked:  # the link may have come up only after the wait
             with suppress(NotFoundError):
                 await answer_to(self._asker, replace(recorded_again(lease), dry_run=True, was_off=True))
-            if lease.lease not in self._returned:
+            if lease.lease not in self._unchecked:
                 return None  # it was released meanwhile
-            self._returned.remove(lease.lease)
+            self._unchecked.remove(lease.lease)
         record = _record(lease)
         if lease.at not in self.leased and self._has_stayed(record) and record.ticket not in self._ended:
             # It was restored a moment ago. The routes may be those of a later decision of this host.
@@ -162,11 +162,8 @@ class Holdings:
             labels = {**wanted.labels, TICKET: str(Record(ticket.held, self._boot, settle_s))}
             answer = await answer_to(self._asker, replace(wanted, labels=labels))
             assert isinstance(answer, Leased)
-            if not wanted.lease:
-                await self._check_members(answer.lease)
             self.leased[address] = answer.lease
             self._publish_decision(address, ticket, settle_s)
-            return answer
         except BaseException as error:
             if isinstance(error, StoreError | OSError):
                 self._failed.add(ticket.held)
@@ -174,6 +171,9 @@ class Holdings:
             raise
         finally:
             table.arrivals.pop(ticket.address, None)
+        if not wanted.lease:
+            await self._check_members(answer.lease)
+        return answer
 
     async def _check_members(self, lease: Lease) -> None:
         """Release a new lease and raise InUseError if a member has stored one of its address, too.
@@ -183,10 +183,10 @@ class Holdings:
         try:
             await answer_to(self._asker, replace(recorded_again(lease), dry_run=True))
         except BaseException:
-            self._failed.add(_record(lease).ticket)  # if the lease stays, it has to win another one
+            self._unchecked.add(lease.lease)  # if the release fails, lease and routes stay
             with trio.CancelScope(shield=True), suppress(RingIpamError):
                 await self._asker.ask(Release(lease.id, lease=lease.lease))
-                self._failed.discard(_record(lease).ticket)
+                self.end([lease])
             raise
 
     def end(self, leases: Iterable[Lease]) -> None:
@@ -213,7 +213,7 @@ class Holdings:
 
     def _withdraw(self, address: int) -> None:
         if lease := self.leased.pop(address, None):
-            self._returned.discard(lease.lease)
+            self._unchecked.discard(lease.lease)
         self._conflicts.pop(address, None)
         if ticket := self.held.pop(encoded(address), None):
             self._ended.add(ticket.held)
@@ -348,7 +348,7 @@ class Holdings:
                 with suppress(InUseError):
                     if not is_taken and await self.take(wanted, settle_s):
                         if lease.class_ != STATIC:
-                            self._returned.add(lease.lease)
+                            self._unchecked.add(lease.lease)
                         return
                 await self._asker.ask(Release(lease.id, lease=lease.lease))
                 logger.warning("%s of %s was taken by another host while this one was off", lease.address, lease.id)

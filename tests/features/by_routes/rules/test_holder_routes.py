@@ -63,10 +63,10 @@ class Node:
 
 
 @asynccontextmanager
-async def daemon(world: World, host: str, boot: str = "boot") -> AsyncIterator[ByRoutesAsker]:
+async def daemon(world: World, host: str, boot: str = "boot", node: type[Node] = Node) -> AsyncIterator[ByRoutesAsker]:
     """Look after the routes of a host during the block."""
-    node = Node(world, host)
-    asker = ByRoutesAsker(node, Holdings(node, boot, is_able=True))
+    core = node(world, host)
+    asker = ByRoutesAsker(core, Holdings(core, boot, is_able=True))
     async with trio.open_nursery() as nursery:
         nursery.start_soon(asker.holdings.run)
         yield asker

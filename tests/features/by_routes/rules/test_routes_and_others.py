@@ -29,8 +29,6 @@ from ringipam.api.leases import Allocate, AllocateAll, ClaimAddress, LeaseList, 
 from ringipam.api.request import Answer, Verb
 from ringipam.api.views import ShowStatus
 from ringipam.errors import InUseError, NoSpaceError, RingIpamError, StoreError
-from ringipam.features.by_routes.holdings import Holdings
-from ringipam.features.by_routes.host import ByRoutesAsker
 from ringipam.features.by_routes.requests import LeaseChecked, RecordLease
 from ringipam.features.by_routes.tickets import new_ticket
 from ringipam.model.address import Cidr, parse_address, parse_cidr
@@ -58,11 +56,8 @@ class FailingOnce(Node):
 @pytest.mark.parametrize("wait_s", [0, 25])
 def test_a_lease_whose_commit_has_failed_is_not_told_once_another_host_has_the_address(wait_s: int) -> None:
     async def play() -> None:
-        world = site()
-        node, claim = FailingOnce(world, "h2"), ClaimAddress("web", ADDRESS, 25, 20_000, settle_ms=100)
-        asker = ByRoutesAsker(node, Holdings(node, "boot", is_able=True))
-        async with trio.open_nursery() as nursery:
-            nursery.start_soon(asker.holdings.run)
+        world, claim = site(), ClaimAddress("web", ADDRESS, 25, 20_000, settle_ms=100)
+        async with daemon(world, "h2", node=FailingOnce) as asker:
             with pytest.raises(StoreError):
                 await asker.ask(claim)
             publish_elsewhere(ADDRESS, new_ticket(ADDRESS, (1 << 31) - 1, 0).held)
@@ -70,7 +65,6 @@ def test_a_lease_whose_commit_has_failed_is_not_told_once_another_host_has_the_a
 
             with pytest.raises(InUseError):
                 await asker.ask(claim)
-            nursery.cancel_scope.cancel()
 
     in_own_network(play)
 
@@ -171,17 +165,33 @@ def test_nor_is_one_kept_that_a_member_gets_during_the_wait_although_its_ticket_
 
     async def play() -> None:
         world = site()
-        node = Racing(world, "h2")
-        asker = ByRoutesAsker(node, Holdings(node, "boot", is_able=True))
-        async with trio.open_nursery() as nursery:
-            nursery.start_soon(asker.holdings.run)
+        async with daemon(world, "h2", node=Racing) as asker:
             with pytest.raises(InUseError, match="in use by db on h3"):
                 await asker.ask(ClaimAddress("web", ADDRESS, 25, 20_000, settle_ms=1_000))
             await pass_time(world, 25)
 
             assert ADDRESS not in routed()
             assert "web" not in leases_on(world, "h2")
-            nursery.cancel_scope.cancel()
+
+    in_own_network(play)
+
+
+@pytest.mark.root
+def test_a_lease_that_can_be_neither_checked_nor_released_keeps_its_routes() -> None:
+    """Otherwise another host could get the address, and this one would publish it again with the earlier ticket."""
+
+    class Ending(Node):
+        async def ask(self, verb: Verb) -> Answer:
+            found = await super().ask(verb)
+            self.fails = isinstance(verb, RecordLease) and not verb.dry_run
+            return found
+
+    async def play() -> None:
+        async with daemon(site(), "h2", node=Ending) as asker:
+            with pytest.raises(StoreError):
+                await asker.ask(ClaimAddress("web", ADDRESS, 25, 20_000, settle_ms=100))
+
+        assert ADDRESS in routed()
 
     in_own_network(play)
 
@@ -371,10 +381,7 @@ class SlowRing(Node):
 def test_a_second_request_does_not_get_the_lease_that_the_first_one_is_replacing() -> None:
     async def play() -> None:
         world, verb = site(), Allocate("web", parse_cidr("10.61.0.0/24"), 20_000, settle_ms=3_000)
-        node = SlowRing(world, "h2")
-        asker = ByRoutesAsker(node, Holdings(node, "boot", is_able=True))
-        async with trio.open_nursery() as nursery:
-            nursery.start_soon(asker.holdings.run)
+        async with daemon(world, "h2", node=SlowRing) as asker, trio.open_nursery() as nursery:
             old = leased(await asker.ask(verb))
             publish_elsewhere(old.at, new_ticket(old.at, 1, 1).held)
             await pass_time(world, 3)
@@ -387,7 +394,6 @@ def test_a_second_request_does_not_get_the_lease_that_the_first_one_is_replacing
             await trio.sleep(10)
 
             assert list(asker.holdings.leased) == [second.at]
-            nursery.cancel_scope.cancel()
 
     in_own_network(play)
 
