@@ -159,7 +159,7 @@ def test_a_container_is_not_started_again_while_its_sidecar_has_its_address(alon
     alone("tasks", "rm", "--force", "c")
     alone("containers", "rm", "c")
 
-    with pytest.raises(AssertionError, match="a process still runs in its former network namespace"):
+    with pytest.raises(AssertionError, match="is still in its former network namespace"):
         alone("run", "--rm", *alone.options("c"), "/bin/echo")
 
     assert held(alone) == {"c": address}
@@ -169,16 +169,18 @@ def test_a_container_is_not_started_again_while_its_sidecar_has_its_address(alon
 
 def test_an_address_stays_leased_while_it_is_in_a_namespace_with_a_name(alone: Containerd) -> None:
     """`ctr` leaves the interface there. The release of the second container shows that the reaper has looked."""
-    alone.machine.run("ip", "netns", "add", "pod")
+    path = "/run/a pod"
+    alone.machine.run("touch", path)
+    alone.machine.run("unshare", f"--net={path}", "true")
     try:
-        alone("run", "--rm", "--with-ns", "network:/run/netns/pod", *alone.options("init"), "/bin/sleep", "1")
+        alone("run", "--rm", "--with-ns", f"network:{path}", *alone.options("init"), "/bin/sleep", "1")
         alone.run("other")
         alone("tasks", "rm", "--force", "other")
         until("the other one is released", lambda: "other" not in held(alone))
 
-        assert held(alone)["init"] in alone.machine.run("ip", "-n", "pod", "-o", "address")
+        assert held(alone)["init"] in alone.machine.run("nsenter", f"--net={path}", "ip", "-o", "address")
     finally:
-        alone.machine.run("ip", "netns", "del", "pod")
+        alone.machine.run("umount", path)
 
     held_is(alone, {})
 

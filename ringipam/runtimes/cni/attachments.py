@@ -87,13 +87,11 @@ class Attachments(RuntimeLeases):
         named = at(netns) if is_quick(netns) else await trio.to_thread.run_sync(at, netns)
         if namespace in (named, self.host_netns):
             return False
-        if _is_of_ctr(lease) and await trio.to_thread.run_sync(self._stays_in_named, lease):
-            return True
         in_use = await self._namespaces.after(searches)
         if in_use is None and self._has_process(lease, netns):
             return True
         if in_use is not None and namespace not in in_use:
-            return False
+            return _is_of_ctr(lease) and await trio.to_thread.run_sync(self._stays_mounted, lease)
         return str(lease.address) in await trio.to_thread.run_sync(self.machine.addresses_in, namespace)
 
     async def _may_run_unseen(self, lease: Lease, searches: int) -> bool:
@@ -103,9 +101,9 @@ class Attachments(RuntimeLeases):
         """
         return ASKED_FOR in lease.labels and _is_of_ctr(lease) and await self._namespaces.after(searches) is None
 
-    def _stays_in_named(self, lease: Lease) -> bool:
-        """Whether an address is still in a namespace with a name, where the next process finds it."""
-        return str(lease.address) in self.machine.addresses_in_named(lease.labels.get(NETNS_ID, ""))
+    def _stays_mounted(self, lease: Lease) -> bool:
+        """Whether an address is still in a namespace without threads, where the next process finds it."""
+        return self.machine.keeps(lease.labels.get(NETNS_ID, ""), str(lease.address))
 
     def _has_process(self, lease: Lease, netns: str) -> bool:
         return not netns and self.machine.names_process(lease.labels.get(NETNS, ""))
@@ -122,11 +120,11 @@ class Attachments(RuntimeLeases):
         gone = []
         for lease in leases:
             path, namespace = lease.labels.get(NETNS, ""), lease.labels.get(NETNS_ID, "")
-            is_gone = namespace == own or self.machine.is_gone_from(path, namespace)
-            if is_gone and not (_is_of_ctr(lease) and self._stays_in_named(lease)):
+            if namespace == own or self.machine.is_gone_from(path, namespace):
                 gone.append((lease, namespace))
         in_use = self.machine.in_use() if gone else None
-        return [] if in_use is None else [lease for lease, namespace in gone if namespace not in in_use - {own}]
+        empty = [] if in_use is None else [lease for lease, namespace in gone if namespace not in in_use - {own}]
+        return [lease for lease in empty if not (_is_of_ctr(lease) and self._stays_mounted(lease))]
 
 
 def _is_of_ctr(lease: Lease) -> bool:

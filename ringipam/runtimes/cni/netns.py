@@ -5,16 +5,17 @@ from __future__ import annotations
 import os
 import re
 from collections.abc import Iterator
-from contextlib import suppress
 from dataclasses import dataclass
 from ipaddress import IPv6Address
 from pathlib import Path
 
-from ringipam.kernel.namespaces import NAMED, inside
+from ringipam.kernel.namespaces import inside
 from ringipam.node.boot_id import BOOT_ID, boot_id
 
 PROC = Path("/proc")
 PROCESS_PATH = re.compile(r"/proc/([1-9][0-9]{0,6})/ns/net")
+NAMESPACE_MOUNT = re.compile(r"^\d+ \d+ \S+ net:\[(\d+)\] (\S+) ", re.MULTILINE)
+"""The inode and the path in a line of `mountinfo` (proc(5))."""
 QUICK = ("/proc/", "/run/", "/var/run/")
 """Paths below these are in memory, so `stat` never blocks."""
 
@@ -97,12 +98,17 @@ class Kernel:
                 return found
         return frozenset()
 
-    def addresses_in_named(self, namespace: str) -> frozenset[str]:
-        """Return the addresses in a namespace of `ip netns`. It needs no thread, but the right to enter it."""
-        for path in (one for one in NAMED.glob("*") if self.at(str(one)) == namespace):
-            with suppress(OSError):
-                return inside(path, lambda: addresses_seen_by(self.proc / "thread-self"))
-        return frozenset()
+    def keeps(self, namespace: str, address: str) -> bool:
+        """Return whether a mounted namespace has an address. Without the right to enter it, that is assumed."""
+        mounts = NAMESPACE_MOUNT.findall((self.proc / "self/mountinfo").read_text(errors="surrogateescape"))
+        for path in (_unescaped(path) for inode, path in mounts if inode == namespace.partition(":")[2]):
+            try:
+                return address in inside(path, lambda: addresses_seen_by(self.proc / "thread-self"))
+            except FileNotFoundError:
+                continue  # it was deleted just now
+            except OSError:
+                return True
+        return False
 
     def names_process(self, path: str) -> bool:
         """Return whether a path is /proc/PID/ns/net of a process that exists, even if /proc hides that."""
@@ -146,6 +152,10 @@ def listed_addresses(text: str) -> frozenset[str]:
     ipv4 = re.findall(r"\|-- (?!127\.)([0-9.]+)\n +/32 host LOCAL", text)
     ipv6 = re.findall(r"^([0-9a-f]{32}) \w+ \w+ 00 ", text, re.MULTILINE)
     return frozenset([*ipv4, *(str(IPv6Address(int(address, 16))) for address in ipv6)])
+
+
+def _unescaped(path: str) -> str:
+    return re.sub(r"\\([0-7]{3})", lambda octal: chr(int(octal[1], 8)), path)
 
 
 def is_quick(path: str) -> bool:

@@ -152,8 +152,8 @@ class Plugin:
         if used := await self._leases.used_elsewhere(held, call.netns):
             raise CniError(
                 ATTACHED,
-                f"{call.container} already has {used[0].address}, and a process still runs in its former network"
-                " namespace, or that has a name: stop that container and its sidecars, or delete the namespace",
+                f"{call.container} already has {used[0].address}, and that is still in its former network namespace:"
+                " stop that container and its sidecars, or delete the namespace, before you add it again",
             )
 
     async def _check_elsewhere(self, call: Call, held: Sequence[Lease]) -> None:
