@@ -49,11 +49,13 @@ async def test_a_block_is_wholly_free_even_if_it_is_as_large_as_the_range(tmp_pa
 
 
 async def test_docker_gets_an_end_where_it_asks_for_a_pool_again_and_again(tmp_path: Path) -> None:
-    """It does so if a route overlaps the subnet. Networks that are made and removed do not count."""
+    """It does so if a route overlaps the subnet. Those that it has taken or released do not count."""
     async with plugin(tmp_path) as docker:
         await docker.node.apply(PLAN)
         for _ in range(40):
             await docker.give_back_pool((await pool(docker, pool="pods"))["PoolID"])
+        for _ in range(40):
+            await docker.gateway((await pool(docker, pool="pods"))["PoolID"])
 
         answers = [await pool(docker, pool="pods") for _ in range(33)]
 

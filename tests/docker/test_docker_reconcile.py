@@ -23,7 +23,7 @@ from ringipam import Node, open_node
 from ringipam.errors import NoSpaceError
 from ringipam.runtimes.apiclient import ApiError
 from ringipam.runtimes.docker import reconciler as reconciler_module
-from ringipam.runtimes.docker.driver import UNUSED_BLOCKS_MAX, Driver
+from ringipam.runtimes.docker.driver import OFFERS_MAX, Driver
 from ringipam.runtimes.docker.pools import PoolRequest
 from ringipam.runtimes.docker.reconciler import Reconciler
 from ringipam.runtimes.engine import Engine, Snapshot
@@ -368,7 +368,7 @@ async def test_a_block_is_kept_with_its_network_and_freed_after_it(tmp_path: Pat
 async def test_unused_blocks_count_towards_the_limit_only_until_they_are_released(tmp_path: Path) -> None:
     """Unused blocks that Docker never released count towards the limit only until the comparison releases them."""
     async with hosting(tmp_path) as host:
-        for _ in range(UNUSED_BLOCKS_MAX):  # as if Docker were killed each time before it used the block
+        for _ in range(OFFERS_MAX):  # as if Docker were killed each time before it used the block
             await host.driver.request_pool(PoolRequest("local", "", "", None, False))
         with pytest.raises(NoSpaceError):
             await host.driver.request_pool(PoolRequest("local", "", "", None, False))

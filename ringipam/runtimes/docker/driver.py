@@ -27,9 +27,9 @@ TIMEOUT_MS = 30_000
 """Docker itself has no timeout."""
 REPEAT_S = 30.0
 """For so long, Docker repeats a call that has not reached the plugin."""
-UNUSED_BLOCKS_MAX = 32
-"""Maximum number of blocks that were chosen for networks that do not exist yet. If a block overlaps a route of the
-host, Docker refuses it without releasing it, and asks again, endlessly."""
+OFFERS_MAX = 32
+"""Maximum number of blocks or pools that were offered for networks that do not exist yet. If one overlaps a route of
+the host, Docker refuses it without releasing it, and asks again, endlessly."""
 DOCKER = "docker"
 POOL = "ringipam.pool"
 GATEWAY, ENDPOINT, BLOCK = "gateway", "endpoint", "pool"
@@ -54,7 +54,7 @@ class Driver:
         self.unused_blocks: set[str] = set()
         """Ids of the blocks from which no address was requested yet."""
         self._offers = Counter[Cidr]()
-        """How often Docker has got the subnet of a pool of the plan, since it last released that."""
+        """How often Docker has got the subnet of a pool of the plan, since it last took or released that."""
         self.gateways: dict[Gateway, float] = {}
         """Gateways of the networks on this host, and when each was last requested. Another host may hold the lease."""
         self.released_gateways: set[Gateway] = set()
@@ -86,10 +86,10 @@ class Driver:
                 self._count_offer(name, pool.subnet)
             return pool
         wanted = pools.blocks_wanted(request, known)
-        if len(self.unused_blocks) >= UNUSED_BLOCKS_MAX:
+        if len(self.unused_blocks) >= OFFERS_MAX:
             places = " or ".join(str(whole) for whole, _ in wanted)
             raise NoSpaceError(
-                f"Docker took none of the last {UNUSED_BLOCKS_MAX} blocks of {places}: routes or networks of this host"
+                f"Docker took none of the last {OFFERS_MAX} blocks of {places}: routes or networks of this host"
                 " overlap them; name a subnet with --subnet"
             )
         holder = f"docker-{secrets.token_hex(8)}"
@@ -100,7 +100,7 @@ class Driver:
     def _count_offer(self, name: str, subnet: Cidr) -> None:
         """Raise RequestError if Docker asks for a pool of the plan again and again, as it does for blocks."""
         self._offers[subnet] += 1
-        if self._offers[subnet] > UNUSED_BLOCKS_MAX:
+        if self._offers[subnet] > OFFERS_MAX:
             del self._offers[subnet]
             raise RequestError(
                 f"Docker does not take the pool {name}, as a route or network of this host overlaps it: name it with"
@@ -144,6 +144,7 @@ class Driver:
         if pool.block is not None:
             self.unused_blocks.discard(pool.block[0])
         if gateway:
+            del self._offers[pool.subnet]
             address = await self._planned_gateway(pool) if address is None else address
             if address is None:
                 return await self._own_gateway(pool)
