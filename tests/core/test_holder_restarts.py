@@ -158,3 +158,18 @@ def test_a_copy_of_a_running_host_is_not_confirmed() -> None:
 
     found = [str(one.answer.lease.address) for one in asked if isinstance(one.answer, Leased)]
     assert len(found) == len(set(found))
+
+
+def test_status_blames_neither_an_election_nor_a_full_range_for_the_wait() -> None:
+    world = ring()
+    for host in world.hosts:
+        world.crash(host)
+    world.restart("h1")
+    world.run_for(20_000)
+    world.ask("h1", Allocate("web", None, 30_000))
+    world.run_for(1_000)
+
+    status = answer(world, "h1", ShowStatus())
+
+    assert [one["waiting_for"] for one in status["pending"]] == ["this host to be ready"]
+    assert "an eighth" not in str(status["warnings"])

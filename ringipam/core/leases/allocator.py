@@ -284,9 +284,15 @@ class Allocator(Part):
                     subnet, reason = _asked_subnet_text(item), self._searches.waiting_for(item.waiter)
                 else:
                     subnet = str(getattr(item.verb, "subnet", None) or self.ranges)
-                    reason = self._election.explain()
+                    reason = self._explain_wait()
                 shown.append(PendingReport(item.verb.id, subnet, reason))
         return shown
+
+    def _explain_wait(self) -> str:
+        """What a request waits for that asks nobody for space."""
+        if not self.possession.cluster:
+            return self._election.explain()
+        return "this host to be ready" if self.history.on_hold else "its address to be checked or confirmed"
 
 
 def _asked_subnet_text(item: Item) -> str:

@@ -169,7 +169,7 @@ class Usage(Part):
             # Without pools, the free space of the member records is more recent.
             free = self._free(area, by_area[area.cidr]) if self.pools.all else self.use.free_of(area.cidr)
             known = bool(area.issuable) and bool(self.possession.ring.at(area.issuable[0].start).owner)
-            self._warn(area, free if known else None)
+            self._warn(area, free if known and not self.history.on_hold else None)  # on hold, nothing counts as free
         known_keys = {_warning(area) for area in self.areas()}
         for key in [key for key in self.effects.warnings if key.startswith("space ") and key not in known_keys]:
             del self.effects.warnings[key]
