@@ -12,7 +12,6 @@ from ringipam.kernel.netlink import Netlink, T, in_thread
 
 NAMED = Path("/run/netns")
 """Where `ip netns` keeps namespaces."""
-OWN = "/proc/thread-self/ns/net"
 CLONE_NEWNET = 0x40000000
 MNT_DETACH = 0x2
 NO_ID = 0xFFFFFFFF
@@ -26,13 +25,9 @@ def inside(namespace: str | Path, function: Callable[[], T]) -> T:
     from pyroute2 import netns
 
     def call() -> T:
-        with open(OWN, "rb") as own, open(NAMED / namespace, "rb") as file:
+        with open(NAMED / namespace, "rb") as file:
             netns.setns(file)
-            try:
-                return function()
-            finally:
-                with suppress(OSError):  # /proc shows a thread for a moment after its end, as a user of the namespace
-                    netns.setns(own)
+        return function()
 
     return in_thread(call)
 
@@ -67,7 +62,7 @@ def processes(namespace: str | Path) -> list[int]:
 
 def connected_namespaces(netlink: Netlink) -> Iterator[Path]:
     """Yield the namespaces to which an interface of this one leads, such as those of its containers."""
-    seen = {os.stat(OWN).st_ino}
+    seen = {os.stat("/proc/thread-self/ns/net").st_ino}
     running = (Path("/proc", name, "ns/net") for name in os.listdir("/proc") if name.isdecimal())
     for path in (*NAMED.glob("*"), *running):
         with suppress(OSError), path.open("rb") as file:  # it has ended, or belongs to another user

@@ -7,6 +7,8 @@ SAME = (NETWORK, INTERFACE, SET)
 """A repeated ADD finds its lease by these labels and the container."""
 NETNS = "ringipam.netns"
 NETNS_ID = "ringipam.netns-id"
+NETNS_MOUNT = "ringipam.netns-mount"
+"""Where a namespace is mounted that the runtime names by a process, as `ctr` does. The address outlives that."""
 SEEN_FROM = "ringipam.seen-from"
 BOOT = "ringipam.boot"
 ASKED_FOR = "ringipam.asked-for"

@@ -199,7 +199,7 @@ async def test_a_process_in_the_namespace_keeps_the_lease_though_its_path_is_gon
 
 
 @pytest.mark.root
-async def test_the_namespace_of_a_process_that_ended_is_gone_too(cni: Host, netns: Netns) -> None:
+async def test_the_namespace_of_a_process_that_ended_is_gone_once_it_is_not_mounted(cni: Host, netns: Netns) -> None:
     process = netns.process()
     await cni("ADD", netns=f"/proc/{process.pid}/ns/net")
     reaper = cni.reaper()
@@ -207,9 +207,11 @@ async def test_the_namespace_of_a_process_that_ended_is_gone_too(cni: Host, netn
 
     process.kill()
     process.wait()
+    assert [await reaper.check() for _ in range(3)] == [[]] * 3
+    netns.remove()
     await reaper.check()
 
-    assert [lease.id for lease in await reaper.check()] == ["c1"]  # no thread is in it, though it is mounted elsewhere
+    assert [lease.id for lease in await reaper.check()] == ["c1"]
 
 
 @pytest.mark.root
@@ -361,6 +363,7 @@ async def test_a_del_without_a_namespace_keeps_the_lease_of_a_process_that_the_d
 ) -> None:
     """The daemon was started by root at first, and then by the systemd unit, whose /proc hides other processes."""
     with netns.process() as container:
+        netns.remove()
         try:
             async with open_host(tmp_path) as cni:
                 await cni("ADD", netns=f"/proc/{container.pid}/ns/net")

@@ -167,7 +167,7 @@ def test_a_container_is_not_started_again_while_its_sidecar_has_its_address(alon
     alone.run("c")
 
 
-def test_an_address_stays_leased_while_it_is_in_a_namespace_with_a_name(alone: Containerd) -> None:
+def test_an_address_stays_leased_while_its_namespace_is_mounted(alone: Containerd) -> None:
     """`ctr` leaves the interface there. The release of the second container shows that the reaper has looked."""
     path = "/run/a pod"
     alone.machine.run("touch", path)

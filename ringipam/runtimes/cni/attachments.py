@@ -8,7 +8,7 @@ import trio
 
 from ringipam.errors import RingIpamError
 from ringipam.host.keyedlock import KeyedLock
-from ringipam.model.attachment import ASKED_FOR, BOOT, INTERFACE, NETNS, NETNS_ID, NETWORK, SEEN_FROM
+from ringipam.model.attachment import ASKED_FOR, BOOT, INTERFACE, NETNS, NETNS_ID, NETNS_MOUNT, NETWORK, SEEN_FROM
 from ringipam.model.lease import LABEL_LENGTH_MAX, VIA, Lease
 from ringipam.runtimes.cni.call import Call
 from ringipam.runtimes.cni.netns import PROCESS_PATH, Kernel, is_quick
@@ -36,6 +36,8 @@ class Attachments(RuntimeLeases):
         told = {NETNS: call.netns}  # a late DEL names another path, whether or not the daemon sees the namespace
         if namespace:
             told |= {NETNS_ID: namespace, SEEN_FROM: self.processes}
+            if PROCESS_PATH.fullmatch(call.netns) and (mount := self.machine.mount_of(namespace)):
+                told[NETNS_MOUNT] = mount
         if self.boot:
             told[BOOT] = self.boot
         told |= {label: args[name] for name, label in POD_LABELS.items() if args.get(name)}
@@ -87,11 +89,13 @@ class Attachments(RuntimeLeases):
         named = at(netns) if is_quick(netns) else await trio.to_thread.run_sync(at, netns)
         if namespace in (named, self.host_netns):
             return False
+        if NETNS_MOUNT in lease.labels and await trio.to_thread.run_sync(self._stays_mounted, lease):
+            return True
         in_use = await self._namespaces.after(searches)
         if in_use is None and self._has_process(lease, netns):
             return True
         if in_use is not None and namespace not in in_use:
-            return _is_of_ctr(lease) and await trio.to_thread.run_sync(self._stays_mounted, lease)
+            return False
         return str(lease.address) in await trio.to_thread.run_sync(self.machine.addresses_in, namespace)
 
     async def _may_run_unseen(self, lease: Lease, searches: int) -> bool:
@@ -99,11 +103,13 @@ class Attachments(RuntimeLeases):
 
         Other runtimes send DEL after the end.
         """
-        return ASKED_FOR in lease.labels and _is_of_ctr(lease) and await self._namespaces.after(searches) is None
+        is_of_ctr = ASKED_FOR in lease.labels and PROCESS_PATH.fullmatch(lease.labels.get(NETNS, "")) is not None
+        return is_of_ctr and await self._namespaces.after(searches) is None
 
     def _stays_mounted(self, lease: Lease) -> bool:
-        """Whether an address is still in a namespace without threads, where the next process finds it."""
-        return self.machine.keeps(lease.labels.get(NETNS_ID, ""), str(lease.address))
+        """Whether the namespace of a lease outlives its processes, so that the next one finds the address there."""
+        mount = lease.labels.get(NETNS_MOUNT)
+        return mount is not None and not self.machine.is_gone_from(mount, lease.labels.get(NETNS_ID, ""))
 
     def _has_process(self, lease: Lease, netns: str) -> bool:
         return not netns and self.machine.names_process(lease.labels.get(NETNS, ""))
@@ -124,9 +130,4 @@ class Attachments(RuntimeLeases):
                 gone.append((lease, namespace))
         in_use = self.machine.in_use() if gone else None
         empty = [] if in_use is None else [lease for lease, namespace in gone if namespace not in in_use - {own}]
-        return [lease for lease in empty if not (_is_of_ctr(lease) and self._stays_mounted(lease))]
-
-
-def _is_of_ctr(lease: Lease) -> bool:
-    """`ctr` names a namespace by a process, also one that has a name of its own."""
-    return PROCESS_PATH.fullmatch(lease.labels.get(NETNS, "")) is not None
+        return [lease for lease in empty if not self._stays_mounted(lease)]

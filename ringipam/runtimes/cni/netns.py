@@ -9,7 +9,6 @@ from dataclasses import dataclass
 from ipaddress import IPv6Address
 from pathlib import Path
 
-from ringipam.kernel.namespaces import inside
 from ringipam.node.boot_id import BOOT_ID, boot_id
 
 PROC = Path("/proc")
@@ -98,17 +97,13 @@ class Kernel:
                 return found
         return frozenset()
 
-    def keeps(self, namespace: str, address: str) -> bool:
-        """Return whether a mounted namespace has an address. Without the right to enter it, that is assumed."""
-        mounts = NAMESPACE_MOUNT.findall((self.proc / "self/mountinfo").read_text(errors="surrogateescape"))
-        for path in (_unescaped(path) for inode, path in mounts if inode == namespace.partition(":")[2]):
-            try:
-                return address in inside(path, lambda: addresses_seen_by(self.proc / "thread-self"))
-            except FileNotFoundError:
-                continue  # it was deleted just now
-            except OSError:
-                return True
-        return False
+    def mount_of(self, namespace: str) -> str:
+        """Return a path at which a namespace is mounted, as by `ip netns add`, or ""."""
+        try:
+            mounts = NAMESPACE_MOUNT.findall((self.proc / "self/mountinfo").read_text(errors="replace"))
+        except OSError:
+            return ""
+        return next((_unescaped(path) for inode, path in mounts if inode == namespace.partition(":")[2]), "")
 
     def names_process(self, path: str) -> bool:
         """Return whether a path is /proc/PID/ns/net of a process that exists, even if /proc hides that."""
