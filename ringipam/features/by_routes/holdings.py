@@ -60,6 +60,8 @@ class Holdings:
         """Addresses that this host is taking again after its restart."""
         self._unchecked: set[str] = set()
         """Leases about which the members are asked at the next request, such as those that were taken again."""
+        self._checks = 0
+        """About so many new leases the members are being asked."""
         self._ended: set[Ticket] = set()
         """Tickets whose leases were released, or which were given up, since the last comparison."""
         self._failed: set[Ticket] = set()
@@ -180,6 +182,7 @@ class Holdings:
 
         Their tickets may not have got through. Each asks after it has stored its lease, so at least one sees the other.
         """
+        self._checks += 1
         try:
             await answer_to(self._asker, replace(recorded_again(lease), dry_run=True))
         except BaseException:
@@ -188,6 +191,8 @@ class Holdings:
                 await self._asker.ask(Release(lease.id, lease=lease.lease))
                 self.end([lease])
             raise
+        finally:
+            self._checks -= 1
 
     def end(self, leases: Iterable[Lease]) -> None:
         """Withdraw the routes of leases that were released."""
@@ -203,10 +208,10 @@ class Holdings:
         self._compare_s = 0.0
 
     async def close(self) -> None:
-        """Refuse the requests that wait for the routes of others."""
+        """Refuse the requests that wait for the routes of others, and let those end that wait for the members."""
         self._closing.set()
-        with trio.move_on_after(CHECK_S):  # the disk may hang
-            while len(self.held) > len(self.leased):
+        with trio.move_on_after(2 * CHECK_S):  # the disk may hang
+            while self._checks or len(self.held) > len(self.leased):
                 await trio.sleep(CHECK_S / 100)
 
     # ── routes ───────────────────────────────────────────────────────────────────────────────────

@@ -197,6 +197,25 @@ def test_a_lease_that_can_be_neither_checked_nor_released_keeps_its_routes() -> 
 
 
 @pytest.mark.root
+def test_a_daemon_that_stops_lets_the_members_answer_about_a_new_lease_first() -> None:
+    class Slow(Node):
+        async def ask(self, verb: Verb) -> Answer:
+            await trio.sleep(1 if isinstance(verb, RecordLease) and verb.lease else 0)
+            return await super().ask(verb)
+
+    async def play() -> None:
+        async with daemon(site(), "h2", node=Slow) as asker, trio.open_nursery() as nursery:
+            nursery.start_soon(asker.ask, ClaimAddress("web", ADDRESS, 25, 20_000, settle_ms=1_000))
+            await trio.sleep(1.5)
+
+            await asker.holdings.close()
+
+            assert not nursery.child_tasks
+
+    in_own_network(play)
+
+
+@pytest.mark.root
 def test_after_a_reboot_an_address_that_a_member_has_got_is_given_up_although_its_routes_are_late() -> None:
     async def play() -> None:
         world = site()
