@@ -119,7 +119,7 @@ class History:
         """The last lease from before the data became doubtful; "" once all members have confirmed it. If it is
         old, this host has answered with later leases without knowing that (core/leases/recovery.py)."""
         self.doubted_at = int(stored.meta.get(DOUBTED_AT, self.commits.at_start))
-        """The last commit from before that doubt. An old disk can have made many since."""
+        """The last commit from before the data became doubtful. An old disk can have made many since."""
         self.was_current = False
         """All members have confirmed the data of this process once. So its containers have the leases that it knows."""
         self.copy_until_ms = 0

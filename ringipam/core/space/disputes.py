@@ -46,7 +46,7 @@ class _Report(NamedTuple):
 
     ranges: tuple[Range, ...] = ()
     claims: tuple[Segment, ...] = ()
-    """The owner's claims in these ranges. Its answer counts for no others: it stores conflicts only as the owner."""
+    """The owner's claims in these ranges. Its answer counts for no others, as it need not know of them."""
 
     @property
     def owned(self) -> list[Range]:
@@ -206,7 +206,8 @@ class Disputes(Part):
                 # from now on the conflict is with the new peer, which can end it by a claim
                 self.members.note_stopped(dispute.continues)
                 self.possession.end_conflict(start, end, dispute.continues)
-            for piece in (*self.possession.ring.ranges_of(self.me, start, end), *self.use.restored_within(start, end)):
+            owned = self.possession.ring.ranges_of(self.me, start, end)
+            for piece in (*owned, *self.use.held_of_former_peers(start, end)):
                 self.possession.add_conflict(*piece, (self.me, holder), holder)
         lasting = [change for piece in dispute.ranges for change in self.register.within(*piece) if change.held]
         for page in pages(lasting, CHANGES_PAGE):

@@ -286,7 +286,7 @@ class Holders:
         """Whether a former peer of this host owns the address. Nobody issues it before that peer is removed."""
         return self.is_former_peer(self._possession.ring.at(address).owner)
 
-    def restored_within(self, start: int, end: int) -> list[Range]:
+    def held_of_former_peers(self, start: int, end: int) -> list[Range]:
         """The addresses of `[start, end)` that this host leases, while a former peer of its own still owns them."""
         owned = (piece for peer in self._history.former for piece in self._possession.ring.ranges_of(peer, start, end))
         held = ((piece, one) for piece in owned for one in self.held(*piece) if one.lease in self._leases.by_number)

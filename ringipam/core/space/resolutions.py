@@ -227,6 +227,8 @@ class Resolutions(Part):
             if not self.members.reachable(owner) and untold(owner, piece)  # others are heard afterwards
         ]
         if owner := next(filter(self._may_issue, unaware), ""):
+            if self.shared.successor_of(owner):
+                raise NotReadyError(f"{owner}, a former peer, owns it: first remove that as `ringipam status` says")
             raise NotReadyError(f"{name_of(owner)} owns it, and does not know yet that it is in doubt: try again")
 
     def _may_issue(self, peer: str) -> bool:
