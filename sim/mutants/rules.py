@@ -358,11 +358,7 @@ MUTANTS = (
         "design, disputes",
         "owners-not-told-of-leases",
         "A removed host does not tell the new owners which of their addresses it leases.",
-        Edit(
-            Disputes._tell,
-            "self.effects.send(owner, Dispute(self._number, report.ranges, self.history.continues))",
-            "pass",
-        ),
+        Edit(Disputes._tell, "self.effects.send(owner, dispute)", "pass"),
     ),
     _mutant(
         "design, disputes",

@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 from ringipam.core.leases.brought import Brought
+from ringipam.core.members.history import History
 from ringipam.core.members.links import Links
 from ringipam.core.members.rejoin import Rejoins
+from ringipam.core.space.disputes import Disputes
 from sim.mutants.mutant import Edit, caught_by_tests
 
 MUTANTS = (
@@ -55,5 +57,17 @@ MUTANTS = (
         "container-passes-for-a-device",
         "A device is never leased if a container has its id and address.",
         Edit(Brought._is_out_of_reach, "is_other or ", ""),
+    ),
+    caught_by_tests(
+        "S27",
+        "only-the-dead-owner-is-told",
+        "A host answers with a restored lease, and never hears that a host from another ring has its address.",
+        Edit(Disputes._tell, "self.effects.send(successor, dispute)", "pass"),
+    ),
+    caught_by_tests(
+        "S27",
+        "restarts-hide-a-newer-replica",
+        "A host that comes back to a ring lacks the leases that an old disk had lost, as it has restarted on that.",
+        Edit(History.store_left_behind, "Sought(self.doubted_at", "Sought(self.commits.at_start"),
     ),
 )
