@@ -562,3 +562,14 @@ def test_nor_the_address_of_a_host_unless_it_is_that_machine(is_this_host: bool)
     network.solo.ask(ClaimAddress("machine:m1", address, 24, 5_000))
 
     assert (address in network.solo.stored.register) == is_this_host
+
+
+@pytest.mark.parametrize("is_this_host", [False, True])
+def test_a_host_that_gets_the_address_of_another_machine_later_shows_that(is_this_host: bool) -> None:
+    network, address = with_machine("01", ("dhcp",)), ip("10.0.0.5")
+    network.solo.ask(ClaimAddress("machine:m1", address, 24, 5_000))
+    network.look()
+
+    network.solo.ask(LookAround(needs={address: OWN}, macs=frozenset({f"02:00:5e:00:00:0{2 - is_this_host}"})))
+
+    assert ("has the address of machine:m1 itself" in str(network.answer(ShowConflicts()))) != is_this_host

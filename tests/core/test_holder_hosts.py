@@ -3,17 +3,18 @@
 from __future__ import annotations
 
 import pytest
-from holders import allocate_all, answer, in_doubt, leased
+from holders import allocate_all, answer, apply, in_doubt, leased
 from solo import ip
 
 from ringipam.api.host import LookAround
 from ringipam.api.leases import Allocate, ClaimAddress, Leased, Release
-from ringipam.api.views import Why
+from ringipam.api.views import ShowConflicts, ShowStatus, Why
 from ringipam.core.space.lookout import LASTING_MS
 from ringipam.core.space.needs import HAD, OWN
 from ringipam.core.wire.gossip import CompareMembers
 from ringipam.errors import InUseError
 from ringipam.model.address import address_text
+from ringipam.model.plan import Group
 from sim.cluster import World
 
 
@@ -150,3 +151,19 @@ def test_why_does_not_say_that_the_address_of_a_host_may_be_issued(asked: str) -
     answer(world, "h2", LookAround((), (), {}, {}))
     world.run_for(12_000)
     assert answer(world, asked, Why(address, 5_000))["free"] == f"it is kept for h2, as {HAD}: it can only be claimed"
+
+
+@pytest.mark.feature("virtual")
+@pytest.mark.parametrize("address", ["10.0.0.9", "192.168.7.9"], ids=["inside", "outside"])
+def test_all_hosts_show_that_one_has_the_address_of_a_group_by_itself(address: str) -> None:
+    world = World(copies=2, checked=False)
+    leased(answer(world, "h1", Allocate("first", None, 20_000)))
+    apply(world, "h1", web=Group((f"{address}/24",)))
+    world.run_for(5_000)
+
+    answer(world, "h2", LookAround((), (), {ip(address): OWN}, {}))
+    world.run_for(12_000)
+
+    for host in world.hosts:
+        assert "h2 has the address of group:web itself" in str(answer(world, host, ShowConflicts()))
+        assert "a host has them too" in str(answer(world, host, ShowStatus())["warnings"])

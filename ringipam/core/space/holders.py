@@ -145,6 +145,17 @@ class Holders:
         others = (one for one in filter(None, leases) if one.class_ == "group" or one.host != self._settings.name)
         return [lease for lease in others if not self.may_keep_gateway(lease.at)]
 
+    def beside_host(self, address: int) -> Holder | None:
+        """Return the container or group with an address that a host has by itself. A claim can mean that host."""
+        if (lease := self._leases.covering(address)) is not None:
+            return None if lease.class_ == STATIC or lease.foreign else Holder(lease.id, lease.host, lease)
+        return self.holder(address) if address in self._shared.group_at else None
+
+    def other_machines(self) -> list[Lease]:
+        """The leases that DHCP gives to other hardware, although this host has their address on an interface."""
+        leases = filter(None, map(self._register.at, sorted(self._strangers.leased_own)))
+        return [lease for lease in leases if self._is_other_hardware(self._dhcp_mac(lease.at, lease.id))]
+
     def own_of_another(self, address: int) -> str | None:
         """Return a description of the other host that has an address by itself, or None."""
         need = self._strangers.needed.get(address)
@@ -193,11 +204,10 @@ class Holders:
 
     def check_hardware(self, address: int, holder: str) -> None:
         """Raise an error if DHCP would give a machine an address that other hardware has (S37)."""
-        mac, found, shown = self._shared.mac_of(holder), self._strangers.taken.get(address), address_text(address)
-        pools = (pool for pool in self._shared.pools.all.values() if address in pool.subnet.range)
-        if not mac or not any("dhcp" in pool.announce for pool in pools):
+        mac, found, shown = self._dhcp_mac(address, holder), self._strangers.taken.get(address), address_text(address)
+        if not mac:
             return
-        if address in self._strangers.own and self._strangers.macs and mac not in self._strangers.macs:
+        if address in self._strangers.own and self._is_other_hardware(mac):
             raise InUseError(
                 f"{shown} is this host's own address, and {holder} has {mac}, which no interface here has: correct"
                 " that MAC address, or take the address off this host"
@@ -207,6 +217,14 @@ class Holders:
                 f"{shown} is used by {found.answer}, and {holder} has {mac}. If that is the same machine, name it by"
                 " the MAC address that answers"
             )
+
+    def _dhcp_mac(self, address: int, holder: str) -> str:
+        """Return the MAC address to which DHCP gives an address of a holder, or ""."""
+        pools = (pool for pool in self._shared.pools.all.values() if address in pool.subnet.range)
+        return self._shared.mac_of(holder) if any("dhcp" in pool.announce for pool in pools) else ""
+
+    def _is_other_hardware(self, mac: str) -> bool:
+        return bool(mac and self._strangers.macs) and mac not in self._strangers.macs
 
     def is_gateway_already(self, address: int, owner: str) -> bool:
         """Whether a host other than its owner has an address, or had it lately.
