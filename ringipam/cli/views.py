@@ -123,6 +123,8 @@ def _status(status: View) -> None:
 
 def _why(found: View) -> None:
     held = [f"{lease['id']} ({lease['class']}) on {lease['host']} since {lease['since']}" for lease in found["leases"]]
+    if "used_by" in found:
+        held.append(f"{found['used_by']}, without a lease")
     leases = list(map(Lease.from_json, found["leases"]))
     lines = [
         ("address", found["address"]),

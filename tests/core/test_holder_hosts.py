@@ -167,3 +167,16 @@ def test_all_hosts_show_that_one_has_the_address_of_a_group_by_itself(address: s
     for host in world.hosts:
         assert "h2 has the address of group:web itself" in str(answer(world, host, ShowConflicts()))
         assert "a host has them too" in str(answer(world, host, ShowStatus())["warnings"])
+
+
+@pytest.mark.feature("virtual")
+def test_why_names_who_has_an_address_outside_the_ranges() -> None:
+    world = World(copies=2, checked=False)
+    leased(answer(world, "h1", Allocate("first", None, 20_000)))
+    apply(world, "h1", web=Group(("192.168.7.9/24",)))
+    answer(world, "h2", LookAround((), (), {ip("192.168.7.2"): OWN}, {}))
+    world.run_for(12_000)
+
+    found = [answer(world, "h3", Why(ip(f"192.168.7.{number}"), 5_000)).get("used_by") for number in (9, 2, 3)]
+
+    assert found == ["the group web", f"h2, as {OWN}", None]

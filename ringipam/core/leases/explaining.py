@@ -6,6 +6,8 @@ from collections.abc import Callable, Iterable
 from functools import partial
 from itertools import chain
 
+from msgspec import UNSET
+
 from ringipam.api.host import CheckGateway, GatewayAllowed
 from ringipam.api.leases import LeaseReport
 from ringipam.api.views import ExplanationReport, PastLeaseReport, Why
@@ -176,6 +178,7 @@ class Explaining(Part):
                 past=[PastLeaseReport(*one) for one in past],
                 missing=sorted(map(self.members.title, {*inquiry.silent, *silent})),
                 descriptions=self._descriptions(address, leases),
+                used_by=UNSET if leases else self._user(address) or UNSET,
             ),
         )
 
@@ -188,15 +191,20 @@ class Explaining(Part):
             found[f"{kind} {name}"] = description_in(self.shared.contents, f"{kind}/{name}")
         return {name: text for name, text in found.items() if text}
 
+    def _user(self, address: int) -> str:
+        """What has an address without a lease, also outside the ranges, or ""."""
+        group = self.shared.group_at.get(address)
+        return f"the group {group}" if group else self.use.stranger(address)
+
     def _why_free(self, address: int, owner: str) -> str:
         """What becomes of an address that nobody is known to have."""
         where = self.ranges.of(address)
+        if address not in self.possession.in_conflict and (user := self._user(address)):
+            return f"it is not issued while it is used by {user}"
         if where is None:
             return f"it lies outside {self.ranges}" if self.ranges.all else "this host has no ring"
         if address in self.possession.in_conflict:
             return "it is in doubt: see `ringipam conflicts`"
-        if user := self.use.stranger(address):
-            return f"it is not issued while it is used by {user}"
         rest = next(iter(self.use.resting(address, address + 1)), None) if owner == self.me else None
         rests = f"it rests for {age_text(max(0, rest.until - self.effects.now) / 1000)}" if rest is not None else ""
         claimable = (
