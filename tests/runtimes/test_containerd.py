@@ -185,6 +185,19 @@ def test_an_address_stays_leased_while_its_namespace_is_mounted(alone: Container
     held_is(alone, {})
 
 
+def test_also_if_that_was_mounted_after_the_start(alone: Containerd) -> None:
+    address = alone.run("c")
+    alone.machine.run("ip", "netns", "attach", "c", alone("tasks", "ls").splitlines()[1].split()[1])
+    try:
+        alone.run("other")
+        for name in ("c", "other"):
+            alone("tasks", "rm", "--force", name)
+
+        held_is(alone, {"c": address})
+    finally:
+        alone.machine.run("ip", "netns", "del", "c")
+
+
 @pytest.mark.parametrize("victim", ["containerd-shim-runc-v2", "ctr"])
 def test_a_killed_monitor_or_client_leaks_and_doubles_nothing(alone: Containerd, victim: str) -> None:
     address = alone.attend("c")

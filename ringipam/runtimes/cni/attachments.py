@@ -89,7 +89,7 @@ class Attachments(RuntimeLeases):
         named = at(netns) if is_quick(netns) else await trio.to_thread.run_sync(at, netns)
         if namespace in (named, self.host_netns):
             return False
-        if NETNS_MOUNT in lease.labels and await trio.to_thread.run_sync(self._stays_mounted, lease):
+        if _is_of_ctr(lease) and await trio.to_thread.run_sync(self._stays_mounted, lease):
             return True
         in_use = await self._namespaces.after(searches)
         if in_use is None and self._has_process(lease, netns):
@@ -103,13 +103,17 @@ class Attachments(RuntimeLeases):
 
         Other runtimes send DEL after the end.
         """
-        is_of_ctr = ASKED_FOR in lease.labels and PROCESS_PATH.fullmatch(lease.labels.get(NETNS, "")) is not None
-        return is_of_ctr and await self._namespaces.after(searches) is None
+        return ASKED_FOR in lease.labels and _is_of_ctr(lease) and await self._namespaces.after(searches) is None
 
     def _stays_mounted(self, lease: Lease) -> bool:
-        """Whether the namespace of a lease outlives its processes, so that the next one finds the address there."""
-        mount = lease.labels.get(NETNS_MOUNT)
-        return mount is not None and not self.machine.is_gone_from(mount, lease.labels.get(NETNS_ID, ""))
+        """Whether the namespace of a lease outlives its processes, so that the next one finds the address there.
+
+        If it was mounted only after the ADD, the address is compared, as the kernel reuses the numbers of namespaces.
+        """
+        mount, namespace = lease.labels.get(NETNS_MOUNT), lease.labels.get(NETNS_ID, "")
+        if mount is not None and not self.machine.is_gone_from(mount, namespace):
+            return True
+        return str(lease.address) in self.machine.addresses_if_mounted(namespace)
 
     def _has_process(self, lease: Lease, netns: str) -> bool:
         return not netns and self.machine.names_process(lease.labels.get(NETNS, ""))
@@ -130,4 +134,9 @@ class Attachments(RuntimeLeases):
                 gone.append((lease, namespace))
         in_use = self.machine.in_use() if gone else None
         empty = [] if in_use is None else [lease for lease, namespace in gone if namespace not in in_use - {own}]
-        return [lease for lease in empty if not self._stays_mounted(lease)]
+        return [lease for lease in empty if not (_is_of_ctr(lease) and self._stays_mounted(lease))]
+
+
+def _is_of_ctr(lease: Lease) -> bool:
+    """`ctr` names a namespace by a process, also one that is mounted."""
+    return PROCESS_PATH.fullmatch(lease.labels.get(NETNS, "")) is not None

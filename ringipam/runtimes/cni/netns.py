@@ -5,10 +5,12 @@ from __future__ import annotations
 import os
 import re
 from collections.abc import Iterator
+from contextlib import suppress
 from dataclasses import dataclass
 from ipaddress import IPv6Address
 from pathlib import Path
 
+from ringipam.kernel.namespaces import inside
 from ringipam.node.boot_id import BOOT_ID, boot_id
 
 PROC = Path("/proc")
@@ -104,6 +106,13 @@ class Kernel:
         except OSError:
             return ""
         return next((_unescaped(path) for inode, path in mounts if inode == namespace.partition(":")[2]), "")
+
+    def addresses_if_mounted(self, namespace: str) -> frozenset[str]:
+        """Return the addresses in a mounted namespace, or none without the right to enter it. It needs no thread."""
+        with suppress(OSError):
+            if path := self.mount_of(namespace):
+                return inside(path, lambda: addresses_seen_by(self.proc / "thread-self"))
+        return frozenset()
 
     def names_process(self, path: str) -> bool:
         """Return whether a path is /proc/PID/ns/net of a process that exists, even if /proc hides that."""
