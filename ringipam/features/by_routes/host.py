@@ -27,6 +27,7 @@ from ringipam.api.leases import (
     Release,
 )
 from ringipam.api.request import Answer, Verb
+from ringipam.api.views import ExplanationReport, Why
 from ringipam.core.leases.repeated import asked_again
 from ringipam.core.ring.intervals import difference
 from ringipam.errors import (
@@ -57,6 +58,7 @@ BOOT_ID = Path("/proc/sys/kernel/random/boot_id")
 SEARCH_S = 3.0
 """How long a request waits at most while the network is asked whether a device has an address."""
 NO_RIGHT = "this daemon may not change routes, so it has no addresses that are unique by routes: start it as root"
+ROUTED = "something to which a route leads"
 LOST = (
     "this host has lost its lease, but keeps its route. What has the address here needs no claim until this host"
     " restarts; `ringipam status` says how to free it"
@@ -98,6 +100,8 @@ class ByRoutesAsker:
             case AllocateAll():
                 if sources := {n: scope for n, one in enumerate(verb.requests) if (scope := await self._source(one))}:
                     return AllLeased(await self._lease_all(verb.requests, sources, verb.timeout_ms))
+            case Why():
+                return await _with_routes(await answer_to(self._asker, verb), verb.address)
             case Apply() if verb.plan.group:
                 taken = await trio.to_thread.run_sync(routed, _virtual(verb.plan))  # a table can be large
                 verb = replace(verb, routed=taken)
@@ -264,6 +268,14 @@ class ByRoutesAsker:
                 await self._asker.ask(replace(wanted, dry_run=True, is_new=False))
                 return
             await trio.sleep(SEARCH_S / 100)
+
+
+async def _with_routes(found: ExplanationReport, address: int) -> ExplanationReport:
+    """Add to an answer of `why` that a host which is no member has the address, if a ticket or a route shows that."""
+    is_known = found.range is not None or found.leases or found.used_by
+    if is_known or not await trio.to_thread.run_sync(routed, [address]):
+        return found
+    return replace(found, used_by=ROUTED, free=f"it is not issued while it is used by {ROUTED}")
 
 
 async def _side_by_side(tasks: Iterable[Callable[[], Awaitable[None]]]) -> None:

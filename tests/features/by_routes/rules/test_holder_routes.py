@@ -20,6 +20,7 @@ from ringipam.api.cluster import AddRange, Apply, PlanReport, ShowPlan
 from ringipam.api.host import LookAround
 from ringipam.api.leases import Allocate, ClaimAddress, Leased, Reconcile, Release
 from ringipam.api.request import Answer, Verb
+from ringipam.api.views import ExplanationReport, Why
 from ringipam.core.durable import PutDocument
 from ringipam.core.space.needs import OWN
 from ringipam.core.wire.gossip import DocumentVersion
@@ -59,6 +60,8 @@ class Node:
             self._world.run_for(STEP_MS)  # it is becoming a new peer
         if isinstance(found, RingIpamError):
             raise found
+        if isinstance(verb, Why):
+            return ExplanationReport(**found)
         return PlanReport(**found) if isinstance(verb, ShowPlan) else found
 
 

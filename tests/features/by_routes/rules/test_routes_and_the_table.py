@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import pytest
 from holders import leased
-from test_holder_routes import daemon, in_own_network, run_ip, site
+from test_holder_routes import daemon, in_own_network, publish_elsewhere, run_ip, site
 
 from ringipam.api.leases import Allocate, ClaimAddress
+from ringipam.api.views import Why
 from ringipam.errors import InUseError
-from ringipam.model.address import address_text, parse_cidr
+from ringipam.features.by_routes.tickets import new_ticket
+from ringipam.model.address import address_text, parse_address, parse_cidr
 
 pytestmark = pytest.mark.root
 
@@ -52,5 +54,17 @@ def test_the_routes_of_the_table_that_a_rule_prefers_count_too() -> None:
             for number in range(20):
                 verb = Allocate(f"c{number}", parse_cidr("10.64.0.0/24"), 20_000, settle_ms=100)
                 assert leased(await asker.ask(verb)).at in parse_cidr("10.64.0.0/25").range
+
+    in_own_network(play)
+
+
+def test_why_does_not_call_an_address_free_that_a_host_without_a_ring_has() -> None:
+    async def play() -> None:
+        taken, free = parse_address("10.61.0.9"), parse_address("10.61.0.10")
+        publish_elsewhere(taken, new_ticket(taken, 1, 1).held)
+
+        async with daemon(site(), "h2") as asker:
+            assert (await asker.ask(Why(taken))).used_by == "something to which a route leads"
+            assert not (await asker.ask(Why(free))).used_by
 
     in_own_network(play)
