@@ -12,7 +12,7 @@ def why_owner_is_silent(part: Part, owner: str) -> str:
     """Why the owner of an address did not answer, and what to do."""
     name = name_of(owner) or "the host"
     if part.members.reachable(owner):
-        return f"{name}, which owns the address, has not answered. Repeat the request"
+        return f"{name}, which owns the address, has not answered. Repeat the request, or see its `ringipam conflicts`"
     if after := part.shared.successor_of(owner):
         return (
             f"{owner}, which owns the address, came back as {after}. Once `ringipam list` there shows all that runs"

@@ -103,8 +103,8 @@ class Driver:
         if self._offers[subnet] > OFFERS_MAX:
             del self._offers[subnet]
             raise RequestError(
-                f"Docker does not take the pool {name}, as a route or network of this host overlaps it: name it with"
-                f" --subnet {subnet} instead"
+                f"Docker does not take the pool {name}, as a route or network of this host overlaps it. A bridge needs"
+                f" another pool. For macvlan or ipvlan, name it with --subnet {subnet} instead"
             )
 
     async def _subnet_of(self, name: str) -> str:
