@@ -48,7 +48,7 @@ from ringipam.core.space.usage import Usage
 from ringipam.core.state import State
 from ringipam.core.wire.members import Health, Member, Standing
 from ringipam.model.address import ALL_ADDRESSES, Cidr, Range, address_text
-from ringipam.model.lease import BLOCK, LASTING, Lease, is_device, is_nameless
+from ringipam.model.lease import BLOCK, LASTING, STATIC, Lease, is_device, is_nameless
 
 S = TypeVar("S", bound=ShareReport)
 
@@ -246,7 +246,7 @@ class Views(Part):
         if self.possession.conflicts:
             found.append(f"{len(self.possession.conflicts)} ranges are in doubt: see `ringipam conflicts`")
         if own := sum(1 for _ in self._own_addresses()):
-            found.append(f"{own} addresses have a holder, and a host has them too: see `ringipam conflicts`")
+            found.append(f"{own} leased addresses are also a host's own: see `ringipam conflicts`")
         return found
 
     def _is_default(self, one: Cidr) -> bool:
@@ -325,7 +325,7 @@ class Views(Part):
         return ConflictsReport(shown + [self._stranger(at) for at in self.strangers.taken if self.use.stranger(at)])
 
     def _own_addresses(self) -> Iterator[ConflictReport]:
-        """This host's gateways that somebody has leased, and addresses with a holder that a host has got by itself."""
+        """This host's addresses that somebody has leased, and its leases whose address a host has got by itself."""
         name = self.settings.name
         here = {held.at: (held, "itself") for held in self.use.other_machines()}
         here |= {held.at: (held, "on a bridge") for held in self.use.beside_gateways()}
@@ -333,11 +333,11 @@ class Views(Part):
             advice = f"{name} has the address of {held.id} {how}: give one of them another address"
             yield ConflictReport.of(Range(*held.span), [held], held.since, advice, used_by=str(Need(name, OWN)))
         for address, need in self.strangers.needed.items():
-            if need.use == OWN and address not in here and (holder := self.use.beside_host(address)):
-                advice = f"{need.host} has the address of {holder.id} itself: give one of them another address"
-                leases = [holder.lease] if holder.lease is not None else []
-                since = leases[0].since if leases else self.effects.date(self.effects.now)
-                yield ConflictReport.of(Range(address, address + 1), leases, since, advice, used_by=str(need))
+            lease = self.leases.covering(address)
+            is_known = lease is None or lease.class_ == STATIC or lease.foreign
+            if need.use == OWN and lease is not None and not is_known:
+                advice = f"{need.host} has the address of {lease.id} itself: give one of them another address"
+                yield ConflictReport.of(Range(address, address + 1), [lease], lease.since, advice, used_by=str(need))
 
     def _stranger(self, address: int) -> ConflictReport:
         since = self.effects.date(self.strangers.taken[address].since_ms)

@@ -8,7 +8,7 @@ from solo import ip
 
 from ringipam.api.host import LookAround
 from ringipam.api.leases import Allocate, ClaimAddress, Leased, Release
-from ringipam.api.views import ShowConflicts, ShowStatus, Why
+from ringipam.api.views import ShowStatus, Why
 from ringipam.core.space.lookout import LASTING_MS
 from ringipam.core.space.needs import HAD, OWN
 from ringipam.core.wire.gossip import CompareMembers
@@ -153,30 +153,24 @@ def test_why_does_not_say_that_the_address_of_a_host_may_be_issued(asked: str) -
     assert answer(world, asked, Why(address, 5_000))["free"] == f"it is kept for h2, as {HAD}: it can only be claimed"
 
 
-@pytest.mark.feature("virtual")
-@pytest.mark.parametrize("address", ["10.0.0.9", "192.168.7.9"], ids=["inside", "outside"])
-def test_all_hosts_show_that_one_has_the_address_of_a_group_by_itself(address: str) -> None:
+def test_status_warns_of_a_container_whose_address_a_host_has_got() -> None:
     world = World(copies=2, checked=False)
-    leased(answer(world, "h1", Allocate("first", None, 20_000)))
-    apply(world, "h1", web=Group((f"{address}/24",)))
-    world.run_for(5_000)
+    web = leased(answer(world, "h1", Allocate("web", None, 20_000)))
 
-    answer(world, "h2", LookAround((), (), {ip(address): OWN}, {}))
+    answer(world, "h2", LookAround((), (), {web.at: OWN}, {}))
     world.run_for(12_000)
 
-    for host in world.hosts:
-        assert "h2 has the address of group:web itself" in str(answer(world, host, ShowConflicts()))
-        assert "a host has them too" in str(answer(world, host, ShowStatus())["warnings"])
+    assert "1 leased addresses are also a host's own" in str(answer(world, "h1", ShowStatus())["warnings"])
 
 
 @pytest.mark.feature("virtual")
 def test_why_names_who_has_an_address_outside_the_ranges() -> None:
     world = World(copies=2, checked=False)
     leased(answer(world, "h1", Allocate("first", None, 20_000)))
-    apply(world, "h1", web=Group(("192.168.7.9/24",)))
-    answer(world, "h2", LookAround((), (), {ip("192.168.7.2"): OWN}, {}))
+    apply(world, "h1", web=Group(("192.168.7.8/24", "192.168.7.9/24")))
+    answer(world, "h2", LookAround((), (), dict.fromkeys(map(ip, ("192.168.7.2", "192.168.7.8")), OWN), {}))
     world.run_for(12_000)
 
-    found = [answer(world, "h3", Why(ip(f"192.168.7.{number}"), 5_000)).get("used_by") for number in (9, 2, 3)]
+    found = [answer(world, "h3", Why(ip(f"192.168.7.{number}"), 5_000)).get("used_by") for number in (9, 2, 8, 3)]
 
-    assert found == ["the group web", f"h2, as {OWN}", None]
+    assert found == ["the group web", f"h2, as {OWN}", f"the group web and h2, as {OWN}", None]

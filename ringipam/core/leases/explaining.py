@@ -192,14 +192,15 @@ class Explaining(Part):
         return {name: text for name, text in found.items() if text}
 
     def _user(self, address: int) -> str:
-        """What has an address without a lease, also outside the ranges, or ""."""
+        """What has an address without a lease, also outside the ranges. It is "" for one that is in doubt."""
         group = self.shared.group_at.get(address)
-        return f"the group {group}" if group else self.use.stranger(address)
+        users = group and f"the group {group}", self.use.stranger(address)
+        return "" if address in self.possession.in_conflict else " and ".join(filter(None, users))
 
     def _why_free(self, address: int, owner: str) -> str:
         """What becomes of an address that nobody is known to have."""
         where = self.ranges.of(address)
-        if address not in self.possession.in_conflict and (user := self._user(address)):
+        if user := self._user(address):
             return f"it is not issued while it is used by {user}"
         if where is None:
             return f"it lies outside {self.ranges}" if self.ranges.all else "this host has no ring"

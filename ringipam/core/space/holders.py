@@ -145,12 +145,6 @@ class Holders:
         others = (one for one in filter(None, leases) if one.class_ == "group" or one.host != self._settings.name)
         return [lease for lease in others if not self.may_keep_gateway(lease.at)]
 
-    def beside_host(self, address: int) -> Holder | None:
-        """Return the container or group with an address that a host has by itself. A claim can mean that host."""
-        if (lease := self._leases.covering(address)) is not None:
-            return None if lease.class_ == STATIC or lease.foreign else Holder(lease.id, lease.host, lease)
-        return self.holder(address) if address in self._shared.group_at else None
-
     def other_machines(self) -> list[Lease]:
         """The leases that DHCP gives to other hardware, although this host has their address on an interface."""
         leases = filter(None, map(self._register.at, sorted(self._strangers.leased_own)))

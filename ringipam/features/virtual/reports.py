@@ -108,7 +108,18 @@ class GroupReports(Part):
                 found.append(
                     f"the group {name} can be up twice until {hosts} has confirmed its change to mode majority"
                 )
+            found += self._on_hosts(name, group)
         return found
+
+    def _on_hosts(self, name: str, group: Group) -> list[str]:
+        """Warn of hosts that have an address of a group by themselves. Before Linux 5.18, its host seems to."""
+        holder = name_of(self._groups.seen.get(name, ("", 0))[0])
+        return [
+            f"{host} has {address_text(address)} of the group {name} by itself: remove it there"
+            for address, *_ in group.placed
+            for host in self.strangers.hosts_with(address)
+            if host != holder
+        ]
 
     def _never_up(self, name: str, group: Group) -> str:
         """Why a group stays down until the operator changes something, or ""."""

@@ -11,8 +11,10 @@ from solo import ip
 from test_holder_groups import WEB, ring_with_daemons
 
 from ringipam.api.cluster import AddRange, Apply, Leave, Prime, RemovePeers
+from ringipam.api.host import LookAround
 from ringipam.api.leases import ClaimAddress, Leased
 from ringipam.api.views import ShowStatus
+from ringipam.core.space.needs import OWN
 from ringipam.features.virtual.addresses import INTRODUCED
 from ringipam.features.virtual.requests import ShowGroups
 from ringipam.model.address import parse_cidr
@@ -277,3 +279,18 @@ def test_status_names_the_voters_without_which_a_group_is_down() -> None:
 
     assert daemons.up(OUTSIDE) == []
     assert "most voters are out of reach (h2, h3)" in str(answer(world, "h1", ShowStatus())["warnings"])
+
+
+def test_status_names_a_host_that_has_the_address_of_a_group_by_itself_unless_the_group_is_there() -> None:
+    world, daemons = ring_with_daemons(3, "10.0.0.0/26")
+    apply(world, "h1", web=ON_H1)
+    world.run_for(15_000)
+    assert daemons.up(OUTSIDE) == ["h1"]
+
+    for host in ("h1", "h2"):
+        world.ask(host, LookAround((), (), {OUTSIDE: OWN}, {}))
+    world.run_for(12_000)
+
+    for host in world.hosts:
+        warnings = [text for text in answer(world, host, ShowStatus())["warnings"] if "by itself" in text]
+        assert warnings == ["h2 has 192.0.2.1 of the group web by itself: remove it there"]
