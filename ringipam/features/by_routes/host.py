@@ -42,7 +42,7 @@ from ringipam.errors import (
 from ringipam.features.by_routes.choices import Scope, Single, source_of
 from ringipam.features.by_routes.holdings import Holdings, recorded_again
 from ringipam.features.by_routes.requests import LeaseChecked, RecordLease, is_on_container
-from ringipam.features.by_routes.table import routed
+from ringipam.features.by_routes.table import has_own_route, routed
 from ringipam.features.by_routes.tickets import encoded
 from ringipam.host import Host
 from ringipam.host.keyedlock import KeyedLock
@@ -58,7 +58,6 @@ BOOT_ID = Path("/proc/sys/kernel/random/boot_id")
 SEARCH_S = 3.0
 """How long a request waits at most while the network is asked whether a device has an address."""
 NO_RIGHT = "this daemon may not change routes, so it has no addresses that are unique by routes: start it as root"
-ROUTED = "something to which a route leads"
 LOST = (
     "this host has lost its lease, but keeps its route. What has the address here needs no claim until this host"
     " restarts; `ringipam status` says how to free it"
@@ -101,7 +100,7 @@ class ByRoutesAsker:
                 if sources := {n: scope for n, one in enumerate(verb.requests) if (scope := await self._source(one))}:
                     return AllLeased(await self._lease_all(verb.requests, sources, verb.timeout_ms))
             case Why():
-                return await _with_routes(await answer_to(self._asker, verb), verb.address)
+                return _with_routes(await answer_to(self._asker, verb), verb.address)
             case Apply() if verb.plan.group:
                 taken = await trio.to_thread.run_sync(routed, _virtual(verb.plan))  # a table can be large
                 verb = replace(verb, routed=taken)
@@ -270,12 +269,11 @@ class ByRoutesAsker:
             await trio.sleep(SEARCH_S / 100)
 
 
-async def _with_routes(found: ExplanationReport, address: int) -> ExplanationReport:
-    """Add to an answer of `why` that a host which is no member has the address, if a ticket or a route shows that."""
-    is_known = found.range is not None or found.leases or found.used_by
-    if is_known or not await trio.to_thread.run_sync(routed, [address]):
+def _with_routes(found: ExplanationReport, address: int) -> ExplanationReport:
+    """Add to an answer of `why` that a route leads to just this address, as to a container of a host without a ring."""
+    if found.range is not None or found.leases or found.used_by or not has_own_route(address):
         return found
-    return replace(found, used_by=ROUTED, free=f"it is not issued while it is used by {ROUTED}")
+    return replace(found, used_by="the target of a route", free="a route leads to it, so it is not chosen")
 
 
 async def _side_by_side(tasks: Iterable[Callable[[], Awaitable[None]]]) -> None:

@@ -64,7 +64,7 @@ def test_why_does_not_call_an_address_free_that_a_host_without_a_ring_has() -> N
         publish_elsewhere(taken, new_ticket(taken, 1, 1).held)
 
         async with daemon(site(), "h2") as asker:
-            assert (await asker.ask(Why(taken))).used_by == "something to which a route leads"
+            assert (await asker.ask(Why(taken))).used_by == "the target of a route"
             assert not (await asker.ask(Why(free))).used_by
 
     in_own_network(play)
