@@ -61,7 +61,7 @@ class Holdings:
         self._unchecked: set[str] = set()
         """Leases about which the members are asked at the next request, such as those that were taken again."""
         self._checks = 0
-        """About so many new leases the members are being asked."""
+        """The number of new leases about which the members are being asked."""
         self._ended: set[Ticket] = set()
         """Tickets whose leases were released, or which were given up, since the last comparison."""
         self._failed: set[Ticket] = set()

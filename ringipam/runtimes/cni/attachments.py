@@ -108,12 +108,12 @@ class Attachments(RuntimeLeases):
     def _stays_mounted(self, lease: Lease) -> bool:
         """Whether the namespace of a lease outlives its processes, so that the next one finds the address there.
 
-        If it was mounted only after the ADD, the address is compared, as the kernel reuses the numbers of namespaces.
+        The kernel reuses the numbers of namespaces. So the address is compared, or without the right to, the path.
         """
-        mount, namespace = lease.labels.get(NETNS_MOUNT), lease.labels.get(NETNS_ID, "")
-        if mount is not None and not self.machine.is_gone_from(mount, namespace):
-            return True
-        return str(lease.address) in self.machine.addresses_if_mounted(namespace)
+        namespace = lease.labels.get(NETNS_ID, "")
+        if (addresses := self.machine.addresses_if_mounted(namespace)) is not None:
+            return str(lease.address) in addresses
+        return NETNS_MOUNT in lease.labels and not self.machine.is_gone_from(lease.labels[NETNS_MOUNT], namespace)
 
     def _has_process(self, lease: Lease, netns: str) -> bool:
         return not netns and self.machine.names_process(lease.labels.get(NETNS, ""))

@@ -5,7 +5,6 @@ from __future__ import annotations
 import os
 import re
 from collections.abc import Iterator
-from contextlib import suppress
 from dataclasses import dataclass
 from ipaddress import IPv6Address
 from pathlib import Path
@@ -102,17 +101,19 @@ class Kernel:
     def mount_of(self, namespace: str) -> str:
         """Return a path at which a namespace is mounted, as by `ip netns add`, or ""."""
         try:
-            mounts = NAMESPACE_MOUNT.findall((self.proc / "self/mountinfo").read_text(errors="replace"))
+            mounts = NAMESPACE_MOUNT.findall((self.proc / "self/mountinfo").read_text(errors="surrogateescape"))
         except OSError:
             return ""
         return next((_unescaped(path) for inode, path in mounts if inode == namespace.partition(":")[2]), "")
 
-    def addresses_if_mounted(self, namespace: str) -> frozenset[str]:
-        """Return the addresses in a mounted namespace, or none without the right to enter it. It needs no thread."""
-        with suppress(OSError):
-            if path := self.mount_of(namespace):
-                return inside(path, lambda: addresses_seen_by(self.proc / "thread-self"))
-        return frozenset()
+    def addresses_if_mounted(self, namespace: str) -> frozenset[str] | None:
+        """Return the addresses in a namespace that is mounted. It needs no thread. None if it cannot be entered."""
+        if not (path := self.mount_of(namespace)):
+            return frozenset()
+        try:
+            return inside(path, lambda: addresses_seen_by(self.proc / "thread-self"))
+        except OSError:
+            return None
 
     def names_process(self, path: str) -> bool:
         """Return whether a path is /proc/PID/ns/net of a process that exists, even if /proc hides that."""
