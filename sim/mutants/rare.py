@@ -545,6 +545,6 @@ TESTED = (
         "S37",
         "machine-claims-a-printer",
         "DHCP gives a machine an address for which other hardware answers.",
-        Edit(Holders.check_hardware, "if not mac or", "if True or"),
+        Edit(Holders.check_hardware, "if not mac:", "if True:"),
     ),
 )
