@@ -29,13 +29,14 @@ def source_of(verb: Single, pools: Mapping[str, Pool]) -> Scope | None:
     if isinstance(verb, ClaimAddress):
         only = [Range(verb.address, verb.address + 1)]
         if verb.settle_ms:
-            return Scope(enclosing(verb.address, verb.prefix_len), only, _settle_s(verb, only[0], pools), only)
+            settle_s = longest_wait_s(verb.settle_ms / 1000, only[0], pools)
+            return Scope(enclosing(verb.address, verb.prefix_len), only, settle_s, only)
         pool = next((one for one in pools.values() if verb.address in one.subnet.range), None)
         return None if pool is None else Scope(pool.subnet, only, pool.settle, only)
     avoid = [(address, address + 1) for address in verb.avoid]
     if verb.settle_ms:
         assert verb.subnet is not None
-        subnet, settle_s = verb.subnet, _settle_s(verb, verb.subnet.range, pools)
+        subnet, settle_s = verb.subnet, longest_wait_s(verb.settle_ms / 1000, verb.subnet.range, pools)
     elif verb.pool and (pool := pools.get(verb.pool)):
         subnet, settle_s = pool.subnet, pool.settle
         if not pool.gateway:  # then the first address is the gateway
@@ -47,9 +48,9 @@ def source_of(verb: Single, pools: Mapping[str, Pool]) -> Scope | None:
     return Scope(subnet, difference(accepted, excluded), settle_s, accepted)
 
 
-def _settle_s(verb: Single, span: Range, pools: Mapping[str, Pool]) -> float:
-    """Return the longest wait that the request or a pool there names. All hosts must wait for the slowest route."""
-    return max([verb.settle_ms / 1000, *(one.settle for one in pools.values() if one.subnet.range.intersect(span))])
+def longest_wait_s(settle_s: float, span: Range, pools: Mapping[str, Pool]) -> float:
+    """Return this wait, or a longer one that a pool there names. All hosts must wait for the slowest route."""
+    return max([settle_s, *(one.settle for one in pools.values() if one.subnet.range.intersect(span))])
 
 
 def nth(parts: Sequence[Range], number: int) -> int:

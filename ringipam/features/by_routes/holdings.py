@@ -22,7 +22,7 @@ from msgspec.structs import replace
 
 from ringipam.api.leases import Leased, Leases, Release
 from ringipam.errors import InUseError, NotFoundError, NotReadyError, RequestTimeoutError, RingIpamError, StoreError
-from ringipam.features.by_routes.choices import leftovers, replaced_tickets
+from ringipam.features.by_routes.choices import leftovers, longest_wait_s, replaced_tickets
 from ringipam.features.by_routes.requests import RecordLease, is_on_container
 from ringipam.features.by_routes.table import Table, route_to
 from ringipam.features.by_routes.tickets import Record, Ticket, encoded, may_keep, new_ticket, read_record, read_ticket
@@ -347,8 +347,7 @@ class Holdings:
                     self.compare_soon()  # which publishes its routes, unless it was released meanwhile
                     return
                 table = self.table
-                pools = (await self._plan.read()).pool.values()
-                settle_s = max([settle_s, *(pool.settle for pool in pools if lease.at in pool.subnet.range)])
+                settle_s = longest_wait_s(settle_s, lease.span, (await self._plan.read()).pool)
                 is_taken = encoded(lease.at) in table.numbers() or not table.leads_only_here(lease.at, lease.prefix_len)
                 with suppress(InUseError):
                     if not is_taken and await self.take(wanted, settle_s):

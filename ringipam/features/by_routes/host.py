@@ -42,7 +42,7 @@ from ringipam.errors import (
 from ringipam.features.by_routes.choices import Scope, Single, source_of
 from ringipam.features.by_routes.holdings import Holdings, recorded_again
 from ringipam.features.by_routes.requests import LeaseChecked, RecordLease, is_on_container
-from ringipam.features.by_routes.table import has_own_route, routed
+from ringipam.features.by_routes.table import has_foreign_route, routed
 from ringipam.features.by_routes.tickets import encoded
 from ringipam.host import Host
 from ringipam.host.keyedlock import KeyedLock
@@ -271,7 +271,7 @@ class ByRoutesAsker:
 
 def _with_routes(found: ExplanationReport, address: int) -> ExplanationReport:
     """Add to an answer of `why` that a route leads to just this address, as to a container of a host without a ring."""
-    if found.range is not None or found.leases or found.used_by or not has_own_route(address):
+    if found.range is not None or found.leases or found.used_by or not has_foreign_route(address):
         return found
     return replace(found, used_by="the target of a route", free="a route leads to it, so it is not chosen")
 

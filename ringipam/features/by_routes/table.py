@@ -148,7 +148,7 @@ def routed(addresses: Collection[int]) -> frozenset[int]:
     return frozenset(address for address in addresses if address in learned or encoded(address) in tickets)
 
 
-def has_own_route(address: int) -> bool:
+def has_foreign_route(address: int) -> bool:
     """Return whether a route of another program leads to just this address. It needs only one lookup."""
     with suppress(OSError), Netlink() as netlink:
         return bool(leads_elsewhere(netlink, address))
