@@ -9,7 +9,7 @@ from contextlib import asynccontextmanager, suppress
 from copy import copy
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Any
+from typing import Any, BinaryIO
 
 import trio
 
@@ -150,6 +150,14 @@ def started(*within: str) -> subprocess.Popen[bytes]:
     with process.stdout as said:
         said.readline()
     return process
+
+
+def keep_number(path: str) -> BinaryIO:
+    """Open a namespace, so that the kernel gives its number to no other one. An open file does not count as a use.
+
+    Otherwise a container of another test can get that number, and then this namespace does not seem to be gone.
+    """
+    return open(path, "rb")
 
 
 @dataclass

@@ -7,7 +7,7 @@ from collections.abc import AsyncIterator, Iterator
 from pathlib import Path
 
 import pytest
-from calling import Host, Netns, open_host
+from calling import Host, Netns, keep_number, open_host
 
 
 @pytest.fixture
@@ -20,6 +20,7 @@ async def cni(tmp_path: Path) -> AsyncIterator[Host]:
 def netns() -> Iterator[Netns]:
     found = Netns(f"ringipam-{os.getpid()}")
     found.make()
-    yield found
+    with keep_number(found.path):
+        yield found
     if os.path.exists(found.path):
         found.remove()

@@ -6,7 +6,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from calling import Host, Netns, conf, machine_of, open_host, started
+from calling import Host, Netns, conf, keep_number, machine_of, open_host, started
 
 
 def attachment(container: str, interface: str = "eth0") -> dict[str, str]:
@@ -71,18 +71,18 @@ async def test_with_disablegc_nothing_is_released(used: Host) -> None:
 
 @pytest.mark.root
 async def test_gc_of_one_runtime_keeps_the_address_of_a_container_that_another_one_runs(cni: Host) -> None:
-    container = started("unshare", "-n")
-    try:
-        await cni("ADD", netns=f"/proc/{container.pid}/ns/net")
+    with started("unshare", "-n") as container, keep_number(path := f"/proc/{container.pid}/ns/net"):
+        try:
+            await cni("ADD", netns=path)
 
+            await collect(cni, **{"cni.dev/valid-attachments": []})
+
+            assert len(await cni.leases()) == 1
+        finally:
+            container.kill()
+            container.wait()
         await collect(cni, **{"cni.dev/valid-attachments": []})
-
-        assert len(await cni.leases()) == 1
-    finally:
-        container.kill()
-        container.wait()
-    await collect(cni, **{"cni.dev/valid-attachments": []})
-    assert await cni.leases() == []
+        assert await cni.leases() == []
 
 
 @pytest.mark.root

@@ -236,19 +236,12 @@ async def test_a_mounted_namespace_without_the_address_keeps_no_lease(cni: Host,
 @pytest.mark.root
 async def test_another_namespace_at_the_same_path_is_not_the_containers(cni: Host, netns: Netns) -> None:
     await cni("ADD", netns=netns.path)
-    before = (await cni.leases())[0].labels["ringipam.netns-id"]
-    other = Netns(f"{netns.name}-2")
     netns.remove()
-    other.make()  # so that the new namespace gets another number
     netns.make()
-    try:
-        status = os.stat(netns.path)
-        reaper = cni.reaper()
-        await reaper.check()
-        freed = await reaper.check()
-        assert len(freed) == (f"{status.st_dev}:{status.st_ino}" != before)
-    finally:
-        other.remove()
+    reaper = cni.reaper()
+    await reaper.check()
+
+    assert len(await reaper.check()) == 1
 
 
 @pytest.mark.root
