@@ -8,7 +8,6 @@ import time
 from collections.abc import Callable
 from dataclasses import replace
 from pathlib import Path
-from unittest.mock import Mock
 
 import pytest
 import trio
@@ -196,40 +195,6 @@ async def test_a_process_in_the_namespace_keeps_the_lease_though_its_path_is_gon
         process.wait()
     await reaper.check()
     await reaper.check()
-    assert await cni.leases() == []
-
-
-@pytest.mark.root
-@pytest.mark.parametrize("may_enter", [True, False])
-async def test_the_namespace_of_a_process_that_ended_is_gone_once_it_is_not_mounted(
-    cni: Host, netns: Netns, may_enter: bool, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    if not may_enter:
-        monkeypatch.setattr("ringipam.runtimes.cni.netns.inside", Mock(side_effect=PermissionError))
-    process = netns.process()
-    added = await cni("ADD", netns=f"/proc/{process.pid}/ns/net")
-    await trio.run_process(["ip", "-n", netns.name, "address", "add", added.address, "dev", "lo"])
-    reaper = cni.reaper()
-    assert await reaper.check() == []
-
-    process.kill()
-    process.wait()
-    assert [await reaper.check() for _ in range(3)] == [[]] * 3
-    netns.remove()
-    await reaper.check()
-
-    assert [lease.id for lease in await reaper.check()] == ["c1"]
-
-
-@pytest.mark.root
-async def test_a_mounted_namespace_without_the_address_keeps_no_lease(cni: Host, netns: Netns) -> None:
-    """It may have been made again, with the same name and number."""
-    with netns.process() as process:
-        await cni("ADD", netns=f"/proc/{process.pid}/ns/net")
-        process.kill()
-
-    await cni("DEL", netns="")
-
     assert await cni.leases() == []
 
 

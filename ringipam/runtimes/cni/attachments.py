@@ -108,12 +108,12 @@ class Attachments(RuntimeLeases):
     def _stays_mounted(self, lease: Lease) -> bool:
         """Whether the namespace of a lease outlives its processes, so that the next one finds the address there.
 
-        The kernel reuses the numbers of namespaces. So the address is compared, or without the right to, the path.
+        The kernel reuses the numbers of namespaces. So compare the address. If that cannot be read, compare the path.
         """
-        namespace = lease.labels.get(NETNS_ID, "")
-        if (addresses := self.machine.addresses_if_mounted(namespace)) is not None:
+        namespace, mount = lease.labels.get(NETNS_ID, ""), lease.labels.get(NETNS_MOUNT, "")
+        if (addresses := self.machine.addresses_if_mounted(namespace, mount)) is not None:
             return str(lease.address) in addresses
-        return NETNS_MOUNT in lease.labels and not self.machine.is_gone_from(lease.labels[NETNS_MOUNT], namespace)
+        return bool(mount) and not self.machine.is_gone_from(mount, namespace)
 
     def _has_process(self, lease: Lease, netns: str) -> bool:
         return not netns and self.machine.names_process(lease.labels.get(NETNS, ""))

@@ -101,17 +101,22 @@ class Kernel:
     def mount_of(self, namespace: str) -> str:
         """Return a path at which a namespace is mounted, as by `ip netns add`, or ""."""
         try:
-            mounts = NAMESPACE_MOUNT.findall((self.proc / "self/mountinfo").read_text(errors="surrogateescape"))
+            return self._find_mount(namespace)
         except OSError:
             return ""
+
+    def _find_mount(self, namespace: str) -> str:
+        mounts = NAMESPACE_MOUNT.findall((self.proc / "self/mountinfo").read_text(errors="surrogateescape"))
         return next((_unescaped(path) for inode, path in mounts if inode == namespace.partition(":")[2]), "")
 
-    def addresses_if_mounted(self, namespace: str) -> frozenset[str] | None:
-        """Return the addresses in a namespace that is mounted. It needs no thread. None if it cannot be entered."""
-        if not (path := self.mount_of(namespace)):
-            return frozenset()
+    def addresses_if_mounted(self, namespace: str, last_path: str) -> frozenset[str] | None:
+        """Return the addresses in a mounted namespace, even one without a process. None if they cannot be read.
+
+        All mounts are read only if the namespace is not at `last_path`.
+        """
         try:
-            return inside(path, lambda: addresses_seen_by(self.proc / "thread-self"))
+            path = last_path if self.at(last_path) == namespace else self._find_mount(namespace)
+            return inside(path, lambda: _read_addresses(self.proc / "thread-self")) if path else frozenset()
         except OSError:
             return None
 
@@ -142,11 +147,15 @@ class Kernel:
 
 def addresses_seen_by(process: Path) -> frozenset[str]:
     """Return the addresses in the network namespace of a process or thread in /proc, or none if it has ended."""
-    files = (process / "net" / name for name in ("fib_trie", "if_inet6"))
     try:
-        return listed_addresses("".join(file.read_text(errors="replace") for file in files if file.exists()))
+        return _read_addresses(process)
     except OSError:
         return frozenset()
+
+
+def _read_addresses(process: Path) -> frozenset[str]:
+    files = (process / "net" / name for name in ("fib_trie", "if_inet6"))
+    return listed_addresses("".join(file.read_text(errors="replace") for file in files if file.exists()))
 
 
 def listed_addresses(text: str) -> frozenset[str]:

@@ -1,0 +1,66 @@
+"""A container of `ctr` in a mounted namespace keeps its lease while the address is there, also without a process."""
+
+from __future__ import annotations
+
+import errno
+from pathlib import Path
+from unittest.mock import Mock
+
+import pytest
+import trio
+from calling import Host, Netns
+
+pytestmark = pytest.mark.root
+
+
+@pytest.mark.parametrize("may_enter", [True, False])
+async def test_the_namespace_of_a_process_that_ended_is_gone_once_it_is_not_mounted(
+    cni: Host, netns: Netns, may_enter: bool, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    if not may_enter:
+        monkeypatch.setattr("ringipam.runtimes.cni.netns.inside", Mock(side_effect=PermissionError))
+    process = netns.process()
+    added = await cni("ADD", netns=f"/proc/{process.pid}/ns/net")
+    await trio.run_process(["ip", "-n", netns.name, "address", "add", added.address, "dev", "lo"])
+    reaper = cni.reaper()
+    assert await reaper.check() == []
+
+    process.kill()
+    process.wait()
+    assert [await reaper.check() for _ in range(3)] == [[]] * 3
+    netns.remove()
+    await reaper.check()
+
+    assert [lease.id for lease in await reaper.check()] == ["c1"]
+
+
+async def test_a_mounted_namespace_without_the_address_keeps_no_lease(cni: Host, netns: Netns) -> None:
+    """It may have been made again, with the same name and number."""
+    with netns.process() as process:
+        await cni("ADD", netns=f"/proc/{process.pid}/ns/net")
+        process.kill()
+
+    await cni("DEL", netns="")
+
+    assert await cni.leases() == []
+
+
+@pytest.mark.parametrize("name", ["mountinfo", "fib_trie"])
+async def test_a_file_that_cannot_be_read_does_not_show_that_the_address_is_gone(
+    cni: Host, netns: Netns, name: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    with netns.process() as process:
+        added = await cni("ADD", netns=f"/proc/{process.pid}/ns/net")
+        process.kill()
+    await trio.run_process(["ip", "-n", netns.name, "address", "add", added.address, "dev", "lo"])
+    read_text = Path.read_text
+
+    def failing(path: Path, **options: str) -> str:
+        if path.name == name:
+            raise OSError(errno.EMFILE, "Too many open files")
+        return read_text(path, **options)
+
+    monkeypatch.setattr(Path, "read_text", failing)
+
+    assert (await cni("DEL", netns="")).done
+    assert len(await cni.leases()) == 1
