@@ -42,7 +42,7 @@ from ringipam.errors import (
 from ringipam.features.by_routes.choices import Scope, Single, source_of
 from ringipam.features.by_routes.holdings import Holdings, recorded_again
 from ringipam.features.by_routes.requests import LeaseChecked, RecordLease, is_on_container
-from ringipam.features.by_routes.table import has_foreign_route, routed
+from ringipam.features.by_routes.table import is_routed, routed
 from ringipam.features.by_routes.tickets import encoded
 from ringipam.host import Host
 from ringipam.host.keyedlock import KeyedLock
@@ -100,7 +100,7 @@ class ByRoutesAsker:
                 if sources := {n: scope for n, one in enumerate(verb.requests) if (scope := await self._source(one))}:
                     return AllLeased(await self._lease_all(verb.requests, sources, verb.timeout_ms))
             case Why():
-                return _with_routes(await answer_to(self._asker, verb), verb.address)
+                return await _with_routes(await answer_to(self._asker, verb), verb.address)
             case Apply() if verb.plan.group:
                 taken = await trio.to_thread.run_sync(routed, _virtual(verb.plan))  # a table can be large
                 verb = replace(verb, routed=taken)
@@ -269,11 +269,12 @@ class ByRoutesAsker:
             await trio.sleep(SEARCH_S / 100)
 
 
-def _with_routes(found: ExplanationReport, address: int) -> ExplanationReport:
+async def _with_routes(found: ExplanationReport, address: int) -> ExplanationReport:
     """Add to an answer of `why` that a route leads to just this address, as to a container of a host without a ring."""
-    if found.range is not None or found.leases or found.used_by or not has_foreign_route(address):
+    is_known = found.range is not None or found.leases or found.used_by
+    if is_known or not await trio.to_thread.run_sync(is_routed, address):
         return found
-    return replace(found, used_by="the target of a route", free="a route leads to it, so it is not chosen")
+    return replace(found, used_by="a host that has published it", free="it is not issued while a route leads there")
 
 
 async def _side_by_side(tasks: Iterable[Callable[[], Awaitable[None]]]) -> None:

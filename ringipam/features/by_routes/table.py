@@ -148,10 +148,10 @@ def routed(addresses: Collection[int]) -> frozenset[int]:
     return frozenset(address for address in addresses if address in learned or encoded(address) in tickets)
 
 
-def has_foreign_route(address: int) -> bool:
-    """Return whether a route of another program leads to just this address. It needs only one lookup."""
+def is_routed(address: int) -> bool:
+    """Like `routed`, but all routes are read only if a lookup finds one to just this address, or does not tell."""
     with suppress(OSError), Netlink() as netlink:
-        return bool(leads_elsewhere(netlink, address))
+        return leads_elsewhere(netlink, address) is not False and bool(routed([address]))
     return False
 
 

@@ -58,13 +58,17 @@ def test_the_routes_of_the_table_that_a_rule_prefers_count_too() -> None:
     in_own_network(play)
 
 
-def test_why_does_not_call_an_address_free_that_a_host_without_a_ring_has() -> None:
+@pytest.mark.parametrize("has_vpn", [False, True])
+def test_why_does_not_call_an_address_free_that_a_host_without_a_ring_has(has_vpn: bool) -> None:
     async def play() -> None:
         taken, free = parse_address("10.61.0.9"), parse_address("10.61.0.10")
         publish_elsewhere(taken, new_ticket(taken, 1, 1).held)
+        if has_vpn:
+            run_ip("route add default dev lo table 52", "rule add priority 5270 lookup 52")
 
         async with daemon(site(), "h2") as asker:
-            assert (await asker.ask(Why(taken))).used_by == "the target of a route"
+            assert (await asker.ask(Why(taken))).used_by == "a host that has published it"
             assert not (await asker.ask(Why(free))).used_by
+            assert not (await asker.ask(Why(parse_address("127.0.0.1")))).used_by
 
     in_own_network(play)
