@@ -1,14 +1,17 @@
-"""A container of `ctr` in a mounted namespace keeps its lease while the address is there, also without a process."""
+"""A container in a mounted namespace keeps its lease while the address is there, also without a process."""
 
 from __future__ import annotations
 
 import errno
+import os
 from pathlib import Path
 from unittest.mock import Mock
 
 import pytest
 import trio
-from calling import Host, Netns
+from calling import Host, Netns, started
+
+from ringipam.runtimes.cni.netns import Kernel
 
 pytestmark = pytest.mark.root
 
@@ -64,3 +67,35 @@ async def test_a_file_that_cannot_be_read_does_not_show_that_the_address_is_gone
 
     assert (await cni("DEL", netns="")).done
     assert len(await cni.leases()) == 1
+
+
+async def test_a_lease_that_names_the_mount_goes_to_no_other_container_of_its_name(cni: Host, netns: Netns) -> None:
+    """So does that of an imported container of `ctr`."""
+    added = await cni("ADD", netns=netns.path)
+    await trio.run_process(["ip", "-n", netns.name, "address", "add", added.address, "dev", "lo"])
+    await trio.run_process(["ip", "-n", netns.name, "link", "set", "lo", "up"])
+
+    with started("unshare", "--net") as second:
+        try:
+            refused = await cni("ADD", netns=f"/proc/{second.pid}/ns/net")
+        finally:
+            second.kill()
+    await cni("DEL", netns="")
+
+    assert refused.number == 101
+    assert len(await cni.leases()) == 1
+
+
+async def test_a_daemon_without_the_mounts_of_the_host_looks_at_those_of_process_1(
+    netns: Netns, tmp_path: Path
+) -> None:
+    await trio.run_process(["ip", "-n", netns.name, "address", "add", "10.1.245.2/24", "dev", "lo"])
+    with started("unshare", "--mount", "sh", "-c", 'umount -l /run/netns; exec "$@"', "sh") as daemon:
+        try:
+            for name, target in (("self", daemon.pid), ("1", os.getpid()), ("thread-self", "thread-self")):
+                (tmp_path / name).symlink_to(f"/proc/{target}")
+            kernel = Kernel(tmp_path)
+
+            assert kernel.addresses_if_mounted(kernel.at(netns.path) or "", "") == {"10.1.245.2"}
+        finally:
+            daemon.kill()

@@ -89,7 +89,7 @@ class Attachments(RuntimeLeases):
         named = at(netns) if is_quick(netns) else await trio.to_thread.run_sync(at, netns)
         if namespace in (named, self.host_netns):
             return False
-        if _is_of_ctr(lease) and await trio.to_thread.run_sync(self._stays_mounted, lease):
+        if await trio.to_thread.run_sync(self._stays_mounted, lease):
             return True
         in_use = await self._namespaces.after(searches)
         if in_use is None and self._has_process(lease, netns):
@@ -134,7 +134,7 @@ class Attachments(RuntimeLeases):
                 gone.append((lease, namespace))
         in_use = self.machine.in_use() if gone else None
         empty = [] if in_use is None else [lease for lease, namespace in gone if namespace not in in_use - {own}]
-        return [lease for lease in empty if not (_is_of_ctr(lease) and self._stays_mounted(lease))]
+        return [lease for lease in empty if not self._stays_mounted(lease)]
 
 
 def _is_of_ctr(lease: Lease) -> bool:

@@ -106,8 +106,13 @@ class Kernel:
             return ""
 
     def _find_mount(self, namespace: str) -> str:
-        mounts = NAMESPACE_MOUNT.findall((self.proc / "self/mountinfo").read_text(errors="surrogateescape"))
-        return next((_unescaped(path) for inode, path in mounts if inode == namespace.partition(":")[2]), "")
+        """A daemon in a container may lack the mounts of the host. Process 1 has them, if it is the host's."""
+        for process, root in (("self", ""), ("1", f"{self.proc}/1/root")):
+            mounts = (self.proc / process / "mountinfo").read_text(errors="surrogateescape")
+            for inode, path in NAMESPACE_MOUNT.findall(mounts):
+                if inode == namespace.partition(":")[2]:
+                    return root + _unescaped(path)
+        return ""
 
     def addresses_if_mounted(self, namespace: str, last_path: str) -> frozenset[str] | None:
         """Return the addresses in a mounted namespace, even one without a process. None if they cannot be read.
