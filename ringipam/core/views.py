@@ -48,7 +48,7 @@ from ringipam.core.space.usage import Usage
 from ringipam.core.state import State
 from ringipam.core.wire.members import Health, Member, Standing
 from ringipam.model.address import ALL_ADDRESSES, Cidr, Range, address_text
-from ringipam.model.lease import BLOCK, LASTING, STATIC, Lease, is_device, is_nameless
+from ringipam.model.lease import BLOCK, LASTING, Lease, is_device, is_nameless
 
 S = TypeVar("S", bound=ShareReport)
 
@@ -333,9 +333,7 @@ class Views(Part):
             advice = f"{name} has the address of {held.id} {how}: give one of them another address"
             yield ConflictReport.of(Range(*held.span), [held], held.since, advice, used_by=str(Need(name, OWN)))
         for address, need in self.strangers.needed.items():
-            lease = self.leases.covering(address)
-            is_known = lease is None or lease.class_ == STATIC or lease.foreign
-            if need.use == OWN and lease is not None and not is_known:
+            if need.use == OWN and (lease := self.use.beside_host(address)) is not None:
                 advice = f"{need.host} has the address of {lease.id} itself: give one of them another address"
                 yield ConflictReport.of(Range(address, address + 1), [lease], lease.since, advice, used_by=str(need))
 

@@ -192,10 +192,12 @@ class Explaining(Part):
         return {name: text for name, text in found.items() if text}
 
     def _user(self, address: int) -> str:
-        """What has an address without a lease, also outside the ranges. It is "" for one that is in doubt."""
+        """What has an address without a lease, also outside the ranges, or ""."""
+        if address in self.possession.in_conflict:
+            return ""  # the answer names the conflict instead
         group = self.shared.group_at.get(address)
-        users = group and f"the group {group}", self.use.stranger(address)
-        return "" if address in self.possession.in_conflict else " and ".join(filter(None, users))
+        users = [f"the group {group}" if group else "", self.use.stranger(address)]
+        return " and ".join(filter(None, users))
 
     def _why_free(self, address: int, owner: str) -> str:
         """What becomes of an address that nobody is known to have."""

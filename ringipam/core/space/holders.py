@@ -145,6 +145,11 @@ class Holders:
         others = (one for one in filter(None, leases) if one.class_ == "group" or one.host != self._settings.name)
         return [lease for lease in others if not self.may_keep_gateway(lease.at)]
 
+    def beside_host(self, address: int) -> Lease | None:
+        """Return the lease here that conflicts with a host's own address. A claim does not: it can mean that host."""
+        lease = self._leases.covering(address)
+        return None if lease is None or lease.class_ == STATIC or lease.foreign else lease
+
     def other_machines(self) -> list[Lease]:
         """The leases that DHCP gives to other hardware, although this host has their address on an interface."""
         leases = filter(None, map(self._register.at, sorted(self._strangers.leased_own)))

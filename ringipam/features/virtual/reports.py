@@ -112,7 +112,10 @@ class GroupReports(Part):
         return found
 
     def _on_hosts(self, name: str, group: Group) -> list[str]:
-        """Warn of hosts that have an address of a group by themselves. Before Linux 5.18, its host seems to."""
+        """Warn of hosts that have an address of a group as their own.
+
+        The group's host is skipped: before Linux 5.18, our address looks like its own.
+        """
         holder = name_of(self._groups.seen.get(name, ("", 0))[0])
         return [
             f"{host} has {address_text(address)} of the group {name} by itself: remove it there"
