@@ -12,6 +12,7 @@ from contextlib import asynccontextmanager
 from typing import Any
 
 from ringipam.api.request import Report, Verb
+from ringipam.host import presence
 from ringipam.host.announcements import Announcements
 from ringipam.host.journal import Line
 from ringipam.host.strangers import Surroundings
@@ -59,7 +60,7 @@ class Host:
 @asynccontextmanager
 async def open_network(node: Node, log: Sequence[Line]) -> AsyncIterator[Host]:
     """Look for strangers, and announce the addresses of features, during the block."""
-    with Netlink() as netlink, Changes(INTERFACES) as changes:
+    with Netlink() as netlink, Changes(INTERFACES) as changes, presence.announced():
         host = Host(node, AddressTable(netlink, changes), log)
         async with running() as nursery:
             if host.announcements.is_able:

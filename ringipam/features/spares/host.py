@@ -11,7 +11,7 @@ import trio
 from ringipam.api.leases import Allocate, AllocateBlock, Leases
 from ringipam.errors import RingIpamError
 from ringipam.features.spares.requests import AddressesReport, KeepSpares, ShowSpares, SpareReport
-from ringipam.host import Host
+from ringipam.host import Host, presence
 from ringipam.host.upkeep import answer_to, going_on, logger, running
 from ringipam.kernel import addresses as kernel
 from ringipam.kernel.addresses import (
@@ -231,6 +231,8 @@ class SpareKeeper:
         """Remove what belongs to no place and was not claimed, announce what is there, and begin to add the rest."""
         belong = {address for place in self._places.values() for address in place.addresses} | {*claimed}
         ended = [one for one in self._there if one.address not in belong]
+        if ended and not presence.is_alone():
+            ended = [one for one in ended if one.address in self._first]
         used = {one.address for one in used_addresses(self._sockets)} if ended else set()
         self._left = sorted(one.address for one in ended if one.address in used)  # else a service would lose it
         for one in ended:

@@ -7,6 +7,7 @@ import shutil
 import signal
 import subprocess
 import sys
+import time
 from collections import Counter
 from collections.abc import Iterator
 from contextlib import ExitStack
@@ -15,6 +16,7 @@ from pathlib import Path
 import pytest
 from lab import Host, Lab, entering, fill, leases_of, run, until
 
+from ringipam.features.virtual.host import LEFTOVER_S
 from ringipam.kernel.addresses import SPARE, add_address, delete_address, present_addresses
 from ringipam.kernel.links import set_down, set_up
 from ringipam.kernel.namespaces import inside
@@ -234,3 +236,32 @@ def test_a_host_that_only_votes_now_says_that_it_cannot_remove_its_spare_address
 
         until("it says so", lambda: "cannot remove its spare addresses" in str(host.view("status")["warnings"]))
         assert on_interfaces(host)
+
+
+def test_a_trial_on_the_same_host_leaves_spare_and_virtual_addresses_alone(tmp_path: Path) -> None:
+    virtual = "192.168.77.100"
+    with Lab(tmp_path, 1, "192.168.77.128/29") as lab:
+        (host,) = lab.hosts
+        run(*entering(lab.switch), "ip", "address", "add", f"{ROUTER}/24", "dev", "br0")
+        host.launch()
+        (host.directory / "plan").write_text(f'{PLAN.replace("/26", "/29")}[group.web]\naddresses = ["{virtual}/24"]')
+        host.cli("apply", str(host.directory / "plan"), "--yes")
+        until("two stand by", lambda: [one["state"] for one in shown(host)].count("standby") == 2, 60)
+        until("the group is up", lambda: virtual in run(*host.inside, "ip", "address"), 60)
+        spares = on_interfaces(host)
+        trial = Host(lab, 2, host.namespace, tmp_path)
+
+        with subprocess.Popen([*host.inside, "ip", "monitor", "address"], stdout=subprocess.PIPE, text=True) as monitor:
+            try:
+                trial.launch("--listen", "127.0.0.1:7000")
+                (trial.directory / "plan").write_text('[group.own]\naddresses = ["192.168.77.101/24"]')
+                trial.cli("apply", str(trial.directory / "plan"), "--yes")
+                until("its group is up", lambda: "192.168.77.101" in run(*host.inside, "ip", "address"), 60)
+                time.sleep(LEFTOVER_S + 1)
+                assert trial.stop() == 0
+            finally:
+                monitor.kill()
+            deleted = [line for line in monitor.communicate()[0].splitlines() if line.startswith("Deleted")]
+
+        assert [line for line in deleted if "192.168.77.101" not in line] == []
+        assert on_interfaces(host) == spares
