@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection
+from collections.abc import Collection, Mapping
 from socket import if_indextoname
 
+from ringipam.core.ring.intervals import difference
 from ringipam.kernel.netlink import Netlink
 from ringipam.kernel.routes import PROTOCOL, routes
-from ringipam.model.address import Cidr, parse_cidr
+from ringipam.model.address import Cidr, Range, parse_cidr
 from ringipam.model.config import Config
+from ringipam.model.plan import Pool
 
 SHORTEST = {4: 8, 6: 16}
 """Routes to even larger networks are parts of a default route, as VPN clients set them."""
@@ -16,8 +18,8 @@ PRIVATE = tuple(map(parse_cidr, ("10.0.0.0/8", "172.16.0.0/12", "100.64.0.0/10",
 """RFC 1918, and RFC 6598."""
 
 
-def overlaps(config: Config) -> list[str]:
-    """Return a warning for each route that overlaps a range and is not excluded.
+def overlaps(config: Config) -> dict[str, Range]:
+    """Return a warning for each route that overlaps a range and is not excluded, with the common addresses.
 
     Routes to single hosts are ignored, and those without a gateway to a whole range or the default subnet, as they
     usually lead to containers. Routing daemons bring our own routes back from the other hosts. So those to the same
@@ -37,8 +39,8 @@ def overlaps(config: Config) -> list[str]:
                 and not (config.routes == "export" and route.gateway is not None)
             }
     except OSError:
-        return []
-    found = []
+        return {}
+    found = {}
     for one in config.ranges:
         for to, device, is_direct in foreign:
             common = one.range.intersect(to.range)
@@ -49,12 +51,17 @@ def overlaps(config: Config) -> list[str]:
             text = f"this host has a route to {to} (device {device}), which overlaps {one}"
             if to.range.covers(one.range):
                 free = free_range(one, [other for other, *_ in foreign])
-                found.append(f"{text}: if something uses addresses there, choose another --iprange{free}")
+                text = f"{text}: if something uses addresses there, choose another --iprange{free}"
             else:
-                found.append(
-                    f"{text}: if that is not the containers' own network, keep its addresses out with --exclude"
-                )
+                text = f"{text}: if that is not the containers' own network, keep its addresses out with --exclude"
+            found[text] = common
     return found
+
+
+def unplanned(found: Mapping[str, Range], pools: Collection[Pool]) -> list[str]:
+    """Return the warnings that the address plan does not answer: pools that are announced are meant to be there."""
+    meant = [pool.subnet.range for pool in pools if pool.announce or not pool.managed]
+    return [text for text, common in found.items() if difference([common], meant)]
 
 
 def free_range(like: Cidr, taken: Collection[Cidr]) -> str:

@@ -22,12 +22,13 @@ from ringipam.core.rng import Rng
 from ringipam.core.settings import Settings
 from ringipam.errors import NotReadyError, RingIpamError, StoreError
 from ringipam.model.config import Config, format_endpoint
+from ringipam.model.plan import Pool
 from ringipam.node.clock import Clock
 from ringipam.node.credentials import Credentials
 from ringipam.node.disk import Disk, open_disk
 from ringipam.node.driver import Driver
 from ringipam.node.environment import Environment
-from ringipam.node.hostroutes import overlaps
+from ringipam.node.hostroutes import overlaps, unplanned
 from ringipam.node.identity import initial_changes, settings
 from ringipam.node.past import PastLeases
 from ringipam.node.ratelimit import Log, RateLimitedLog
@@ -273,8 +274,11 @@ class Node(DualStack):
                 self._log.warning("the disk works again")
                 return stored, pause_s
 
+    def _pools(self) -> list[Pool]:
+        return list(self._backend.pools.values()) if isinstance(self._backend, Driver) else []
+
     async def _check_routes(self) -> None:
         warnings = await self._environment.in_thread(overlaps, self.config, abandon_on_cancel=True)
-        self.warning_sources.append(lambda: warnings)
+        self.warning_sources.append(lambda: unplanned(warnings, self._pools()))
         for text in warnings:
             self._log.warning("%s", text)

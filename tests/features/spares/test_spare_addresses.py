@@ -128,6 +128,13 @@ def test_a_service_makes_an_address_active_and_another_one_replaces_it(site: Sit
     until("the surplus is given up", lambda: len(site.states(host)) == 2)
 
 
+def test_status_does_not_warn_that_the_pool_lies_in_the_network_of_the_hosts(site: Site) -> None:
+    host = site.lab.hosts[0]
+
+    assert "which overlaps" in host.log, "as there was no plan at the start"
+    assert "which overlaps" not in str(host.view("status")["warnings"])
+
+
 def test_d9_an_address_of_a_stranger_is_left_alone_and_shown(site: Site) -> None:
     hosts = site.lab.hosts
     conflicts = [one for host in hosts for one in host.view("conflicts")["conflicts"]]
