@@ -565,8 +565,11 @@ def test_nor_the_address_of_a_host_unless_it_is_that_machine(is_this_host: bool)
 
 
 @pytest.mark.parametrize("is_this_host", [False, True])
-def test_a_host_that_gets_the_address_of_another_machine_later_shows_that(is_this_host: bool) -> None:
-    network, address = with_machine("01", ("dhcp",)), ip("10.0.0.5")
+@pytest.mark.parametrize("announce", [("dhcp",), ()])
+def test_a_host_that_gets_the_address_of_another_machine_later_shows_that(
+    is_this_host: bool, announce: tuple[str, ...]
+) -> None:
+    network, address = with_machine("01", announce), ip("10.0.0.5")
     network.solo.ask(ClaimAddress("machine:m1", address, 24, 5_000))
     network.look()
 

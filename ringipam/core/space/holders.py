@@ -151,9 +151,9 @@ class Holders:
         return None if lease is None or lease.class_ == STATIC or lease.foreign else lease
 
     def other_machines(self) -> list[Lease]:
-        """The leases that DHCP gives to other hardware, although this host has their address on an interface."""
+        """The leases of machines with other hardware whose address this host has on an interface."""
         leases = filter(None, map(self._register.at, sorted(self._strangers.leased_own)))
-        return [lease for lease in leases if self._is_other_hardware(self._dhcp_mac(lease.at, lease.id))]
+        return [lease for lease in leases if self._is_other_hardware(self._shared.mac_of(lease.id))]
 
     def own_of_another(self, address: int) -> str | None:
         """Return a description of the other host that has an address by itself, or None."""
