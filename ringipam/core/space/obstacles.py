@@ -12,7 +12,7 @@ from ringipam.model.address import Range
 
 LEAVING = "this host is leaving the ring: allocate on another"
 HAS_FREE = "has some free"
-STRANGERS = "other devices use what is free: see `ringipam conflicts`"
+STRANGERS = "other devices or the hosts use what is free: see `ringipam conflicts` and `ringipam why`"
 REFUSALS = {
     Denial.NO_SPACE: "none free",
     Denial.IN_USE: "in use there",
