@@ -12,9 +12,11 @@ from test_lost_disks import OTHERS, user_forgotten
 from test_replicas import SOON_MS, allocate, world_of
 
 from ringipam.api.cluster import Rejoin, RemovePeers, Resolve
+from ringipam.api.host import LookAround
 from ringipam.api.leases import Allocate, AllocateBlock, ClaimAddress, Leased, LeaseList, Leases, Release
 from ringipam.api.request import Verb
-from ringipam.api.views import ShowConflicts
+from ringipam.api.views import ShowConflicts, Why
+from ringipam.core.space.needs import OWN
 from ringipam.core.wire.space import Dispute
 from ringipam.errors import RequestTimeoutError
 from ringipam.model.address import Cidr, address_text, parse_cidr
@@ -63,6 +65,19 @@ def test_a_claim_of_an_address_in_conflict_says_why_it_has_waited_in_vain() -> N
     answer(world, "h1", Release("moves"))
 
     assert "ringipam conflicts" in str(answer(world, "h1", ClaimAddress("next", address, 27, 3_000)))
+
+
+def test_why_names_a_host_that_has_an_address_in_conflict_as_its_own() -> None:
+    world, address = conflict()
+    answer(world, "h1", Release("moves"))
+    world.network.mend_all()
+    answer(world, "h2", Release("stays"))
+    answer(world, "h2", LookAround(needs={address: OWN}))
+    world.run_for(20_000)
+
+    found = answer(world, "h1", Why(address, 3_000))
+
+    assert found["used_by"] == f"h2, as {OWN} (it is in doubt: see `ringipam conflicts`)"
 
 
 def test_an_address_in_conflict_is_free_once_the_other_host_was_removed() -> None:

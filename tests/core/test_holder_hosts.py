@@ -174,3 +174,12 @@ def test_why_names_who_has_an_address_outside_the_ranges() -> None:
     found = [answer(world, "h3", Why(ip(f"192.168.7.{number}"), 5_000)).get("used_by") for number in (9, 2, 8, 3)]
 
     assert found == ["the group web", f"h2, as {OWN}", f"the group web and h2, as {OWN}", None]
+
+
+def test_why_does_not_say_that_the_first_address_of_the_range_may_be_issued() -> None:
+    world = World(copies=2, checked=False)
+    subnet = leased(answer(world, "h1", Allocate("first", None, 20_000))).subnet
+
+    found = answer(world, "h1", Why(ip(str(subnet.network_address)), 5_000))
+
+    assert found["free"] == f"it is the network or broadcast address of {subnet}"

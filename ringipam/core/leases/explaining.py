@@ -28,6 +28,7 @@ from ringipam.model.plan import description_in
 
 READS_MAX = 100
 """Questions of other hosts that wait for the disk. A hostile member could otherwise send them without end."""
+IN_DOUBT = "it is in doubt: see `ringipam conflicts`"
 
 Found = Callable[[list[Lease], set[str]], None]
 """Gets the leases of an address, and the peers that have not answered."""
@@ -193,11 +194,9 @@ class Explaining(Part):
 
     def _user(self, address: int) -> str:
         """What has an address without a lease, also outside the ranges, or ""."""
-        if address in self.possession.in_conflict:
-            return ""  # the answer names the conflict instead
         group = self.shared.group_at.get(address)
-        users = [f"the group {group}" if group else "", self.use.stranger(address)]
-        return " and ".join(filter(None, users))
+        users = " and ".join(filter(None, [f"the group {group}" if group else "", self.use.stranger(address)]))
+        return f"{users} ({IN_DOUBT})" if users and address in self.possession.in_conflict else users
 
     def _why_free(self, address: int, owner: str) -> str:
         """What becomes of an address that nobody is known to have."""
@@ -207,7 +206,9 @@ class Explaining(Part):
         if where is None:
             return f"it lies outside {self.ranges}" if self.ranges.all else "this host has no ring"
         if address in self.possession.in_conflict:
-            return "it is in doubt: see `ringipam conflicts`"
+            return IN_DOUBT
+        if address not in where.issuable:
+            return f"it is the network or broadcast address of {where}"
         rest = next(iter(self.use.resting(address, address + 1)), None) if owner == self.me else None
         rests = f"it rests for {age_text(max(0, rest.until - self.effects.now) / 1000)}" if rest is not None else ""
         claimable = (
