@@ -316,6 +316,19 @@ async def test_a_caller_that_is_not_seen_from_here_has_no_namespace_that_could_b
     assert "ringipam.netns-id" not in lease.labels
 
 
+@pytest.mark.root
+async def test_a_del_without_a_namespace_keeps_the_lease_of_a_running_process_without_the_address(cni: Host) -> None:
+    """A sandbox or virtual machine takes the address off the interface, and answers for it itself."""
+    with started("unshare", "--net") as container:
+        try:
+            await cni("ADD", netns=f"/proc/{container.pid}/ns/net")
+
+            assert (await cni("DEL", netns="")).done
+            assert len(await cni.leases()) == 1
+        finally:
+            container.kill()
+
+
 async def test_a_del_without_a_namespace_keeps_the_lease_of_a_process_that_runs_unseen(
     cni: Host, monkeypatch: pytest.MonkeyPatch
 ) -> None:

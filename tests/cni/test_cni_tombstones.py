@@ -166,6 +166,9 @@ async def test_one_that_turns_up_late_takes_nothing_from_the_container_that_was_
 
             for netns in (since, ""):
                 await cni("ADD", netns=since)
+                if not netns:  # such a DEL also comes for a container that goes on
+                    processes[1].kill()
+                    processes[1].wait()
                 leave(left, netns=netns)
                 await cni.plugin.tombstones.clear()
                 assert await cni.leases() == []

@@ -89,6 +89,8 @@ class Attachments(RuntimeLeases):
         named = at(netns) if is_quick(netns) else await trio.to_thread.run_sync(at, netns)
         if namespace in (named, self.host_netns):
             return False
+        if not netns and _is_of_ctr(lease) and at(lease.labels[NETNS]) == namespace:
+            return True  # it is still running, and may have moved the address into a network stack of its own
         if await trio.to_thread.run_sync(self._stays_mounted, lease):
             return True
         in_use = await self._namespaces.after(searches)
