@@ -377,7 +377,7 @@ class Views(Part):
         others = (f". To end the lease of {one.id}, {step}" for one in held if (step := instead_of_release(one)))
         return (
             f"shown by {conflict.source}; nothing is issued there. If two containers or networks use an address, remove"
-            " one of them. Release its lease, but never one of Docker's driver, which does that itself. Then `ringipam"
+            " one of them. Release its lease, but never that of a container of Docker's driver. Then `ringipam"
             " conflicts resolve` the address: first with --take on the host that keeps it, then on the others"
         ) + "".join(islice(others, 2))
 
