@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 import trio
-from calling import Host, Netns, conf, machine_of, open_host, started
+from calling import Host, Netns, conf, keep_number, machine_of, open_host, started
 
 from ringipam.api.leases import Leases, Release
 from ringipam.api.request import Answer, Verb
@@ -196,6 +196,26 @@ async def test_a_process_in_the_namespace_keeps_the_lease_though_its_path_is_gon
     await reaper.check()
     await reaper.check()
     assert await cni.leases() == []
+
+
+@pytest.mark.root
+async def test_a_process_that_has_left_its_namespace_keeps_the_lease_while_it_runs(cni: Host) -> None:
+    """A server that sandboxes itself goes on to use the sockets that it has opened there."""
+    command = ["unshare", "--net", "sh", "-c", "echo; read line; exec unshare --net sh -c 'echo; read line'"]
+    with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, bufsize=0) as server:
+        assert server.stdin is not None
+        assert server.stdout is not None
+        server.stdout.readline()
+        with keep_number(path := f"/proc/{server.pid}/ns/net"):
+            await cni("ADD", netns=path)
+            server.stdin.write(b"\n")
+            server.stdout.readline()
+            reaper = cni.reaper()
+
+            assert [await reaper.check() for _ in range(3)] == [[]] * 3
+            server.kill()
+            server.wait()
+            assert [len(await reaper.check()) for _ in range(2)] == [0, 1]
 
 
 @pytest.mark.root

@@ -89,8 +89,8 @@ class Attachments(RuntimeLeases):
         named = at(netns) if is_quick(netns) else await trio.to_thread.run_sync(at, netns)
         if namespace in (named, self.host_netns):
             return False
-        if not netns and _is_of_ctr(lease) and at(lease.labels[NETNS]) == namespace:
-            return True  # it is still running, and may have moved the address into a network stack of its own
+        if not netns and self._is_task_running(lease):
+            return True
         if await trio.to_thread.run_sync(self._stays_mounted, lease):
             return True
         in_use = await self._namespaces.after(searches)
@@ -106,6 +106,14 @@ class Attachments(RuntimeLeases):
         Other runtimes send DEL after the end.
         """
         return ASKED_FOR in lease.labels and _is_of_ctr(lease) and await self._namespaces.after(searches) is None
+
+    def _is_task_running(self, lease: Lease) -> bool:
+        """Whether the process that an ADD of `ctr` has named still runs, outside the host's namespace.
+
+        A sandbox may have moved the address into its own network stack, or left the namespace with an open socket.
+        If another container has got the number of that process, the lease stays until that one ends.
+        """
+        return _is_of_ctr(lease) and self.machine.at(lease.labels[NETNS]) not in (None, "", self.host_netns)
 
     def _stays_mounted(self, lease: Lease) -> bool:
         """Whether the namespace of a lease outlives its processes, so that the next one finds the address there.
@@ -136,7 +144,7 @@ class Attachments(RuntimeLeases):
                 gone.append((lease, namespace))
         in_use = self.machine.in_use() if gone else None
         empty = [] if in_use is None else [lease for lease, namespace in gone if namespace not in in_use - {own}]
-        return [lease for lease in empty if not self._stays_mounted(lease)]
+        return [lease for lease in empty if not (self._is_task_running(lease) or self._stays_mounted(lease))]
 
 
 def _is_of_ctr(lease: Lease) -> bool:

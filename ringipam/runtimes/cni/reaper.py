@@ -13,6 +13,7 @@ recorded the boot id, and the network namespace if it could identify that for su
     must find this, so that a runtime that moves or recreates something has finished by then.
 
     * If the kernel reuses the number of the namespace, the container seems to be running, never gone.
+    * If the path names a process, the lease stays while that runs, in whatever namespace but the host's.
     * The lease stays while any process has its address. One from an old disk can name an earlier namespace.
     * If /proc does not show every thread (those of other users, hidepid), nothing is released.
     * An ADD records a namespace only if the daemon sees the process that executed the plugin, and the path leads to
