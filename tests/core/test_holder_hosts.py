@@ -14,6 +14,7 @@ from ringipam.core.space.needs import HAD, OWN
 from ringipam.core.wire.gossip import CompareMembers
 from ringipam.errors import InUseError
 from ringipam.model.address import address_text
+from ringipam.model.lease import NAMED, VIA
 from ringipam.model.plan import Group
 from sim.cluster import World
 
@@ -161,6 +162,22 @@ def test_status_warns_of_a_container_whose_address_a_host_has_got() -> None:
     world.run_for(12_000)
 
     assert "1 leased addresses are also a host's own" in str(answer(world, "h1", ShowStatus())["warnings"])
+
+
+@pytest.mark.parametrize(
+    ("labels", "is_shown"),
+    [({VIA: "cni", NAMED: "1"}, True), ({VIA: "docker"}, True), ({VIA: "docker", NAMED: "1"}, False), ({}, False)],
+)
+def test_conflicts_shows_a_container_whose_address_is_on_a_bridge_of_its_host(
+    labels: dict[str, str], is_shown: bool
+) -> None:
+    """An auxiliary address of Docker, or one that was allocated by hand, can be meant for that bridge."""
+    world = World(copies=2, checked=False)
+    web = leased(answer(world, "h1", Allocate("web", None, 20_000, labels=labels)))
+
+    answer(world, "h1", LookAround((), ((web.block,),), {web.at: OWN}, {}))
+
+    assert in_doubt(world, "h1") == [str(web.address)] * is_shown
 
 
 @pytest.mark.feature("virtual")

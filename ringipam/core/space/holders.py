@@ -140,10 +140,17 @@ class Holders:
         return holder is None or (holder.lease is None and address not in self.configured)
 
     def beside_gateways(self) -> list[Lease]:
-        """The lasting leases whose address is a gateway on a bridge here. One that was claimed here means this host."""
-        leases = (self._register.at(at) for at in self._strangers.on_bridges() if at not in self.configured)
-        others = (one for one in filter(None, leases) if one.class_ == "group" or one.host != self._settings.name)
-        return [lease for lease in others if not self.may_keep_gateway(lease.at)]
+        """The leases whose address is a gateway on a bridge here.
+
+        One that was claimed or allocated by hand here can mean this host, and so can an auxiliary address of Docker.
+        """
+        there = [at for at in self._strangers.on_bridges() if at not in self.configured]
+        lasting = filter(None, map(self._register.at, there))
+        others = (one for one in lasting if one.class_ == "group" or one.host != self._settings.name)
+        here = filter(None, map(self._leases.at, there))
+        local = (one for one in here if one.class_ == "container" and not is_gateway_id(one.id))
+        of_runtimes = (one for one in local if one.via == "cni" or (one.via == "docker" and not one.is_named))
+        return [*(lease for lease in others if not self.may_keep_gateway(lease.at)), *of_runtimes]
 
     def beside_host(self, address: int) -> Lease | None:
         """Return the lease here that conflicts with a host's own address. A claim does not: it can mean that host."""
