@@ -12,9 +12,9 @@ from contextlib import asynccontextmanager
 from typing import Any
 
 from ringipam.api.request import Report, Verb
-from ringipam.host import presence
 from ringipam.host.announcements import Announcements
 from ringipam.host.journal import Line
+from ringipam.host.presence import Presence
 from ringipam.host.strangers import Surroundings
 from ringipam.host.upkeep import PlanReader, logger, running
 from ringipam.kernel.addresses import AddressTable
@@ -29,12 +29,13 @@ from ringipam.server.routes import Asker, Route
 class Host:
     """A running node and the network of its host. Features meet here, as they do not import each other."""
 
-    def __init__(self, node: Node, table: AddressTable, log: Sequence[Line] = ()) -> None:
+    def __init__(self, node: Node, table: AddressTable, presence: Presence, log: Sequence[Line] = ()) -> None:
         self.node = node
         self.config = node.config
         """As it was at the start."""
         self.plan = PlanReader(node)
         self.table = table
+        self.presence = presence
         self.announcements = Announcements(table)
         self.surroundings = Surroundings(node, table, self.announcements)
         self.takes_addresses = False
@@ -60,8 +61,8 @@ class Host:
 @asynccontextmanager
 async def open_network(node: Node, log: Sequence[Line]) -> AsyncIterator[Host]:
     """Look for strangers, and announce the addresses of features, during the block."""
-    with Netlink() as netlink, Changes(INTERFACES) as changes, presence.announced():
-        host = Host(node, AddressTable(netlink, changes), log)
+    with Netlink() as netlink, Changes(INTERFACES) as changes, Presence() as presence:
+        host = Host(node, AddressTable(netlink, changes), presence, log)
         async with running() as nursery:
             if host.announcements.is_able:
                 await nursery.start(host.announcements.run)
@@ -69,7 +70,9 @@ async def open_network(node: Node, log: Sequence[Line]) -> AsyncIterator[Host]:
             host.warn_by(host.surroundings.warnings)
             if not host.config.voter and may_change_routes():
                 host.takes_addresses = host.announcements.is_able
-                if not host.takes_addresses:
+                if host.takes_addresses:
+                    presence.show()
+                else:
                     logger.info(
                         "this host takes no virtual or spare addresses, as that needs the capability CAP_NET_RAW"
                     )

@@ -3,35 +3,43 @@
 The kernel marks an address as ringipam's, but not as that of one daemon. So while another daemon is running, a marked
 address that this one does not know is no leftover, and stays.
 
-Each daemon binds an abstract Unix socket. That belongs to the network namespace, and ends with its process. Any user
-can bind such a name, but gains nothing: a virtual address ends by itself, and a socket keeps a spare one anyway.
+Each daemon that takes addresses binds an abstract Unix socket. That belongs to the network namespace, and ends with its
+process. Any user can bind such a name. That only keeps leftover spare addresses, which count as the host's own.
 """
 
 from __future__ import annotations
 
 import secrets
 import socket
-from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from contextlib import suppress
 from pathlib import Path
+
+import trio
+
+from ringipam.kernel.netlink import WithSocket
 
 PREFIX = b"ringipam-daemon-"
 SOCKETS = Path("/proc/thread-self/net/unix")
 """Lists an abstract name with a leading `@` (proc(5))."""
+BELIEVE_S = 5.0
+"""How long another daemon counts as running. A host can have thousands of sockets."""
 
 
-@contextmanager
-def announced() -> Iterator[None]:
-    """Show this daemon to the others during the block."""
-    with socket.socket(socket.AF_UNIX) as sign:
+class Presence(WithSocket):
+    def __init__(self) -> None:
+        self._socket = socket.socket(socket.AF_UNIX)
+        self._name = PREFIX + secrets.token_hex(8).encode()
+        self._shared_until_s = 0.0
+
+    def show(self) -> None:
+        """Let the other daemons see this one."""
         with suppress(OSError):  # a security policy may forbid it
-            sign.bind(b"\0" + PREFIX + secrets.token_hex(8).encode())
-        yield
+            self._socket.bind(b"\0" + self._name)
 
-
-def is_alone() -> bool:
-    """Return whether no other daemon is running here. The caller must be `announced`."""
-    try:
-        return SOCKETS.read_bytes().count(b" @" + PREFIX) <= 1
-    except OSError:
-        return True
+    def is_alone(self) -> bool:
+        """Return whether no other daemon that takes addresses is running here."""
+        now_s = trio.current_time()
+        with suppress(OSError):
+            if now_s >= self._shared_until_s and b" @" + PREFIX in SOCKETS.read_bytes().replace(self._name, b""):
+                self._shared_until_s = now_s + BELIEVE_S
+        return now_s >= self._shared_until_s

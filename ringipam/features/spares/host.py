@@ -11,7 +11,7 @@ import trio
 from ringipam.api.leases import Allocate, AllocateBlock, Leases
 from ringipam.errors import RingIpamError
 from ringipam.features.spares.requests import AddressesReport, KeepSpares, ShowSpares, SpareReport
-from ringipam.host import Host, presence
+from ringipam.host import Host
 from ringipam.host.upkeep import answer_to, going_on, logger, running
 from ringipam.kernel import addresses as kernel
 from ringipam.kernel.addresses import (
@@ -196,8 +196,8 @@ class SpareKeeper:
         self._tests = answer.tests
         if state != self._done_for:
             self._set_places([Spare(*one) for one in answer.places])
-            self._configure(answer.claimed)
-            self._has_begun, self._done_for = True, None if self._left else state
+            is_done = self._configure(answer.claimed)
+            self._has_begun, self._done_for = True, state if is_done else None
         if answer.wanted and not self._is_leasing:
             self._is_leasing = True
             self._nursery.start_soon(self._lease, answer.wanted)
@@ -227,11 +227,15 @@ class SpareKeeper:
         for first in self._tries.keys() - self._places.keys():
             self._tries.pop(first).cancel()
 
-    def _configure(self, claimed: Iterable[int]) -> None:
-        """Remove what belongs to no place and was not claimed, announce what is there, and begin to add the rest."""
+    def _configure(self, claimed: Iterable[int]) -> bool:
+        """Remove what belongs to no place and was not claimed, announce what is there, and begin to add the rest.
+
+        Returns False if an address has to stay for now, as a service uses it, or it may be another daemon's.
+        """
         belong = {address for place in self._places.values() for address in place.addresses} | {*claimed}
         ended = [one for one in self._there if one.address not in belong]
-        if ended and not presence.is_alone():
+        is_shared = bool(ended) and not self._host.presence.is_alone()
+        if is_shared:
             ended = [one for one in ended if one.address in self._first]
         used = {one.address for one in used_addresses(self._sockets)} if ended else set()
         self._left = sorted(one.address for one in ended if one.address in used)  # else a service would lose it
@@ -249,6 +253,7 @@ class SpareKeeper:
             else:
                 for one in wanted:
                     self._announcements.put(one)
+        return not (self._left or is_shared)
 
     def _interfaces(self, place: Spare) -> list[Interface]:
         """Return the addresses of a place with their device, or none if this host is not on their network."""

@@ -17,7 +17,7 @@ from ringipam.errors import RingIpamError
 from ringipam.features.virtual.checks import Commands, Health, HookRunner
 from ringipam.features.virtual.collector import collect_neighbours
 from ringipam.features.virtual.requests import KeepGroups
-from ringipam.host import Host, presence
+from ringipam.host import Host
 from ringipam.host.upkeep import answer_to, going_on, logger, now_s, running
 from ringipam.kernel.addresses import (
     VIRTUAL,
@@ -182,7 +182,9 @@ class GroupKeeper:
         self._allowed = allowed
         if now_s() < self._leftover_until_s:  # of the process before: the core can still renew them, and they end soon
             tagged = set()
-        elif (unknown := {place for place in tagged if place.address not in devices}) and not presence.is_alone():
+        elif (
+            unknown := {place for place in tagged if place.address not in devices}
+        ) and not self._host.presence.is_alone():
             tagged -= unknown
         self._remove((tagged | self._up.keys()) - wanted.keys())  # the kernel has ended some
         for place in preceding(there) & wanted.keys() & self._up.keys():

@@ -272,3 +272,20 @@ def test_a_trial_on_the_same_host_leaves_spare_and_virtual_addresses_alone(tmp_p
 
         assert [line for line in deleted if "192.168.77.101" not in line] == []
         assert on_interfaces(host) == spares
+
+
+def test_addresses_without_a_lease_are_removed_once_the_other_daemon_has_ended(tmp_path: Path) -> None:
+    with Lab(tmp_path, 1, "192.168.77.128/29") as lab:
+        (host,) = lab.hosts
+        run(*entering(lab.switch), "ip", "address", "add", f"{ROUTER}/24", "dev", "br0")
+        host.launch()
+        (host.directory / "plan").write_text(PLAN.replace("/26", "/29"))
+        host.cli("apply", str(host.directory / "plan"), "--yes")
+        until("two stand by", lambda: [one["state"] for one in shown(host)].count("standby") == 2, 60)
+        trial = Host(lab, 2, host.namespace, tmp_path)
+        trial.launch("--listen", "127.0.0.1:7000")
+
+        host.stop()
+
+        until("the trial takes them for leftovers", lambda: not on_interfaces(host), 60)
+        assert trial.stop() == 0
