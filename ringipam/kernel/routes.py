@@ -172,6 +172,14 @@ def leads_elsewhere(netlink: Netlink, address: int, within: Cidr | None = None) 
     return None
 
 
+def has_host_route(netlink: Netlink, address: int) -> bool:
+    """Return whether a lookup finds a route of another program to just this address. Local ones do not count."""
+    with ignoring(*REFUSED):
+        bits = 8 * len(pack_address(address))
+        return any(length == bits and kind == UNICAST for length, kind, _ in _foreign(netlink, address))
+    return False
+
+
 def parts_elsewhere(netlink: Netlink, within: Cidr) -> list[Range]:
     """Return the parts of a network that have a more specific route, which is not ours. It reads all routes."""
     found = routes(netlink, 0, [family_number(within.start)])

@@ -274,7 +274,7 @@ async def _with_routes(found: ExplanationReport, address: int) -> ExplanationRep
     is_known = found.range is not None or found.leases or found.used_by
     if is_known or not await trio.to_thread.run_sync(is_routed, address):
         return found
-    return replace(found, used_by="a host that has published it", free="it is not issued while a route leads there")
+    return replace(found, used_by="whatever its route leads to", free="it is not issued while a route leads there")
 
 
 async def _side_by_side(tasks: Iterable[Callable[[], Awaitable[None]]]) -> None:

@@ -20,6 +20,7 @@ from ringipam.kernel.routes import (
     Route,
     RouteChanges,
     delete_route,
+    has_host_route,
     leads_elsewhere,
     parts_elsewhere,
     routes,
@@ -149,9 +150,11 @@ def routed(addresses: Collection[int]) -> frozenset[int]:
 
 
 def is_routed(address: int) -> bool:
-    """Like `routed`, but all routes are read only if a lookup finds one to just this address, or does not tell."""
+    """Return whether another program has a route to just this address. All are read only if a lookup cannot tell."""
     with suppress(OSError), Netlink() as netlink:
-        return leads_elsewhere(netlink, address) is not False and bool(routed([address]))
+        if leads_elsewhere(netlink, address) is None:
+            return bool(routed([address]))
+        return has_host_route(netlink, address)
     return False
 
 

@@ -67,7 +67,9 @@ def test_why_does_not_call_an_address_free_that_a_host_without_a_ring_has(has_vp
             run_ip("route add default dev lo table 52", "rule add priority 5270 lookup 52")
 
         async with daemon(site(), "h2") as asker:
-            assert (await asker.ask(Why(taken))).used_by == "a host that has published it"
+            assert (await asker.ask(Why(taken))).used_by == "whatever its route leads to"
+            run_ip("route add 10.61.0.11 dev lo table 52" if has_vpn else "route add 10.61.0.11 dev lo")
+            assert (await asker.ask(Why(parse_address("10.61.0.11")))).used_by
             assert not (await asker.ask(Why(free))).used_by
             assert not (await asker.ask(Why(parse_address("127.0.0.1")))).used_by
 
