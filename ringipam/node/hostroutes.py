@@ -59,7 +59,7 @@ def overlaps(config: Config) -> dict[str, Range]:
 
 
 def unplanned(found: Mapping[str, Range], pools: Collection[Pool]) -> list[str]:
-    """Return the warnings that the address plan does not answer: pools that are announced are meant to be there."""
+    """Return the warnings that the address plan does not answer. Announced and unmanaged pools belong in a LAN."""
     meant = [pool.subnet.range for pool in pools if pool.announce or not pool.managed]
     return [text for text, common in found.items() if difference([common], meant)]
 

@@ -9,11 +9,13 @@ from unittest.mock import Mock
 
 import pytest
 import trio
-from calling import Host, Netns, started
+from calling import Host, Netns, conf, started
 
 from ringipam.runtimes.cni.netns import Kernel
 
 pytestmark = pytest.mark.root
+OWN = conf(ipam={"subnet": "10.1.244.0/24"})
+"""Other tests expect that no process has an address of the default subnet."""
 
 
 @pytest.mark.parametrize("may_enter", [True, False])
@@ -23,7 +25,7 @@ async def test_the_namespace_of_a_process_that_ended_is_gone_once_it_is_not_moun
     if not may_enter:
         monkeypatch.setattr("ringipam.runtimes.cni.netns.inside", Mock(side_effect=PermissionError))
     process = netns.process()
-    added = await cni("ADD", netns=f"/proc/{process.pid}/ns/net")
+    added = await cni("ADD", OWN, netns=f"/proc/{process.pid}/ns/net")
     await trio.run_process(["ip", "-n", netns.name, "address", "add", added.address, "dev", "lo"])
     reaper = cni.reaper()
     assert await reaper.check() == []
@@ -40,10 +42,10 @@ async def test_the_namespace_of_a_process_that_ended_is_gone_once_it_is_not_moun
 async def test_a_mounted_namespace_without_the_address_keeps_no_lease(cni: Host, netns: Netns) -> None:
     """It may have been made again, with the same name and number."""
     with netns.process() as process:
-        await cni("ADD", netns=f"/proc/{process.pid}/ns/net")
+        await cni("ADD", OWN, netns=f"/proc/{process.pid}/ns/net")
         process.kill()
 
-    await cni("DEL", netns="")
+    await cni("DEL", OWN, netns="")
 
     assert await cni.leases() == []
 
@@ -53,7 +55,7 @@ async def test_a_file_that_cannot_be_read_does_not_show_that_the_address_is_gone
     cni: Host, netns: Netns, name: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     with netns.process() as process:
-        added = await cni("ADD", netns=f"/proc/{process.pid}/ns/net")
+        added = await cni("ADD", OWN, netns=f"/proc/{process.pid}/ns/net")
         process.kill()
     await trio.run_process(["ip", "-n", netns.name, "address", "add", added.address, "dev", "lo"])
     read_text = Path.read_text
@@ -65,22 +67,22 @@ async def test_a_file_that_cannot_be_read_does_not_show_that_the_address_is_gone
 
     monkeypatch.setattr(Path, "read_text", failing)
 
-    assert (await cni("DEL", netns="")).done
+    assert (await cni("DEL", OWN, netns="")).done
     assert len(await cni.leases()) == 1
 
 
 async def test_a_lease_that_names_the_mount_goes_to_no_other_container_of_its_name(cni: Host, netns: Netns) -> None:
-    """So does that of an imported container of `ctr`."""
-    added = await cni("ADD", netns=netns.path)
+    """The lease of an imported container of `ctr` names the mount."""
+    added = await cni("ADD", OWN, netns=netns.path)
     await trio.run_process(["ip", "-n", netns.name, "address", "add", added.address, "dev", "lo"])
     await trio.run_process(["ip", "-n", netns.name, "link", "set", "lo", "up"])
 
     with started("unshare", "--net") as second:
         try:
-            refused = await cni("ADD", netns=f"/proc/{second.pid}/ns/net")
+            refused = await cni("ADD", OWN, netns=f"/proc/{second.pid}/ns/net")
         finally:
             second.kill()
-    await cni("DEL", netns="")
+    await cni("DEL", OWN, netns="")
 
     assert refused.number == 101
     assert len(await cni.leases()) == 1

@@ -199,4 +199,4 @@ def test_why_does_not_say_that_the_first_address_of_the_range_may_be_issued() ->
 
     found = answer(world, "h1", Why(ip(str(subnet.network_address)), 5_000))
 
-    assert found["free"] == f"it is the network or broadcast address of {subnet}"
+    assert found["free"] == f"it is an end of {subnet}, which is never issued"

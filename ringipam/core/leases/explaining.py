@@ -208,7 +208,7 @@ class Explaining(Part):
         if address in self.possession.in_conflict:
             return IN_DOUBT
         if address not in where.issuable:
-            return f"it is the network or broadcast address of {where}"
+            return f"it is an end of {where}, which is never issued"
         rest = next(iter(self.use.resting(address, address + 1)), None) if owner == self.me else None
         rests = f"it rests for {age_text(max(0, rest.until - self.effects.now) / 1000)}" if rest is not None else ""
         claimable = (

@@ -140,17 +140,12 @@ class Holders:
         return holder is None or (holder.lease is None and address not in self.configured)
 
     def beside_gateways(self) -> list[Lease]:
-        """The leases whose address is a gateway on a bridge here.
-
-        One that was claimed or allocated by hand here can mean this host, and so can an auxiliary address of Docker.
-        """
+        """The leases that conflict with a gateway on a bridge here. One that was claimed here means this host."""
         there = [at for at in self._strangers.on_bridges() if at not in self.configured]
         lasting = filter(None, map(self._register.at, there))
         others = (one for one in lasting if one.class_ == "group" or one.host != self._settings.name)
-        here = filter(None, map(self._leases.at, there))
-        local = (one for one in here if one.class_ == "container" and not is_gateway_id(one.id))
-        of_runtimes = (one for one in local if one.via == "cni" or (one.via == "docker" and not one.is_named))
-        return [*(lease for lease in others if not self.may_keep_gateway(lease.at)), *of_runtimes]
+        containers = filter(_is_in_container, filter(None, map(self._leases.at, there)))
+        return [*(lease for lease in others if not self.may_keep_gateway(lease.at)), *containers]
 
     def beside_host(self, address: int) -> Lease | None:
         """Return the lease here that conflicts with a host's own address. A claim does not: it can mean that host."""
@@ -367,3 +362,9 @@ class Holders:
     def _leased(self) -> list[Range]:
         """The addresses of all leases that lie in the cluster's ranges; of a block only the first."""
         return list(to_ranges(sorted(address for address in self._leases.addresses() if self._ranges.of(address))))
+
+
+def _is_in_container(lease: Lease) -> bool:
+    """Whether an address cannot be meant for the host. One that Docker names can be an auxiliary address."""
+    is_of_runtime = lease.via == "cni" or (lease.via == "docker" and not lease.is_named)
+    return is_of_runtime and lease.class_ == "container" and not is_gateway_id(lease.id)

@@ -106,7 +106,7 @@ class Kernel:
             return ""
 
     def _find_mount(self, namespace: str) -> str:
-        """A daemon in a container may lack the mounts of the host. Process 1 has them, if it is the host's."""
+        """Like `mount_of`, but raises OSError. A daemon in a container may lack mounts that process 1 has."""
         for process, root in (("self", ""), ("1", f"{self.proc}/1/root")):
             mounts = (self.proc / process / "mountinfo").read_text(errors="surrogateescape")
             for inode, path in NAMESPACE_MOUNT.findall(mounts):
