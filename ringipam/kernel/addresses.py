@@ -7,9 +7,10 @@ import os
 import re
 import struct
 from collections.abc import Collection, Iterable, Sequence
+from contextlib import suppress
 from typing import NamedTuple
 
-from ringipam.kernel.links import index_of, keep_secondary_addresses
+from ringipam.kernel.links import index_of, keep_secondary_addresses, links
 from ringipam.kernel.netlink import (
     ADDRESSES,
     CREATE,
@@ -33,7 +34,7 @@ VIRTUAL, SPARE = 201, 202
 FOREVER = 0xFFFFFFFF
 
 NEW_ADDRESS, DELETE_ADDRESS, GET_ADDRESS = 20, 21, 22
-ADDRESS, LOCAL, LIFETIMES, FLAGS, TAG = 1, 2, 6, 8, 11
+ADDRESS, LOCAL, LIFETIMES, FLAGS, NAMESPACE, TAG = 1, 2, 6, 8, 10, 11
 SECONDARY = TEMPORARY = 0x01  # for IPv4, and for IPv6
 UNCHECKED, DEPRECATED, TENTATIVE, PERMANENT, ROUTELESS = 0x02, 0x20, 0x40, 0x80, 0x200
 HEAD = struct.Struct("=BBBBI")
@@ -70,6 +71,22 @@ class Present(NamedTuple):
 def present_addresses(netlink: Netlink) -> list[Present]:
     """Return all addresses of this host, also those that are not ready for use."""
     return [_read(entry) for entry in netlink.ask(GET_ADDRESS, bytes(HEAD.size), DUMP)]
+
+
+def addresses_behind(netlink: Netlink) -> dict[int, int]:
+    """Return the addresses in the namespaces to which a running veth leads, each with the number of that veth.
+
+    It needs `CAP_NET_ADMIN`, but no process or mount: an open socket is enough to keep a namespace.
+    """
+    ports = {link.namespace: link.number for link in links(netlink) if link.kind == "veth" and link.is_running}
+    found: dict[int, int] = {}
+    for namespace, port in ports.items():
+        if namespace is not None:
+            with suppress(OSError):  # it has ended, or the right is missing
+                entries = netlink.ask(GET_ADDRESS, bytes(HEAD.size) + attribute(NAMESPACE, namespace), DUMP)
+                there = (entry for entry in entries if NAMESPACE in attributes(entry, HEAD.size))
+                found |= {_read(entry).interface.address: port for entry in there}
+    return found
 
 
 def _read(entry: bytes) -> Present:

@@ -8,7 +8,7 @@ from collections.abc import Iterable, Sequence
 import trio
 
 from ringipam.model.lease import Lease
-from ringipam.runtimes.engine import addresses_in_containers
+from ringipam.runtimes.engine import addresses_behind_ports, addresses_in_containers
 from ringipam.runtimes.search import SharedSearch
 from ringipam.server.questions import leases_of, release
 from ringipam.server.routes import Asker
@@ -26,8 +26,9 @@ class RuntimeLeases:
         self.asker = asker
         self._via = via
         self._addresses = SharedSearch(addresses_in_containers)
+        self._behind_ports = SharedSearch(addresses_behind_ports)
         self._kept_for: dict[str, str] = {}
-        """Number of a lease → the process for which it was kept, so that the log says that once."""
+        """Number of a lease → the process or interface for which it was kept, so that the log says that once."""
 
     async def of(self, holder: str | None = None) -> list[Lease]:
         """Return the leases of `holder`, or of all holders."""
@@ -38,12 +39,23 @@ class RuntimeLeases:
         processes = await self._addresses.after(self._addresses.begun) if leases else {}
         found = [lease for lease in leases if lease.at in processes]
         for lease in found:
-            if self._kept_for.get(lease.lease) != (process := processes[lease.at]):
-                self._kept_for[lease.lease] = process
-                _log.info(
-                    "kept %s: its container is gone, but process %s still has that address", lease.interface, process
-                )
+            self._keep(lease, f"process {processes[lease.at]}")
         return {lease.at for lease in found}
+
+    async def in_use_or_connected(self, leases: Sequence[Lease]) -> set[int]:
+        """Like `in_use`, and those in a namespace to which a veth leads. For runtimes that leave their interfaces."""
+        used = await self.in_use(leases)
+        rest = [lease for lease in leases if lease.at not in used]
+        ports = await self._behind_ports.after(self._behind_ports.begun) if rest else {}
+        for lease in (one for one in rest if one.at in ports):
+            self._keep(lease, f"the namespace behind interface {ports[lease.at]}")
+            used.add(lease.at)
+        return used
+
+    def _keep(self, lease: Lease, user: str) -> None:
+        if self._kept_for.get(lease.lease) != user:
+            self._kept_for[lease.lease] = user
+            _log.info("kept %s: its container is gone, but %s still has that address", lease.interface, user)
 
     async def release(self, lease: Lease) -> bool:
         """Release a lease by its number (safety.md S22). Returns False if it was released already."""

@@ -315,6 +315,7 @@ def in_model(engine_api: Callable[[Path], object]) -> Any:
         for place, name, value in (
             (trio.to_thread, "run_sync", inline),
             (engine, "_addresses_in_containers", dict),
+            (engine, "_addresses_behind_ports", dict),
             (cni_plugin, "caller_process", lambda: 7),
             (tombstones, "TICK_NS", 1 << 62),
             (tombstones, "CHECK_INTERVAL_S", 20),

@@ -73,13 +73,14 @@ class Attachments(RuntimeLeases):
 
         * the process of the ADD's path, if the namespace is unknown or not every thread can be seen
         * any process with the address, as the labels may be those of an earlier container, or come from an old disk
+        * any namespace with the address to which a veth leads
         """
         searches = self._namespaces.begun
         of_this_boot = [one for one in leases if one.labels.get(BOOT, "") == self.boot]
         used = {one.at for one in of_this_boot if await self._is_used_where_it_was(one, netns, searches)}
         if not netns:
             used |= {one.at for one in of_this_boot if await self._may_run_unseen(one, searches)}
-            used |= await self.in_use([one for one in of_this_boot if one.at not in used])
+            used |= await self.in_use_or_connected([one for one in of_this_boot if one.at not in used])
         return [lease for lease in of_this_boot if lease.at in used]
 
     async def _is_used_where_it_was(self, lease: Lease, netns: str, searches: int) -> bool:

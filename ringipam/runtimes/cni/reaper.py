@@ -15,6 +15,7 @@ recorded the boot id, and the network namespace if it could identify that for su
     * If the kernel reuses the number of the namespace, the container seems to be running, never gone.
     * If the path names a process, the lease stays while that runs, in whatever namespace but the host's.
     * The lease stays while any process has its address. One from an old disk can name an earlier namespace.
+    * It also stays while a veth leads to a namespace with its address, which an open socket is enough to keep.
     * If /proc does not show every thread (those of other users, hidepid), nothing is released.
     * An ADD records a namespace only if the daemon sees the process that executed the plugin, and the path leads to
       the same namespace from there. A daemon in its own process namespace would see no containers at all.
@@ -71,7 +72,7 @@ class Reaper:
         present = [lease for lease in leases if self._can_judge(lease)]
         gone = await self._leases.without_container(present) if present else []
         due = self._abandoned.update(gone, self._check_interval_s)
-        used = await self._leases.in_use(due)
+        used = await self._leases.in_use_or_connected(due)
         due = [lease for lease in due if lease.at not in used]
         if trio.current_time() >= self._after_s:
             due += [lease for lease in leases if self._is_of_earlier_boot(lease)]
