@@ -92,6 +92,9 @@ class Kernel:
     def is_gone_from(self, path: str, namespace: str) -> bool:
         return self.paths.get(path) != namespace
 
+    def addresses_if_mounted(self, namespace: str, last_path: str) -> frozenset[str]:
+        return frozenset()  # these runtimes remove their interfaces
+
     def in_use(self) -> set[str]:
         return {self.own(), *self.running}
 

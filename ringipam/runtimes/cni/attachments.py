@@ -65,37 +65,39 @@ class Attachments(RuntimeLeases):
         if errors:
             raise errors[0]
 
-    async def used_elsewhere(self, leases: Iterable[Lease], netns: str) -> list[Lease]:
-        """Return the leases whose address a process still has in their namespace, unless that is the one at `netns`.
+    async def used_elsewhere(self, leases: Iterable[Lease], netns: str, *, may_stay: bool = False) -> list[Lease]:
+        """Return the leases whose address is still in their namespace, unless that is the one at `netns`.
 
         A main plugin removes an interface only from the namespace that its call names. The address is compared, as the
-        kernel reuses the numbers of namespaces. A call that names none has removed nothing. Then these count too:
+        kernel reuses the numbers of namespaces. If the call names none, or the address `may_stay`, these count too:
 
         * the process of the ADD's path, if the namespace is unknown or not every thread can be seen
         * any process with the address, as the labels may be those of an earlier container, or come from an old disk
-        * any namespace with the address to which a veth leads
+
+        A mount or a veth counts only outside `netns`: a runtime deletes that after its DEL, unless a process is there.
         """
-        searches = self._namespaces.begun
+        searches, cleared = self._namespaces.begun, "" if may_stay else netns
         of_this_boot = [one for one in leases if one.labels.get(BOOT, "") == self.boot]
-        used = {one.at for one in of_this_boot if await self._is_used_where_it_was(one, netns, searches)}
-        if not netns:
+        used = {one.at for one in of_this_boot if await self._is_used_where_it_was(one, netns, cleared, searches)}
+        if not cleared:
             used |= {one.at for one in of_this_boot if await self._may_run_unseen(one, searches)}
-            used |= await self.in_use_or_connected([one for one in of_this_boot if one.at not in used])
+            find = self.in_use if netns else self.in_use_or_connected
+            used |= await find([one for one in of_this_boot if one.at not in used])
         return [lease for lease in of_this_boot if lease.at in used]
 
-    async def _is_used_where_it_was(self, lease: Lease, netns: str, searches: int) -> bool:
+    async def _is_used_where_it_was(self, lease: Lease, netns: str, cleared: str, searches: int) -> bool:
         if (namespace := lease.labels.get(NETNS_ID)) is None:
-            return self._has_process(lease, netns)
+            return self._has_process(lease, cleared)
         at = self.machine.at
         named = at(netns) if is_quick(netns) else await trio.to_thread.run_sync(at, netns)
-        if namespace in (named, self.host_netns):
+        if namespace == self.host_netns or (cleared and namespace == named):
             return False
-        if not netns and self._is_task_running(lease):
+        if not cleared and self._is_task_running(lease):
             return True
-        if await trio.to_thread.run_sync(self._stays_mounted, lease):
+        if namespace != named and await trio.to_thread.run_sync(self._stays_mounted, lease):
             return True
         in_use = await self._namespaces.after(searches)
-        if in_use is None and self._has_process(lease, netns):
+        if in_use is None and self._has_process(lease, cleared):
             return True
         if in_use is not None and namespace not in in_use:
             return False

@@ -181,10 +181,9 @@ class Plugin:
         async with self._leases.locks.of(call.container):
             held = await self._leases.held(call, network.name)
             may_stay = call.undoes_add or any(str(lease.address) in call.addresses for lease in held)
-            cleared = "" if may_stay else call.netns
-            if used := await self._leases.used_elsewhere(held, cleared):
+            if used := await self._leases.used_elsewhere(held, call.netns, may_stay=may_stay):
                 await trio.sleep(ENDING_S)
-                used = await self._leases.used_elsewhere(used, cleared)
+                used = await self._leases.used_elsewhere(used, call.netns, may_stay=may_stay)
             held = [lease for lease in held if lease not in used]
             ended = [lease for lease in held if not self._is_of_a_later_add(lease, call)]
             try:
