@@ -21,11 +21,13 @@ from ringipam.kernel.netlink import WithSocket
 PREFIX = b"ringipam-daemon-"
 SOCKETS = Path("/proc/thread-self/net/unix")
 """Lists an abstract name with a leading `@` (proc(5))."""
-BELIEVE_S = 5.0
+RECHECK_S = 5.0
 """How long another daemon counts as running. A host can have thousands of sockets."""
 
 
 class Presence(WithSocket):
+    """This daemon, as the others in its network namespace see it."""
+
     def __init__(self) -> None:
         self._socket = socket.socket(socket.AF_UNIX)
         self._name = PREFIX + secrets.token_hex(8).encode()
@@ -41,5 +43,5 @@ class Presence(WithSocket):
         now_s = trio.current_time()
         with suppress(OSError):
             if now_s >= self._shared_until_s and b" @" + PREFIX in SOCKETS.read_bytes().replace(self._name, b""):
-                self._shared_until_s = now_s + BELIEVE_S
+                self._shared_until_s = now_s + RECHECK_S
         return now_s >= self._shared_until_s

@@ -7,7 +7,6 @@ import os
 import re
 import struct
 from collections.abc import Collection, Iterable, Sequence
-from contextlib import suppress
 from typing import NamedTuple
 
 from ringipam.kernel.links import index_of, keep_secondary_addresses, links
@@ -34,7 +33,7 @@ VIRTUAL, SPARE = 201, 202
 FOREVER = 0xFFFFFFFF
 
 NEW_ADDRESS, DELETE_ADDRESS, GET_ADDRESS = 20, 21, 22
-ADDRESS, LOCAL, LIFETIMES, FLAGS, NAMESPACE, TAG = 1, 2, 6, 8, 10, 11
+ADDRESS, LOCAL, LIFETIMES, FLAGS, NETNS_ID, TAG = 1, 2, 6, 8, 10, 11
 SECONDARY = TEMPORARY = 0x01  # for IPv4, and for IPv6
 UNCHECKED, DEPRECATED, TENTATIVE, PERMANENT, ROUTELESS = 0x02, 0x20, 0x40, 0x80, 0x200
 HEAD = struct.Struct("=BBBBI")
@@ -73,19 +72,19 @@ def present_addresses(netlink: Netlink) -> list[Present]:
     return [_read(entry) for entry in netlink.ask(GET_ADDRESS, bytes(HEAD.size), DUMP)]
 
 
-def addresses_behind(netlink: Netlink) -> dict[int, int]:
-    """Return the addresses in the namespaces to which a running veth leads, each with the number of that veth.
+def addresses_behind_veths() -> set[int]:
+    """Return the addresses in the namespaces to which a running veth of this host leads. Raises OSError.
 
-    It needs `CAP_NET_ADMIN`, but no process or mount: an open socket is enough to keep a namespace.
+    It finds none without `CAP_NET_ADMIN`. It needs no process or mount: an open socket is enough to keep a namespace.
     """
-    ports = {link.namespace: link.number for link in links(netlink) if link.kind == "veth" and link.is_running}
-    found: dict[int, int] = {}
-    for namespace, port in ports.items():
-        if namespace is not None:
-            with suppress(OSError):  # it has ended, or the right is missing
-                entries = netlink.ask(GET_ADDRESS, bytes(HEAD.size) + attribute(NAMESPACE, namespace), DUMP)
-                there = (entry for entry in entries if NAMESPACE in attributes(entry, HEAD.size))
-                found |= {_read(entry).interface.address: port for entry in there}
+    found: set[int] = set()
+    with Netlink() as netlink:
+        ids = {link.peer_netns_id for link in links(netlink) if link.kind == "veth" and link.is_running}
+        for netns_id in (one for one in ids if one is not None):
+            with ignoring(errno.EINVAL, errno.EACCES, errno.EPERM):  # it has ended, or may not be read
+                entries = netlink.ask(GET_ADDRESS, bytes(HEAD.size) + attribute(NETNS_ID, netns_id), DUMP)
+                there = (entry for entry in entries if NETNS_ID in attributes(entry, HEAD.size))
+                found.update(_read(entry).interface.address for entry in there)
     return found
 
 

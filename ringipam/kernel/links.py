@@ -77,7 +77,7 @@ class Link(NamedTuple):
     """The number of the interface of this namespace that it is made on, as a VLAN is, or 0."""
     macs: frozenset[str]
     """Its MAC address, and the one that the card was made with, which a bond hides."""
-    namespace: int | None = None
+    peer_netns_id: int | None = None
     """If its other end or its parent is in another namespace: the number by which this one knows that."""
 
 
@@ -101,8 +101,8 @@ def _read(entry: bytes) -> Link:
     parent = 0 if PARENT_NAMESPACE in told else number_in(told, PARENT)
     master, mtu = number_in(told, MASTER), number_in(told, MTU)
     macs = frozenset(told[one].hex(":") for one in (MAC, PERMANENT_MAC) if one in told)
-    namespace = number_in(told, PARENT_NAMESPACE) if PARENT_NAMESPACE in told else None
-    return Link(index, kind, is_ethernet, flags & RUNNING != 0, master, mtu, parent, macs, namespace)
+    peer_netns_id = number_in(told, PARENT_NAMESPACE) if PARENT_NAMESPACE in told else None
+    return Link(index, kind, is_ethernet, flags & RUNNING != 0, master, mtu, parent, macs, peer_netns_id)
 
 
 def keep_secondary_addresses(netlink: Netlink, device: int) -> None:

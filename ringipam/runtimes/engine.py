@@ -20,8 +20,6 @@ from msgspec import DecodeError
 from msgspec.json import decode
 
 from ringipam.errors import RequestError
-from ringipam.kernel.addresses import addresses_behind
-from ringipam.kernel.netlink import Netlink
 from ringipam.model.address import Cidr, enclosing, parse_address, parse_interface
 from ringipam.runtimes.apiclient import ApiClient, ApiError, RefusedError
 from ringipam.runtimes.cni.netns import PROC, addresses_seen_by
@@ -198,20 +196,6 @@ def _addresses_in_containers() -> dict[int, str]:
                 seen.add(namespace)
             found |= dict.fromkeys(addresses, process.name)
     return found
-
-
-async def addresses_behind_ports() -> dict[int, int]:
-    """Return the addresses in the namespaces that are connected to this host, each with the interface that leads there.
-
-    They answer on the network, also if the daemon sees no process there.
-    """
-    return await trio.to_thread.run_sync(_addresses_behind_ports)
-
-
-def _addresses_behind_ports() -> dict[int, int]:
-    with suppress(OSError), Netlink() as netlink:
-        return addresses_behind(netlink)
-    return {}
 
 
 def _addresses_of(process: Path) -> set[int]:

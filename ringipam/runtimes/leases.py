@@ -7,8 +7,9 @@ from collections.abc import Iterable, Sequence
 
 import trio
 
+from ringipam.kernel.addresses import addresses_behind_veths
 from ringipam.model.lease import Lease
-from ringipam.runtimes.engine import addresses_behind_ports, addresses_in_containers
+from ringipam.runtimes.engine import addresses_in_containers
 from ringipam.runtimes.search import SharedSearch
 from ringipam.server.questions import leases_of, release
 from ringipam.server.routes import Asker
@@ -26,9 +27,9 @@ class RuntimeLeases:
         self.asker = asker
         self._via = via
         self._addresses = SharedSearch(addresses_in_containers)
-        self._behind_ports = SharedSearch(addresses_behind_ports)
+        self._veths = SharedSearch(lambda: trio.to_thread.run_sync(addresses_behind_veths))
         self._kept_for: dict[str, str] = {}
-        """Number of a lease → the process or interface for which it was kept, so that the log says that once."""
+        """Number of a lease → the process or namespace for which it was kept, so that the log says that once."""
 
     async def of(self, holder: str | None = None) -> list[Lease]:
         """Return the leases of `holder`, or of all holders."""
@@ -42,15 +43,16 @@ class RuntimeLeases:
             self._keep(lease, f"process {processes[lease.at]}")
         return {lease.at for lease in found}
 
-    async def in_use_or_connected(self, leases: Sequence[Lease]) -> set[int]:
-        """Like `in_use`, and those in a namespace to which a veth leads. For runtimes that leave their interfaces."""
-        used = await self.in_use(leases)
-        rest = [lease for lease in leases if lease.at not in used]
-        ports = await self._behind_ports.after(self._behind_ports.begun) if rest else {}
-        for lease in (one for one in rest if one.at in ports):
-            self._keep(lease, f"the namespace behind interface {ports[lease.at]}")
-            used.add(lease.at)
-        return used
+    async def behind_veths(self, leases: Sequence[Lease]) -> set[int]:
+        """Return the addresses of `leases` that are in a namespace to which a veth leads, or all if that is unknown."""
+        try:
+            there = await self._veths.after(self._veths.begun) if leases else set()
+        except OSError:  # too many files are open, for example
+            return {lease.at for lease in leases}
+        found = [lease for lease in leases if lease.at in there]
+        for lease in found:
+            self._keep(lease, "a namespace behind a veth")
+        return {lease.at for lease in found}
 
     def _keep(self, lease: Lease, user: str) -> None:
         if self._kept_for.get(lease.lease) != user:

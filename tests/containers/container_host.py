@@ -32,6 +32,7 @@ from ringipam.node.driver import Driver
 from ringipam.node.identity import initial_changes, settings
 from ringipam.node.past import PastLeases
 from ringipam.runtimes import engine
+from ringipam.runtimes import leases as runtime_leases
 from ringipam.runtimes.cni import plugin as cni_plugin
 from ringipam.runtimes.cni import tombstones
 from ringipam.runtimes.cni.service import open_cni
@@ -318,7 +319,7 @@ def in_model(engine_api: Callable[[Path], object]) -> Any:
         for place, name, value in (
             (trio.to_thread, "run_sync", inline),
             (engine, "_addresses_in_containers", dict),
-            (engine, "_addresses_behind_ports", dict),
+            (runtime_leases, "addresses_behind_veths", set),
             (cni_plugin, "caller_process", lambda: 7),
             (tombstones, "TICK_NS", 1 << 62),
             (tombstones, "CHECK_INTERVAL_S", 20),

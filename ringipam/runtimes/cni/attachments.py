@@ -29,6 +29,8 @@ class Attachments(RuntimeLeases):
         self.host_netns = machine.own()
         self.processes = machine.processes()
         """The process namespace from which containers are seen."""
+        self.deleted: set[str] = set()
+        """The numbers of the leases that outlive their DEL only because of a veth. The reaper ends them after that."""
         self._namespaces = SharedSearch(lambda: trio.to_thread.run_sync(self.machine.in_use))
 
     def labels(self, call: Call, network: str, args: Mapping[str, str], namespace: str) -> dict[str, str]:
@@ -53,6 +55,11 @@ class Attachments(RuntimeLeases):
             for lease in await self.of(call.container)
             if lease.labels.get(NETWORK) == network and lease.labels.get(INTERFACE) == call.interface
         ]
+
+    async def release(self, lease: Lease) -> bool:
+        is_released = await super().release(lease)
+        self.deleted.discard(lease.lease)
+        return is_released
 
     async def release_all(self, leases: Iterable[Lease]) -> None:
         """Release all leases that can be released. Then raise RingIpamError if one could not."""
@@ -81,8 +88,11 @@ class Attachments(RuntimeLeases):
         used = {one.at for one in of_this_boot if await self._is_used_where_it_was(one, netns, cleared, searches)}
         if not cleared:
             used |= {one.at for one in of_this_boot if await self._may_run_unseen(one, searches)}
-            find = self.in_use if netns else self.in_use_or_connected
-            used |= await find([one for one in of_this_boot if one.at not in used])
+            used |= await self.in_use([one for one in of_this_boot if one.at not in used])
+        if not netns:
+            rest = [one for one in of_this_boot if one.at not in used]
+            used |= await self.behind_veths(rest)
+            self.deleted.update(one.lease for one in rest if one.at in used)
         return [lease for lease in of_this_boot if lease.at in used]
 
     async def _is_used_where_it_was(self, lease: Lease, netns: str, cleared: str, searches: int) -> bool:

@@ -9,7 +9,7 @@ import trio
 
 from ringipam.errors import NoSpaceError, NotReadyError, RequestTimeoutError, RingIpamError
 from ringipam.kernel.routes import may_change_routes
-from ringipam.model.address import Cidr, to_address
+from ringipam.model.address import Cidr, address_text, to_address
 from ringipam.model.attachment import ASKED_FOR, BOOT, INTERFACE, NETNS, NETNS_ID, NETWORK, SET
 from ringipam.model.lease import Lease
 from ringipam.runtimes.cni import results, routetable
@@ -155,6 +155,13 @@ class Plugin:
                 f"{call.container} already has {used[0].address}, and that is still in its former network namespace:"
                 " stop that container and its sidecars, or delete the namespace, before you add it again",
             )
+        if addresses := await self._leases.behind_veths(held):
+            raise CniError(
+                ATTACHED,
+                f"{call.container} already has {address_text(min(addresses))}, and a veth still leads to that: stop the"
+                " container and its sidecars, or delete its namespace. One with unsent TCP data ends in two minutes",
+            )
+        self._leases.deleted.difference_update(lease.lease for lease in held)
 
     async def _check_elsewhere(self, call: Call, held: Sequence[Lease]) -> None:
         """Raise CniError 8 if this ADD's namespace is gone and the container is running in another one.
@@ -254,6 +261,8 @@ class Plugin:
         unlisted = [lease for lease in ours if (lease.id, lease.labels.get(INTERFACE)) not in valid]
         unlisted = [lease for lease in unlisted if ASKED_FOR not in lease.labels]
         stale = await self._leases.without_container(unlisted)
+        connected = await self._leases.behind_veths(stale)
+        stale = [lease for lease in stale if lease.at not in connected]
         for container in sorted({lease.id for lease in stale}):
             async with self._leases.locks.of(container):
                 unchanged = [lease for lease in await self._leases.of(container) if lease in stale]

@@ -21,6 +21,8 @@ recorded the boot id, and the network namespace if it could identify that for su
       the same namespace from there. A daemon in its own process namespace would see no containers at all.
     * For the same reason an ADD records the daemon's process namespace. A daemon that was restarted in another one,
       such as a container, does not release the lease.
+(c) A lease whose DEL has come, but a veth still led to its address. That needs no view of processes.
+    An ADD takes the DEL back.
 
 The container may be added again between the decision and the release. So the release holds the container's lock, names
 the lease by its number, requires that nothing in it has changed, and checks the namespace once more.
@@ -72,11 +74,22 @@ class Reaper:
         present = [lease for lease in leases if self._can_judge(lease)]
         gone = await self._leases.without_container(present) if present else []
         due = self._abandoned.update(gone, self._check_interval_s)
-        used = await self._leases.in_use_or_connected(due)
+        used = await self._leases.in_use(due)
+        used |= await self._leases.behind_veths([lease for lease in due if lease.at not in used])
         due = [lease for lease in due if lease.at not in used]
         if trio.current_time() >= self._after_s:
             due += [lease for lease in leases if self._is_of_earlier_boot(lease)]
-        return [lease for lease in due if await self._release(lease)]
+        return [*[lease for lease in due if await self._release(lease)], *await self._finish_deletions(leases)]
+
+    async def _finish_deletions(self, leases: list[Lease]) -> list[Lease]:
+        """Release and return the leases that a DEL has kept for a veth, if it would release them now."""
+        released = []
+        for lease in [one for one in leases if one.lease in self._leases.deleted]:
+            async with self._leases.locks.of(lease.id):
+                is_unchanged = lease.lease in self._leases.deleted and lease in await self._leases.of(lease.id)
+                if is_unchanged and not await self._leases.used_elsewhere([lease], ""):
+                    released += [lease] if await self._leases.release(lease) else []
+        return released
 
     def _is_of_earlier_boot(self, lease: Lease) -> bool:
         return self._leases.boot not in ("", lease.labels[BOOT])
