@@ -1,10 +1,10 @@
 """Lets the daemons in one network namespace notice each other, such as a trial beside the real one.
 
-The kernel marks an address as ringipam's, but not as that of one daemon. So while another daemon is running, a marked
-address that this one does not know is no leftover, and stays.
+The kernel marks addresses and routes as ringipam's, but not as those of one daemon. So while another daemon is running,
+one that this one does not know is no leftover, and stays.
 
 Each daemon that takes addresses binds an abstract Unix socket. That belongs to the network namespace, and ends with its
-process. Any user can bind such a name. That only keeps leftover spare addresses, which count as the host's own.
+process. Any user can bind such a name. That only keeps leftovers, whose addresses are then issued to nobody.
 """
 
 from __future__ import annotations

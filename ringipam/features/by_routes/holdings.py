@@ -72,6 +72,8 @@ class Holdings:
         """Addresses whose routes and tickets were here without a lease, also while leases may still become known."""
         self.on_unexplained: Callable[[list[int]], None] = lambda _: None
         """Is told of them after each comparison. The ring looks at no routes, and may get a range there (S37)."""
+        self.is_alone: Callable[[], bool] = lambda: True
+        """Whether no other daemon runs on this host. Otherwise an unknown ticket may be that of a candidate there."""
         self._conflicts: dict[int, str] = {}
         """Address → its holder here, if another host had it first."""
         self._compare_s = 0.0
@@ -329,7 +331,12 @@ class Holdings:
                 self._keep(lease, record)
         self._ready.set()
         self._restore_routes(self.leased, there)
+        self._remove_leftovers(there, may_learn=may_learn)
+
+    def _remove_leftovers(self, there: Collection[int], *, may_learn: bool) -> None:
         unused, self.unexplained = leftovers(there, self.held, self._returning, self._ended, may_learn=may_learn)
+        if unused and not self.is_alone():
+            unused, _ = leftovers(there, self.held, self._returning, self._ended, may_learn=True)
         self.on_unexplained(self.unexplained)
         self.table.delete(*unused)
         self._ended.clear()

@@ -3,13 +3,17 @@
 from __future__ import annotations
 
 import pytest
+import trio
 from holders import leased
 from test_holder_routes import daemon, in_own_network, publish_elsewhere, run_ip, site
 
 from ringipam.api.leases import Allocate, ClaimAddress
 from ringipam.api.views import Why
 from ringipam.errors import InUseError
+from ringipam.features.by_routes.table import route_to
 from ringipam.features.by_routes.tickets import new_ticket
+from ringipam.kernel.netlink import Netlink
+from ringipam.kernel.routes import put_route, routes
 from ringipam.model.address import address_text, parse_address, parse_cidr
 
 pytestmark = pytest.mark.root
@@ -72,5 +76,25 @@ def test_why_does_not_call_an_address_free_that_a_host_without_a_ring_has(has_vp
             assert (await asker.ask(Why(parse_address("10.61.0.11")))).used_by
             assert not (await asker.ask(Why(free))).used_by
             assert not (await asker.ask(Why(parse_address("127.0.0.1")))).used_by
+
+    in_own_network(play)
+
+
+@pytest.mark.parametrize("is_alone", [False, True])
+def test_an_unknown_candidate_stays_while_another_daemon_runs_on_the_host(is_alone: bool) -> None:
+    async def play() -> None:
+        address = parse_address("10.61.0.9")
+        published = {address, new_ticket(address, 1, 1).route}
+        with Netlink() as netlink:
+            for one in published:
+                put_route(netlink, route_to(one))
+            world = site()
+            world.run_for(30_000)
+
+            async with daemon(world, "h2") as asker:
+                asker.holdings.is_alone = lambda: is_alone
+                await asker.holdings.wait_until_known(trio.current_time() + 20)
+
+            assert {route.destination.start for route in routes(netlink)} == (set() if is_alone else published)
 
     in_own_network(play)
