@@ -43,6 +43,8 @@ EXHAUSTED_S = 30.0
 """How long STATUS reports that an ADD found no free address, unless one was released or issued since."""
 ENDING_S = 1.0
 """How long a DEL waits for a container that still has its address. Its runtime may be killing it just now."""
+QUEUED_S = 3.0
+"""How long an ADD waits for a former namespace to end. A packet to a silent neighbour keeps one for so long."""
 
 
 class Plugin:
@@ -155,7 +157,10 @@ class Plugin:
                 f"{call.container} already has {used[0].address}, and that is still in its former network namespace:"
                 " stop that container and its sidecars, or delete the namespace, before you add it again",
             )
-        if addresses := await self._leases.behind_veths(held):
+        due_s = trio.current_time() + QUEUED_S
+        while (addresses := await self._leases.behind_veths(held)) and trio.current_time() < due_s:
+            await trio.sleep(ENDING_S)
+        if addresses:
             raise CniError(
                 ATTACHED,
                 f"{call.container} already has {address_text(min(addresses))}, and a veth still leads to that: stop the"
