@@ -177,6 +177,24 @@ async def test_what_docker_has_forgotten_is_freed_and_what_it_has_is_kept(tmp_pa
 
 
 @pytest.mark.usefixtures("no_grace")
+async def test_an_address_that_docker_has_forgotten_stays_while_a_veth_leads_to_it(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """After a loss of its data, Docker does not remove the namespace of a container that ends."""
+    async with hosting(tmp_path) as host:
+        address = await host.give()
+        behind = {lease.at for lease in await host.node.leases()}
+        monkeypatch.setattr("ringipam.runtimes.leases.addresses_behind_veths", behind.copy)
+
+        await host.look()
+        assert address in await host.held()
+
+        behind.clear()
+        await host.look()
+        assert address not in await host.held()
+
+
+@pytest.mark.usefixtures("no_grace")
 @pytest.mark.parametrize(("iprange", "asked"), [("10.32.0.0/12", "0.0.0.0/26"), ("fd00:10::/48", "::/80")])
 async def test_a_block_stays_although_docker_shows_only_its_size(tmp_path: Path, iprange: str, asked: str) -> None:
     """Before version 29, Docker passes such a subnet on, and shows it as it was written."""
