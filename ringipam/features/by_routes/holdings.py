@@ -31,7 +31,7 @@ from ringipam.kernel.netlink import Netlink
 from ringipam.kernel.routes import METRIC, RouteChanges, add_route, leads_elsewhere, put_route, routes
 from ringipam.model.address import Cidr, address_text
 from ringipam.model.lease import NO_LABELS, STATIC, TICKET, Lease
-from ringipam.model.plan import SETTLE_S
+from ringipam.model.plan import SETTLE_S, TRIES_PER_REQUEST
 from ringipam.server.questions import ranges
 from ringipam.server.routes import Asker
 
@@ -353,11 +353,9 @@ class Holdings:
                     self._keep(lease, _record(lease))
                     self.compare_soon()  # which publishes its routes, unless it was released meanwhile
                     return
-                table = self.table
                 settle_s = longest_wait_s(settle_s, lease.span, (await self._plan.read()).pool)
-                is_taken = encoded(lease.at) in table.numbers() or not table.leads_only_here(lease.at, lease.prefix_len)
                 with suppress(InUseError):
-                    if not is_taken and await self.take(wanted, settle_s):
+                    if await self._win_back(wanted, settle_s):
                         if lease.class_ != STATIC:
                             self._unchecked.add(lease.lease)
                         return
@@ -365,6 +363,16 @@ class Holdings:
                 logger.warning("%s of %s was taken by another host while this one was off", lease.address, lease.id)
         finally:
             self._returning.discard(lease.at)
+
+    async def _win_back(self, wanted: RecordLease, settle_s: float) -> bool:
+        """Take an address unless another host has it. A try also fails if somebody deletes its ticket meanwhile."""
+        address, table = wanted.address, self.table
+        for _ in range(TRIES_PER_REQUEST):
+            if encoded(address) in table.numbers() or not table.leads_only_here(address, wanted.prefix_len):
+                break
+            if await self.take(wanted, settle_s):
+                return True
+        return False
 
     def _publish_decision(self, address: int, ticket: Ticket, settle_s: float) -> None:
         """Replace the ticket of a candidate that has won. Once it is told, its routes must stay without the lease.
