@@ -1,7 +1,7 @@
 """Lets the daemons in one network namespace notice each other, such as a trial beside the real one.
 
 The kernel marks addresses and routes as ringipam's, but not as those of one daemon. So while another daemon is running,
-one that this one does not know is no leftover, and stays.
+an unknown address or route is no leftover, and stays.
 
 Each daemon that takes addresses binds an abstract Unix socket. That belongs to the network namespace, and ends with its
 process. Any user can bind such a name. That only keeps leftovers, whose addresses are then issued to nobody.

@@ -33,7 +33,7 @@ VIRTUAL, SPARE = 201, 202
 FOREVER = 0xFFFFFFFF
 
 NEW_ADDRESS, DELETE_ADDRESS, GET_ADDRESS = 20, 21, 22
-ADDRESS, LOCAL, LIFETIMES, FLAGS, NETNS_ID, TAG = 1, 2, 6, 8, 10, 11
+ADDRESS, LOCAL, LIFETIMES, FLAGS, TARGET, TAG = 1, 2, 6, 8, 10, 11
 SECONDARY = TEMPORARY = 0x01  # for IPv4, and for IPv6
 UNCHECKED, DEPRECATED, TENTATIVE, PERMANENT, ROUTELESS = 0x02, 0x20, 0x40, 0x80, 0x200
 HEAD = struct.Struct("=BBBBI")
@@ -73,17 +73,17 @@ def present_addresses(netlink: Netlink) -> list[Present]:
 
 
 def addresses_behind_veths() -> set[int]:
-    """Return the addresses in the namespaces to which a running veth of this host leads. Raises OSError.
+    """Return the addresses in the namespaces to which a veth of this host leads, up or down. Raises OSError.
 
     It finds none without `CAP_NET_ADMIN`. It needs no process or mount: an open socket is enough to keep a namespace.
     """
     found: set[int] = set()
     with Netlink() as netlink:
-        ids = {link.peer_netns_id for link in links(netlink) if link.kind == "veth" and link.is_running}
+        ids = {link.peer_netns_id for link in links(netlink) if link.kind == "veth"}
         for netns_id in (one for one in ids if one is not None):
             with ignoring(errno.EINVAL, errno.EACCES, errno.EPERM):  # it has ended, or may not be read
-                entries = netlink.ask(GET_ADDRESS, bytes(HEAD.size) + attribute(NETNS_ID, netns_id), DUMP)
-                there = (entry for entry in entries if NETNS_ID in attributes(entry, HEAD.size))
+                entries = netlink.ask(GET_ADDRESS, bytes(HEAD.size) + attribute(TARGET, netns_id), DUMP)
+                there = (entry for entry in entries if TARGET in attributes(entry, HEAD.size))
                 found.update(_read(entry).interface.address for entry in there)
     return found
 

@@ -47,7 +47,8 @@ class RuntimeLeases:
         """Return the addresses of `leases` that are in a namespace to which a veth leads, or all if that is unknown."""
         try:
             there = await self._veths.after(self._veths.begun) if leases else set()
-        except OSError:  # too many files are open, for example
+        except OSError as error:  # too many files are open, for example
+            _log.info("the addresses behind veths cannot be read, so they count as used: %s", error.strerror)
             return {lease.at for lease in leases}
         found = [lease for lease in leases if lease.at in there]
         for lease in found:

@@ -25,7 +25,7 @@ def cni(host: Host, command: str, netns: str, *, is_done: bool = True) -> str:
     return text
 
 
-def test_the_addresses_behind_running_veths_are_found_and_not_those_of_the_host(tmp_path: Path) -> None:
+def test_the_addresses_behind_veths_are_found_also_if_down_and_not_those_of_the_host(tmp_path: Path) -> None:
     with Lab(tmp_path, 1) as lab:
         (host,) = lab.hosts
         host.start_container("10.1.243.2/24", "fd00:243::2/64")
@@ -35,7 +35,7 @@ def test_the_addresses_behind_running_veths_are_found_and_not_those_of_the_host(
         found = inside(host.namespace, addresses_behind_veths)
 
     asked = "10.1.243.2", "fd00:243::2", "10.1.243.3", host.address
-    assert [parse_address(address) in found for address in asked] == [True, True, False, False]
+    assert [parse_address(address) in found for address in asked] == [True, True, True, False]
 
 
 def test_an_address_that_only_a_socket_keeps_up_is_neither_released_nor_given_to_the_next_container(

@@ -29,7 +29,7 @@ class Attachments(RuntimeLeases):
         self.host_netns = machine.own()
         self.processes = machine.processes()
         """The process namespace from which containers are seen."""
-        self.deleted: set[str] = set()
+        self.pending_del: set[str] = set()
         """The numbers of the leases that outlive their DEL only because of a veth. The reaper ends them after that."""
         self._namespaces = SharedSearch(lambda: trio.to_thread.run_sync(self.machine.in_use))
 
@@ -58,7 +58,7 @@ class Attachments(RuntimeLeases):
 
     async def release(self, lease: Lease) -> bool:
         is_released = await super().release(lease)
-        self.deleted.discard(lease.lease)
+        self.pending_del.discard(lease.lease)
         return is_released
 
     async def release_all(self, leases: Iterable[Lease]) -> None:
@@ -81,7 +81,8 @@ class Attachments(RuntimeLeases):
         * the process of the ADD's path, if the namespace is unknown or not every thread can be seen
         * any process with the address, as the labels may be those of an earlier container, or come from an old disk
 
-        A mount or a veth counts only outside `netns`: a runtime deletes that after its DEL, unless a process is there.
+        A runtime deletes the namespace at `netns` only after its DEL. So the mount of that does not count, and veths
+        count only if the call names no namespace. A lease that only a veth keeps is noted in `pending_del`.
         """
         searches, cleared = self._namespaces.begun, "" if may_stay else netns
         of_this_boot = [one for one in leases if one.labels.get(BOOT, "") == self.boot]
@@ -92,7 +93,7 @@ class Attachments(RuntimeLeases):
         if not netns:
             rest = [one for one in of_this_boot if one.at not in used]
             used |= await self.behind_veths(rest)
-            self.deleted.update(one.lease for one in rest if one.at in used)
+            self.pending_del.update(one.lease for one in rest if one.at in used)
         return [lease for lease in of_this_boot if lease.at in used]
 
     async def _is_used_where_it_was(self, lease: Lease, netns: str, cleared: str, searches: int) -> bool:

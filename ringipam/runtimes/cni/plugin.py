@@ -163,10 +163,11 @@ class Plugin:
         if addresses:
             raise CniError(
                 ATTACHED,
-                f"{call.container} already has {address_text(min(addresses))}, and a veth still leads to that: stop the"
-                " container and its sidecars, or delete its namespace. One with unsent TCP data ends in two minutes",
+                f"{call.container} already has {address_text(min(addresses))}, and that is still in a namespace behind"
+                " a veth: stop the container and its sidecars, or delete the namespace. If a socket keeps it, wait two"
+                " minutes",
             )
-        self._leases.deleted.difference_update(lease.lease for lease in held)
+        self._leases.pending_del.difference_update(lease.lease for lease in held)
 
     async def _check_elsewhere(self, call: Call, held: Sequence[Lease]) -> None:
         """Raise CniError 8 if this ADD's namespace is gone and the container is running in another one.

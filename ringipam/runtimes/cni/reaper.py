@@ -82,13 +82,15 @@ class Reaper:
         return [*[lease for lease in due if await self._release(lease)], *await self._finish_deletions(leases)]
 
     async def _finish_deletions(self, leases: list[Lease]) -> list[Lease]:
-        """Release and return the leases that a DEL has kept for a veth, if it would release them now."""
+        """Repeat each DEL that a veth has delayed. Returns the leases that are released."""
         released = []
-        for lease in [one for one in leases if one.lease in self._leases.deleted]:
+        for lease in [one for one in leases if one.lease in self._leases.pending_del]:
             async with self._leases.locks.of(lease.id):
-                is_unchanged = lease.lease in self._leases.deleted and lease in await self._leases.of(lease.id)
-                if is_unchanged and not await self._leases.used_elsewhere([lease], ""):
-                    released += [lease] if await self._leases.release(lease) else []
+                is_unchanged = lease.lease in self._leases.pending_del and lease in await self._leases.of(lease.id)
+                is_unused = is_unchanged and not await self._leases.used_elsewhere([lease], "")
+                if is_unused and await self._leases.release(lease):
+                    _log.info("released %s of the container %s: no veth leads to it any more", lease.address, lease.id)
+                    released.append(lease)
         return released
 
     def _is_of_earlier_boot(self, lease: Lease) -> bool:
