@@ -22,6 +22,7 @@ from config_target import _memory
 from http_target import Served
 
 from ringipam.api.leases import LeaseList, Leases
+from ringipam.runtimes import leases as runtime_leases
 from ringipam.runtimes.cni import plugin as plugin_module
 from ringipam.runtimes.cni import tombstones
 from ringipam.runtimes.cni.attachments import Attachments
@@ -40,8 +41,18 @@ SILENT = logging.Logger("nowhere", logging.CRITICAL + 1)
 
 def check(data: bytes) -> None:
     """Send the call `data` to the plugin of a node that has a lease for c1."""
-    with patch.object(plugin_module, "caller_process", os.getpid), patch.object(tombstones, "_log", SILENT):
+    with (
+        patch.object(plugin_module, "caller_process", os.getpid),
+        patch.object(tombstones, "_log", SILENT),
+        patch.object(runtime_leases, "addresses_in_containers", _no_containers),
+        patch.object(runtime_leases, "addresses_behind_veths", set),
+    ):
         trio.run(_check, data)
+
+
+async def _no_containers() -> dict[int, str]:
+    """The containers on this machine can have the same addresses, and would keep the leases."""
+    return {}
 
 
 async def _check(data: bytes) -> None:

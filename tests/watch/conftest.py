@@ -21,6 +21,7 @@ from ringipam.runtimes import engine as engine_module
 def processes(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     """Replaces /proc, as the containers of other tests have the same addresses."""
     monkeypatch.setattr(engine_module, "PROC", tmp_path / "proc")
+    monkeypatch.setattr("ringipam.runtimes.leases.addresses_behind_veths", set)
     return tmp_path / "proc"
 
 

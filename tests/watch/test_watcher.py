@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from collections.abc import AsyncIterator, Mapping
+from collections.abc import AsyncIterator, Callable, Mapping
 from contextlib import asynccontextmanager
 from datetime import UTC, datetime
 from pathlib import Path
@@ -330,8 +330,14 @@ async def test_every_lease_of_a_container_is_released_each_by_its_number(
 
 
 async def test_hundreds_of_containers_that_end_together_are_all_seen(
-    clock: MockClock, engine: FakeEngine, book: FakeNode
+    clock: MockClock, engine: FakeEngine, book: FakeNode, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    async def inline(function: Callable[..., object], *arguments: object, **_: object) -> object:
+        """The clock would jump if one of a thousand threads is slow."""
+        await trio.lowlevel.checkpoint()
+        return function(*arguments)
+
+    monkeypatch.setattr(trio.to_thread, "run_sync", inline)
     containers = [f"{number:064x}" for number in range(500)]
     async with watching(book, engine) as watcher:
         for container in containers:
