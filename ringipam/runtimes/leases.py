@@ -55,6 +55,11 @@ class RuntimeLeases:
             self._keep(lease, "a namespace behind a veth")
         return {lease.at for lease in found}
 
+    async def in_use_or_behind_veths(self, leases: Sequence[Lease]) -> set[int]:
+        """Return the addresses of `leases` that are still in a namespace, as a process or a veth shows."""
+        used = await self.in_use(leases)
+        return used | await self.behind_veths([lease for lease in leases if lease.at not in used])
+
     def _keep(self, lease: Lease, user: str) -> None:
         if self._kept_for.get(lease.lease) != user:
             self._kept_for[lease.lease] = user

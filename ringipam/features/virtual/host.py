@@ -180,12 +180,11 @@ class GroupKeeper:
         self._tell("going_up", allowed - self._allowed)
         self._tell("going_down", self._allowed - allowed)
         self._allowed = allowed
+        unplanned = {place for place in tagged if place.address not in devices}
         if now_s() < self._leftover_until_s:  # of the process before: the core can still renew them, and they end soon
             tagged = set()
-        elif (
-            unknown := {place for place in tagged if place.address not in devices}
-        ) and not self._host.presence.is_alone():
-            tagged -= unknown
+        elif unplanned and not self._host.presence.is_alone():
+            tagged -= unplanned
         self._remove((tagged | self._up.keys()) - wanted.keys())  # the kernel has ended some
         for place in preceding(there) & wanted.keys() & self._up.keys():
             delete_address(self._netlink, *place)

@@ -74,8 +74,7 @@ class Reaper:
         present = [lease for lease in leases if self._can_judge(lease)]
         gone = await self._leases.without_container(present) if present else []
         due = self._abandoned.update(gone, self._check_interval_s)
-        used = await self._leases.in_use(due)
-        used |= await self._leases.behind_veths([lease for lease in due if lease.at not in used])
+        used = await self._leases.in_use_or_behind_veths(due)
         due = [lease for lease in due if lease.at not in used]
         if trio.current_time() >= self._after_s:
             due += [lease for lease in leases if self._is_of_earlier_boot(lease)]

@@ -155,9 +155,7 @@ class Reconciler:
     async def _release_forgotten(self, unknown: Sequence[Lease]) -> None:
         """Release what Docker has not known in any check of the last `GRACE_S` seconds, and no container has."""
         due = self._abandoned.update(unknown, GRACE_S)
-        endpoints = [lease for lease in due if lease.role == ENDPOINT]
-        in_use = await self._leases.in_use(endpoints)
-        in_use |= await self._leases.behind_veths([lease for lease in endpoints if lease.at not in in_use])
+        in_use = await self._leases.in_use_or_behind_veths([lease for lease in due if lease.role == ENDPOINT])
         for lease in due:
             if lease.role == ENDPOINT and lease.at in in_use:
                 continue

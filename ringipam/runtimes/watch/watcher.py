@@ -286,7 +286,7 @@ class _Watch:
         """Return whether something still runs in the network of a container that has ended."""
         if container in await self._engine.joined_networks():
             return True
-        return bool(await self._leases.in_use(leases) or await self._leases.behind_veths(leases))
+        return bool(await self._leases.in_use_or_behind_veths(leases))
 
     async def _leases_of(self, container: str) -> list[Lease]:
         return [lease for name in _names(container) for lease in await self._leases.of(name)]
