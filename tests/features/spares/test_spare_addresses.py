@@ -90,6 +90,16 @@ def flush(host: Host) -> None:
                 delete_address(netlink, *one.interface)
 
 
+def launch_alone(lab: Lab, more_plan: str = "") -> Host:
+    """Launch the only host of a lab with a small pool, beside a router."""
+    (host,) = lab.hosts
+    run(*entering(lab.switch), "ip", "address", "add", f"{ROUTER}/24", "dev", "br0")
+    host.launch()
+    (host.directory / "plan").write_text(PLAN.replace("/26", "/29") + more_plan)
+    host.cli("apply", str(host.directory / "plan"), "--yes")
+    return host
+
+
 @pytest.fixture(scope="module")
 def all_tests(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Site]:
     with Lab(tmp_path_factory.mktemp("spares"), 4, "192.168.77.128/26") as lab:
@@ -206,11 +216,7 @@ def test_a_device_that_missed_the_first_search_keeps_its_address(site: Site) -> 
 
 def test_an_address_that_a_service_uses_without_a_lease_is_the_hosts_own(tmp_path: Path) -> None:
     with Lab(tmp_path, 1, "192.168.77.128/29") as lab, ExitStack() as ending:
-        (host,) = lab.hosts
-        run(*entering(lab.switch), "ip", "address", "add", f"{ROUTER}/24", "dev", "br0")
-        host.launch()
-        (host.directory / "plan").write_text(PLAN.replace("/26", "/29"))
-        host.cli("apply", str(host.directory / "plan"), "--yes")
+        host = launch_alone(lab)
         address = min(until("one stands by", lambda: [at["address"] for at in shown(host) if at["state"] == "standby"]))
         command = [*host.inside, sys.executable, "-c", SERVICE, address]
         service = ending.enter_context(subprocess.Popen(command, stdout=subprocess.PIPE))
@@ -231,11 +237,7 @@ def test_an_address_that_a_service_uses_without_a_lease_is_the_hosts_own(tmp_pat
 def test_a_host_that_only_votes_now_says_that_it_cannot_remove_its_spare_addresses(tmp_path: Path) -> None:
     """Without that, `leave` would wait for them, and nobody would know why."""
     with Lab(tmp_path, 1, "192.168.77.128/29") as lab:
-        (host,) = lab.hosts
-        run(*entering(lab.switch), "ip", "address", "add", f"{ROUTER}/24", "dev", "br0")
-        host.launch()
-        (host.directory / "plan").write_text(PLAN.replace("/26", "/29"))
-        host.cli("apply", str(host.directory / "plan"), "--yes")
+        host = launch_alone(lab)
         until("one stands by", lambda: [one for one in shown(host) if one["state"] == "standby"])
         host.stop()
 
@@ -248,11 +250,7 @@ def test_a_host_that_only_votes_now_says_that_it_cannot_remove_its_spare_address
 def test_a_trial_on_the_same_host_leaves_spare_and_virtual_addresses_alone(tmp_path: Path) -> None:
     virtual = "192.168.77.100"
     with Lab(tmp_path, 1, "192.168.77.128/29") as lab:
-        (host,) = lab.hosts
-        run(*entering(lab.switch), "ip", "address", "add", f"{ROUTER}/24", "dev", "br0")
-        host.launch()
-        (host.directory / "plan").write_text(f'{PLAN.replace("/26", "/29")}[group.web]\naddresses = ["{virtual}/24"]')
-        host.cli("apply", str(host.directory / "plan"), "--yes")
+        host = launch_alone(lab, f'[group.web]\naddresses = ["{virtual}/24"]')
         until("two stand by", lambda: [one["state"] for one in shown(host)].count("standby") == 2, 60)
         until("the group is up", lambda: virtual in run(*host.inside, "ip", "address"), 60)
         spares = on_interfaces(host)
@@ -276,11 +274,7 @@ def test_a_trial_on_the_same_host_leaves_spare_and_virtual_addresses_alone(tmp_p
 
 def test_addresses_without_a_lease_are_removed_once_the_other_daemon_has_ended(tmp_path: Path) -> None:
     with Lab(tmp_path, 1, "192.168.77.128/29") as lab:
-        (host,) = lab.hosts
-        run(*entering(lab.switch), "ip", "address", "add", f"{ROUTER}/24", "dev", "br0")
-        host.launch()
-        (host.directory / "plan").write_text(PLAN.replace("/26", "/29"))
-        host.cli("apply", str(host.directory / "plan"), "--yes")
+        host = launch_alone(lab)
         until("two stand by", lambda: [one["state"] for one in shown(host)].count("standby") == 2, 60)
         trial = Host(lab, 2, host.namespace, tmp_path)
         trial.launch("--listen", "127.0.0.1:7000")
