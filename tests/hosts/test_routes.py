@@ -16,6 +16,7 @@ from socket import socket
 import pytest
 from lab import RINGIPAM, Host, Lab, entering, run, until
 from reaching import RANGES, STATIC, connect, lease, opened, unreached
+from routingdaemons import stopped
 
 from ringipam.features.routes.host import LEARN_S
 from ringipam.kernel import routes as kernel
@@ -199,3 +200,21 @@ def test_a_range_that_contains_the_tickets_leaves_them_alone(tmp_path: Path) -> 
         host.cli("apply", str(plan), "--yes")
 
         assert host.cli("allocate", "web", "--pool", "edge", "--timeout", "1").startswith("10.60.0.")
+
+
+def test_a_trial_with_the_same_range_leaves_the_routes_of_the_running_daemon_alone(tmp_path: Path) -> None:
+    with Lab(tmp_path, 2) as lab:
+        lab.launch_all()
+        host, other = lab.hosts
+        other.allocate("web")
+        until("it has a route to the other", lambda: routes(host))
+        trial = Host(lab, 3, host.namespace, tmp_path)
+        trial.launch("--listen", "127.0.0.1:7000")
+        trial.allocate("c1")
+        before = run(*host.inside, "ip", "route", "show", "proto", "201")
+
+        with stopped(host.daemon):  # so that it puts nothing back
+            time.sleep(LEARN_S + 2)
+            assert run(*host.inside, "ip", "route", "show", "proto", "201") == before
+
+        assert trial.stop() == 0

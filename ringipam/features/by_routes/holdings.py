@@ -404,6 +404,8 @@ class Holdings:
             found.append(
                 f"this host has lost the lease of {first}{more}, so nobody else gets it until this host restarts. If no"
                 f" container uses it, free it: `ip route del {first} metric {METRIC}`"
+                if self.is_alone()
+                else f"this daemon has no lease of {first}{more}, but another one runs on this host, and may have it"
             )
         return found
 

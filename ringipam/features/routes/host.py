@@ -87,6 +87,8 @@ class RouteKeeper:
         until a restart, as the operator may come again."""
         self._refused: dict[Cidr, str] = {}
         """Prefixes whose route the kernel refuses, and why."""
+        self._kept: set[Cidr] = set()
+        """Prefixes whose routes this process has needed. Others may be those of another daemon on this host."""
         self._containers: set[int] = set()
         """Addresses that would be in `_foreign`, but are leased."""
         self._netlink = host.table.netlink
@@ -251,7 +253,12 @@ class RouteKeeper:
                     put_route(self._netlink, route)
                 except OSError as error:
                     self._refused[prefix] = f"the kernel refuses it: {error.strerror}"
-        for prefix in there.keys() - {entry.prefix for entry in needed} - published if remove else ():
+        prefixes = {entry.prefix for entry in needed}
+        self._kept = (self._kept & there.keys()) | prefixes
+        unneeded = there.keys() - prefixes - published if remove else set()
+        if unneeded - self._kept and not self._host.presence.is_alone():
+            unneeded &= self._kept
+        for prefix in unneeded:
             if prefix.size > 1 or prefix.start not in TICKETS.range:  # a range such as fd00::/8 contains the tickets
                 delete_route(self._netlink, there[prefix])
 

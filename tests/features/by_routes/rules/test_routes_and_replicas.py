@@ -156,6 +156,8 @@ def test_the_lease_of_an_old_replica_does_not_end_routes_that_were_won_later(boo
             assert web.at in routed(), "other hosts would take the address"
             assert routed() == won
             assert f"has lost the lease of {web.address}" in asker.holdings.warnings()[0]
+            asker.holdings.is_alone = lambda: False
+            assert "ip route del" not in asker.holdings.warnings()[0], "another daemon may have the lease"
 
     in_own_network(play)
 
