@@ -9,7 +9,7 @@ from collections.abc import Iterator
 from contextlib import AbstractContextManager, contextmanager
 from pathlib import Path
 
-from lab import entering, until
+from lab import entering, run, until
 
 EXAMPLES = Path(__file__).parents[2] / "docs/examples"
 
@@ -45,8 +45,9 @@ class Daemons:
         shutil.chown(own, "frr", "frr")
         for daemon in ("zebra", "ospfd", "ospf6d"):
             files = ("-i", own / f"{daemon}.pid", "--vty_socket", own, "-z", own / "zserv")
-            self._start(namespace, f"/usr/lib/frr/{daemon}", "-f", config, *files)
+            self._start(namespace, f"/usr/lib/frr/{daemon}", "-f", "/dev/null", *files)
             until(f"{daemon} runs", (own / f"{daemon}.vty").exists)
+        run("vtysh", "--vty_socket", str(own), "-f", str(config))  # as its service does: each daemon gets its lines
 
     def _configured(self, example: str, router_id: str, old: str, new: str) -> Path:
         text = (EXAMPLES / example).read_text()

@@ -97,3 +97,29 @@ def test_every_container_and_every_host_reaches_every_container_through_bird_and
                 senders[f"{host.name} {unbound}"] = socket
 
         until("all containers are reached", lambda: not unreached(senders | receivers, receivers), 60)
+
+
+def test_frr_passes_on_addresses_by_routes_and_their_tickets_but_no_private_route(lab: Lab) -> None:
+    far, _, host = lab.hosts
+    for private in ("10.99.0.0/24", "fd99::/64"):
+        run(*host.inside, "ip", "route", "add", private, "dev", "br0")
+    host.launch()
+    host.cli("prime")
+    plan = host.directory / "plan"
+    pools = {"four": "10.60.0.0/24", "six": "fd60::/64"}
+    plan.write_text(
+        "".join(f'[pool.{name}]\ncidr = "{pools[name]}"\nunique_by = "routes"\nsettle = 1\n' for name in pools)
+    )
+    host.cli("apply", str(plan), "--yes")
+    taken = [host.cli("allocate", "c1", "--pool", name).partition("/")[0] for name in pools]
+
+    def learnt() -> list[str]:
+        shown = (run(*far.inside, "ip", family, "route", "show", "proto", "bird") for family in ("-4", "-6"))
+        return " ".join(shown).split()
+
+    def has_all() -> bool:
+        there = learnt()
+        return set(taken) <= set(there) and sum(one.startswith("fd72:6970:") for one in there) >= len(taken)
+
+    until("the routes and tickets arrive", has_all, 60)
+    assert [one for one in learnt() if one.startswith(("10.99.", "fd99:"))] == []
