@@ -76,6 +76,8 @@ class Holdings:
         """Whether no other daemon runs on this host. Otherwise an unknown ticket may be that of a candidate there."""
         self._conflicts: dict[int, str] = {}
         """Address → its holder here, if another host had it first."""
+        self._outrun: dict[int, str] = {}
+        """Address → who has claimed it here, while this host cannot take it again after its restart."""
         self._compare_s = 0.0
 
     # ── for requests ─────────────────────────────────────────────────────────────────────────────
@@ -112,6 +114,8 @@ class Holdings:
             self._restore_routes([lease.at])
             self._look_for_conflicts()
         if lease.at not in self.leased:
+            if lease.at in self._outrun:
+                raise InUseError(_was_outrun(lease.at, lease.id))
             return None
         if lease.at in self._conflicts:
             raise InUseError(_came_later(lease.at, lease.id))
@@ -135,7 +139,8 @@ class Holdings:
         try:
             try:
                 add_route(table.netlink, route_to(ticket.route))
-                add_route(table.netlink, route_to(address))
+                # A process that was killed while it took the address again may have left a route without a ticket.
+                (put_route if wanted.lease else add_route)(table.netlink, route_to(address))
             except FileExistsError:  # the route to the address is not that of this request, so it stays
                 del self.held[ticket.address]
                 table.delete(ticket.route)
@@ -329,6 +334,7 @@ class Holdings:
                 nursery.start_soon(self._take_again, lease, record.settle_s)
             elif known is None or known.lease != lease.lease:
                 self._keep(lease, record)
+        self._outrun = {at: leases[at][0].id for at in self._outrun if at in leases and at not in self.leased}
         self._ready.set()
         self._restore_routes(self.leased, there)
         self._remove_leftovers(there, may_learn=may_learn)
@@ -344,7 +350,9 @@ class Holdings:
     async def _take_again(self, lease: Lease, settle_s: float) -> None:
         """Take an address again after a restart of the host, or release it if another host has it now.
 
-        If a range contains it by now, the ring has kept it for this host, whatever routes lead there.
+        A claim is never released: its holder may use the address without asking, and only the lease shows that. Each
+        comparison tries again. If a range contains the address by now, the ring has kept it for this host, whatever
+        routes lead there.
         """
         wanted = recorded_again(lease, {key: value for key, value in lease.labels.items() if key != TICKET})
         try:
@@ -356,17 +364,24 @@ class Holdings:
                 settle_s = longest_wait_s(settle_s, lease.span, (await self._plan.read()).pool)
                 with suppress(InUseError):
                     if await self._win_back(wanted, settle_s):
+                        self._outrun.pop(lease.at, None)
                         if lease.class_ != STATIC:
                             self._unchecked.add(lease.lease)
                         return
-                await self._asker.ask(Release(lease.id, lease=lease.lease))
-                logger.warning("%s of %s was taken by another host while this one was off", lease.address, lease.id)
+                if lease.class_ != STATIC:
+                    await self._asker.ask(Release(lease.id, lease=lease.lease))
+                    logger.warning("%s of %s was taken by another host while this one was off", lease.address, lease.id)
+                elif lease.at not in self._outrun:
+                    self._outrun[lease.at] = lease.id
+                    logger.warning("%s", _was_outrun(lease.at, lease.id))
         finally:
             self._returning.discard(lease.at)
 
     async def _win_back(self, wanted: RecordLease, settle_s: float) -> bool:
         """Take an address unless another host has it. A try also fails if somebody deletes its ticket meanwhile."""
         address, table = wanted.address, self.table
+        if address in self._outrun:  # our route would cut off a holder that has none, again and again
+            await answer_to(self._asker, replace(wanted, dry_run=True, was_off=True))
         for _ in range(TRIES_PER_REQUEST):
             if encoded(address) in table.numbers() or not table.leads_only_here(address, wanted.prefix_len):
                 break
@@ -398,6 +413,7 @@ class Holdings:
 
     def warnings(self) -> list[str]:
         found = [_came_later(address, holder) for address, holder in self._conflicts.items()]
+        found += [_was_outrun(address, holder) for address, holder in self._outrun.items()]
         if self.unexplained:
             first = address_text(min(self.unexplained))
             more = f" and {len(self.unexplained) - 1} more" if len(self.unexplained) > 1 else ""
@@ -421,6 +437,13 @@ def recorded_again(lease: Lease, labels: Mapping[str, str] = NO_LABELS) -> Recor
 
 def _came_later(address: int, holder: str) -> str:
     return f"{address_text(address)} of {holder} is also used on another host, which had it first: restart {holder}"
+
+
+def _was_outrun(address: int, holder: str) -> str:
+    return (
+        f"{address_text(address)} of {holder} was taken while this host was off, and {holder} must not use it: see"
+        f" `ringipam why {address_text(address)}`. Free it there, or give {holder} another address and release this one"
+    )
 
 
 def _record(lease: Lease) -> Record:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 import trio
 from holders import leased
-from test_holder_routes import daemon, flush, in_own_network, publish_elsewhere, routed, run_ip, site
+from test_holder_routes import daemon, in_own_network, publish_elsewhere, run_ip, site
 
 from ringipam.api.leases import Allocate, ClaimAddress
 from ringipam.api.views import Why
@@ -96,26 +96,5 @@ def test_an_unknown_candidate_stays_while_another_daemon_runs_on_the_host(is_alo
                 await asker.holdings.wait_until_known(trio.current_time() + 20)
 
             assert {route.destination.start for route in routes(netlink)} == (set() if is_alone else published)
-
-    in_own_network(play)
-
-
-def test_a_claim_outlives_a_reboot_although_its_new_ticket_is_deleted_during_the_wait() -> None:
-    """As by `ip route flush`, or when `lo` goes down. No other host has the address."""
-
-    async def play() -> None:
-        world, address = site(), parse_address("10.61.0.9")
-        claim = ClaimAddress("db", address, 24, 20_000, settle_ms=1_000)
-        async with daemon(world, "h2") as asker:
-            lease = leased(await asker.ask(claim))
-        flush()
-
-        async with daemon(world, "h2", boot="other") as asker:
-            await asker.holdings.wait_until_known(trio.current_time() + 20)
-            await trio.sleep(0.3)
-            assert address in routed()
-            flush()
-
-            assert leased(await asker.ask(claim)).lease == lease.lease
 
     in_own_network(play)

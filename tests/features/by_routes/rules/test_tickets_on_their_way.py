@@ -29,7 +29,6 @@ from ringipam.features.by_routes.tickets import new_ticket, read_ticket
 from ringipam.kernel.netlink import Netlink
 from ringipam.kernel.routes import Route, delete_route, put_route, routes
 from ringipam.model.address import Cidr, parse_address
-from ringipam.server.questions import leases_of
 
 pytestmark = pytest.mark.root
 
@@ -186,9 +185,12 @@ def test_such_a_route_also_counts_when_an_address_is_taken_again_after_a_reboot(
 
         async with daemon(world, "h2", boot="other") as asker:
             await route_comes_and_goes(claim.address)
+            await pass_time(world, 4)
+            assert claim.address not in routed()
+            run_ip("route add 10.61.0.9 via 10.99.0.3 proto bird metric 32")  # it is back once ours is gone
             await pass_time(world, 30)
 
             assert not routed()
-            assert not await leases_of(asker)
+            assert "10.61.0.9 of web was taken while this host was off" in asker.holdings.warnings()[0]
 
     in_own_network(play)
