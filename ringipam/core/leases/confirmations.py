@@ -255,6 +255,10 @@ class Confirmations(Part):
         have to offer the address as the change says. Only if an interface gets an address, some may learn it later.
         """
         address = change.address
+        ends = task.release and change.held and change.lease.lease == task.lease.lease
+        if ends and change.lease.mac and self._servers.of(change.lease):  # it had none to stop when it began (S30)
+            self._finish(task, NotReadyError(f"{task.title}: a DHCP server has begun to offer it. Repeat the request"))
+            return
         unready = set() if task.release else set(self._servers.of(change.lease))
         if not task.withdraws:
             unready.difference_update(self._servers.unreached(change.lease), task.fenced)
@@ -267,7 +271,7 @@ class Confirmations(Part):
         if change.held and not task.release and self._servers.lacks_server(change.lease):
             is_stored = False
         if is_stored and not unready:
-            if task.release and change.held and change.lease.lease == task.lease.lease:
+            if ends:
                 self._free(change)
             self._finish(task)
         elif is_stored and unready <= task.refused.keys():

@@ -94,6 +94,12 @@ TESTED = (
     ),
     caught_by_tests(
         "S30",
+        "server-begins-during-a-release",
+        "An address is free while a server offers it that has begun during the release.",
+        Edit(Confirmations._collect, "if ends and change.lease.mac", "if False"),
+    ),
+    caught_by_tests(
+        "S30",
         "absent-server-is-ignored",
         "An address is taken from an interface although a server that cannot be reached may still offer it.",
         Edit(Confirmations._collect, "if not task.withdraws:", "if True:"),

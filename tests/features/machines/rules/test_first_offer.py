@@ -327,3 +327,28 @@ def test_a_host_that_does_not_own_the_address_names_the_fenced_server_too() -> N
     assert "h2 is fenced" in str(answer(world, "h3", Release("machine:m1")))
 
     assert world.hosts["h1"].disk.durable.register[address].number - before < 15, "it asks twice a second"
+
+
+def test_s30_an_address_does_not_become_free_while_a_server_offers_it_that_has_begun_during_its_release() -> None:
+    servers = begin(1)
+    world, address = servers.world, SPAN.start + 3
+    world.run_for(20_000)
+    answer(world, "h3", PutMachine("m1", MAC))
+    leased(answer(world, "h3", ClaimAddress("machine:m1", address, SPAN.prefix_len, 8_000)))
+    owner = world.owner_of("10.0.0.3")
+    servers.networks = {"h1": (), "h2": ()}
+    world.run_for(20_000)
+    server = "h2" if owner == "h1" else "h1"
+    for other in sorted(world.hosts.keys() - {owner, server}):
+        world.network.slow(other, owner, 700)
+
+    servers.networks[server] = (SPAN,)
+    assert world.run_until(lambda: any(world.hosts[server].peer.state.shared.dhcp.values()), 20_000)
+    release = world.ask(owner, Release("machine:m1"))
+    assert world.run_until(lambda: bool(servers.offers[server]), 5_000)
+    world.run_until(lambda: not release.open, 10_000)
+
+    assert isinstance(release.answer, NotReadyError)
+    assert world.hosts[owner].disk.durable.register[address].held
+    assert answer(world, owner, Release("machine:m1")).leases
+    assert servers.offers == {"h1": {}, "h2": {}}
