@@ -240,7 +240,8 @@ def test_the_daemon_killed_while_containers_start_and_stop_leaks_and_doubles_not
 
 @pytest.mark.parametrize("stage", STAGES)
 def test_podman_killed_while_a_container_starts_leaks_nothing(alone: Podman, stage: str) -> None:
-    starting = alone.machine.start("podman", "run", "-d", *alone.options("c"), alone.image, "sleep", "1000000")
+    name = f"killed{STAGES.index(stage)}"  # Podman can leave the name taken in its storage
+    starting = alone.machine.start("podman", "run", "-d", *alone.options(name), alone.image, "sleep", "1000000")
     reached(alone, stage, namespaces=0)
 
     starting.stop(signal.SIGKILL)
