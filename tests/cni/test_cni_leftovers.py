@@ -136,24 +136,3 @@ async def test_a_new_container_with_the_same_address_and_namespace_number_causes
 
         assert await cni.leases() == [new]
     assert "replaced" not in caplog.text
-
-
-@pytest.mark.parametrize("is_added_again", [False, True])
-async def test_a_lease_that_a_del_has_kept_for_a_veth_ends_after_that_unless_it_is_added_again(
-    cni: Host, monkeypatch: pytest.MonkeyPatch, is_added_again: bool
-) -> None:
-    """The daemon does not know the namespace, as with the unit of `ringipam unit`."""
-    network = conf(ipam={"subnet": "10.1.241.0/24"})
-    await cni("ADD", network)
-    behind = {lease.at for lease in await cni.leases()}
-    monkeypatch.setattr("ringipam.runtimes.leases.addresses_behind_veths", behind.copy)
-    await cni("DEL", network, netns="")
-    reaper = cni.reaper()
-    assert await reaper.check() == []
-
-    behind.clear()
-    if is_added_again:
-        assert (await cni("ADD", network)).done
-    await reaper.check()
-
-    assert len(await cni.leases()) == is_added_again

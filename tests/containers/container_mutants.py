@@ -38,7 +38,7 @@ MUTANTS = (
         "docs/cni.md, DEL",
         "A DEL of a container's former life frees what it has got since.",
         RULE,
-        (Edit(Plugin._delete, "if not self._is_of_a_later_add(lease, call)", ""),),
+        (Edit(Plugin._delete, "if not self._is_of_a_later_add(one, call)", ""),),
         Shown(55),
     ),
     Mutant(
@@ -63,7 +63,7 @@ MUTANTS = (
         "A namespace that is not at its path counts as gone, whoever is in it.",
         RULE,
         (Edit(Attachments._without_container, "if namespace not in in_use - {own}", ""),),
-        Shown(10),
+        Shown(0),
     ),
     Mutant(
         "restart-taken-for-a-reboot",

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
+from os.path import dirname
 
 import trio
 
@@ -81,8 +82,7 @@ class Attachments(RuntimeLeases):
         * the process of the ADD's path, if the namespace is unknown or not every thread can be seen
         * any process with the address, as the labels may be those of an earlier container, or come from an old disk
 
-        A runtime deletes the namespace at `netns` only after its DEL. So the mount of that does not count, and veths
-        count only if the call names no namespace. A lease that only a veth keeps is noted in `pending_del`.
+        A runtime deletes the namespace at `netns` only after its DEL, so the mount of that does not count.
         """
         searches, cleared = self._namespaces.begun, "" if may_stay else netns
         of_this_boot = [one for one in leases if one.labels.get(BOOT, "") == self.boot]
@@ -90,17 +90,36 @@ class Attachments(RuntimeLeases):
         if not cleared:
             used |= {one.at for one in of_this_boot if await self._may_run_unseen(one, searches)}
             used |= await self.in_use([one for one in of_this_boot if one.at not in used])
-        if not netns:
-            rest = [one for one in of_this_boot if one.at not in used]
-            used |= await self.behind_veths(rest)
-            self.pending_del.update(one.lease for one in rest if one.at in used)
         return [lease for lease in of_this_boot if lease.at in used]
+
+    async def outliving_del(self, leases: Sequence[Lease], netns: str, *, may_stay: bool = False) -> list[Lease]:
+        """Return the leases whose address stays after a DEL. Those that only a veth keeps are noted in `pending_del`.
+
+        Veths count unless the main plugin can remove the interface: `ptp` does that only after the release.
+        """
+        used = await self.used_elsewhere(leases, netns, may_stay=may_stay)
+        rest = [one for one in leases if one not in used and one.labels.get(BOOT, "") == self.boot]
+        if netns and not may_stay:
+            rest = [one for one in rest if await self._has_left(one, netns)]
+        connected = await self.behind_veths(rest)
+        delayed = [one for one in rest if one.at in connected]
+        self.pending_del.update(one.lease for one in delayed)
+        return used + delayed
+
+    async def _has_left(self, lease: Lease, netns: str) -> bool:
+        """Whether the namespace of a lease is not at `netns`. A daemon in a container may lack the whole directory."""
+        named = await self._at(netns)
+        if (namespace := lease.labels.get(NETNS_ID)) is not None:
+            return named not in ("", namespace)
+        return named is None and await self._at(dirname(netns)) is not None
+
+    async def _at(self, path: str) -> str | None:
+        return self.machine.at(path) if is_quick(path) else await trio.to_thread.run_sync(self.machine.at, path)
 
     async def _is_used_where_it_was(self, lease: Lease, netns: str, cleared: str, searches: int) -> bool:
         if (namespace := lease.labels.get(NETNS_ID)) is None:
             return self._has_process(lease, cleared)
-        at = self.machine.at
-        named = at(netns) if is_quick(netns) else await trio.to_thread.run_sync(at, netns)
+        named = await self._at(netns)
         if namespace == self.host_netns or (cleared and namespace == named):
             return False
         if not cleared and self._is_task_running(lease):

@@ -189,16 +189,17 @@ class Plugin:
 
         A lease stays if its address does, and the reaper ends it later. The DEL of `ctr` names no namespace, and also
         comes for a container that goes on. `ctr` leaves the task of a failed ADD. A main plugin leaves an interface
-        that was renamed.
+        that was renamed, or whose namespace it does not find.
         """
         async with self._leases.locks.of(call.container):
-            held = await self._leases.held(call, network.name)
+            held = [
+                one for one in await self._leases.held(call, network.name) if not self._is_of_a_later_add(one, call)
+            ]
             may_stay = call.undoes_add or any(str(lease.address) in call.addresses for lease in held)
-            if used := await self._leases.used_elsewhere(held, call.netns, may_stay=may_stay):
+            if used := await self._leases.outliving_del(held, call.netns, may_stay=may_stay):
                 await trio.sleep(ENDING_S)
-                used = await self._leases.used_elsewhere(used, call.netns, may_stay=may_stay)
-            held = [lease for lease in held if lease not in used]
-            ended = [lease for lease in held if not self._is_of_a_later_add(lease, call)]
+                used = await self._leases.outliving_del(used, call.netns, may_stay=may_stay)
+            ended = [lease for lease in held if lease not in used]
             try:
                 await self._leases.release_all(ended)
             finally:

@@ -86,7 +86,7 @@ class Reaper:
         for lease in [one for one in leases if one.lease in self._leases.pending_del]:
             async with self._leases.locks.of(lease.id):
                 is_unchanged = lease.lease in self._leases.pending_del and lease in await self._leases.of(lease.id)
-                is_unused = is_unchanged and not await self._leases.used_elsewhere([lease], "")
+                is_unused = is_unchanged and not await self._leases.outliving_del([lease], "")
                 if is_unused and await self._leases.release(lease):
                     _log.info("released %s of the container %s: no veth leads to it any more", lease.address, lease.id)
                     released.append(lease)

@@ -1,0 +1,115 @@
+"""A lease stays while a veth leads to its address, unless the main plugin is about to remove that."""
+
+from __future__ import annotations
+
+import errno
+
+import pytest
+import trio
+from calling import Host, Netns, conf
+
+from ringipam.runtimes.cni import plugin
+
+pytestmark = pytest.mark.root
+
+NETWORK = conf(ipam={"subnet": "10.1.241.0/24"})
+VETHS = "ringipam.runtimes.leases.addresses_behind_veths"
+
+
+@pytest.fixture
+def behind(monkeypatch: pytest.MonkeyPatch) -> set[int]:
+    """The addresses behind veths."""
+    there: set[int] = set()
+    monkeypatch.setattr(VETHS, there.copy)
+    monkeypatch.setattr(plugin, "ENDING_S", 0.01)
+    return there
+
+
+async def add(cni: Host, behind: set[int], netns: str = "/nowhere/ns") -> None:
+    """With a path that leads nowhere, the daemon does not know the namespace, as with the unit of `ringipam unit`."""
+    assert (await cni("ADD", NETWORK, netns=netns)).done
+    behind.update(lease.at for lease in await cni.leases())
+
+
+async def assert_ends_with_the_veth(cni: Host, behind: set[int]) -> None:
+    reaper = cni.reaper()
+    await reaper.check()
+    assert await cni.leases()
+    behind.clear()
+    await reaper.check()
+    assert not await cni.leases()
+
+
+async def test_a_del_without_a_namespace_waits_for_the_veth(cni: Host, behind: set[int]) -> None:
+    await add(cni, behind)
+    await cni("DEL", NETWORK, netns="")
+    await assert_ends_with_the_veth(cni, behind)
+
+
+@pytest.mark.parametrize("is_replaced", [False, True])
+async def test_so_does_one_whose_namespace_has_left_its_path(
+    cni: Host, netns: Netns, behind: set[int], is_replaced: bool
+) -> None:
+    await add(cni, behind, netns.path)
+    with open(netns.path):
+        netns.remove()
+        if is_replaced:
+            netns.make()
+        await cni("DEL", NETWORK, netns=netns.path)
+    await assert_ends_with_the_veth(cni, behind)
+
+
+async def test_so_does_one_for_an_unknown_namespace_whose_path_is_gone(cni: Host, behind: set[int]) -> None:
+    await add(cni, behind, "/run/no-such-namespace")
+    await cni("DEL", NETWORK, netns="/run/no-such-namespace")
+    await assert_ends_with_the_veth(cni, behind)
+
+
+async def test_so_does_one_that_leaves_the_interface(cni: Host, netns: Netns, behind: set[int]) -> None:
+    await add(cni, behind, netns.path)
+    await cni("DEL", NETWORK, netns=netns.path, RINGIPAM_FAILED_ADD="1")
+    await assert_ends_with_the_veth(cni, behind)
+
+
+@pytest.mark.parametrize("sees_the_path", [False, True])
+async def test_an_ordinary_del_does_not_wait_as_ptp_removes_the_veth_afterwards(
+    cni: Host, netns: Netns, behind: set[int], sees_the_path: bool
+) -> None:
+    path = netns.path if sees_the_path else "/nowhere/ns"
+    await add(cni, behind, path)
+    await cni("DEL", NETWORK, netns=path)
+    assert not await cni.leases()
+
+
+async def test_a_late_del_does_not_end_the_lease_of_a_later_add_with_its_veth(cni: Host, behind: set[int]) -> None:
+    await add(cni, behind)
+    await cni("DEL", NETWORK, netns="/run/an-earlier-namespace")
+    behind.clear()
+    assert await cni.reaper().check() == []
+
+
+async def test_an_add_waits_for_the_former_veth_and_takes_the_del_back(cni: Host, behind: set[int]) -> None:
+    await add(cni, behind)
+    await cni("DEL", NETWORK, netns="")
+
+    async def end_soon() -> None:
+        await trio.sleep(0.2)
+        behind.clear()
+
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(end_soon)
+        assert (await cni("ADD", NETWORK)).done
+
+    assert await cni.reaper().check() == []
+
+
+async def test_a_lease_stays_while_the_veths_cannot_be_read(
+    cni: Host, behind: set[int], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def fail() -> set[int]:
+        raise OSError(errno.EMFILE, "Too many open files")
+
+    await add(cni, behind)
+    monkeypatch.setattr(VETHS, fail)
+    await cni("DEL", NETWORK, netns="")
+    assert await cni.leases()
