@@ -8,6 +8,9 @@ is gone, and forgets them when the host restarts. So a route is removed only if 
 
 Any other route without a lease is *unexplained*, and stays. Other hosts may still know the lease. When it is back, its
 ticket is the one that was published before, so this host is still the first one.
+
+A claim whose address was taken while this host was off is *outrun*. Its holder may use the address without asking, and
+only the lease shows that. So it stays, marked and without routes, and each comparison tries to take the address again.
 """
 
 from __future__ import annotations
@@ -25,7 +28,16 @@ from ringipam.errors import InUseError, NotFoundError, NotReadyError, RequestTim
 from ringipam.features.by_routes.choices import leftovers, longest_wait_s, replaced_tickets
 from ringipam.features.by_routes.requests import RecordLease, is_on_container
 from ringipam.features.by_routes.table import Table, route_to
-from ringipam.features.by_routes.tickets import Record, Ticket, encoded, may_keep, new_ticket, read_record, read_ticket
+from ringipam.features.by_routes.tickets import (
+    OUTRUN,
+    Record,
+    Ticket,
+    encoded,
+    may_keep,
+    new_ticket,
+    read_record,
+    read_ticket,
+)
 from ringipam.host.upkeep import PlanReader, answer_to, going_on, logger
 from ringipam.kernel.netlink import Netlink
 from ringipam.kernel.routes import METRIC, RouteChanges, add_route, leads_elsewhere, put_route, routes
@@ -77,7 +89,7 @@ class Holdings:
         self._conflicts: dict[int, str] = {}
         """Address → its holder here, if another host had it first."""
         self._outrun: dict[int, str] = {}
-        """Address → who has claimed it here, while this host cannot take it again after its restart."""
+        """Address → the holder of a claim that is outrun."""
         self._compare_s = 0.0
 
     # ── for requests ─────────────────────────────────────────────────────────────────────────────
@@ -331,10 +343,10 @@ class Holdings:
                 self._failed.add(record.ticket)
             elif is_withdrawn and not self._has_stayed(record):  # others may have it
                 self._returning.add(address)
-                nursery.start_soon(self._take_again, lease, record.settle_s)
+                nursery.start_soon(self._take_again, lease, record)
             elif known is None or known.lease != lease.lease:
                 self._keep(lease, record)
-        self._outrun = {at: leases[at][0].id for at in self._outrun if at in leases and at not in self.leased}
+        self._outrun = {at: one.id for at, (one, its) in leases.items() if its.boot == OUTRUN and at not in self.leased}
         self._ready.set()
         self._restore_routes(self.leased, there)
         self._remove_leftovers(there, may_learn=may_learn)
@@ -347,33 +359,33 @@ class Holdings:
         self.table.delete(*unused)
         self._ended.clear()
 
-    async def _take_again(self, lease: Lease, settle_s: float) -> None:
-        """Take an address again after a restart of the host, or release it if another host has it now.
+    async def _take_again(self, lease: Lease, record: Record) -> None:
+        """Take an address again after a restart of the host. If another host has it now, only a claim stays.
 
-        A claim is never released: its holder may use the address without asking, and only the lease shows that. Each
-        comparison tries again. If a range contains the address by now, the ring has kept it for this host, whatever
-        routes lead there.
+        If a range contains it by now, the ring has kept it for this host, whatever routes lead there.
         """
         wanted = recorded_again(lease, {key: value for key, value in lease.labels.items() if key != TICKET})
         try:
             with going_on():
                 if any(lease.at in one.range for one in await ranges(self._asker)):
-                    self._keep(lease, _record(lease))
-                    self.compare_soon()  # which publishes its routes, unless it was released meanwhile
+                    if record.boot != OUTRUN or encoded(lease.at) not in self.table.numbers():
+                        self._keep(lease, record)
+                        self.compare_soon()  # which publishes its routes, unless it was released meanwhile
                     return
-                settle_s = longest_wait_s(settle_s, lease.span, (await self._plan.read()).pool)
+                settle_s = longest_wait_s(record.settle_s, lease.span, (await self._plan.read()).pool)
                 with suppress(InUseError):
                     if await self._win_back(wanted, settle_s):
                         self._outrun.pop(lease.at, None)
-                        if lease.class_ != STATIC:
-                            self._unchecked.add(lease.lease)
+                        self._unchecked.add(lease.lease)
                         return
                 if lease.class_ != STATIC:
                     await self._asker.ask(Release(lease.id, lease=lease.lease))
                     logger.warning("%s of %s was taken by another host while this one was off", lease.address, lease.id)
-                elif lease.at not in self._outrun:
-                    self._outrun[lease.at] = lease.id
+                elif record.boot != OUTRUN:
                     logger.warning("%s", _was_outrun(lease.at, lease.id))
+                    marked = {**lease.labels, TICKET: str(record._replace(boot=OUTRUN))}
+                    await self._asker.ask(recorded_again(lease, marked))
+                    self._outrun[lease.at] = lease.id
         finally:
             self._returning.discard(lease.at)
 

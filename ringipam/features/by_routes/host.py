@@ -49,7 +49,7 @@ from ringipam.host.keyedlock import KeyedLock
 from ringipam.host.upkeep import PlanReader, answer_to, running
 from ringipam.kernel.routes import may_change_routes
 from ringipam.model.address import Range, address_text
-from ringipam.model.lease import TICKET, Lease, lasting_class
+from ringipam.model.lease import STATIC, TICKET, Lease, lasting_class
 from ringipam.model.plan import TRIES_PER_REQUEST, Plan, Pool
 from ringipam.server.questions import leases_of, ranges
 from ringipam.server.routes import Asker
@@ -190,7 +190,7 @@ class ByRoutesAsker:
                 if isinstance(verb, Allocate):
                     replaced.append(lease)
                     continue
-                if not verb.is_new:
+                if not verb.is_new or lease.class_ == STATIC:
                     raise
             await self._give_up(lease)
         return None, replaced

@@ -16,8 +16,9 @@ from ringipam.core.state import State
 from ringipam.core.waiting import Waiting
 from ringipam.errors import InUseError, NotFoundError, NotReadyError, OutOfRangeError, RequestError
 from ringipam.features.by_routes.requests import LeaseChecked, RecordLease, is_on_container
+from ringipam.features.by_routes.tickets import is_outrun
 from ringipam.model.address import enclosing, to_address
-from ringipam.model.lease import Lease, lasting_class
+from ringipam.model.lease import TICKET, Lease, lasting_class
 
 ASK_MS = 1_000
 """How long the members have to say whether they have an address."""
@@ -57,7 +58,8 @@ class Records(Part):
             self._record_again(request, verb, lease)
 
     def _record_again(self, request: int, verb: RecordLease, lease: Lease) -> None:
-        self.use.check_may_return(lease, was_off=verb.was_off)
+        if not is_outrun(verb.labels.get(TICKET, "")):
+            self.use.check_may_return(lease, was_off=verb.was_off)
         if verb.dry_run:
             self._check(request, verb, is_searching=False)
             return
@@ -100,7 +102,9 @@ class Records(Part):
         """A host that is silent and whose routes are gone may be off. Its addresses with a ticket are free then.
 
         So a lease with a ticket counts only if its host reports it: a replica can list leases that have ended.
+        A claim that was outrun keeps new holders out, but not the one that has outrun it.
         """
+        leases = [lease for lease in leases if not (verb.was_off and is_outrun(lease.ticket))]
         held = (lease for lease in leases if not lease.ticket or lease.lease in theirs)
         refusals = (in_use(verb.address, lease.id, lease.host) for lease in held if lease.lease != verb.lease)
         self._checks.answer(request, next(refusals, LeaseChecked(is_searching=False)))

@@ -4,22 +4,26 @@ from __future__ import annotations
 
 import pytest
 import trio
-from holders import leased
+from holders import answer, apply, leased
+from msgspec.structs import replace
 from test_holder_routes import daemon, flush, in_own_network, pass_time, publish_elsewhere, routed, run_ip, site
 
+from ringipam.api.cluster import AddRange
 from ringipam.api.leases import ClaimAddress, Release
 from ringipam.errors import InUseError
 from ringipam.features.by_routes.table import route_to
 from ringipam.features.by_routes.tickets import new_ticket
 from ringipam.kernel.netlink import Netlink
 from ringipam.kernel.routes import put_route
-from ringipam.model.address import parse_address
+from ringipam.model.address import parse_address, parse_cidr
+from ringipam.model.plan import Group
 from ringipam.server.questions import leases_of
 
 pytestmark = pytest.mark.root
 
 ADDRESS = parse_address("10.61.0.9")
 CLAIM = ClaimAddress("db", ADDRESS, 24, 20_000, settle_ms=1_000)
+WEB = replace(CLAIM, id="web")
 CANDIDATE = new_ticket(ADDRESS, 1, 1)
 
 
@@ -39,8 +43,9 @@ def test_a_claim_whose_address_another_host_has_is_shown_and_comes_back_when_tha
         async with daemon(world, "h2", boot="other") as asker:
             await pass_time(world, 25)
             assert not routed(), "the other holder is not disturbed"
-            with pytest.raises(InUseError, match="db must not use it"):
-                await asker.ask(CLAIM)
+            for claim in CLAIM, replace(CLAIM, is_new=True):
+                with pytest.raises(InUseError, match="db must not use it"):
+                    await asker.ask(claim)
             (warning,) = asker.holdings.warnings()
             assert warning.startswith("10.61.0.9 of db was taken while this host was off")
 
@@ -68,15 +73,85 @@ def test_the_warning_ends_with_the_claim() -> None:
     in_own_network(play)
 
 
+async def take_on_h1_while_h2_is_off(world, claim=WEB):
+    """The routes of h1 do not reach h2."""
+    world.crash("h2")
+    async with daemon(world, "h1") as other:
+        lease = leased(await other.ask(claim))
+    flush()
+    world.restart("h2")
+    world.run_for(10_000)
+    return lease.lease
+
+
+@pytest.mark.parametrize("class_", ["static", "container"])
+def test_the_holder_that_has_outrun_a_claim_keeps_the_address_over_its_own_reboot(class_: str) -> None:
+    async def play() -> None:
+        world, _ = await claim_and_reboot()
+        number = await take_on_h1_while_h2_is_off(world, web := replace(WEB, class_=class_))
+        async with daemon(world, "h2", boot="other"):
+            await pass_time(world, 5)
+
+        async with daemon(world, "h1", boot="other") as asker:
+            assert leased(await asker.ask(web)).lease == number
+            assert ADDRESS in routed()
+
+    in_own_network(play)
+
+
+def test_a_repeated_claim_asks_the_members_that_could_not_be_reached_after_the_reboot() -> None:
+    async def play() -> None:
+        world, _ = await claim_and_reboot()
+        await take_on_h1_while_h2_is_off(world)
+        world.network.cut_between(["h2"], [name for name in world.hosts if name != "h2"])
+
+        async with daemon(world, "h2", boot="other") as asker:
+            await pass_time(world, 10)
+            assert ADDRESS in routed()
+            world.network.mend_all()
+            await pass_time(world, 30)
+
+            with pytest.raises(InUseError, match="web on h1"):
+                await asker.ask(CLAIM)
+
+    in_own_network(play)
+
+
+def test_a_new_range_does_not_revive_a_claim_whose_address_another_host_has() -> None:
+    async def play() -> None:
+        world, _ = await claim_and_reboot()
+        publish_elsewhere(ADDRESS, CANDIDATE.held)
+        async with daemon(world, "h2", boot="other"):
+            await pass_time(world, 2)
+        assert isinstance(answer(world, "h1", AddRange(parse_cidr("10.61.0.0/24"), 20_000)), dict)
+
+        async with daemon(world, "h2", boot="other") as asker:
+            await pass_time(world, 25)
+            assert not routed()
+            assert "db must not use it" in asker.holdings.warnings()[0]
+
+    in_own_network(play)
+
+
+def test_a_claim_whose_address_a_group_has_got_is_shown_too() -> None:
+    async def play() -> None:
+        world, _ = await claim_and_reboot()
+        world.crash("h2")
+        apply(world, "h1", web=Group(("10.61.0.9/24",)))
+        world.restart("h2")
+        world.run_for(10_000)
+
+        async with daemon(world, "h2", boot="other") as asker:
+            await pass_time(world, 5)
+            assert "db must not use it" in asker.holdings.warnings()[0]
+
+    in_own_network(play)
+
+
 def test_a_holder_without_routes_is_not_cut_off_by_each_further_try() -> None:
     async def play() -> None:
         world, _ = await claim_and_reboot()
-        async with daemon(world, "h1") as other:
-            world.crash("h2")
-            await other.ask(ClaimAddress("web", ADDRESS, 24, 20_000, settle_ms=1_000))
-        flush()
-        world.restart("h2")
-        world.run_for(10_000)
+        await take_on_h1_while_h2_is_off(world)
 
         async with daemon(world, "h2", boot="other") as asker:
             await pass_time(world, 5)
