@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Iterable, Sequence
+from collections.abc import Collection, Iterable, Sequence
 
 import trio
 
@@ -38,19 +38,17 @@ class RuntimeLeases:
     async def in_use(self, leases: Sequence[Lease]) -> set[int]:
         """Return the addresses of `leases` that a process still has, although its engine has no container for them."""
         processes = await self._addresses.after(self._addresses.begun) if leases else {}
-        found = [lease for lease in leases if lease.at in processes]
-        for lease in found:
-            self._keep(lease, f"process {processes[lease.at]}")
-        return {lease.at for lease in found}
+        found = [(lease, at) for lease in leases if (at := _first_of(lease, processes)) is not None]
+        for lease, address in found:
+            self._keep(lease, f"process {processes[address]}")
+        return {lease.at for lease, _ in found}
 
     async def behind_veths(self, leases: Sequence[Lease]) -> set[int]:
         """Return the addresses of `leases` that are in a namespace to which a veth leads, or all if that is unknown."""
-        try:
-            there = await self._veths.after(self._veths.begun) if leases else set()
-        except OSError as error:  # too many files are open, for example
-            _log.info("the addresses behind veths cannot be read, so they count as used: %s", error.strerror)
+        there = await self._read_veths() if leases else set()
+        if there is None:
             return {lease.at for lease in leases}
-        found = [lease for lease in leases if lease.at in there]
+        found = [lease for lease in leases if _first_of(lease, there) is not None]
         for lease in found:
             self._keep(lease, "a namespace behind a veth")
         return {lease.at for lease in found}
@@ -59,6 +57,18 @@ class RuntimeLeases:
         """Return the addresses of `leases` that are still in a namespace, as a process or a veth shows."""
         used = await self.in_use(leases)
         return used | await self.behind_veths([lease for lease in leases if lease.at not in used])
+
+    async def still_used(self, released: set[int]) -> set[int]:
+        """Like `in_use_or_behind_veths`, for addresses whose leases have ended."""
+        there = await self._read_veths()
+        return released if there is None else released & there.union(await self._addresses.after(self._addresses.begun))
+
+    async def _read_veths(self) -> set[int] | None:
+        try:
+            return await self._veths.after(self._veths.begun)
+        except OSError as error:  # too many files are open, for example
+            _log.info("the addresses behind veths cannot be read, so they count as used: %s", error.strerror)
+            return None
 
     def _keep(self, lease: Lease, user: str) -> None:
         if self._kept_for.get(lease.lease) != user:
@@ -69,6 +79,13 @@ class RuntimeLeases:
         """Release a lease by its number (safety.md S22). Returns False if it was released already."""
         self._kept_for.pop(lease.lease, None)
         return await release(self.asker, lease.id, lease.lease)
+
+
+def _first_of(lease: Lease, addresses: Collection[int]) -> int | None:
+    """Return one of these addresses that a lease holds. A block holds many."""
+    if (span := lease.span).size == 1:
+        return lease.at if lease.at in addresses else None
+    return next((address for address in addresses if address in span), None)
 
 
 class AbandonedLeases:
