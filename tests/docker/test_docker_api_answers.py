@@ -7,6 +7,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+import trio
 from test_docker_reconcile import NET, chunked, endpoint, hosting, http, playing
 
 from ringipam.model.address import address_text, parse_address
@@ -89,6 +90,26 @@ async def test_a_container_that_docker_has_lost_keeps_its_address_while_it_runs(
         (tmp_path / "proc/4514/net/fib_trie").unlink()
         await host.look()
         assert address not in await host.held()
+
+
+async def test_an_address_that_docker_leaves_behind_a_veth_is_leased_again_while_it_rests(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """It does so if the container has renamed its interface, or has ended while Docker was down."""
+    monkeypatch.setattr(reconciler_module, "HOLD_S", 0.05)
+    async with hosting(tmp_path) as host, trio.open_nursery() as nursery:
+        address = await host.give("10.32.5.7")
+        monkeypatch.setattr("ringipam.runtimes.leases.addresses_behind_veths", {parse_address(address)}.copy)
+        nursery.start_soon(host.reconciler.run)
+        with trio.fail_after(20):
+            while "gateway:10.32.5.0/24" not in await host.held():  # the first comparison claims it
+                await trio.sleep(0.01)
+
+            await host.driver.release_address(NET, address)
+
+            while address not in await host.held():
+                await trio.sleep(0.01)
+        nursery.cancel_scope.cancel()
 
 
 async def test_an_interface_whose_name_is_not_utf_8_hides_no_address(

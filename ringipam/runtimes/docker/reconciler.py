@@ -24,7 +24,7 @@ from ringipam.node.store.files import replace_file
 from ringipam.runtimes.apiclient import ApiError
 from ringipam.runtimes.docker.driver import BLOCK, ENDPOINT, GATEWAY, GATEWAYS, POOL, TIMEOUT_MS, Driver, Gateway
 from ringipam.runtimes.docker.pools import LOCAL, DockerPool, may_be_subnet
-from ringipam.runtimes.engine import Engine, Network, Snapshot, addresses_in_containers
+from ringipam.runtimes.engine import Engine, Network, Snapshot
 from ringipam.runtimes.leases import AbandonedLeases
 from ringipam.server.questions import leases_of, status_of
 
@@ -40,14 +40,14 @@ GRACE_S = 120.0
 addresses, and requests that waited for other hosts take a while."""
 HOLD_TIMEOUT_MS = 5_000
 HOLD_S = 10.0
-"""Gateway re-claim interval. It is shorter than the rest of a released address, as the host with the lease may be
-removed."""
+"""How often gateways are claimed again, as the host with the lease may be removed, and how soon a comparison follows a
+release. It is shorter than the rest of a released address."""
 
 _log = logging.getLogger(__name__)
 
 
 class Reconciler:
-    """Compares every minute while `run` is running, and soon after the driver has seen a change."""
+    """Compares every minute while `run` is running, and sooner after the driver has seen a change or a release."""
 
     def __init__(self, driver: Driver, engine: Engine, name: str, engine_file: Path) -> None:
         self._driver = driver
@@ -75,6 +75,8 @@ class Reconciler:
                     await self._driver.changed.wait()
                     await trio.sleep(SOON_S)
                 await self._hold_again()
+                if self._driver.released:
+                    break  # one may still be on an interface, and is issued again when its rest ends
             self._driver.changed = trio.Event()
 
     async def _try_to_compare(self) -> bool:
@@ -181,10 +183,10 @@ class Reconciler:
     # ── claiming ─────────────────────────────────────────────────────────────────────────────────
 
     async def _claim_forgotten(self, snapshot: Snapshot, released: set[int]) -> None:
-        """Lease addresses again that Docker has released although running containers have them."""
+        """Lease addresses again that Docker has released although they are still on an interface."""
         forgotten = set(snapshot.unknown_addresses)
         unlisted = released - snapshot.addresses  # Docker may not know the container either
-        if unlisted and (in_use := unlisted.intersection(await addresses_in_containers())):
+        if unlisted and (in_use := await self._leases.still_used(unlisted)):
             forgotten |= in_use - {lease.at for lease in await leases_of(self._leases.asker)}  # or CNI's by now
         if not forgotten:
             return
@@ -195,7 +197,7 @@ class Reconciler:
                 text = address_text(address)
                 try:
                     await self._driver.claim(_pool_of(subnet, leases), address, TIMEOUT_MS)
-                    _log.info("leased %s again: a running container has it, but Docker released it", text)
+                    _log.info("leased %s again: Docker has released it, but it is still on an interface", text)
                 except RingIpamError as error:
                     _log.warning(
                         "Docker has forgotten a running container's address, restart the container: %s", error.message
