@@ -60,8 +60,12 @@ class RuntimeLeases:
 
     async def still_used(self, released: set[int]) -> set[int]:
         """Like `in_use_or_behind_veths`, for addresses whose leases have ended."""
+        in_use = released.intersection(await self._addresses.after(self._addresses.begun))
+        return in_use | await self.still_behind_veths(released)
+
+    async def still_behind_veths(self, released: set[int]) -> set[int]:
         there = await self._read_veths()
-        return released if there is None else released & there.union(await self._addresses.after(self._addresses.begun))
+        return released if there is None else released & there
 
     async def _read_veths(self) -> set[int] | None:
         try:

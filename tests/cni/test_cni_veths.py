@@ -7,8 +7,9 @@ import errno
 import pytest
 import trio
 from calling import Host, Netns, conf
+from test_cni_leftovers import next_lease
 
-from ringipam.runtimes.cni import plugin
+from ringipam.runtimes.cni import leftovers, plugin
 
 pytestmark = pytest.mark.root
 
@@ -79,6 +80,30 @@ async def test_an_ordinary_del_does_not_wait_as_ptp_removes_the_veth_afterwards(
     await add(cni, behind, path)
     await cni("DEL", NETWORK, netns=path)
     assert not await cni.leases()
+
+
+async def test_if_ptp_removes_another_interface_the_address_is_leased_again(
+    cni: Host, netns: Netns, behind: set[int], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(leftovers, "REMOVAL_S", 0.01)
+    await add(cni, behind, netns.path)
+    await cni("DEL", NETWORK, netns=netns.path)
+
+    assert {(await next_lease(cni)).at} == behind
+    await assert_ends_with_the_veth(cni, behind)
+
+
+async def test_the_veth_of_the_next_holder_causes_no_warning(
+    cni: Host, netns: Netns, behind: set[int], caplog: pytest.LogCaptureFixture
+) -> None:
+    await add(cni, behind, netns.path)
+    [old] = await cni.leases()
+    await cni("DEL", NETWORK, netns=netns.path)
+    assert (await cni("ADD", NETWORK, "next", args=f"IP={old.address}")).done
+
+    await cni.plugin.leftovers.check(old)
+
+    assert "restart the container" not in caplog.text
 
 
 async def test_a_late_del_does_not_end_the_lease_of_a_later_add_with_its_veth(cni: Host, behind: set[int]) -> None:

@@ -1,8 +1,9 @@
 """Leases an address again that a DEL has released, if it stays on the container.
 
-`ptp` removes the interface only after the release has succeeded. If the plugin is killed first, or one of several
-releases fails, the address stays in use, and Podman sends no second DEL. So the daemon looks a moment after each DEL.
-Meanwhile the address rests, like any that is released. The reaper ends the new lease when the container is gone.
+`ptp` removes the interface only after the release has succeeded. The address stays in use if the plugin is killed
+first, one of several releases fails, or another interface has got the name. Podman sends no second DEL. So the daemon
+looks a moment after each DEL. Meanwhile the address rests, like any that is released. The reaper ends the new lease
+when the container is gone.
 """
 
 from __future__ import annotations
@@ -14,11 +15,11 @@ import trio
 
 from ringipam.api.leases import ClaimAddress
 from ringipam.errors import InUseError, OutOfRangeError, RingIpamError
+from ringipam.host.upkeep import answer_to
 from ringipam.model.attachment import ASKED_FOR, BOOT, NETNS_ID
 from ringipam.model.lease import TICKET, Lease
 from ringipam.model.plan import SETTLE_S, TRIES_PER_REQUEST
 from ringipam.runtimes.cni.attachments import Attachments
-from ringipam.runtimes.engine import addresses_in_containers
 from ringipam.server.questions import leases_of, ranges
 
 REMOVAL_S = 2.0
@@ -53,7 +54,7 @@ class Leftovers:
                 released, self._released, self._has_news = self._released.values(), {}, trio.Event()
                 await trio.sleep(REMOVAL_S)
                 try:
-                    seen = await addresses_in_containers()  # one search for all, as processes can be many
+                    seen = await self._leases.still_used({one.at for one in released})  # one search for all
                 except OSError:  # too many files are open, for example
                     self.note(released)
                     continue
@@ -74,15 +75,19 @@ class Leftovers:
     async def _lease_again(self, lease: Lease) -> None:
         namespace, asker = lease.labels[NETNS_ID], self._leases.asker
         async with self._leases.locks.of(lease.id):
-            if str(lease.address) not in await trio.to_thread.run_sync(self._leases.machine.addresses_in, namespace):
+            inside = await trio.to_thread.run_sync(self._leases.machine.addresses_in, namespace)
+            has_process = str(lease.address) in inside
+            if not has_process and lease.at not in await self._leases.still_behind_veths({lease.at}):
                 return
             # The release may have failed. Or a new container has the address, and the number of the namespace.
             leased = (one for one in await leases_of(asker) if one.at == lease.at)
-            if any(one.id == lease.id or one.labels.get(NETNS_ID) == namespace for one in leased):
+            if any(not has_process or one.id == lease.id or one.labels.get(NETNS_ID) == namespace for one in leased):
                 return
             managed = await ranges(asker) if lease.ticket else ()
             is_managed = any(one.range.intersect(lease.block.range) for one in managed)
-            await asker.ask(_claim_of(lease, is_by_routes=bool(lease.ticket) and not is_managed))
+            answer = await answer_to(asker, _claim_of(lease, is_by_routes=bool(lease.ticket) and not is_managed))
+            if not has_process:
+                self._leases.pending_del.add(answer.lease.lease)
         _log.warning("leased %s again: the container %s still has it after its DEL", lease.address, lease.id)
 
 
