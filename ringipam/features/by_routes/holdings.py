@@ -113,8 +113,14 @@ class Holdings:
         while lease.at in self._returning:
             await trio.sleep(CHECK_S / 10)
         if lease.lease in self._unchecked:  # the link may have come up only after the wait
-            with suppress(NotFoundError):
-                await answer_to(self._asker, replace(recorded_again(lease), dry_run=True, was_off=True))
+            try:
+                with suppress(NotFoundError):
+                    await answer_to(self._asker, replace(recorded_again(lease), dry_run=True, was_off=True))
+            except InUseError:
+                if lease.class_ == STATIC and lease.lease in self._unchecked:
+                    await self._mark_outrun(lease)
+                    self._withdraw(lease.at)
+                raise
             if lease.lease not in self._unchecked:
                 return None  # it was released meanwhile
             self._unchecked.remove(lease.lease)
@@ -127,7 +133,7 @@ class Holdings:
             self._look_for_conflicts()
         if lease.at not in self.leased:
             if lease.at in self._outrun:
-                raise InUseError(_was_outrun(lease.at, lease.id))
+                raise InUseError(was_outrun(lease.at, lease.id))
             return None
         if lease.at in self._conflicts:
             raise InUseError(_came_later(lease.at, lease.id))
@@ -346,7 +352,8 @@ class Holdings:
                 nursery.start_soon(self._take_again, lease, record)
             elif known is None or known.lease != lease.lease:
                 self._keep(lease, record)
-        self._outrun = {at: one.id for at, (one, its) in leases.items() if its.boot == OUTRUN and at not in self.leased}
+        outrun = (lease for at, (lease, record) in leases.items() if record.boot == OUTRUN or at in self._outrun)
+        self._outrun = {lease.at: lease.id for lease in outrun if lease.at not in self.leased}
         self._ready.set()
         self._restore_routes(self.leased, there)
         self._remove_leftovers(there, may_learn=may_learn)
@@ -362,13 +369,14 @@ class Holdings:
     async def _take_again(self, lease: Lease, record: Record) -> None:
         """Take an address again after a restart of the host. If another host has it now, only a claim stays.
 
-        If a range contains it by now, the ring has kept it for this host, whatever routes lead there.
+        If a range contains it by now, the ring has kept it for this host, whatever routes lead there. A claim that was
+        outrun before stays so, as its rival may have no routes any more.
         """
         wanted = recorded_again(lease, {key: value for key, value in lease.labels.items() if key != TICKET})
         try:
             with going_on():
                 if any(lease.at in one.range for one in await ranges(self._asker)):
-                    if record.boot != OUTRUN or encoded(lease.at) not in self.table.numbers():
+                    if lease.at not in self._outrun:
                         self._keep(lease, record)
                         self.compare_soon()  # which publishes its routes, unless it was released meanwhile
                     return
@@ -382,12 +390,16 @@ class Holdings:
                     await self._asker.ask(Release(lease.id, lease=lease.lease))
                     logger.warning("%s of %s was taken by another host while this one was off", lease.address, lease.id)
                 elif record.boot != OUTRUN:
-                    logger.warning("%s", _was_outrun(lease.at, lease.id))
-                    marked = {**lease.labels, TICKET: str(record._replace(boot=OUTRUN))}
-                    await self._asker.ask(recorded_again(lease, marked))
-                    self._outrun[lease.at] = lease.id
+                    await self._mark_outrun(lease)
         finally:
             self._returning.discard(lease.at)
+
+    async def _mark_outrun(self, lease: Lease) -> None:
+        if lease.at not in self._outrun:  # first, as the disk may be full
+            self._outrun[lease.at] = lease.id
+            logger.warning("%s", was_outrun(lease.at, lease.id))
+        marked = {**lease.labels, TICKET: str(_record(lease)._replace(boot=OUTRUN))}
+        await self._asker.ask(recorded_again(lease, marked))
 
     async def _win_back(self, wanted: RecordLease, settle_s: float) -> bool:
         """Take an address unless another host has it. A try also fails if somebody deletes its ticket meanwhile."""
@@ -425,7 +437,7 @@ class Holdings:
 
     def warnings(self) -> list[str]:
         found = [_came_later(address, holder) for address, holder in self._conflicts.items()]
-        found += [_was_outrun(address, holder) for address, holder in self._outrun.items()]
+        found += [was_outrun(address, holder) for address, holder in self._outrun.items()]
         if self.unexplained:
             first = address_text(min(self.unexplained))
             more = f" and {len(self.unexplained) - 1} more" if len(self.unexplained) > 1 else ""
@@ -451,7 +463,7 @@ def _came_later(address: int, holder: str) -> str:
     return f"{address_text(address)} of {holder} is also used on another host, which had it first: restart {holder}"
 
 
-def _was_outrun(address: int, holder: str) -> str:
+def was_outrun(address: int, holder: str) -> str:
     return (
         f"{address_text(address)} of {holder} was taken while this host was off, and {holder} must not use it: see"
         f" `ringipam why {address_text(address)}`. Free it there, or give {holder} another address and release this one"

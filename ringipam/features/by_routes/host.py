@@ -40,10 +40,10 @@ from ringipam.errors import (
     RingIpamError,
 )
 from ringipam.features.by_routes.choices import Scope, Single, source_of
-from ringipam.features.by_routes.holdings import Holdings, recorded_again
+from ringipam.features.by_routes.holdings import Holdings, recorded_again, was_outrun
 from ringipam.features.by_routes.requests import LeaseChecked, RecordLease, is_on_container
 from ringipam.features.by_routes.table import is_routed, routed
-from ringipam.features.by_routes.tickets import encoded
+from ringipam.features.by_routes.tickets import encoded, is_outrun
 from ringipam.host import Host
 from ringipam.host.keyedlock import KeyedLock
 from ringipam.host.upkeep import PlanReader, answer_to, running
@@ -95,7 +95,7 @@ class ByRoutesAsker:
             case Allocate() | ClaimAddress():
                 source = await self._source(verb)
                 if source is None:
-                    return await self._asker.ask(verb)
+                    return _unless_outrun(await self._asker.ask(verb))
                 return (await self._lease_all((verb,), {0: source}, verb.timeout_ms))[0]
             case AllocateAll():
                 if sources := {n: scope for n, one in enumerate(verb.requests) if (scope := await self._source(one))}:
@@ -268,6 +268,13 @@ class ByRoutesAsker:
                 await self._asker.ask(replace(wanted, dry_run=True, is_new=False))
                 return
             await trio.sleep(SEARCH_S / 100)
+
+
+def _unless_outrun(answer: Answer) -> Answer:
+    """The ring answers with any lease of this host, also if its range was added after another host took the address."""
+    if isinstance(answer, Leased) and answer.lease.ticket and is_outrun(answer.lease.ticket):
+        raise InUseError(was_outrun(answer.lease.at, answer.lease.id))
+    return answer
 
 
 async def _with_routes(found: ExplanationReport, address: int) -> ExplanationReport:

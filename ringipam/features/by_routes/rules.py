@@ -102,9 +102,13 @@ class Records(Part):
         """A host that is silent and whose routes are gone may be off. Its addresses with a ticket are free then.
 
         So a lease with a ticket counts only if its host reports it: a replica can list leases that have ended.
-        A claim that was outrun keeps new holders out, but not the one that has outrun it.
+        A claim that was outrun keeps new holders out, but not the one that has outrun it. If both are marked, that is
+        the later one.
         """
-        leases = [lease for lease in leases if not (verb.was_off and is_outrun(lease.ticket))]
+        own = self.leases.by_number.get(verb.lease)
+        is_marked = own is not None and is_outrun(own.ticket)
+        if verb.was_off:
+            leases = [one for one in leases if not is_outrun(one.ticket) or (is_marked and one.lease > verb.lease)]
         held = (lease for lease in leases if not lease.ticket or lease.lease in theirs)
         refusals = (in_use(verb.address, lease.id, lease.host) for lease in held if lease.lease != verb.lease)
         self._checks.answer(request, next(refusals, LeaseChecked(is_searching=False)))

@@ -6,16 +6,19 @@ import pytest
 import trio
 from holders import answer, apply, leased
 from msgspec.structs import replace
-from test_holder_routes import daemon, flush, in_own_network, pass_time, publish_elsewhere, routed, run_ip, site
+from test_holder_routes import Node, daemon, flush, in_own_network, pass_time, publish_elsewhere, routed, run_ip, site
 
 from ringipam.api.cluster import AddRange
-from ringipam.api.leases import ClaimAddress, Release
-from ringipam.errors import InUseError
+from ringipam.api.leases import ClaimAddress, Leases, Release
+from ringipam.errors import InUseError, StoreError
+from ringipam.features.by_routes.holdings import recorded_again
+from ringipam.features.by_routes.requests import RecordLease
 from ringipam.features.by_routes.table import route_to
-from ringipam.features.by_routes.tickets import new_ticket
+from ringipam.features.by_routes.tickets import OUTRUN, new_ticket
 from ringipam.kernel.netlink import Netlink
 from ringipam.kernel.routes import put_route
 from ringipam.model.address import parse_address, parse_cidr
+from ringipam.model.lease import TICKET
 from ringipam.model.plan import Group
 from ringipam.server.questions import leases_of
 
@@ -113,6 +116,9 @@ def test_a_repeated_claim_asks_the_members_that_could_not_be_reached_after_the_r
 
             with pytest.raises(InUseError, match="web on h1"):
                 await asker.ask(CLAIM)
+            await pass_time(world, 25)
+            assert not routed()
+            assert "db must not use it" in asker.holdings.warnings()[0]
 
     in_own_network(play)
 
@@ -123,12 +129,31 @@ def test_a_new_range_does_not_revive_a_claim_whose_address_another_host_has() ->
         publish_elsewhere(ADDRESS, CANDIDATE.held)
         async with daemon(world, "h2", boot="other"):
             await pass_time(world, 2)
+        run_ip("-6 route flush proto bird")  # without a ticket, it is another user all the same
         assert isinstance(answer(world, "h1", AddRange(parse_cidr("10.61.0.0/24"), 20_000)), dict)
 
         async with daemon(world, "h2", boot="other") as asker:
             await pass_time(world, 25)
             assert not routed()
             assert "db must not use it" in asker.holdings.warnings()[0]
+            with pytest.raises(InUseError, match="db must not use it"):
+                await asker.ask(replace(CLAIM, settle_ms=0))
+
+    in_own_network(play)
+
+
+def test_of_two_claims_that_are_both_marked_only_the_later_one_may_return() -> None:
+    """Their hosts have started together, and each has seen the lease of the other."""
+
+    async def play() -> None:
+        world, _ = await claim_and_reboot()
+        await take_on_h1_while_h2_is_off(world)
+        leases = {host: one for host in ("h2", "h1") for one in answer(world, host, Leases()).leases if one.ticket}
+        for host, lease in leases.items():
+            leased(answer(world, host, recorded_again(lease, {TICKET: lease.ticket.replace("boot", OUTRUN)})))
+
+        checks = {host: replace(recorded_again(lease), dry_run=True, was_off=True) for host, lease in leases.items()}
+        assert [host for host, check in checks.items() if isinstance(answer(world, host, check), InUseError)] == ["h2"]
 
     in_own_network(play)
 
@@ -148,12 +173,20 @@ def test_a_claim_whose_address_a_group_has_got_is_shown_too() -> None:
     in_own_network(play)
 
 
-def test_a_holder_without_routes_is_not_cut_off_by_each_further_try() -> None:
+class FullDisk(Node):
+    async def ask(self, verb):
+        if isinstance(verb, RecordLease) and not verb.dry_run:
+            raise StoreError("the disk is full")
+        return await super().ask(verb)
+
+
+@pytest.mark.parametrize("node", [Node, FullDisk])
+def test_a_holder_without_routes_is_not_cut_off_by_each_further_try(node: type[Node]) -> None:
     async def play() -> None:
         world, _ = await claim_and_reboot()
         await take_on_h1_while_h2_is_off(world)
 
-        async with daemon(world, "h2", boot="other") as asker:
+        async with daemon(world, "h2", boot="other", node=node) as asker:
             await pass_time(world, 5)
             for _ in range(60):
                 await trio.sleep(0.5)
