@@ -45,8 +45,10 @@ class RuntimeLeases:
 
     async def behind_veths(self, leases: Sequence[Lease]) -> set[int]:
         """Return the addresses of `leases` that are in a namespace to which a veth leads, or all if that is unknown."""
-        there = await self._read_veths() if leases else set()
-        if there is None:
+        try:
+            there = await self._veths.after(self._veths.begun) if leases else set()
+        except OSError as error:  # too many files are open, for example
+            _log.info("the addresses behind veths cannot be read, so they count as used: %s", error.strerror)
             return {lease.at for lease in leases}
         found = [lease for lease in leases if _first_of(lease, there) is not None]
         for lease in found:
@@ -64,15 +66,11 @@ class RuntimeLeases:
         return in_use | await self.still_behind_veths(released)
 
     async def still_behind_veths(self, released: set[int]) -> set[int]:
-        there = await self._read_veths()
-        return released if there is None else released & there
-
-    async def _read_veths(self) -> set[int] | None:
+        """Return none if that is unknown, as every release would be undone."""
         try:
-            return await self._veths.after(self._veths.begun)
-        except OSError as error:  # too many files are open, for example
-            _log.info("the addresses behind veths cannot be read, so they count as used: %s", error.strerror)
-            return None
+            return released & await self._veths.after(self._veths.begun)
+        except OSError:
+            return set()
 
     def _keep(self, lease: Lease, user: str) -> None:
         if self._kept_for.get(lease.lease) != user:

@@ -82,12 +82,14 @@ async def test_an_ordinary_del_does_not_wait_as_ptp_removes_the_veth_afterwards(
     assert not await cni.leases()
 
 
+@pytest.mark.parametrize("sees_the_path", [False, True])
 async def test_if_ptp_removes_another_interface_the_address_is_leased_again(
-    cni: Host, netns: Netns, behind: set[int], monkeypatch: pytest.MonkeyPatch
+    cni: Host, netns: Netns, behind: set[int], monkeypatch: pytest.MonkeyPatch, sees_the_path: bool
 ) -> None:
     monkeypatch.setattr(leftovers, "REMOVAL_S", 0.01)
-    await add(cni, behind, netns.path)
-    await cni("DEL", NETWORK, netns=netns.path)
+    path = netns.path if sees_the_path else "/nowhere/ns"
+    await add(cni, behind, path)
+    await cni("DEL", NETWORK, netns=path)
 
     assert {(await next_lease(cni)).at} == behind
     await assert_ends_with_the_veth(cni, behind)
@@ -128,7 +130,7 @@ async def test_an_add_waits_for_the_former_veth_and_takes_the_del_back(cni: Host
     assert await cni.reaper().check() == []
 
 
-async def test_a_lease_stays_while_the_veths_cannot_be_read(
+async def test_while_the_veths_cannot_be_read_a_lease_stays_but_none_is_made_anew(
     cni: Host, behind: set[int], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def fail() -> set[int]:
@@ -138,3 +140,8 @@ async def test_a_lease_stays_while_the_veths_cannot_be_read(
     monkeypatch.setattr(VETHS, fail)
     await cni("DEL", NETWORK, netns="")
     assert await cni.leases()
+
+    [lease] = await cni.leases()
+    await cni("DEL", NETWORK)
+    await cni.plugin.leftovers.check(lease)
+    assert not await cni.leases()

@@ -39,7 +39,7 @@ MUTANTS = (
         "A DEL of a container's former life frees what it has got since.",
         RULE,
         (Edit(Plugin._delete, "if not self._is_of_a_later_add(one, call)", ""),),
-        Shown(55),
+        Shown(7),
     ),
     Mutant(
         "add-before-tombstones",
@@ -47,7 +47,7 @@ MUTANTS = (
         "An ADD does not wait until the releases that were left as files are carried out.",
         RULE,
         (Edit(Plugin._add, "if not self.tombstones.empty:", "if False:"),),
-        Shown(42),
+        Shown(126),
     ),
     Mutant(
         "add-of-a-running-container",
@@ -98,7 +98,7 @@ MUTANTS = (
         "A container that is missing in one list counts as removed.",
         RULE,
         (Edit(_Watch._look, "if await self._state(container) is None:", "if True:"),),
-        Shown(25),
+        Shown(4),
     ),
     Mutant(
         "watcher-without-grace",
@@ -125,7 +125,7 @@ MUTANTS = (
         "A container that ran again unnoticed is taken for one that was stopped all the time.",
         RULE,
         (Edit(_Watch._end_grace, "time.time() - state.ended_s < GRACE_S - CLOCKS_DIFFER_S", "False"),),
-        Shown(219),
+        Shown(70),
     ),
     Mutant(
         "reconcile-frees-the-young",
@@ -133,7 +133,7 @@ MUTANTS = (
         "`reconcile` frees what was leased after its list was made.",
         RULE,
         (Edit(releases.orphaned, "lease.since.timestamp() * 1000 <= made_ms", "True"),),
-        Shown(14),
+        Shown(16),
     ),
     Mutant(
         "reconcile-frees-what-others-look-after",

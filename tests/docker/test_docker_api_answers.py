@@ -112,6 +112,22 @@ async def test_an_address_that_docker_leaves_behind_a_veth_is_leased_again_while
         nursery.cancel_scope.cancel()
 
 
+async def test_an_address_that_is_released_just_after_docker_has_listed_it_is_looked_for_next_time(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async with hosting(tmp_path) as host:
+        address = await host.give("10.32.5.7")
+        monkeypatch.setattr("ringipam.runtimes.leases.addresses_behind_veths", {parse_address(address)}.copy)
+        host.api.networks[1]["Containers"] = {"c": endpoint(f"{address}/24")}
+        host.api.meanwhile = lambda: host.driver.release_address(NET, address)
+        await host.look()
+
+        host.api.networks[1]["Containers"] = {}
+        await host.look()
+
+        assert address in await host.held()
+
+
 async def test_an_interface_whose_name_is_not_utf_8_hides_no_address(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

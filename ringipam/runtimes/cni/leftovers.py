@@ -41,8 +41,10 @@ class Leftovers:
     def note(self, leases: Iterable[Lease]) -> None:
         """A DEL has released these leases, or has tried to."""
         for lease in leases:
-            is_known = lease.labels.get(NETNS_ID) not in (None, self._leases.host_netns)
-            if is_known and lease.labels.get(BOOT, "") == self._leases.boot:
+            if (
+                lease.labels.get(NETNS_ID) != self._leases.host_netns
+                and lease.labels.get(BOOT, "") == self._leases.boot
+            ):
                 self._released[lease.lease] = lease
                 self._has_news.set()
 
@@ -73,9 +75,9 @@ class Leftovers:
             _log.exception("looking at the container %s after its DEL failed", lease.id)
 
     async def _lease_again(self, lease: Lease) -> None:
-        namespace, asker = lease.labels[NETNS_ID], self._leases.asker
+        namespace, asker = lease.labels.get(NETNS_ID, ""), self._leases.asker
         async with self._leases.locks.of(lease.id):
-            inside = await trio.to_thread.run_sync(self._leases.machine.addresses_in, namespace)
+            inside = await trio.to_thread.run_sync(self._leases.machine.addresses_in, namespace) if namespace else ()
             has_process = str(lease.address) in inside
             if not has_process and lease.at not in await self._leases.still_behind_veths({lease.at}):
                 return

@@ -101,8 +101,10 @@ class Reconciler:
         # The leases are read before Docker is asked, so that newer ones are not judged.
         leases = await self._leases.of()
         self._concerned |= bool(leases)
+        earlier = set(self._driver.released)
         snapshot = await self._engine.snapshot()
-        released = set(self._driver.released)  # a Docker that starts releases addresses before it answers
+        # A Docker that starts releases addresses before it answers. One that it has just listed is judged next time.
+        released = earlier | (self._driver.released - snapshot.addresses)
         self._concerned = True
         its_own = await self._recognise(snapshot, held=bool(leases))
         unknown = [lease for lease in leases if not _is_known(lease, snapshot)]
