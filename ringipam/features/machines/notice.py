@@ -1,7 +1,8 @@
 """Makes sure that every member has stored that this host serves a subnet by DHCP, before it does (safety.md S30).
 
 A host that was cut off a moment ago still counts as reachable. Without knowing of the server, it would give an address
-to another interface while the server offers it. Members are asked as in anti-entropy, which every release answers.
+to another interface while the server offers it. What a member has changed before it knew, it did not wait for here. So
+this host then compares the lasting leases with it. Members are asked as in anti-entropy, which every release answers.
 """
 
 from __future__ import annotations
@@ -11,16 +12,19 @@ from collections.abc import Callable, Iterable
 from msgspec import json
 
 from ringipam.core.durable import PutMeta, Stored
+from ringipam.core.gossip.antientropy import compare_register
 from ringipam.core.gossip.roster import position
 from ringipam.core.part import Messages, Part
 from ringipam.core.state import State
-from ringipam.core.wire.gossip import Members
+from ringipam.core.wire.gossip import CompareRegister, Members
 from ringipam.model.address import Cidr, Range
 from ringipam.model.machine import DHCP, read_subnets
 
 UNKNOWN = "dhcp unknown"
 """The key in `meta` of `Notice.unknown`."""
 REPEAT_MS = 500
+OPEN_MAX = 10
+"""How many earlier comparisons a slow member can still answer."""
 BACK_MS = 2_000
 """A host that returns compares all documents first. It would take this question for the end of that."""
 
@@ -33,10 +37,14 @@ class Notice(Part):
         self.on_known: Callable[[], None] = lambda: None
         self._document = f"{DHCP}{self.me}"
         self._informed: set[str] = set()
+        self._salts: dict[bytes, str] = {}
+        """The salt of a comparison → the informed member that was asked."""
+        self._equal: set[str] = set()
+        """The informed members that had the same lasting leases since."""
         self._timer = self.timers.new(self._ask)
 
     def messages(self) -> Messages:
-        return {Members: self._answered}
+        return {Members: self._answered, CompareRegister: self._compared}
 
     def enter(self) -> None:
         if self.unknown:
@@ -47,13 +55,13 @@ class Notice(Part):
         known = [one for one in self.shared.dhcp.get(self.me, ()) if one not in self.unknown]
         self.shared.change({self._document: _content(subnets)})
         new = (one for one in self.shared.dhcp[self.me] if not any(other.range.covers(one.range) for other in known))
-        self._informed.clear()
+        self._informed, self._salts, self._equal = set(), {}, set()
         self._store(set(new) if self.members.others() else set())
         self._ask()
 
     def _missing(self) -> list[str]:
-        """The members that have not shown yet that they know all subnets."""
-        return [peer for peer in self.members.others() if peer not in self._informed]
+        """The members that have not shown yet that they know all subnets, and the same leases."""
+        return [peer for peer in self.members.others() if peer not in self._equal]
 
     def _ask(self) -> None:
         self._check()  # a silent member may have been removed
@@ -62,14 +70,36 @@ class Notice(Part):
         self._timer.after(REPEAT_MS)
         at = position(self._document)
         for peer in self._missing():
-            if self.members.alive_ms(peer, self.effects.now) >= BACK_MS:
+            if self.members.alive_ms(peer, self.effects.now) < BACK_MS:
+                continue
+            if peer in self._informed:
+                self._compare(peer)
+            else:
                 self.effects.send(peer, Members((), (), self.shared.documents.get(self._document, ())))
                 self.effects.send(peer, Members((), (Range(at, at + 1),)))  # it answers with what it has stored there
 
     def _answered(self, sender: str, message: Members) -> None:
-        if self.unknown and set(message.documents).intersection(self.shared.documents.get(self._document, ())[:1]):
+        if not self.unknown or sender in self._informed:
+            return
+        if set(message.documents).intersection(self.shared.documents.get(self._document, ())[:1]):
             self._informed.add(sender)
-            self._check()
+            self._compare(sender)
+
+    def _compare(self, peer: str) -> None:
+        salt = self.rng.bits64().to_bytes(8, "big")
+        earlier = [one for one, asked in self._salts.items() if asked == peer]
+        for one in earlier[:-OPEN_MAX]:
+            del self._salts[one]
+        self._salts[salt] = peer
+        self.effects.send(peer, compare_register(self.register, salt))
+
+    def _compared(self, sender: str, message: CompareRegister) -> None:
+        """Only a first answer without differences counts. Later ones with that salt are about parts."""
+        if self._salts.get(message.salt) == sender:
+            del self._salts[message.salt]
+            if not message.prints:
+                self._equal.add(sender)
+                self._check()
 
     def _check(self) -> None:
         if self.unknown and not self._missing():

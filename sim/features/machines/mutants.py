@@ -107,6 +107,13 @@ TESTED = (
     ),
     caught_by_tests(
         "S30",
+        "server-begins-with-old-leases",
+        "A server begins although it has missed a change that was made just before the owner knew of it.",
+        Edit(Notice._compared, "if not message.prints:", "if True:"),
+        Edit(Notice._missing, "self._equal", "self._informed"),
+    ),
+    caught_by_tests(
+        "S30",
         "server-begins-alone",
         "A server is announced while its host may lack leases that others know.",
         Edit(Dhcp._publish, "if others and not (is_known and self.register.compared):", "if False:"),

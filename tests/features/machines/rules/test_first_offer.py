@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from unittest.mock import patch
+
 import pytest
 from holders import answer, leased
 from test_holder_rings import give_up, two_rings
@@ -10,6 +12,7 @@ from ringipam.api.cluster import Apply, RemovePeers
 from ringipam.api.leases import ClaimAddress, Leased, Release
 from ringipam.api.views import ShowStatus
 from ringipam.core.leases.register import ONLY_HERE
+from ringipam.core.wire.leases import StoreLasting
 from ringipam.errors import NotReadyError
 from ringipam.features.machines.requests import PutMachine
 from ringipam.model.address import parse_cidr
@@ -18,7 +21,7 @@ from ringipam.model.plan import Plan, Pool
 from sim.cluster import World
 from sim.features.machines.daemon import POOL, SPAN, Servers, begin
 
-MAC = "02:00:5e:10:00:01"
+MAC, OTHER_MAC = "02:00:5e:10:00:01", "02:00:5e:10:00:77"
 
 
 def asked_just_after_a_cut(host: str = "h1") -> tuple[Servers, int]:
@@ -329,7 +332,8 @@ def test_a_host_that_does_not_own_the_address_names_the_fenced_server_too() -> N
     assert world.hosts["h1"].disk.durable.register[address].number - before < 15, "it asks twice a second"
 
 
-def test_s30_an_address_does_not_become_free_while_a_server_offers_it_that_has_begun_during_its_release() -> None:
+def without_servers() -> tuple[Servers, int, str, str]:
+    """Return a world whose servers have ended, the address of a machine, its owner, and another host with a server."""
     servers = begin(1)
     world, address = servers.world, SPAN.start + 3
     world.run_for(20_000)
@@ -338,12 +342,39 @@ def test_s30_an_address_does_not_become_free_while_a_server_offers_it_that_has_b
     owner = world.owner_of("10.0.0.3")
     servers.networks = {"h1": (), "h2": ()}
     world.run_for(20_000)
-    server = "h2" if owner == "h1" else "h1"
+    return servers, address, owner, "h2" if owner == "h1" else "h1"
+
+
+def begin_server(servers: Servers, host: str) -> None:
+    """Run until the host has just told the others of its server."""
+    servers.networks[host] = (SPAN,)
+    assert servers.world.run_until(lambda: any(servers.world.hosts[host].peer.state.shared.dhcp.values()), 20_000)
+
+
+def test_s30_a_server_does_not_begin_with_a_lease_whose_last_change_it_has_missed() -> None:
+    servers, address, owner, server = without_servers()
+    world, offers = servers.world, []
+    servers.offered = lambda name, new: offers.extend(new.items())
+
+    def is_lost(end, message) -> bool:
+        return end.other_host == server and isinstance(getattr(message, "body", None), StoreLasting)
+
+    begin_server(servers, server)
+    with patch.object(world.network, "_lost", is_lost):
+        world.ask(owner, PutMachine("m1", OTHER_MAC))
+        world.run_for(3_000)
+    world.run_for(10_000)
+
+    assert offers == [(address, OTHER_MAC)]
+
+
+def test_s30_an_address_does_not_become_free_while_a_server_offers_it_that_has_begun_during_its_release() -> None:
+    servers, address, owner, server = without_servers()
+    world = servers.world
     for other in sorted(world.hosts.keys() - {owner, server}):
         world.network.slow(other, owner, 700)
 
-    servers.networks[server] = (SPAN,)
-    assert world.run_until(lambda: any(world.hosts[server].peer.state.shared.dhcp.values()), 20_000)
+    begin_server(servers, server)
     release = world.ask(owner, Release("machine:m1"))
     assert world.run_until(lambda: bool(servers.offers[server]), 5_000)
     world.run_until(lambda: not release.open, 10_000)
