@@ -90,6 +90,8 @@ class Holdings:
         """Address → its holder here, if another host had it first."""
         self._outrun: dict[int, str] = {}
         """Address → the holder of a claim that is outrun."""
+        self._refused: dict[int, str] = {}
+        """Address → the warning that a member has it too, although this host has taken it again."""
         self._compare_s = 0.0
 
     # ── for requests ─────────────────────────────────────────────────────────────────────────────
@@ -116,11 +118,11 @@ class Holdings:
             try:
                 with suppress(NotFoundError):
                     await answer_to(self._asker, replace(recorded_again(lease), dry_run=True, was_off=True))
-            except InUseError:
+            except InUseError as error:  # the routes stay, as the other lease may be the one that was outrun
                 if lease.class_ == STATIC and lease.lease in self._unchecked:
-                    await self._mark_outrun(lease)
-                    self._withdraw(lease.at)
+                    self._refused[lease.at] = f"a repeated claim of {lease.id} was refused, as {error.message}"
                 raise
+            self._refused.pop(lease.at, None)
             if lease.lease not in self._unchecked:
                 return None  # it was released meanwhile
             self._unchecked.remove(lease.lease)
@@ -245,6 +247,7 @@ class Holdings:
         if lease := self.leased.pop(address, None):
             self._unchecked.discard(lease.lease)
         self._conflicts.pop(address, None)
+        self._refused.pop(address, None)
         if ticket := self.held.pop(encoded(address), None):
             self._ended.add(ticket.held)
             with going_on():
@@ -438,6 +441,7 @@ class Holdings:
     def warnings(self) -> list[str]:
         found = [_came_later(address, holder) for address, holder in self._conflicts.items()]
         found += [was_outrun(address, holder) for address, holder in self._outrun.items()]
+        found += self._refused.values()
         if self.unexplained:
             first = address_text(min(self.unexplained))
             more = f" and {len(self.unexplained) - 1} more" if len(self.unexplained) > 1 else ""

@@ -107,7 +107,7 @@ class ByRoutesAsker:
                 verb = replace(verb, routed=taken)
             case AllocateBlock(pool=pool) if pool and pool in await self._planned():
                 raise RequestError(f"the pool {pool} has no blocks, as its addresses are unique by routes")
-        answer = await self._asker.ask(verb)
+        answer = _unless_outrun(await self._asker.ask(verb))
         if isinstance(verb, Release) or (isinstance(verb, Reconcile) and not verb.dry_run):
             assert isinstance(answer, LeaseList)
             self.holdings.end(answer.leases)
@@ -151,6 +151,7 @@ class ByRoutesAsker:
                 if rest := {index: one for index, one in enumerate(requests) if index not in sources}:
                     answer = await answer_to(self._asker, AllocateAll(tuple(rest.values()), timeout_ms))
                     leased.update(zip(rest, answer.leased, strict=True))
+                    _unless_outrun(answer)
             except BaseException:
                 with trio.CancelScope(shield=True):
                     await self._give_up(*(done.lease for done in leased.values() if done.new))
@@ -272,8 +273,9 @@ class ByRoutesAsker:
 
 def _unless_outrun(answer: Answer) -> Answer:
     """The ring answers with any lease of this host, also if its range was added after another host took the address."""
-    if isinstance(answer, Leased) and answer.lease.ticket and is_outrun(answer.lease.ticket):
-        raise InUseError(was_outrun(answer.lease.at, answer.lease.id))
+    for one in answer.leased if isinstance(answer, AllLeased) else [answer]:
+        if isinstance(one, Leased) and one.lease.ticket and is_outrun(one.lease.ticket):
+            raise InUseError(was_outrun(one.lease.at, one.lease.id))
     return answer
 
 

@@ -9,7 +9,7 @@ from msgspec.structs import replace
 from test_holder_routes import Node, daemon, flush, in_own_network, pass_time, publish_elsewhere, routed, run_ip, site
 
 from ringipam.api.cluster import AddRange
-from ringipam.api.leases import ClaimAddress, Leases, Release
+from ringipam.api.leases import AllocateAll, ClaimAddress, Leases, Release
 from ringipam.errors import InUseError, StoreError
 from ringipam.features.by_routes.holdings import recorded_again
 from ringipam.features.by_routes.requests import RecordLease
@@ -117,8 +117,13 @@ def test_a_repeated_claim_asks_the_members_that_could_not_be_reached_after_the_r
             with pytest.raises(InUseError, match="web on h1"):
                 await asker.ask(CLAIM)
             await pass_time(world, 25)
-            assert not routed()
-            assert "db must not use it" in asker.holdings.warnings()[0]
+            assert asker.holdings.warnings() == [
+                "a repeated claim of db was refused, as 10.61.0.9 is in use by web on h1"
+            ]
+
+            answer(world, "h1", Release("web"))
+            await asker.ask(CLAIM)
+            assert not asker.holdings.warnings()
 
     in_own_network(play)
 
@@ -136,8 +141,9 @@ def test_a_new_range_does_not_revive_a_claim_whose_address_another_host_has() ->
             await pass_time(world, 25)
             assert not routed()
             assert "db must not use it" in asker.holdings.warnings()[0]
-            with pytest.raises(InUseError, match="db must not use it"):
-                await asker.ask(replace(CLAIM, settle_ms=0))
+            for verb in (claim := replace(CLAIM, settle_ms=0)), AllocateAll((claim,), 20_000):
+                with pytest.raises(InUseError, match="db must not use it"):
+                    await asker.ask(verb)
 
     in_own_network(play)
 
