@@ -61,16 +61,13 @@ class RuntimeLeases:
         return used | await self.behind_veths([lease for lease in leases if lease.at not in used])
 
     async def still_used(self, released: set[int]) -> set[int]:
-        """Like `in_use_or_behind_veths`, for addresses whose leases have ended."""
+        """Like `in_use_or_behind_veths`, for addresses whose leases have ended. Raises OSError."""
         in_use = released.intersection(await self._addresses.after(self._addresses.begun))
         return in_use | await self.still_behind_veths(released)
 
     async def still_behind_veths(self, released: set[int]) -> set[int]:
-        """Return none if that is unknown, as every release would be undone."""
-        try:
-            return released & await self._veths.after(self._veths.begun)
-        except OSError:
-            return set()
+        """Raises OSError: the caller has to look again, as either guess would be wrong."""
+        return released & await self._veths.after(self._veths.begun)
 
     def _keep(self, lease: Lease, user: str) -> None:
         if self._kept_for.get(lease.lease) != user:

@@ -130,7 +130,7 @@ async def test_an_add_waits_for_the_former_veth_and_takes_the_del_back(cni: Host
     assert await cni.reaper().check() == []
 
 
-async def test_while_the_veths_cannot_be_read_a_lease_stays_but_none_is_made_anew(
+async def test_while_the_veths_cannot_be_read_a_lease_stays_and_one_is_made_anew_only_later(
     cni: Host, behind: set[int], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def fail() -> set[int]:
@@ -142,6 +142,10 @@ async def test_while_the_veths_cannot_be_read_a_lease_stays_but_none_is_made_ane
     assert await cni.leases()
 
     [lease] = await cni.leases()
-    await cni("DEL", NETWORK)
+    await cni.node.release("c1")
     await cni.plugin.leftovers.check(lease)
     assert not await cni.leases()
+
+    monkeypatch.setattr(VETHS, behind.copy)
+    monkeypatch.setattr(leftovers, "REMOVAL_S", 0.01)
+    assert (await next_lease(cni)).at == lease.at

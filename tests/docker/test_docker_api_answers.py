@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 import trio
@@ -125,6 +126,19 @@ async def test_an_address_that_is_released_just_after_docker_has_listed_it_is_lo
         host.api.networks[1]["Containers"] = {}
         await host.look()
 
+        assert address in await host.held()
+
+
+async def test_so_is_one_for_which_the_veths_could_not_be_read(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    async with hosting(tmp_path) as host:
+        address = await host.give("10.32.5.7")
+        reads = Mock(side_effect=[OSError("Too many open files"), {parse_address(address)}])
+        monkeypatch.setattr("ringipam.runtimes.leases.addresses_behind_veths", reads)
+        await host.driver.release_address(NET, address)
+
+        await host.look()
+        assert address not in await host.held()
+        await host.look()
         assert address in await host.held()
 
 

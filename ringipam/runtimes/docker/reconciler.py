@@ -111,8 +111,9 @@ class Reconciler:
         self._driver.unused_blocks -= {lease.id for lease in leases if lease.role == BLOCK and lease not in unknown}
         await self._release_given_back(given_back, [] if self.other_engine_notice else unknown)
         await self._release_forgotten(unknown if its_own else [])
-        await self._claim_forgotten(snapshot, released)
-        self._driver.released -= released
+        with suppress(OSError):  # too many files are open, for example: the next comparison looks again
+            await self._claim_forgotten(snapshot, released)
+            self._driver.released -= released
         await self._hold_gateways(snapshot, leases)
         await self._hold_reserved(snapshot, leases)
 
