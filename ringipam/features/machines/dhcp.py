@@ -163,6 +163,11 @@ class Dhcp(Users):
                 f"this host does not serve DHCP for {', '.join(sorted(new))} yet, as {', '.join(away)} cannot be"
                 " reached: start it again, or remove it if it is off for good",
             )
+        elif self._notice.unknown:
+            names = ", ".join(map(name_of, self._notice.missing()))
+            self.effects.warn(
+                "dhcp", f"this host begins to serve DHCP once {names} has the same leases of machines and users"
+            )
         still = {str(pool.subnet) for pool in self._served.values()} if is_settled else told
         if (now := wanted | still) != told:
             self._notice.publish(now)

@@ -59,7 +59,7 @@ class Notice(Part):
         self._store(set(new) if self.members.others() else set())
         self._ask()
 
-    def _missing(self) -> list[str]:
+    def missing(self) -> list[str]:
         """The members that have not shown yet that they know all subnets, and the same leases."""
         return [peer for peer in self.members.others() if peer not in self._equal]
 
@@ -69,7 +69,7 @@ class Notice(Part):
             return
         self._timer.after(REPEAT_MS)
         at = position(self._document)
-        for peer in self._missing():
+        for peer in self.missing():
             if self.members.alive_ms(peer, self.effects.now) < BACK_MS:
                 continue
             if peer in self._informed:
@@ -102,7 +102,7 @@ class Notice(Part):
                 self._check()
 
     def _check(self) -> None:
-        if self.unknown and not self._missing():
+        if self.unknown and not self.missing():
             self._store(set())
             self.on_known()
 

@@ -110,7 +110,7 @@ TESTED = (
         "server-begins-with-old-leases",
         "A server begins although it has missed a change that was made just before the owner knew of it.",
         Edit(Notice._compared, "if not message.prints:", "if True:"),
-        Edit(Notice._missing, "self._equal", "self._informed"),
+        Edit(Notice.missing, "self._equal", "self._informed"),
     ),
     caught_by_tests(
         "S30",

@@ -362,7 +362,8 @@ def test_s30_a_server_does_not_begin_with_a_lease_whose_last_change_it_has_misse
     begin_server(servers, server)
     with patch.object(world.network, "_lost", is_lost):
         world.ask(owner, PutMachine("m1", OTHER_MAC))
-        world.run_for(3_000)
+        world.run_for(7_000)
+        assert "has the same leases" in str(answer(world, server, ShowStatus()))
     world.run_for(10_000)
 
     assert offers == [(address, OTHER_MAC)]
