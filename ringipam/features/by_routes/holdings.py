@@ -114,6 +114,8 @@ class Holdings:
         """
         while lease.at in self._returning:
             await trio.sleep(CHECK_S / 10)
+        if lease.class_ == STATIC and lease.at in self.leased:
+            self._unchecked.add(lease.lease)  # nothing on the disk says whether the members were asked since the reboot
         if lease.lease in self._unchecked:  # the link may have come up only after the wait
             try:
                 with suppress(NotFoundError):

@@ -111,6 +111,9 @@ def test_a_repeated_claim_asks_the_members_that_could_not_be_reached_after_the_r
         async with daemon(world, "h2", boot="other") as asker:
             await pass_time(world, 10)
             assert ADDRESS in routed()
+            await asker.ask(CLAIM)
+
+        async with daemon(world, "h2", boot="other") as asker:
             world.network.mend_all()
             await pass_time(world, 30)
 
