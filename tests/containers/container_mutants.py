@@ -31,7 +31,7 @@ MUTANTS = (
             Edit(Plugin._collect, "await self._leases.without_container(unlisted)", "unlisted"),
             Edit(Plugin._collect, "await self._leases.without_container(unchanged)", "unchanged"),
         ),
-        Shown(12),
+        Shown(0),
     ),
     Mutant(
         "late-del",
@@ -47,7 +47,7 @@ MUTANTS = (
         "An ADD does not wait until the releases that were left as files are carried out.",
         RULE,
         (Edit(Plugin._add, "if not self.tombstones.empty:", "if False:"),),
-        Shown(126),
+        Shown(132),
     ),
     Mutant(
         "add-of-a-running-container",
@@ -98,7 +98,7 @@ MUTANTS = (
         "A container that is missing in one list counts as removed.",
         RULE,
         (Edit(_Watch._look, "if await self._state(container) is None:", "if True:"),),
-        Shown(4),
+        Shown(28),
     ),
     Mutant(
         "watcher-without-grace",
@@ -117,7 +117,7 @@ MUTANTS = (
         "The grace of a stopped container goes on after it was allocated for again.",
         RULE,
         (Edit(Watcher._mark, "watch.asked(holder)", "pass"),),
-        Shown(49),
+        Shown(225),
     ),
     Mutant(
         "watcher-misses-a-restart",
@@ -125,7 +125,7 @@ MUTANTS = (
         "A container that ran again unnoticed is taken for one that was stopped all the time.",
         RULE,
         (Edit(_Watch._end_grace, "time.time() - state.ended_s < GRACE_S - CLOCKS_DIFFER_S", "False"),),
-        Shown(70),
+        Shown(159),
     ),
     Mutant(
         "reconcile-frees-the-young",

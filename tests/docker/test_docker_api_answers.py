@@ -16,6 +16,7 @@ from ringipam.runtimes import engine as engine_module
 from ringipam.runtimes.apiclient import ApiError
 from ringipam.runtimes.docker import reconciler as reconciler_module
 from ringipam.runtimes.docker.plugin import Plugin
+from ringipam.runtimes.docker.reconciler import Reconciler
 from ringipam.runtimes.engine import Engine
 from ringipam.server.http import Request
 
@@ -98,6 +99,7 @@ async def test_an_address_that_docker_leaves_behind_a_veth_is_leased_again_while
 ) -> None:
     """It does so if the container has renamed its interface, or has ended while Docker was down."""
     monkeypatch.setattr(reconciler_module, "HOLD_S", 0.05)
+    monkeypatch.setattr(Reconciler, "_hold_reserved", lambda *_: trio.sleep_forever())  # as for a host that is down
     async with hosting(tmp_path) as host, trio.open_nursery() as nursery:
         address = await host.give("10.32.5.7")
         monkeypatch.setattr("ringipam.runtimes.leases.addresses_behind_veths", {parse_address(address)}.copy)

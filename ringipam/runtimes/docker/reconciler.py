@@ -40,14 +40,14 @@ GRACE_S = 120.0
 addresses, and requests that waited for other hosts take a while."""
 HOLD_TIMEOUT_MS = 5_000
 HOLD_S = 10.0
-"""How often gateways are claimed again, as the host with the lease may be removed, and how soon a comparison follows a
+"""How often gateways are claimed again, as the host with the lease may be removed, and how soon a look follows a
 release. It is shorter than the rest of a released address."""
 
 _log = logging.getLogger(__name__)
 
 
 class Reconciler:
-    """Compares every minute while `run` is running, and sooner after the driver has seen a change or a release."""
+    """Compares every minute while `run` is running, and soon after the driver has seen a change."""
 
     def __init__(self, driver: Driver, engine: Engine, name: str, engine_file: Path) -> None:
         self._driver = driver
@@ -56,6 +56,7 @@ class Reconciler:
         self._engine_file = engine_file
         self._names = (DRIVER, name)
         self._abandoned = AbandonedLeases()
+        self._looking = trio.Lock()
         self._problem = ""
         self._concerned = False
         """Whether Docker has answered or has leases. On a host without Docker there is no problem to report."""
@@ -66,6 +67,19 @@ class Reconciler:
 
     async def run(self) -> None:
         """Compare until cancelled. What fails is tried again."""
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(self._look_after_releases)
+            await self._compare_regularly()
+
+    async def _look_after_releases(self) -> None:
+        """A released address is issued again when its rest ends, and a comparison can wait longer for other hosts."""
+        while True:
+            await trio.sleep(HOLD_S)
+            if self._driver.released:
+                with suppress(ApiError, RingIpamError):  # the next comparison reports it
+                    await self._look()
+
+    async def _compare_regularly(self) -> None:
         while True:
             began = trio.current_time()
             compared = await self._try_to_compare()
@@ -75,8 +89,6 @@ class Reconciler:
                     await self._driver.changed.wait()
                     await trio.sleep(SOON_S)
                 await self._hold_again()
-                if self._driver.released:
-                    break  # one may still be on an interface, and is issued again when its rest ends
             self._driver.changed = trio.Event()
 
     async def _try_to_compare(self) -> bool:
@@ -101,21 +113,27 @@ class Reconciler:
         # The leases are read before Docker is asked, so that newer ones are not judged.
         leases = await self._leases.of()
         self._concerned |= bool(leases)
-        earlier = set(self._driver.released)
-        snapshot = await self._engine.snapshot()
-        # A Docker that starts releases addresses before it answers. One that it has just listed is judged next time.
-        released = earlier | (self._driver.released - snapshot.addresses)
+        snapshot = await self._look()
         self._concerned = True
         its_own = await self._recognise(snapshot, held=bool(leases))
         unknown = [lease for lease in leases if not _is_known(lease, snapshot)]
         self._driver.unused_blocks -= {lease.id for lease in leases if lease.role == BLOCK and lease not in unknown}
         await self._release_given_back(given_back, [] if self.other_engine_notice else unknown)
         await self._release_forgotten(unknown if its_own else [])
-        with suppress(OSError):  # too many files are open, for example: the next comparison looks again
-            await self._claim_forgotten(snapshot, released)
-            self._driver.released -= released
         await self._hold_gateways(snapshot, leases)
         await self._hold_reserved(snapshot, leases)
+
+    async def _look(self) -> Snapshot:
+        """Return what Docker has, and lease again what it has released too early. Raises ApiError or RingIpamError."""
+        async with self._looking:
+            earlier = set(self._driver.released)
+            snapshot = await self._engine.snapshot()
+            # A Docker that starts releases addresses before it answers. One that it has just listed is judged later.
+            released = earlier | (self._driver.released - snapshot.addresses)
+            with suppress(OSError):  # too many files are open, for example
+                await self._claim_forgotten(snapshot, released)
+                self._driver.released -= released
+        return snapshot
 
     async def _recognise(self, snapshot: Snapshot, *, held: bool) -> bool:
         """Return whether this engine's containers have the leases. It is the first engine that had a network of this
