@@ -216,6 +216,5 @@ def test_a_trial_with_the_same_range_leaves_the_routes_of_the_running_daemon_alo
         with stopped(host.daemon):  # so that it puts nothing back
             time.sleep(LEARN_S + 2)
             assert run(*host.inside, "ip", "route", "show", "proto", "201") == before
-            assert "stay while another one runs here" in trial.cli("status")
 
         assert trial.stop() == 0

@@ -89,8 +89,6 @@ class RouteKeeper:
         """Prefixes whose route the kernel refuses, and why."""
         self._kept: set[Cidr] = set()
         """Prefixes whose routes this process has needed. Others may be those of another daemon on this host."""
-        self._spared: set[Cidr] = set()
-        """Those others, while another daemon runs. They may also be this one's own, from before its restart."""
         self._containers: set[int] = set()
         """Addresses that would be in `_foreign`, but are leased."""
         self._netlink = host.table.netlink
@@ -134,9 +132,6 @@ class RouteKeeper:
                 f"this host talks to {named}, which lies in the cluster's ranges and is no container: routes leave"
                 " that out until a restart. Unless you have, exclude its network on all hosts, or choose another range"
             )
-        if self._spared:
-            first = min(self._spared, key=lambda prefix: prefix.start)
-            found.append(f"routes that this daemon does not need, such as to {first}, stay while another one runs here")
         if missing and self._refused.keys() < {entry.prefix for entry in self._shown if entry.route}:
             hosts = ", ".join(sorted(missing))
             found.append(f"no routes lead to containers on {hosts}: see `ringipam routes`")
@@ -261,9 +256,9 @@ class RouteKeeper:
         prefixes = {entry.prefix for entry in needed}
         self._kept = (self._kept & there.keys()) | prefixes
         unneeded = there.keys() - prefixes - published if remove else set()
-        unknown = unneeded - self._kept
-        self._spared = unknown if unknown and not self._host.presence.is_alone() else set()
-        for prefix in unneeded - self._spared:
+        if unneeded - self._kept and not self._host.presence.is_alone():
+            unneeded &= self._kept
+        for prefix in unneeded:
             if prefix.size > 1 or prefix.start not in TICKETS.range:  # a range such as fd00::/8 contains the tickets
                 delete_route(self._netlink, there[prefix])
 
