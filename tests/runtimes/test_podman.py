@@ -144,7 +144,8 @@ def test_a_container_that_has_renamed_its_interface_keeps_the_address_as_long_as
     alone("stop", "--time", "0", "stopped")
 
     assert addresses["disconnected"] in alone("exec", "disconnected", "ip", "addr")
-    assert held(alone) == {alone.id("disconnected"): addresses["disconnected"]}
+    expected = {alone.id("disconnected"): addresses["disconnected"]}
+    until("the reaper has seen that the veth of the other one is gone", lambda: held(alone) == expected, 45)
     assert before in alone.machine.leases(), "it was never released, and so not leased again"
 
 

@@ -224,8 +224,9 @@ def test_after_a_restart_a_host_takes_its_addresses_again_unless_another_one_has
 
     until("the first address is back", lambda: site.routed(first) == {kept, "10.60.3.70"}, 30)
     second.cli("release", "kept")  # before the host has decided that it may keep the address
-    until("the other one is released", lambda: second.cli("lookup", "lost", check=False) == "")
+    until("the other one is named", lambda: "10.60.3.70 of lost was taken" in second.cli("status", check=False))
     until("the released one does not come back", lambda: site.routed(second) == {"10.60.3.70"})
+    second.cli("release", "lost")
     first.cli("release", "new")
 
 
