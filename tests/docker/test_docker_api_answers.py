@@ -115,7 +115,7 @@ async def test_an_address_that_docker_leaves_behind_a_veth_is_leased_again_while
         nursery.cancel_scope.cancel()
 
 
-async def test_an_address_that_is_released_just_after_docker_has_listed_it_is_looked_for_next_time(
+async def test_an_address_that_docker_still_lists_after_its_release_is_looked_for_later(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async with hosting(tmp_path) as host:
@@ -124,6 +124,7 @@ async def test_an_address_that_is_released_just_after_docker_has_listed_it_is_lo
         host.api.networks[1]["Containers"] = {"c": endpoint(f"{address}/24")}
         host.api.meanwhile = lambda: host.driver.release_address(NET, address)
         await host.look()
+        await host.look()  # Docker has not finished its clean-up
 
         host.api.networks[1]["Containers"] = {}
         await host.look()

@@ -156,7 +156,7 @@ class Driver:
         avoid = tuple(gateway for subnet, gateway in self.gateways if subnet == pool.subnet)
         labels = _labels(pool, ENDPOINT)
         verb = Allocate(ANONYMOUS, pool.subnet, TIMEOUT_MS, labels=labels, span=pool.issuable, avoid=avoid)
-        return (await self._leased(verb)).interface
+        return await self._endpoint(verb)
 
     async def claim(self, pool: DockerPool, address: int, timeout_ms: int, *, is_new: bool = False) -> str:
         """Lease just this address for a container, or as an auxiliary one. Returns `ADDRESS/LEN`."""
@@ -165,9 +165,14 @@ class Driver:
             ANONYMOUS, address, pool.subnet.prefix_len, timeout_ms, labels=labels, class_="container", is_new=is_new
         )
         try:
-            return (await self._leased(claim)).interface
+            return await self._endpoint(claim)
         except InUseError as error:
             raise _in_use(address_text(address), address, error) from None
+
+    async def _endpoint(self, verb: Allocate | ClaimAddress) -> str:
+        lease = await self._leased(verb)
+        self.released.discard(lease.at)
+        return lease.interface
 
     async def _planned_gateway(self, pool: DockerPool) -> int | None:
         """Return the gateway that the address plan names for this subnet."""

@@ -126,10 +126,9 @@ class Reconciler:
     async def _look(self) -> Snapshot:
         """Return what Docker has, and lease again what it has released too early. Raises ApiError or RingIpamError."""
         async with self._looking:
-            earlier = set(self._driver.released)
             snapshot = await self._engine.snapshot()
-            # A Docker that starts releases addresses before it answers. One that it has just listed is judged later.
-            released = earlier | (self._driver.released - snapshot.addresses)
+            # A Docker that starts releases addresses before it answers. It lists one until it has cleaned up.
+            released = self._driver.released - snapshot.addresses
             with suppress(OSError):  # too many files are open, for example
                 await self._claim_forgotten(snapshot, released)
                 self._driver.released -= released
@@ -206,8 +205,7 @@ class Reconciler:
     async def _claim_forgotten(self, snapshot: Snapshot, released: set[int]) -> None:
         """Lease addresses again that Docker has released although they are still on an interface."""
         forgotten = set(snapshot.unknown_addresses)
-        unlisted = released - snapshot.addresses  # Docker may not know the container either
-        if unlisted and (in_use := await self._leases.still_used(unlisted)):
+        if released and (in_use := await self._leases.still_used(released)):  # Docker may not know the container either
             forgotten |= in_use - {lease.at for lease in await leases_of(self._leases.asker)}  # or CNI's by now
         if not forgotten:
             return
