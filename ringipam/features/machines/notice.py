@@ -1,8 +1,8 @@
 """Makes sure that every member has stored that this host serves a subnet by DHCP, before it does (safety.md S30).
 
 A host that was cut off a moment ago still counts as reachable. Without knowing of the server, it would give an address
-to another interface while the server offers it. What a member has changed before it knew, it did not wait for here. So
-this host then compares the lasting leases with it. Members are asked as in anti-entropy, which every release answers.
+to another interface while the server offers it. This host may also have missed changes that a member made before it
+knew, so it then compares the lasting leases. Members are asked as in anti-entropy, which every release answers.
 """
 
 from __future__ import annotations
