@@ -315,9 +315,10 @@ def test_a_failed_choice_between_two_machines_with_one_name_does_not_choose_the_
     world.run_for(20_000)
     world.network.cut_between(["h1", "h3"], ["h2", "h4"])
     world.run_for(15_000)
+    given = {}
     for host, mac in (("h3", first), ("h4", second)):
         assert answer(world, host, PutMachine("m1", mac)) is None
-        leased(answer(world, host, AddressMachine("m1", POOL, 8_000)))
+        given[mac] = leased(answer(world, host, AddressMachine("m1", POOL, 8_000))).at
     world.network.mend_all()
     world.run_for(20_000)
     world.crash("h3")
@@ -327,4 +328,4 @@ def test_a_failed_choice_between_two_machines_with_one_name_does_not_choose_the_
     world.restart("h3")
     world.run_for(60_000)
 
-    assert [offers.get(ip("10.0.0.2")) for offers in servers.offers.values()] == [first, first], "it is running"
+    assert [offers.get(given[first]) for offers in servers.offers.values()] == [first, first], "it is running"

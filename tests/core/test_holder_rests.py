@@ -1,4 +1,4 @@
-"""A strict rest goes on whatever happens to the address meanwhile (safety.md S20)."""
+"""A resting address is issued last, and a strict rest goes on whatever happens to it meanwhile (safety.md S20)."""
 
 from __future__ import annotations
 
@@ -12,10 +12,10 @@ from test_holder_conflicts import remove
 from test_replicas import allocate, world_of
 
 from ringipam.api.cluster import Rejoin, RemovePeers
-from ringipam.api.leases import ClaimAddress, Leased, Release
+from ringipam.api.leases import Allocate, ClaimAddress, Leased, Release
 from ringipam.api.views import Why
 from ringipam.core.space.objections import OBJECTION
-from ringipam.model.address import Range, address_text
+from ringipam.model.address import Range, address_text, parse_cidr
 from sim.cluster import World
 
 
@@ -176,3 +176,50 @@ def test_once_it_has_ended_no_restart_brings_it_back() -> None:
     restart(world, "h1")
 
     leased(answer(world, "h1", ClaimAddress("next", first + 1, 27, 1_000, is_new=True)))
+
+
+SUBNET = parse_cidr("10.0.0.16/28")
+
+
+def with_a_released_claim() -> tuple[World, str]:
+    """Returns a host whose only address in `SUBNET` is resting."""
+    world = world_of()
+    owners = world.hosts["h1"].peer.ring.owners(*SUBNET.range)
+    host = next(name for name, one in world.hosts.items() if one.settings.peer not in owners)
+    leased(answer(world, host, ClaimAddress("imported", ip("10.0.0.20"), 28, 10_000)))
+    answer(world, host, Release("imported"))
+    return world, host
+
+
+def test_a_host_asks_for_free_addresses_before_it_issues_a_resting_one() -> None:
+    world, host = with_a_released_claim()
+
+    assert leased(answer(world, host, Allocate("next", SUBNET, 5_000))).at != ip("10.0.0.20")
+
+
+@pytest.mark.parametrize("with_free", range(3))
+def test_it_asks_the_next_owner_if_one_has_none(with_free: int) -> None:
+    """Each of the others owns four or five addresses of the subnet, and only one has released them."""
+    world, host = with_a_released_claim()
+    others = sorted(world.hosts.keys() - {host})
+    for last in set(range(17, 31)) - {20}:
+        claim = ClaimAddress(f"c{last}", ip(f"10.0.0.{last}"), 28, 10_000, class_="container")
+        leased(answer(world, others[last % 3], claim))
+        if last % 3 == with_free:
+            answer(world, others[with_free], Release(claim.id))
+    world.run_for(35_000)
+    leased(answer(world, host, ClaimAddress("imported", ip("10.0.0.20"), 28, 10_000)))
+    answer(world, host, Release("imported"))
+
+    assert leased(answer(world, host, Allocate("next", SUBNET, 5_000))).at != ip("10.0.0.20")
+
+
+@pytest.mark.parametrize("timeout_ms", [100, 5_000])
+def test_it_issues_the_resting_one_in_time_if_nobody_answers(timeout_ms: int) -> None:
+    world, host = with_a_released_claim()
+    for other in world.hosts.keys() - {host}:
+        world.cut(host, other)
+
+    found = answer(world, host, Allocate("next", SUBNET, timeout_ms), limit_ms=1_100)
+
+    assert leased(found).at == ip("10.0.0.20")

@@ -105,13 +105,14 @@ class Allocator(Part):
     def ask(self, request: int, verb: Request) -> None:
         now = self.effects.now
         if isinstance(verb, SingleRequest):
-            pending = _Pending(verb, (Item(verb, now, lasting_class(verb.id)),), now + verb.timeout_ms)
+            pending = _Pending(verb, (Item(verb, now, lasting_class(verb.id), verb.timeout_ms),), now + verb.timeout_ms)
         else:
             singles = verb.requests if isinstance(verb, AllocateAll) else ()
             if any(lasting_class(one.id) for one in singles):
                 raise RequestError("a user or machine gets one address per request: send one request per subnet")
             claimed = tuple(one.address for one in singles if isinstance(one, ClaimAddress))
-            pending = _Pending(verb, tuple(Item(one, now, "") for one in singles), now + verb.timeout_ms, claimed)
+            items = tuple(Item(one, now, "", verb.timeout_ms) for one in singles)
+            pending = _Pending(verb, items, now + verb.timeout_ms, claimed)
         for item in pending.items:
             self._finder.set_sources(item)
         if not self._attempt(request, pending):

@@ -65,6 +65,7 @@ class Item(Struct):
     since_ms: int
     lasting: str
     """The `lasting_class` of its id."""
+    timeout_ms: int
     sources: tuple[Source, ...] = ()
     """Where it may come from; empty until the cluster's ranges are known."""
     ranges: tuple[Cidr, ...] = ()
@@ -76,6 +77,8 @@ class Item(Struct):
     blocks: list[Range] | None = None
     """Blocks of other hosts to ask for. The last one is asked for first."""
     waiter: Waiter | None = None
+    asked: set[tuple[str, Range]] | None = None
+    """The hosts that were asked for free addresses, as only resting ones were left here."""
 
 
 class Finder(Part):
@@ -165,14 +168,22 @@ class Finder(Part):
             must_wait |= searches
             if address is not None:
                 found = Vacancy(address, source.subnet, issuable, class_)
-                if len(item.sources) == 1 or space.free.first(address, address + 1) is not None:
+                if space.free.first(address, address + 1) is not None:
                     return found
                 resting = resting or found  # issued only if no other source has a free address
         if must_wait:
             return None
         if resting is None:
             self._search(item, taken)
-        return resting
+            return None
+        return None if self._awaits_free(item) else resting
+
+    def _awaits_free(self, item: Item) -> bool:
+        """Ask other hosts for free addresses of any source. Returns whether the request waits for that."""
+        item.asked = asked = item.asked or set()
+        until_ms = item.since_ms + min(self.settings.donor_ms, item.timeout_ms // 2)
+        wanted = (self.ranges.issuable(source) for source in item.sources if self._is_open(source))
+        return any(self._demand.awaits_free(issuable, asked, until_ms) for issuable in wanted)
 
     def _search(self, item: Item, taken: list[int]) -> None:
         """Ask other hosts for space, one source after the other. Raise an error when no source has any."""

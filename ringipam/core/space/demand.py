@@ -26,6 +26,7 @@ class Demand(Part):
         self._used_up_at: dict[Range, int] = {}  # range → `Space.taken_total` once all counted are taken
         self._retry = self.timers.new(self.prefetch_empty_ranges)
         """Set while a range has no free or resting address here."""
+        self._patience = self.timers.new(self._retry_requests)
 
     def enter(self) -> None:
         self.timers.every(USAGE_WINDOW_MS, self._next_window)
@@ -58,6 +59,21 @@ class Demand(Part):
         self._used_up_at[issuable] = space.taken_total + free
         if free < minimum:
             self._searches.prefetch(issuable, self.of(issuable))
+
+    def awaits_free(self, issuable: Range, asked: set[tuple[str, Range]], until_ms: int) -> bool:
+        """Whether a request waits for free addresses of other hosts, before it gets a resting one (S20).
+
+        The former holder of that may not have stopped yet. `asked` collects the donors of this request.
+        """
+        left_ms = until_ms - self.effects.now
+        if left_ms <= 0 or not self.settings.prefetch:
+            return False
+        if is_awaited := self._searches.prefetch_in_turn(issuable, self.of(issuable), asked):
+            self._patience.within(left_ms)
+        return is_awaited
+
+    def _retry_requests(self) -> None:
+        self.effects.retry_requests = True
 
     def prefetch_empty_ranges(self) -> None:
         """Ask for space where there is none, so that a host can work even if it is cut off soon after it joined."""

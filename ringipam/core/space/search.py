@@ -67,6 +67,8 @@ class _Search:
     """When to ask a donor again that did not answer, or refused for now."""
     prefetch_ms: int = 0
     """When a prefetch may ask again."""
+    fruitless: set[str] = field(default_factory=set)
+    """The donors that have refused a prefetch, or not answered it."""
     paused_until_ms: int = 0
     """Set by a grant, and cleared once a request needs no more space."""
 
@@ -133,6 +135,20 @@ class Searches(Part):
                 search.prefetch_ms = self.effects.now + PREFETCH_PAUSE_MS
             else:
                 self._ask(search, donor)
+
+    def prefetch_in_turn(self, wanted: Range, want: int, asked: set[tuple[str, Range]]) -> bool:
+        """Prefetch from the next donor, unless it was `asked` or has just refused. Returns whether one is awaited."""
+        key = Key(wanted, exact=False, urgent=False)
+        search = self._searches.get(key) or _Search(key, want)
+        if search.asked is None:
+            others = (peer for peer in self.owners(wanted).others if peer not in search.fruitless)
+            donors = [peer for peer in others if (peer, wanted) not in asked and self.members.reachable(peer)]
+            if (donor := self._choose(search, donors)) is None:
+                return False
+            asked.add((donor, wanted))
+            self._searches[key], search.want = search, want
+            self._ask(search, donor)
+        return True
 
     @property
     def under_way(self) -> int:
@@ -245,8 +261,10 @@ class Searches(Part):
         match exchange.answers.get(donor):
             case None:
                 search.retry_ms[donor] = search.prefetch_ms = self.effects.now + self.settings.donor_ms
+                search.fruitless.add(donor)
                 self._router.unanswered(donor)
             case Denied() as denied:
+                search.fruitless.add(donor)
                 self._refused(search, donor, denied)
             case Grant():
                 # Without a pause, hosts whose requests also wait for something else would take the last addresses from
