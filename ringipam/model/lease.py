@@ -37,6 +37,7 @@ RESERVED, STANDBY, ACTIVE, UNMANAGED, UNALLOCATED = "reserved", "standby", "acti
 
 # The keys under which the wire, the database and JSON have the fields of the same name. See `Lease`.
 VIA, ROLE, TICKET, NAMED = "ringipam.via", "ringipam.role", "ringipam.ticket", "ringipam.named"
+RIVAL = "ringipam.rival"
 SHARED_GATEWAY = "shared-gateway"
 """The `ROLE` of a gateway that a user or the address plan has named. Other hosts may use it."""
 STATE, SINCE, MARKED, FOREIGN = "state", "state since", "used", "used by MAC"
@@ -114,6 +115,8 @@ class Lease(Struct, frozen=True, gc=False):
     """Somebody has asked for exactly this address for a container."""
     ticket = _Text(TICKET)
     """If it is unique by routes: its ticket, the boot in which that was published, and how long to wait for others."""
+    rival = _Text(RIVAL)
+    """If it is a claim by routes: the member that had a lease of the address too, when it last answered."""
     foreign = _Text(FOREIGN)
     """The device that answered for a claimed or spare address."""
     state = _Text(STATE)

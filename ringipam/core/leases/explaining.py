@@ -98,13 +98,17 @@ class Explaining(Part):
             self.members.others(), query, timeout_ms, partial(self._found, self._leases_at(address), done)
         )
 
-    def find_with_hosts(self, address: int, timeout_ms: int, done: Callable[[list[Lease], set[str]], None]) -> None:
-        """As `find_leases`, but `done` also gets the number of each lease that names the host that reported it."""
+    def find_with_hosts(
+        self, address: int, timeout_ms: int, done: Callable[[list[Lease], set[str], set[str]], None]
+    ) -> None:
+        """As `find_leases`. `done` gets the leases, the numbers of those that their own hosts have reported, and the
+        names of the silent hosts."""
 
         def found(inquiry: Exchange[AddressFound]) -> None:
             answers = inquiry.answers.items()
             theirs = {one.lease for peer, answer in answers for one in answer.leases if one.host == name_of(peer)}
-            done(_leases(inquiry, self._leases_at(address)), theirs)
+            silent = set(map(name_of, inquiry.silent)).difference(map(name_of, inquiry.answers))
+            done(_leases(inquiry, self._leases_at(address)), theirs, silent)
 
         self._inquiries.ask(self.members.others(), partial(AddressQuery, address=address), timeout_ms, found)
 

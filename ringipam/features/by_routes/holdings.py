@@ -11,6 +11,7 @@ ticket is the one that was published before, so this host is still the first one
 
 A claim whose address was taken while this host was off is *outrun*. Its holder may use the address without asking, and
 only the lease shows that. So it stays, marked and without routes, and each comparison tries to take the address again.
+A claim that has its routes back is *refused* while a member has the address too. Its lease names that member.
 """
 
 from __future__ import annotations
@@ -33,14 +34,16 @@ from ringipam.features.by_routes.tickets import (
     Record,
     Ticket,
     encoded,
+    is_outrun,
     may_keep,
     new_ticket,
     read_record,
     read_ticket,
 )
+from ringipam.features.by_routes.wording import came_later, was_outrun, was_refused, without_lease
 from ringipam.host.upkeep import PlanReader, answer_to, going_on, logger
 from ringipam.kernel.netlink import Netlink
-from ringipam.kernel.routes import METRIC, RouteChanges, add_route, leads_elsewhere, put_route, routes
+from ringipam.kernel.routes import RouteChanges, add_route, leads_elsewhere, put_route, routes
 from ringipam.model.address import Cidr, address_text
 from ringipam.model.lease import NO_LABELS, STATIC, TICKET, Lease
 from ringipam.model.plan import SETTLE_S, TRIES_PER_REQUEST
@@ -71,7 +74,7 @@ class Holdings:
         self._returning: set[int] = set()
         """Addresses that this host is taking again after its restart."""
         self._unchecked: set[str] = set()
-        """Leases about which the members are asked at the next request, such as those that were taken again."""
+        """Leases about which the members are asked at the next request, as they were taken again."""
         self._checks = 0
         """The number of new leases about which the members are being asked."""
         self._ended: set[Ticket] = set()
@@ -90,8 +93,8 @@ class Holdings:
         """Address → its holder here, if another host had it first."""
         self._outrun: dict[int, str] = {}
         """Address → the holder of a claim that is outrun."""
-        self._refused: dict[int, str] = {}
-        """Address → the warning that a member has it too, although this host has taken it again."""
+        self._refused: dict[int, Lease] = {}
+        """Address → a claim that is refused."""
         self._compare_s = 0.0
 
     # ── for requests ─────────────────────────────────────────────────────────────────────────────
@@ -114,20 +117,18 @@ class Holdings:
         """
         while lease.at in self._returning:
             await trio.sleep(CHECK_S / 10)
-        if lease.class_ == STATIC and lease.at in self.leased:
-            self._unchecked.add(lease.lease)  # nothing on the disk says whether the members were asked since the reboot
-        if lease.lease in self._unchecked:  # the link may have come up only after the wait
+        # A link may have come up only after the wait. For a claim, nothing on the disk says whether it has asked since.
+        if (before := self.leased.get(lease.at)) and (lease.class_ == STATIC or lease.lease in self._unchecked):
             try:
                 with suppress(NotFoundError):
                     await answer_to(self._asker, replace(recorded_again(lease), dry_run=True, was_off=True))
-            except InUseError as error:  # the routes stay, as the other lease may be the one that was outrun
-                if lease.class_ == STATIC and lease.lease in self._unchecked:
-                    self._refused[lease.at] = f"a repeated claim of {lease.id} was refused, as {error.message}"
+            except InUseError:  # the routes stay, as the other lease may be the one that was outrun
+                self.compare_soon()
                 raise
-            self._refused.pop(lease.at, None)
-            if lease.lease not in self._unchecked:
+            if not self.has(before):
                 return None  # it was released meanwhile
-            self._unchecked.remove(lease.lease)
+            self._refused.pop(lease.at, None)
+            self._unchecked.discard(lease.lease)
         record = _record(lease)
         if lease.at not in self.leased and self._has_stayed(record) and record.ticket not in self._ended:
             # It was restored a moment ago. The routes may be those of a later decision of this host.
@@ -140,9 +141,13 @@ class Holdings:
                 raise InUseError(was_outrun(lease.at, lease.id))
             return None
         if lease.at in self._conflicts:
-            raise InUseError(_came_later(lease.at, lease.id))
+            raise InUseError(came_later(lease.at, lease.id))
         self._check_alone(lease, self.held[encoded(lease.at)])
         return self.leased[lease.at]
+
+    def has(self, lease: Lease) -> bool:
+        """Whether the routes of a lease are still published with its ticket."""
+        return lease.at in self.leased and self.leased[lease.at].ticket == lease.ticket
 
     def _check_alone(self, lease: Lease, own: Ticket) -> None:
         if any(Ticket(own.address, number).held != own for number in self.table.numbers().get(own.address, ())):
@@ -357,11 +362,14 @@ class Holdings:
                 nursery.start_soon(self._take_again, lease, record)
             elif known is None or known.lease != lease.lease:
                 self._keep(lease, record)
-        outrun = (lease for at, (lease, record) in leases.items() if record.boot == OUTRUN or at in self._outrun)
+        outrun = (lease for at, (lease, _) in leases.items() if is_outrun(lease.ticket) or at in self._outrun)
         self._outrun = {lease.at: lease.id for lease in outrun if lease.at not in self.leased}
         self._ready.set()
         self._restore_routes(self.leased, there)
         self._remove_leftovers(there, may_learn=may_learn)
+        refused = {at: lease for at, (lease, _) in leases.items() if lease.rival and at in self.leased}
+        managed = await ranges(self._asker) if refused else ()  # there, `conflicts` shows both holders
+        self._refused = {at: one for at, one in refused.items() if not any(at in each.range for each in managed)}
 
     def _remove_leftovers(self, there: Collection[int], *, may_learn: bool) -> None:
         unused, self.unexplained = leftovers(there, self.held, self._returning, self._ended, may_learn=may_learn)
@@ -394,7 +402,7 @@ class Holdings:
                 if lease.class_ != STATIC:
                     await self._asker.ask(Release(lease.id, lease=lease.lease))
                     logger.warning("%s of %s was taken by another host while this one was off", lease.address, lease.id)
-                elif record.boot != OUTRUN:
+                elif not is_outrun(lease.ticket):
                     await self._mark_outrun(lease)
         finally:
             self._returning.discard(lease.at)
@@ -441,18 +449,11 @@ class Holdings:
                 logger.warning("%s of %s is also used on another host, which had it first", lease.address, lease.id)
 
     def warnings(self) -> list[str]:
-        found = [_came_later(address, holder) for address, holder in self._conflicts.items()]
+        found = [came_later(address, holder) for address, holder in self._conflicts.items()]
         found += [was_outrun(address, holder) for address, holder in self._outrun.items()]
-        found += self._refused.values()
+        found += map(was_refused, self._refused.values())
         if self.unexplained:
-            first = address_text(min(self.unexplained))
-            more = f" and {len(self.unexplained) - 1} more" if len(self.unexplained) > 1 else ""
-            found.append(
-                f"this host has lost the lease of {first}{more}, so nobody else gets it until this host restarts. If no"
-                f" container uses it, free it: `ip route del {first} metric {METRIC}`"
-                if self.is_alone()
-                else f"this daemon has no lease of {first}{more}, but another one runs on this host, and may have it"
-            )
+            found.append(without_lease(self.unexplained, is_alone=self.is_alone()))
         return found
 
     def shown(self, name: str) -> list[tuple[Cidr, str]]:
@@ -463,17 +464,6 @@ class Holdings:
 def recorded_again(lease: Lease, labels: Mapping[str, str] = NO_LABELS) -> RecordLease:
     """Return the request that stores a lease with other labels. A dry run needs none."""
     return RecordLease(lease.lease, lease.id, lease.at, lease.prefix_len, lease.class_, labels)
-
-
-def _came_later(address: int, holder: str) -> str:
-    return f"{address_text(address)} of {holder} is also used on another host, which had it first: restart {holder}"
-
-
-def was_outrun(address: int, holder: str) -> str:
-    return (
-        f"{address_text(address)} of {holder} was taken while this host was off, and {holder} must not use it: see"
-        f" `ringipam why {address_text(address)}`. Free it there, or give {holder} another address and release this one"
-    )
 
 
 def _record(lease: Lease) -> Record:

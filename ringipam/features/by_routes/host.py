@@ -40,10 +40,11 @@ from ringipam.errors import (
     RingIpamError,
 )
 from ringipam.features.by_routes.choices import Scope, Single, source_of
-from ringipam.features.by_routes.holdings import Holdings, recorded_again, was_outrun
+from ringipam.features.by_routes.holdings import Holdings, recorded_again
 from ringipam.features.by_routes.requests import LeaseChecked, RecordLease, is_on_container
 from ringipam.features.by_routes.table import is_routed, routed
 from ringipam.features.by_routes.tickets import encoded, is_outrun
+from ringipam.features.by_routes.wording import was_outrun
 from ringipam.host import Host
 from ringipam.host.keyedlock import KeyedLock
 from ringipam.host.upkeep import PlanReader, answer_to, running
@@ -95,7 +96,7 @@ class ByRoutesAsker:
             case Allocate() | ClaimAddress():
                 source = await self._source(verb)
                 if source is None:
-                    return _unless_outrun(await self._asker.ask(verb))
+                    return await self._ask_ring(verb)
                 return (await self._lease_all((verb,), {0: source}, verb.timeout_ms))[0]
             case AllocateAll():
                 if sources := {n: scope for n, one in enumerate(verb.requests) if (scope := await self._source(one))}:
@@ -107,12 +108,22 @@ class ByRoutesAsker:
                 verb = replace(verb, routed=taken)
             case AllocateBlock(pool=pool) if pool and pool in await self._planned():
                 raise RequestError(f"the pool {pool} has no blocks, as its addresses are unique by routes")
-        answer = _unless_outrun(await self._asker.ask(verb))
+        answer = await self._ask_ring(verb)
         if isinstance(verb, Release) or (isinstance(verb, Reconcile) and not verb.dry_run):
             assert isinstance(answer, LeaseList)
             self.holdings.end(answer.leases)
         elif isinstance(verb, Leave | Rejoin):
             self.holdings.compare_soon()  # leases may have been dropped
+        return answer
+
+    async def _ask_ring(self, verb: Verb) -> Answer:
+        """The ring answers with any lease of this host, also with an outrun one in a range that was added since."""
+        answer = await self._asker.ask(verb)
+        leased = answer.leased if isinstance(answer, AllLeased) else [answer] if isinstance(answer, Leased) else []
+        for lease in (one.lease for one in leased if is_outrun(one.lease.ticket)):
+            with trio.CancelScope(shield=True):
+                await self._give_up(*(one.lease for one in leased if one.new))
+            raise InUseError(was_outrun(lease.at, lease.id))
         return answer
 
     async def _planned(self) -> dict[str, Pool]:
@@ -149,9 +160,9 @@ class ByRoutesAsker:
             try:
                 await _side_by_side([partial(lease, index) for index in sources])
                 if rest := {index: one for index, one in enumerate(requests) if index not in sources}:
-                    answer = await answer_to(self._asker, AllocateAll(tuple(rest.values()), timeout_ms))
+                    answer = await self._ask_ring(AllocateAll(tuple(rest.values()), timeout_ms))
+                    assert isinstance(answer, AllLeased)
                     leased.update(zip(rest, answer.leased, strict=True))
-                    _unless_outrun(answer)
             except BaseException:
                 with trio.CancelScope(shield=True):
                     await self._give_up(*(done.lease for done in leased.values() if done.new))
@@ -187,7 +198,9 @@ class ByRoutesAsker:
             try:
                 if kept := await self.holdings.kept(lease):
                     return await self._relabel(kept, verb), replaced
-            except InUseError:
+            except InUseError as error:
+                if lease.class_ == STATIC and "holder" in error.details:
+                    raise  # the lease of that member may be the one that has to give way
                 if isinstance(verb, Allocate):
                     replaced.append(lease)
                     continue
@@ -210,7 +223,7 @@ class ByRoutesAsker:
             assert isinstance(answer, Leased)
         except NotFoundError:
             return None
-        if self.holdings.leased.get(lease.at) is not lease:
+        if not self.holdings.has(lease):
             return None
         self.holdings.leased[lease.at] = answer.lease
         return answer
@@ -269,14 +282,6 @@ class ByRoutesAsker:
                 await self._asker.ask(replace(wanted, dry_run=True, is_new=False))
                 return
             await trio.sleep(SEARCH_S / 100)
-
-
-def _unless_outrun(answer: Answer) -> Answer:
-    """The ring answers with any lease of this host, also if its range was added after another host took the address."""
-    for one in answer.leased if isinstance(answer, AllLeased) else [answer]:
-        if isinstance(one, Leased) and one.lease.ticket and is_outrun(one.lease.ticket):
-            raise InUseError(was_outrun(one.lease.at, one.lease.id))
-    return answer
 
 
 async def _with_routes(found: ExplanationReport, address: int) -> ExplanationReport:

@@ -18,7 +18,7 @@ from ringipam.errors import InUseError, NotFoundError, NotReadyError, OutOfRange
 from ringipam.features.by_routes.requests import LeaseChecked, RecordLease, is_on_container
 from ringipam.features.by_routes.tickets import is_outrun
 from ringipam.model.address import enclosing, to_address
-from ringipam.model.lease import TICKET, Lease, lasting_class
+from ringipam.model.lease import RIVAL, STATIC, TICKET, Lease, lasting_class
 
 ASK_MS = 1_000
 """How long the members have to say whether they have an address."""
@@ -64,7 +64,7 @@ class Records(Part):
             self._check(request, verb, is_searching=False)
             return
         self.leases.asked[lease.lease] = self.effects.now  # it may be for a new container with the same id
-        wanted = relabelled(lease, verb.class_, verb.labels)
+        wanted = relabelled(lease, verb.class_, verb.labels).changed({RIVAL: lease.rival})
         leased = self._allocator.save_labels(Leased(lease if wanted == lease else wanted, new=False))
         self.effects.reply(request, self._allocator.told(leased))
 
@@ -98,17 +98,30 @@ class Records(Part):
             self._checks.add(request, verb)
             self._explaining.find_with_hosts(verb.address, ASK_MS, partial(self._found, request, verb))
 
-    def _found(self, request: int, verb: RecordLease, leases: list[Lease], theirs: set[str]) -> None:
+    def _found(self, request: int, verb: RecordLease, leases: list[Lease], theirs: set[str], silent: set[str]) -> None:
         """A host that is silent and whose routes are gone may be off. Its addresses with a ticket are free then.
 
         So a lease with a ticket counts only if its host reports it: a replica can list leases that have ended.
         A claim that was outrun keeps new holders out, but not the one that has outrun it. If both are marked, that is
-        the later one.
+        the later one. A claim remembers the host that has contradicted it, and waits for that one's word.
         """
         own = self.leases.by_number.get(verb.lease)
         is_marked = own is not None and is_outrun(own.ticket)
         if verb.was_off:
             leases = [one for one in leases if not is_outrun(one.ticket) or (is_marked and one.lease > verb.lease)]
         held = (lease for lease in leases if not lease.ticket or lease.lease in theirs)
-        refusals = (in_use(verb.address, lease.id, lease.host) for lease in held if lease.lease != verb.lease)
-        self._checks.answer(request, next(refusals, LeaseChecked(is_searching=False)))
+        other = next((lease for lease in held if lease.lease != verb.lease), None)
+        if own is not None and other is None and own.rival in silent:
+            self._checks.answer(request, _silent_rival(own))
+            return
+        if own is not None and own.class_ == STATIC and own.rival != (rival := other.host if other else ""):
+            self.use.relabel(own.changed({RIVAL: rival}))
+        refusal = other and in_use(verb.address, other.id, other.host)
+        self._checks.answer(request, refusal or LeaseChecked(is_searching=False))
+
+
+def _silent_rival(claim: Lease) -> InUseError:
+    return InUseError(
+        f"{claim.address} was in use on {claim.rival}, which is silent: start it, or remove it if it is off for good",
+        holder={"id": "", "host": claim.rival},
+    )

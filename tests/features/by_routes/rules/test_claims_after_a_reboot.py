@@ -8,8 +8,8 @@ from holders import answer, apply, leased
 from msgspec.structs import replace
 from test_holder_routes import Node, daemon, flush, in_own_network, pass_time, publish_elsewhere, routed, run_ip, site
 
-from ringipam.api.cluster import AddRange
-from ringipam.api.leases import AllocateAll, ClaimAddress, Leases, Release
+from ringipam.api.cluster import AddRange, RemovePeers
+from ringipam.api.leases import Allocate, AllocateAll, ClaimAddress, Leases, Release
 from ringipam.errors import InUseError, StoreError
 from ringipam.features.by_routes.holdings import recorded_again
 from ringipam.features.by_routes.requests import RecordLease
@@ -27,6 +27,7 @@ pytestmark = pytest.mark.root
 ADDRESS = parse_address("10.61.0.9")
 CLAIM = ClaimAddress("db", ADDRESS, 24, 20_000, settle_ms=1_000)
 WEB = replace(CLAIM, id="web")
+REFUSED = "a repeated claim of db was refused, as 10.61.0.9 is in use on h1 too"
 CANDIDATE = new_ticket(ADDRESS, 1, 1)
 
 
@@ -120,13 +121,74 @@ def test_a_repeated_claim_asks_the_members_that_could_not_be_reached_after_the_r
             with pytest.raises(InUseError, match="web on h1"):
                 await asker.ask(CLAIM)
             await pass_time(world, 25)
-            assert asker.holdings.warnings() == [
-                "a repeated claim of db was refused, as 10.61.0.9 is in use by web on h1"
-            ]
+            assert asker.holdings.warnings() == [REFUSED]
 
             answer(world, "h1", Release("web"))
             await asker.ask(CLAIM)
             assert not asker.holdings.warnings()
+
+    in_own_network(play)
+
+
+def test_a_refusal_outlives_a_restart_and_the_silence_of_the_other_host_until_that_is_removed() -> None:
+    async def play() -> None:
+        world, _ = await claim_and_reboot()
+        await take_on_h1_while_h2_is_off(world)
+        world.network.cut_between(["h2"], [name for name in world.hosts if name != "h2"])
+        async with daemon(world, "h2", boot="other") as asker:
+            await pass_time(world, 10)
+            world.network.mend_all()
+            await pass_time(world, 30)
+            with pytest.raises(InUseError, match="web on h1"):
+                await asker.ask(CLAIM)
+
+        world.crash("h1")
+        async with daemon(world, "h2", boot="other") as asker:
+            await pass_time(world, 15)
+            assert asker.holdings.warnings() == [REFUSED]
+            with pytest.raises(InUseError, match="on h1, which is silent"):
+                await asker.ask(CLAIM)
+
+            assert isinstance(answer(world, "h2", RemovePeers(("h1",), off=True, force=False, timeout_ms=20_000)), dict)
+            assert not leased(await asker.ask(CLAIM)).rival
+            await pass_time(world, 15)
+            assert not asker.holdings.warnings()
+
+    in_own_network(play)
+
+
+def test_the_holder_that_has_outrun_a_claim_loses_nothing_before_that_is_marked() -> None:
+    async def play() -> None:
+        world, _ = await claim_and_reboot()
+        world.crash("h2")
+        async with daemon(world, "h1") as asker:
+            number = leased(await asker.ask(WEB)).lease
+            world.restart("h2")
+            world.run_for(10_000)
+
+            with pytest.raises(InUseError, match="db on h2"):
+                await asker.ask(Allocate("web", parse_cidr("10.61.0.0/24"), 20_000, "static", settle_ms=1_000))
+
+            assert [lease.lease for lease in await leases_of(asker, "web")] == [number]
+            assert ADDRESS in routed()
+
+    in_own_network(play)
+
+
+class Slow(Node):
+    async def ask(self, verb):
+        await trio.sleep(0.001)
+        return await super().ask(verb)
+
+
+def test_a_claim_that_is_repeated_twice_at_once_stays() -> None:
+    async def play() -> None:
+        async with daemon(site(), "h2", node=Slow) as asker:
+            number = leased(await asker.ask(CLAIM)).lease
+
+            both = await asker.ask(AllocateAll((CLAIM, CLAIM), 20_000))
+
+            assert [one.lease.lease for one in both.leased] == [number, number]
 
     in_own_network(play)
 
@@ -144,9 +206,11 @@ def test_a_new_range_does_not_revive_a_claim_whose_address_another_host_has() ->
             await pass_time(world, 25)
             assert not routed()
             assert "db must not use it" in asker.holdings.warnings()[0]
-            for verb in (claim := replace(CLAIM, settle_ms=0)), AllocateAll((claim,), 20_000):
+            claim, further = replace(CLAIM, settle_ms=0), Allocate("db", None, 20_000)
+            for verb in claim, AllocateAll((claim, further), 20_000):
                 with pytest.raises(InUseError, match="db must not use it"):
                     await asker.ask(verb)
+            assert [lease.at for lease in await leases_of(asker, "db")] == [ADDRESS]
 
     in_own_network(play)
 

@@ -1,0 +1,36 @@
+"""The warnings about addresses that are unique by routes (docs/operations/warnings.md)."""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+
+from ringipam.kernel.routes import METRIC
+from ringipam.model.address import address_text
+from ringipam.model.lease import Lease
+
+
+def came_later(address: int, holder: str) -> str:
+    return f"{address_text(address)} of {holder} is also used on another host, which had it first: restart {holder}"
+
+
+def was_outrun(address: int, holder: str) -> str:
+    return (
+        f"{address_text(address)} of {holder} was taken while this host was off, and {holder} must not use it: see"
+        f" `ringipam why {address_text(address)}`. Free it there, or give {holder} another address and release this one"
+    )
+
+
+def was_refused(claim: Lease) -> str:
+    return f"a repeated claim of {claim.id} was refused, as {claim.address} is in use on {claim.rival} too"
+
+
+def without_lease(addresses: Collection[int], *, is_alone: bool) -> str:
+    """`is_alone` says that no other daemon runs on this host."""
+    first = address_text(min(addresses))
+    more = f" and {len(addresses) - 1} more" if len(addresses) > 1 else ""
+    if not is_alone:
+        return f"this daemon has no lease of {first}{more}, but another one runs on this host, and may have it"
+    return (
+        f"this host has lost the lease of {first}{more}, so nobody else gets it until this host restarts. If no"
+        f" container uses it, free it: `ip route del {first} metric {METRIC}`"
+    )
