@@ -28,6 +28,7 @@ class RuntimeLeases:
         self._via = via
         self._addresses = SharedSearch(addresses_in_containers)
         self._veths = SharedSearch(lambda: trio.to_thread.run_sync(addresses_behind_veths))
+        self._can_read_veths = True
         self._kept_for: dict[str, str] = {}
         """Number of a lease → the process or namespace for which it was kept, so that the log says that once."""
 
@@ -60,14 +61,25 @@ class RuntimeLeases:
         used = await self.in_use(leases)
         return used | await self.behind_veths([lease for lease in leases if lease.at not in used])
 
-    async def still_used(self, released: set[int]) -> set[int]:
-        """Like `in_use_or_behind_veths`, for addresses whose leases have ended. Raises OSError."""
+    async def still_used(self, released: set[int]) -> tuple[set[int], set[int]]:
+        """Like `in_use_or_behind_veths`, for addresses whose leases have ended.
+
+        Returns those in use, and those that the caller has to look for again, as the veths could not be read.
+        """
         in_use = released.intersection(await self._addresses.after(self._addresses.begun))
-        return in_use | await self.still_behind_veths(released)
+        try:
+            in_use |= await self.still_behind_veths(released - in_use)
+        except OSError as error:  # too many files are open, for example
+            if self._can_read_veths:
+                _log.info("released addresses are looked for again, as the veths cannot be read: %s", error.strerror)
+            self._can_read_veths = False
+            return in_use, released - in_use
+        self._can_read_veths = True
+        return in_use, set()
 
     async def still_behind_veths(self, released: set[int]) -> set[int]:
-        """Raises OSError: the caller has to look again, as either guess would be wrong."""
-        return released & await self._veths.after(self._veths.begun)
+        """Return those that are in a namespace to which a veth leads. Raises OSError, as either guess can be wrong."""
+        return released & await self._veths.after(self._veths.begun) if released else set()
 
     def _keep(self, lease: Lease, user: str) -> None:
         if self._kept_for.get(lease.lease) != user:

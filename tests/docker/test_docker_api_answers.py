@@ -11,12 +11,12 @@ import pytest
 import trio
 from test_docker_reconcile import NET, chunked, endpoint, hosting, http, playing
 
+from ringipam.errors import StoreError
 from ringipam.model.address import address_text, parse_address
 from ringipam.runtimes import engine as engine_module
 from ringipam.runtimes.apiclient import ApiError
 from ringipam.runtimes.docker import reconciler as reconciler_module
 from ringipam.runtimes.docker.plugin import Plugin
-from ringipam.runtimes.docker.reconciler import Reconciler
 from ringipam.runtimes.engine import Engine
 from ringipam.server.http import Request
 
@@ -98,15 +98,20 @@ async def test_an_address_that_docker_leaves_behind_a_veth_is_leased_again_while
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """It does so if the container has renamed its interface, or has ended while Docker was down."""
-    monkeypatch.setattr(reconciler_module, "HOLD_S", 0.05)
-    monkeypatch.setattr(Reconciler, "_hold_reserved", lambda *_: trio.sleep_forever())  # as for a host that is down
+    monkeypatch.setattr(reconciler_module, "LOOK_S", 0.05)
     async with hosting(tmp_path) as host, trio.open_nursery() as nursery:
         address = await host.give("10.32.5.7")
         monkeypatch.setattr("ringipam.runtimes.leases.addresses_behind_veths", {parse_address(address)}.copy)
+        is_stuck = trio.Event()
+
+        async def wait_for_a_host_that_is_down(*_: object) -> None:
+            is_stuck.set()
+            await trio.sleep_forever()
+
+        monkeypatch.setattr(host.driver, "hold_gateway", wait_for_a_host_that_is_down)
         nursery.start_soon(host.reconciler.run)
         with trio.fail_after(20):
-            while "gateway:10.32.5.0/24" not in await host.held():  # the first comparison claims it
-                await trio.sleep(0.01)
+            await is_stuck.wait()
 
             await host.driver.release_address(NET, address)
 
@@ -132,7 +137,9 @@ async def test_an_address_that_docker_still_lists_after_its_release_is_looked_fo
         assert address in await host.held()
 
 
-async def test_so_is_one_for_which_the_veths_could_not_be_read(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_an_address_is_looked_for_again_if_the_veths_could_not_be_read(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     async with hosting(tmp_path) as host:
         address = await host.give("10.32.5.7")
         reads = Mock(side_effect=[OSError("Too many open files"), {parse_address(address)}])
@@ -142,6 +149,39 @@ async def test_so_is_one_for_which_the_veths_could_not_be_read(tmp_path: Path, m
         await host.look()
         assert address not in await host.held()
         await host.look()
+        assert address in await host.held()
+
+
+@pytest.mark.parametrize("containers", [[], [FORGETFUL]])
+async def test_unreadable_veths_hide_no_address_that_a_process_has(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, containers: list[Any]
+) -> None:
+    async with hosting(tmp_path) as host:
+        address, other = await host.give("10.32.5.7"), await host.give("10.32.5.8")
+        on_the_cable(monkeypatch, tmp_path / "proc", address)
+        host.api.containers = containers
+        monkeypatch.setattr("ringipam.runtimes.leases.addresses_behind_veths", Mock(side_effect=OSError))
+        for released in address, other:
+            await host.driver.release_address(NET, released)
+
+        await host.look()
+
+        assert await host.held() == {"gateway:10.32.5.0/24", address}
+
+
+async def test_an_address_is_leased_again_later_if_the_disk_was_full(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async with hosting(tmp_path) as host:
+        address = await host.give("10.32.5.7")
+        monkeypatch.setattr("ringipam.runtimes.leases.addresses_behind_veths", {parse_address(address)}.copy)
+        await host.driver.release_address(NET, address)
+        with monkeypatch.context() as full:
+            full.setattr(host.driver, "claim", Mock(side_effect=StoreError("the disk is full")))
+            await host.look()
+
+        await host.look()
+
         assert address in await host.held()
 
 

@@ -55,11 +55,8 @@ class Leftovers:
                 await self._has_news.wait()
                 released, self._released, self._has_news = self._released.values(), {}, trio.Event()
                 await trio.sleep(REMOVAL_S)
-                try:
-                    seen = await self._leases.still_used({one.at for one in released})  # one search for all
-                except OSError:  # too many files are open, for example
-                    self.note(released)
-                    continue
+                seen, unknown = await self._leases.still_used({one.at for one in released})  # one search for all
+                self.note(one for one in released if one.at in unknown)
                 for lease in (one for one in released if one.at in seen):
                     nursery.start_soon(self.check, lease)
 

@@ -59,7 +59,7 @@ class Driver:
         """Gateways of the networks on this host, and when each was last requested. Another host may hold the lease."""
         self.released_gateways: set[Gateway] = set()
         """Gateways that Docker has released. The reconciler releases their leases if no other network uses them."""
-        self.released: set[int] = set()
+        self.released: dict[int, float] = {}
         """Addresses that Docker has released. The reconciler leases those again that a container still has."""
         self._earlier: dict[int, str] = {}
         """Address → the number of its lease at the start, until Docker has released that address."""
@@ -171,7 +171,7 @@ class Driver:
 
     async def _endpoint(self, verb: Allocate | ClaimAddress) -> str:
         lease = await self._leased(verb)
-        self.released.discard(lease.at)
+        self.released.pop(lease.at, None)
         return lease.interface
 
     async def _planned_gateway(self, pool: DockerPool) -> int | None:
@@ -205,7 +205,7 @@ class Driver:
         meant = self._earlier.pop(address, "") if trio.current_time() < self._repeats_until_s else ""
         for lease in await self.leases.of(address_text(address)):
             if lease.labels.get(POOL) == str(pool) and meant in ("", lease.lease):
-                self.released.add(address)
+                self.released[address] = trio.current_time()
                 await self.leases.release(lease)
         for lease in await self.leases.of(pool.gateway_holder):
             if lease.at == address:

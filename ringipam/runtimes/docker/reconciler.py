@@ -22,7 +22,7 @@ from ringipam.model.address import Cidr, address_text
 from ringipam.model.lease import Lease
 from ringipam.node.store.files import replace_file
 from ringipam.runtimes.apiclient import ApiError
-from ringipam.runtimes.docker.driver import BLOCK, ENDPOINT, GATEWAY, GATEWAYS, POOL, TIMEOUT_MS, Driver, Gateway
+from ringipam.runtimes.docker.driver import BLOCK, ENDPOINT, GATEWAY, GATEWAYS, POOL, Driver, Gateway
 from ringipam.runtimes.docker.pools import LOCAL, DockerPool, may_be_subnet
 from ringipam.runtimes.engine import Engine, Network, Snapshot
 from ringipam.runtimes.leases import AbandonedLeases
@@ -40,8 +40,9 @@ GRACE_S = 120.0
 addresses, and requests that waited for other hosts take a while."""
 HOLD_TIMEOUT_MS = 5_000
 HOLD_S = 10.0
-"""How often gateways are claimed again, as the host with the lease may be removed, and how soon a look follows a
-release. It is shorter than the rest of a released address."""
+"""How often gateways are claimed again, as the host with the lease may be removed."""
+LOOK_S = 10.0
+"""How soon a look follows a release. It is shorter than the rest of a released address."""
 
 _log = logging.getLogger(__name__)
 
@@ -74,8 +75,9 @@ class Reconciler:
     async def _look_after_releases(self) -> None:
         """A released address is issued again when its rest ends, and a comparison can wait longer for other hosts."""
         while True:
-            await trio.sleep(HOLD_S)
-            if self._driver.released:
+            await trio.sleep(LOOK_S)
+            # Docker can list an address for ever, in a network of another driver.
+            if any(trio.current_time() < since_s + GRACE_S for since_s in self._driver.released.values()):
                 with suppress(ApiError, RingIpamError):  # the next comparison reports it
                     await self._look()
 
@@ -128,10 +130,10 @@ class Reconciler:
         async with self._looking:
             snapshot = await self._engine.snapshot()
             # A Docker that starts releases addresses before it answers. It lists one until it has cleaned up.
-            released = self._driver.released - snapshot.addresses
-            with suppress(OSError):  # too many files are open, for example
-                await self._claim_forgotten(snapshot, released)
-                self._driver.released -= released
+            released = {at: since_s for at, since_s in self._driver.released.items() if at not in snapshot.addresses}
+            for address in released.keys() - await self._claim_forgotten(snapshot, set(released)):
+                if self._driver.released.get(address) == released[address]:  # otherwise it was released again
+                    del self._driver.released[address]
         return snapshot
 
     async def _recognise(self, snapshot: Snapshot, *, held: bool) -> bool:
@@ -202,25 +204,32 @@ class Reconciler:
 
     # ── claiming ─────────────────────────────────────────────────────────────────────────────────
 
-    async def _claim_forgotten(self, snapshot: Snapshot, released: set[int]) -> None:
-        """Lease addresses again that Docker has released although they are still on an interface."""
+    async def _claim_forgotten(self, snapshot: Snapshot, released: set[int]) -> set[int]:
+        """Lease addresses again that Docker has released although they are still on an interface.
+
+        Returns those for which that has to be tried again.
+        """
         forgotten = set(snapshot.unknown_addresses)
-        if released and (in_use := await self._leases.still_used(released)):  # Docker may not know the container either
+        in_use, undecided = await self._leases.still_used(released) if released else (set(), set())
+        if in_use:  # Docker may not know the container either
             forgotten |= in_use - {lease.at for lease in await leases_of(self._leases.asker)}  # or CNI's by now
         if not forgotten:
-            return
+            return undecided
         # Read the leases again: Docker releases such addresses when it starts, before it answers.
         leases = await self._leases.of()
         for address in sorted(forgotten - {lease.at for lease in leases}):
             for subnet in {subnet for subnet, _ in self._subnets(snapshot) if address in subnet.issuable}:
                 text = address_text(address)
                 try:
-                    await self._driver.claim(_pool_of(subnet, leases), address, TIMEOUT_MS)
+                    await self._driver.claim(_pool_of(subnet, leases), address, HOLD_TIMEOUT_MS)
                     _log.info("leased %s again: Docker has released it, but it is still on an interface", text)
                 except RingIpamError as error:
+                    if not isinstance(error, InUseError | OutOfRangeError):  # the disk is full, for example
+                        undecided.add(address)
                     _log.warning(
                         "Docker has forgotten a running container's address, restart the container: %s", error.message
                     )
+        return undecided
 
     async def _hold_gateways(self, snapshot: Snapshot, leases: Sequence[Lease]) -> None:
         """Claim the gateways that Docker names for the networks on this host.
