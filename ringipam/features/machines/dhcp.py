@@ -156,7 +156,6 @@ class Dhcp(Users):
             # What ends now cannot begin again, and a network may only be away for a moment.
             stays = has_server and self.members.me.standing is Standing.MEMBER
             wanted = told if stays else {str(pool.subnet) for pool in self._allowed().values()}
-        self.effects.warnings.pop("dhcp", None)
         if new and (away := [name_of(peer) for peer in others if not self.members.reachable(peer)]):
             self.effects.warn(
                 "dhcp",
@@ -166,8 +165,10 @@ class Dhcp(Users):
         elif self._notice.unknown:
             names = ", ".join(map(name_of, self._notice.missing()))
             self.effects.warn(
-                "dhcp", f"this host begins to serve DHCP once {names} has the same leases of machines and users"
+                "dhcp", f"this host begins to serve DHCP once it has the same leases of machines and users as {names}"
             )
+        else:
+            self.effects.warnings.pop("dhcp", None)
         still = {str(pool.subnet) for pool in self._served.values()} if is_settled else told
         if (now := wanted | still) != told:
             self._notice.publish(now)
