@@ -70,7 +70,7 @@ def add_commands(commands: Commands) -> None:
         argument(
             "--network",
             "NAME=CIDR",
-            "where host-local will issue addresses of this network (the subnets of its containers)",
+            "a further subnet of this network, or the part of one that host-local will use",
             action="append",
             default=[],
             type=_network,

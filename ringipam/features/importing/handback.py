@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 RESERVED_MAX = 65_536
 """In one subnet. Each is a file, and host-local reads all of them for each container."""
 NAMED_MAX = 5
-"""How many of those who share a subnet a warning names."""
+"""How many users or subnets a warning names."""
 
 
 def addresses(
@@ -28,7 +28,8 @@ def addresses(
 ) -> dict[str, dict[int, Lease | None]]:
     """Return network → address → the lease of its container on this host, or None if somebody else has it.
 
-    `named` replaces the subnets that the leases of a network tell. Raises RingIpamError if leases may be missing.
+    `named` adds to the subnets that the leases of a network tell, and replaces those that it overlaps. Raises
+    RingIpamError if leases may be missing.
     """
     obstacles = daemon.import_obstacles()
     if obstacles["recovering"]:
@@ -44,7 +45,7 @@ def addresses(
     pools = list(pools_of(plan).values())
     unleased = [*map(parse_address, obstacles["own"])]
     unleased += [at for group in plan.get("group", {}).values() for at in addresses_of(group)]
-    spans = subnets | {name: {cidr for other, cidr in named if other == name} for name, _ in named}
+    spans = _with_named(subnets, named)
     if not spans:
         warn("no CNI container of this host has a lease, so there is nothing to hand back without --network NAME=CIDR")
     networks: dict[str, dict[int, Lease | None]] = {name: {} for name in spans}
@@ -68,7 +69,33 @@ def addresses(
     for name, cidrs in spans.items():  # not before the gateways are checked, as those are among them
         networks[name] = {at: None for cidr in cidrs for at in _each(name, cidr, withheld)} | networks[name]
     _warn_of_sharing(spans, [one for one in leases if one.host != host], warn)
+    _warn_of_other_subnets(spans, subnets, leases, warn)
     return networks
+
+
+def _with_named(subnets: Mapping[str, set[Cidr]], named: Sequence[tuple[str, Cidr]]) -> dict[str, set[Cidr]]:
+    spans = dict(subnets)
+    for name in dict(named):
+        cidrs = {cidr for other, cidr in named if other == name}
+        spans[name] = cidrs | {one for one in subnets.get(name, ()) if not _overlaps(one.range, cidrs)}
+    return spans
+
+
+def _overlaps(span: Range, cidrs: Iterable[Cidr]) -> bool:
+    return any(span.intersect(cidr.range) for cidr in cidrs)
+
+
+def _warn_of_other_subnets(
+    spans: Mapping[str, set[Cidr]], known: Mapping[str, set[Cidr]], leases: Iterable[Lease], warn: Callable[[str], None]
+) -> None:
+    """A network can have further subnets, in which this host has no container just now."""
+    seen = set[Cidr]().union(*spans.values(), *known.values())
+    if seen and (others := sorted({one.block for one in leases if not _overlaps(one.span, seen)}, key=str)):
+        more = f" and {len(others) - NAMED_MAX} more" if len(others) > NAMED_MAX else ""
+        warn(
+            f"nothing was reserved for the leases in {', '.join(map(str, others[:NAMED_MAX]))}{more}. If host-local"
+            " will issue addresses there, repeat this with --network NAME=CIDR"
+        )
 
 
 def _warn_of_sharing(spans: Mapping[str, set[Cidr]], elsewhere: Iterable[Lease], warn: Callable[[str], None]) -> None:

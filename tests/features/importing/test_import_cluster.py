@@ -509,6 +509,13 @@ def test_all_that_is_taken_is_handed_back_or_nothing(launch: Launch, run: Run, t
     assert "host-local takes 10.44.0.1, which is in use" in done.err
     assert run("import", state).out.endswith("there already: 1; left out: 0\nno changes\n")
 
+    assert "nothing was reserved for the leases in 10.44.1.0/24. If" in done.err
+    further = run("hand-back", state := tmp_path / "further", "--network", "web=10.44.1.0/24")
+    assert {path.name for path in (state / "web").glob("10.*")} == {*files, "10.44.1.4"}
+    assert "nothing was reserved" not in further.err
+    run("hand-back", state := tmp_path / "part", "--network", "web=10.44.0.0/30")
+    assert {path.name for path in (state / "web").glob("10.*")} == {"10.44.0.1", "10.44.0.2", "10.44.0.3"}
+
     assert "shares" not in done.err
     second.allocate("far", "10.44.0.0/24")
     sharing = run("hand-back", tmp_path / "shared", "--network", "db=10.44.0.128/25").err

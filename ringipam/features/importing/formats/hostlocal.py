@@ -100,10 +100,16 @@ def write(
                         path.write_bytes(content)
                         written.append(path)
                     if (other := "".join(before.decode(errors="replace").split()[:1])) not in ("", holder, RESERVED):
-                        warn(f"{path} named the container {other!r}. If that runs, it has the same address: restart it")
+                        warn(_replaced(path, other, lease))
     except OSError as error:
         raise RequestError(f"cannot write {error.filename or directory}: {error.strerror}") from None
     return written
+
+
+def _replaced(path: Path, other: str, lease: Lease | None) -> str:
+    """A lease outlives its container if host-local got the DEL, as after an earlier `hand-back`."""
+    text = f"{path} named the container {other!r}. If that runs, it has the same address: restart it"
+    return f"{text}. If {lease.id} has ended, release its lease too" if lease else text
 
 
 def _check_directory(directory: Path, networks: set[str]) -> None:
