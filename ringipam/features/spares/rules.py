@@ -76,6 +76,8 @@ class Spares(Part):
         """Leases that are given up as soon as their addresses are no longer configured."""
         self._seen: set[str] = set()
         """Leases whose addresses this process has seen configured."""
+        self._down: set[str] = set()
+        """Leases whose addresses are not configured, and may not be."""
         self._surplus_ms: dict[str, int] = {}
         """Pool → since when it has more standby addresses than wanted, or when one was given up last."""
         self._retry_ms: dict[str, int] = {}
@@ -102,9 +104,13 @@ class Spares(Part):
                 yield ConflictReport.of(lease.span, [lease], lease.state_since, advice)
 
     def warnings(self) -> Iterator[str]:
-        for lease in self._all() if self.history.sought else ():
-            if lease.state == ACTIVE and (silent := self.use.awaited(lease, was_up=lease.lease in self._seen)):
+        for lease in (one for one in self._all() if one.state == ACTIVE) if self.history.sought or self._down else ():
+            if silent := self.use.awaited(lease, was_up=lease.lease in self._seen):
                 yield f"the spare address {lease.address} is not configured, as this host {still_asks(silent)}"
+            elif lease.lease in self._down and self.ranges.of(lease.at) is None:
+                yield f"the spare address {lease.address} is not configured, as it lies outside the ranges of this ring"
+            elif lease.lease in self._down:
+                yield f"the spare address {lease.address} is not configured, as it is in doubt (`ringipam conflicts`)"
 
     # ── the daemon ───────────────────────────────────────────────────────────────────────────────
 
@@ -124,13 +130,13 @@ class Spares(Part):
         for name, leases in by_pool.items():
             self._end_surplus(name, leases)
         self._seen = {one.lease for one in self._all() if self._is_up(one, verb) or one.lease in self._seen}
+        # After its removal, a host that was off must not bring addresses back that others have now.
+        down = {one.lease for one in self._all() if not (self._is_up(one, verb) or self._may_resume(one))}
+        self._down = set() if self.history.on_hold or self.use.is_learning else down
         places = [
             (lease.at, lease.block.size if lease.class_ == BLOCK else 1, lease.state, spare_pool(lease.id))
             for lease in self._all()
-            if lease.lease not in self._ending
-            and lease.state != UNMANAGED
-            # After its removal, a host that was off must not bring addresses back that others have now.
-            and (self._is_up(lease, verb) or self._may_resume(lease))
+            if lease.lease not in self._ending and lease.state != UNMANAGED and lease.lease not in down
         ]
         tests = {name: pool.tested for name, pool in self.pools.all.items() if pool.standby}
         claimed = sorted(filter(self._is_claimed, verb.configured))

@@ -148,6 +148,7 @@ def test_a_marked_block_of_a_stale_replica_is_not_configured_over_a_container_el
     assert leases_on(world, "h2") == {spare.id}
     assert not kept.places
     assert str(container.address) in in_doubt(world, fourth)
+    assert f"{spare.address} is not configured, as it is in doubt" in str(answer(world, "h2", ShowStatus()))
     assert "in doubt" in str(answer(world, "h2", AllocateBlock(spare.id, 30, None, 5_000, READY, pool="ready")))
 
 
