@@ -12,7 +12,8 @@ from ringipam.client.door import daemon_address
 from ringipam.errors import RequestError
 from ringipam.model.address import address_text, parse_listed
 from ringipam.model.config import Config, load_config
-from ringipam.model.lease import check_description, check_ids, check_mac
+from ringipam.model.lease import check_description, check_ids
+from ringipam.model.mac import check_mac
 from ringipam.model.names import host_named
 from ringipam.model.plan import read_plan
 from ringipam.model.text import decode, place_in_toml, read_text

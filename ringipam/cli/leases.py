@@ -22,12 +22,12 @@ from ringipam.model.lease import (
     Lease,
     age_text,
     check_id,
-    check_mac,
     is_nameless,
     lasting_class,
     machine_id,
     user_id,
 )
+from ringipam.model.mac import check_mac
 from ringipam.model.text import read_argument
 from ringipam.terminal.arguments import (
     DAEMON,
@@ -199,6 +199,8 @@ def _lookup(options: Namespace) -> int:
     holder = _holder(options)
     leases = client(options).lookup(holder)
     print_answer(options, _as_json(leases), *(lease.interface for lease in leases))
+    for lease in (one for one in leases if one.is_outrun or one.rival):
+        warn(f"another host may use {lease.address} too: see `ringipam status`")
     if not leases and (elsewhere := _elsewhere(options, holder)):
         warn(elsewhere)
     return 0 if leases else 1

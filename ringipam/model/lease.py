@@ -15,6 +15,7 @@ from msgspec.structs import replace
 
 from ringipam.errors import RequestError
 from ringipam.model.address import IPV4, Address, Cidr, Network, Range, number_of
+from ringipam.model.mac import MAC_SPELLINGS, check_mac
 from ringipam.model.text import typed
 
 ID_LENGTH_MAX = 256
@@ -38,6 +39,8 @@ RESERVED, STANDBY, ACTIVE, UNMANAGED, UNALLOCATED = "reserved", "standby", "acti
 # The keys under which the wire, the database and JSON have the fields of the same name. See `Lease`.
 VIA, ROLE, TICKET, NAMED = "ringipam.via", "ringipam.role", "ringipam.ticket", "ringipam.named"
 RIVAL = "ringipam.rival"
+OUTRUN = "outrun"
+"""Stands for the boot in the `TICKET` of a claim whose address was taken while its host was off."""
 SHARED_GATEWAY = "shared-gateway"
 """The `ROLE` of a gateway that a user or the address plan has named. Other hosts may use it."""
 STATE, SINCE, MARKED, FOREIGN = "state", "state since", "used", "used by MAC"
@@ -63,11 +66,6 @@ ANONYMOUS = "_"
 lease, as nobody can tell whether it is for the same container."""
 EXPOSED = "weave:expose"
 """The id under which Weave's clients claim an address for each host itself."""
-MAC = re.compile(r"[0-9a-f]{2}(:[0-9a-f]{2}){5}")
-MAC_SPELLINGS = (
-    r"[0-9a-f]{1,2}([:. -])[0-9a-f]{1,2}(\1[0-9a-f]{1,2}){4}"  # bytes, which some programs print without a leading zero
-    r"|[0-9a-f]{4}([:.-][0-9a-f]{4}){2}|[0-9a-f]{6}[:-]?[0-9a-f]{6}"
-)
 
 
 class _Text:
@@ -165,6 +163,11 @@ class Lease(Struct, frozen=True, gc=False):
 
     def __hash__(self) -> int:
         return hash(self.lease)
+
+    @property
+    def is_outrun(self) -> bool:
+        """Whether it is a claim without routes, as another host has taken its address."""
+        return OUTRUN in self.ticket.split(" ")
 
     @property
     def at(self) -> int:
@@ -387,18 +390,6 @@ def machine_id(name: str, mac: str | None = None) -> str:
     if "@" in name:
         raise RequestError(f"the name of a machine cannot contain @: {name!r}")
     return check_id(f"machine:{_check_name(name)}" + (f"@{check_mac(mac)}" if mac is not None else ""))
-
-
-def check_mac(mac: str) -> str:
-    """Return a MAC address in lower case and with colons, however it is written, or raise RequestError."""
-    found = str(mac)
-    if not MAC.fullmatch(found) and (match := re.fullmatch(MAC_SPELLINGS, typed(found).lower())):
-        digits = "".join(part.zfill(2) for part in re.split("[:. -]", match[0]))
-        found = bytes.fromhex(digits).hex(":")
-    # No interface has the address of a group, which has an odd first byte, or only zeros.
-    if not MAC.fullmatch(found) or int(found[1], 16) % 2 or not found.strip("0:"):
-        raise RequestError(f"{mac!r} is no MAC address of an interface: write it like 02:00:5e:10:00:01")
-    return found
 
 
 def check_description(text: str) -> str:

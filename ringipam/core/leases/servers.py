@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from ringipam.core.part import Part
 from ringipam.errors import InUseError, RequestError
-from ringipam.model.lease import MAC, Lease, machine_id, machine_of
+from ringipam.model.lease import Lease, machine_id, machine_of
+from ringipam.model.mac import MAC
 
 
 class Servers(Part):

@@ -21,7 +21,8 @@ from ringipam.core.wire.gossip import DocumentVersion, Rumour, Seen
 from ringipam.core.wire.limits import COUNTER_MAX, REPLACED_MAX
 from ringipam.errors import RequestError
 from ringipam.model.address import Cidr, Range, enclosing
-from ringipam.model.lease import DEVICE, FIRST_MAC, MAC, Lease, machine_of
+from ringipam.model.lease import DEVICE, FIRST_MAC, Lease, machine_of
+from ringipam.model.mac import MAC
 from ringipam.model.machine import DHCP, MACHINE, Machine, read_machine, read_subnets
 from ringipam.model.plan import Plan, overlaps, read_documents, without_contested
 

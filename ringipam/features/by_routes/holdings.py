@@ -30,11 +30,9 @@ from ringipam.features.by_routes.choices import leftovers, longest_wait_s, repla
 from ringipam.features.by_routes.requests import RecordLease, is_on_container
 from ringipam.features.by_routes.table import Table, route_to
 from ringipam.features.by_routes.tickets import (
-    OUTRUN,
     Record,
     Ticket,
     encoded,
-    is_outrun,
     may_keep,
     new_ticket,
     read_record,
@@ -45,7 +43,7 @@ from ringipam.host.upkeep import PlanReader, answer_to, going_on, logger
 from ringipam.kernel.netlink import Netlink
 from ringipam.kernel.routes import RouteChanges, add_route, leads_elsewhere, put_route, routes
 from ringipam.model.address import Cidr, address_text
-from ringipam.model.lease import NO_LABELS, STATIC, TICKET, Lease
+from ringipam.model.lease import NO_LABELS, OUTRUN, STATIC, TICKET, Lease
 from ringipam.model.plan import SETTLE_S, TRIES_PER_REQUEST
 from ringipam.server.questions import ranges
 from ringipam.server.routes import Asker
@@ -362,7 +360,7 @@ class Holdings:
                 nursery.start_soon(self._take_again, lease, record)
             elif known is None or known.lease != lease.lease:
                 self._keep(lease, record)
-        outrun = (lease for at, (lease, _) in leases.items() if is_outrun(lease.ticket) or at in self._outrun)
+        outrun = (lease for at, (lease, _) in leases.items() if lease.is_outrun or at in self._outrun)
         self._outrun = {lease.at: lease.id for lease in outrun if lease.at not in self.leased}
         self._ready.set()
         self._restore_routes(self.leased, there)
@@ -402,7 +400,7 @@ class Holdings:
                 if lease.class_ != STATIC:
                     await self._asker.ask(Release(lease.id, lease=lease.lease))
                     logger.warning("%s of %s was taken by another host while this one was off", lease.address, lease.id)
-                elif not is_outrun(lease.ticket):
+                elif not lease.is_outrun:
                     await self._mark_outrun(lease)
         finally:
             self._returning.discard(lease.at)

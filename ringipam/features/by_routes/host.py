@@ -43,7 +43,7 @@ from ringipam.features.by_routes.choices import Scope, Single, source_of
 from ringipam.features.by_routes.holdings import Holdings, recorded_again
 from ringipam.features.by_routes.requests import LeaseChecked, RecordLease, is_on_container
 from ringipam.features.by_routes.table import is_routed, routed
-from ringipam.features.by_routes.tickets import encoded, is_outrun
+from ringipam.features.by_routes.tickets import encoded
 from ringipam.features.by_routes.wording import was_outrun
 from ringipam.host import Host
 from ringipam.host.keyedlock import KeyedLock
@@ -120,7 +120,7 @@ class ByRoutesAsker:
         """The ring answers with any lease of this host, also with an outrun one in a range that was added since."""
         answer = await self._asker.ask(verb)
         leased = answer.leased if isinstance(answer, AllLeased) else [answer] if isinstance(answer, Leased) else []
-        for lease in (one.lease for one in leased if is_outrun(one.lease.ticket)):
+        for lease in (one.lease for one in leased if one.lease.is_outrun):
             with trio.CancelScope(shield=True):
                 await self._give_up(*(one.lease for one in leased if one.new))
             raise InUseError(was_outrun(lease.at, lease.id))

@@ -16,9 +16,8 @@ from ringipam.core.state import State
 from ringipam.core.waiting import Waiting
 from ringipam.errors import InUseError, NotFoundError, NotReadyError, OutOfRangeError, RequestError
 from ringipam.features.by_routes.requests import LeaseChecked, RecordLease, is_on_container
-from ringipam.features.by_routes.tickets import is_outrun
 from ringipam.model.address import enclosing, to_address
-from ringipam.model.lease import RIVAL, STATIC, TICKET, Lease, lasting_class
+from ringipam.model.lease import RIVAL, STATIC, Lease, lasting_class
 
 ASK_MS = 1_000
 """How long the members have to say whether they have an address."""
@@ -58,13 +57,13 @@ class Records(Part):
             self._record_again(request, verb, lease)
 
     def _record_again(self, request: int, verb: RecordLease, lease: Lease) -> None:
-        if not is_outrun(verb.labels.get(TICKET, "")):
+        wanted = relabelled(lease, verb.class_, verb.labels).changed({RIVAL: lease.rival})
+        if not wanted.is_outrun:
             self.use.check_may_return(lease, was_off=verb.was_off)
         if verb.dry_run:
             self._check(request, verb, is_searching=False)
             return
         self.leases.asked[lease.lease] = self.effects.now  # it may be for a new container with the same id
-        wanted = relabelled(lease, verb.class_, verb.labels).changed({RIVAL: lease.rival})
         leased = self._allocator.save_labels(Leased(lease if wanted == lease else wanted, new=False))
         self.effects.reply(request, self._allocator.told(leased))
 
@@ -106,9 +105,9 @@ class Records(Part):
         the later one. A claim remembers the host that has contradicted it, and waits for that one's word.
         """
         own = self.leases.by_number.get(verb.lease)
-        is_marked = own is not None and is_outrun(own.ticket)
+        is_marked = own is not None and own.is_outrun
         if verb.was_off:
-            leases = [one for one in leases if not is_outrun(one.ticket) or (is_marked and one.lease > verb.lease)]
+            leases = [one for one in leases if not one.is_outrun or (is_marked and one.lease > verb.lease)]
         held = (lease for lease in leases if not lease.ticket or lease.lease in theirs)
         other = next((lease for lease in held if lease.lease != verb.lease), None)
         if own is not None and other is None and own.rival in silent:

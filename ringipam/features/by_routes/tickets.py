@@ -18,8 +18,6 @@ ADDRESS_BITS, SECOND_BITS, CHANCE_BITS = 32, 31, 32
 NUMBER_BITS = 1 + SECOND_BITS + CHANCE_BITS
 CANDIDATE = 1 << SECOND_BITS + CHANCE_BITS
 """The bit of a host that does not know yet whether it may keep the address."""
-OUTRUN = "outrun"
-"""Stands for the boot in the record of a claim whose address was taken while its host was off."""
 
 
 class Ticket(NamedTuple):
@@ -79,11 +77,6 @@ def read_record(address: int, text: str) -> Record:
     """Return what the lease of an address says of its ticket."""
     number, boot, settle_s = text.split(" ")
     return Record(Ticket(encoded(address), int(number, 16)), boot, float(settle_s))
-
-
-def is_outrun(text: str) -> bool:
-    """Whether a record, if there is one, is that of a claim without routes."""
-    return OUTRUN in text.split(" ")
 
 
 def may_keep(own: int, others: Collection[int], is_elsewhere: bool) -> bool:

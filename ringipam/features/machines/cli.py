@@ -6,7 +6,7 @@ from argparse import Namespace
 from functools import partial
 from typing import Any
 
-from ringipam.model.lease import check_mac
+from ringipam.model.mac import check_mac
 from ringipam.terminal.arguments import (
     DAEMON,
     TIMEOUT,

@@ -21,7 +21,7 @@ import trio
 from ringipam.errors import RequestError
 from ringipam.features.machines.relay import Relay
 from ringipam.model.address import address_text, parse_address
-from ringipam.model.lease import check_mac
+from ringipam.model.mac import check_mac
 from ringipam.model.plan import DHCP_LEASE_S
 
 OURS = "ringipam-"

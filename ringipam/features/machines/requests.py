@@ -10,7 +10,8 @@ from ringipam.api.leases import Leased
 from ringipam.api.request import Outer, Report, Request, about, served
 from ringipam.errors import RequestError
 from ringipam.model.address import Cidr
-from ringipam.model.lease import Lease, check_description, check_mac
+from ringipam.model.lease import Lease, check_description
+from ringipam.model.mac import check_mac
 from ringipam.model.names import check_name
 from ringipam.model.plan import Pool
 from ringipam.model.text import typed

@@ -14,7 +14,8 @@ from ringipam.errors import RequestError
 from ringipam.features.page.messages import AllHits, Hits, HitsQuery
 from ringipam.features.page.requests import HITS_MAX, Find, HitsReport
 from ringipam.features.page.survey import Origins, Survey
-from ringipam.model.lease import Lease, as_claimed, check_mac, machine_of
+from ringipam.model.lease import Lease, as_claimed, machine_of
+from ringipam.model.mac import check_mac
 
 
 def _matching(text: str, leases: Iterable[Lease]) -> list[Lease]:

@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 from ringipam.errors import RequestError
 from ringipam.features.importing.found import Choices, parse_host, parse_mask
 from ringipam.model.address import enclosing, family_of
-from ringipam.model.lease import check_mac
+from ringipam.model.mac import check_mac
 
 TITLES = {
     "address": r"(host|static|fixed|primary)?(ip|ipv[46]|ip[46])(addr|address|addresses|adresse)?"

@@ -11,7 +11,7 @@ from ringipam.errors import RequestError
 from ringipam.features.importing.formats.braces import Statement, parse
 from ringipam.features.importing.found import Choices, Entry, Found, Subnet, parse_mask
 from ringipam.model.address import address_text, enclosing, parse_address, parse_interface, to_address
-from ringipam.model.lease import check_mac
+from ringipam.model.mac import check_mac
 
 HOSTS_LINE = re.compile(r"([0-9.]{7,15}|[0-9a-fA-F]*:[0-9a-fA-F:.]+(%\w+)?)(\s+(?=[\w.-]*[A-Za-z])[\w.-]+)+")
 IPV4 = re.compile(r"[0-9]+(\.[0-9]+){3}")

@@ -31,10 +31,10 @@ from ringipam.model.lease import (
     TICKET,
     VIA,
     check_labels,
-    check_mac,
     machine_of,
     spare_pool,
 )
+from ringipam.model.mac import check_mac
 from ringipam.terminal.output import unquoted_cell
 
 ADDRESS = re.compile(
