@@ -48,7 +48,7 @@ TESTED = (
         "D6",
         "removed-host-brings-addresses-back",
         "A host that was removed while it was off configures addresses that others have now.",
-        Edit(Spares._keep, "(self._is_up(lease, verb) or ", "(True or "),
+        Edit(Spares._keep, "(self._is_up(one, verb) or ", "(True or "),
     ),
     caught_by_tests(
         "D7",
