@@ -55,6 +55,20 @@ def removed_while_alive() -> tuple[Solo, Lease]:
     return solo, lease
 
 
+def test_a_removed_host_reports_its_leases_as_soon_as_it_hears_of_a_takeover() -> None:
+    """A takeover can come long after the removal, for example if the first coordinator has failed."""
+    solo = Solo("10.0.0.0/28")
+    lease = solo.allocate("c1")
+    solo.link(B)
+    solo.receive(B, Rumour(1, (), (Member(ME, "", 0, Health.DEAD, (), Standing.REMOVED),)))
+    claimed_within(solo, 9_000)
+
+    solo.receive(B, Rumour(2, (Segment(ip("10.0.0.0"), ip("10.0.0.16"), Claim(1, 2, B, B)),), ()))
+    solo.wait(10)
+
+    assert [dispute.ranges for dispute in told(solo)] == [(Range(lease.at, lease.at + 1),)]
+
+
 def with_carried_leases(count: int) -> tuple[Solo, list[Lease]]:
     """A peer whose leased addresses are owned by B, as after a rejoin."""
     solo = Solo("10.0.0.0/26")

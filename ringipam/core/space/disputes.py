@@ -106,6 +106,8 @@ class Disputes(Part):
     def _check(self) -> None:
         if self._carried_for != self._carried_key:
             self._carried_for, self._carried = self._carried_key, self.use.owned_elsewhere()
+            if self.history.fenced:  # its addresses were taken over just now, and a claim does not wait for their rest
+                self._tell_ms = self.effects.now
         if self._must_tell and self.effects.now >= self._tell_ms:
             self._tell_ms = self.effects.now + self._interval_ms - CLAIM_INTERVAL_MS // 2  # the nearest check
             self._interval_ms = min(2 * self._interval_ms, TELL_INTERVAL_MS)
