@@ -30,7 +30,7 @@ class Used(NamedTuple):
 
 
 def used_addresses(netlink: Netlink, *, connections: bool = True) -> Iterator[Used]:
-    """Yield the local address of each TCP and UDP socket, unless it listens on all addresses.
+    """Yield the local address of each TCP, UDP and raw socket, unless it listens on all addresses.
 
     `netlink` is a connection with `NETLINK_SOCK_DIAG`. Without connections of TCP, it takes a tenth of the time.
     """
@@ -38,6 +38,18 @@ def used_addresses(netlink: Netlink, *, connections: bool = True) -> Iterator[Us
         for local, _, inode in _sockets(netlink, protocol, states):
             if any(local):
                 yield Used(read_address(local), inode)
+    yield from _raw_sockets()
+
+
+def _raw_sockets() -> Iterator[Used]:
+    """Those of GRE or OSPF, for example, but not of `ping`. Many kernels lack the module to list them by netlink."""
+    for name in "raw", "raw6":
+        with suppress(FileNotFoundError):  # IPv6 is switched off
+            for fields in map(str.split, Path("/proc/thread-self/net", name).read_text().splitlines()[1:]):
+                text, _, protocol = fields[1].partition(":")
+                local = b"".join(struct.pack("=I", int(text[at : at + 8], 16)) for at in range(0, len(text), 8))
+                if any(local) and int(protocol, 16) not in (socket.IPPROTO_ICMP, socket.IPPROTO_ICMPV6):
+                    yield Used(read_address(local), int(fields[9]))
 
 
 def connected_addresses(netlink: Netlink) -> set[int]:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 import shutil
 import signal
+import socket
 import subprocess
 import sys
 import time
@@ -136,6 +137,16 @@ def test_a_service_makes_an_address_active_and_another_one_replaces_it(site: Sit
         client = ["python3", "-c", f"import socket; socket.create_connection(('{address}', 80), 5)"]
         run(*site.lab.hosts[1].inside, *client)
     until("the surplus is given up", lambda: len(site.states(host)) == 2)
+
+
+def test_a_raw_socket_makes_an_address_active(site: Site) -> None:
+    host = site.lab.hosts[1]
+    address = min(site.states(host))
+
+    with inside(host.namespace, lambda: socket.socket(socket.AF_INET, socket.SOCK_RAW, socket.IPPROTO_GRE)) as tunnel:
+        tunnel.bind((address, 0))
+        until("the address is active", lambda: site.states(host)[address] == "active")
+    until("the surplus is given up", lambda: len(site.states(host)) == 2 == site.ready(host), 60)
 
 
 def test_status_does_not_warn_that_the_pool_lies_in_the_network_of_the_hosts(site: Site) -> None:
