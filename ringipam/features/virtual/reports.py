@@ -20,7 +20,7 @@ from ringipam.features.virtual.requests import (
 )
 from ringipam.features.virtual.voters import Voters
 from ringipam.model.address import address_text
-from ringipam.model.lease import time_text
+from ringipam.model.lease import group_id, time_text
 from ringipam.model.plan import GROUP_PREFIX, Group, description_in
 
 
@@ -142,10 +142,21 @@ class GroupReports(Part):
             )
         return self._groups.missing_tag(group)
 
+    def _cannot_lease(self, name: str, peer: str, address: int) -> str:
+        """Why the host that is to have a group cannot get one of its addresses, as far as this host knows, or ""."""
+        if user := self.use.stranger(address):
+            return f"{address_text(address)} is used by {user}"
+        if (holder := self.use.holder(address)) is not None and holder.id != group_id(name):
+            return f"{address_text(address)} is in use by {holder.id} on {holder.host}"
+        if peer and self.register.at(address) is None and not self.pools.admit(self.members.tags(peer), address):
+            pool = self.pools.of(address)
+            return f"{name_of(peer)} cannot lease {address_text(address)}, as it is not in `hosts` of the pool {pool}"
+        return ""
+
     def _why(self, name: str, group: Group, host: str, best: str) -> str:
         for address, *_ in group.placed if not host else ():
-            if user := self.use.stranger(address):
-                return f"{address_text(address)} is used by {user}"
+            if refusal := self._cannot_lease(name, self._groups.best(name, group), address):
+                return refusal
         if reason := self._never_up(name, group):
             return reason
         if not host and self._groups.verifies:

@@ -20,7 +20,7 @@ from ringipam.features.virtual.requests import MoveGroup, ShowGroups
 from ringipam.model.address import parse_cidr
 from ringipam.model.config import parse_init
 from ringipam.model.lease import MODE, spare_id
-from ringipam.model.plan import Group, Plan
+from ringipam.model.plan import Group, Plan, Pool
 from sim.cluster import World
 
 Mode = Literal["majority", "available"]
@@ -410,3 +410,17 @@ def test_a_late_change_to_majority_does_not_count_once_the_group_was_available_a
     world.run_for(30_000)
 
     assert [daemons.group_of[host, WEB] for host in daemons.up(WEB)] == ["web"], "h3 still has the former group"
+
+
+def test_groups_says_why_a_group_gets_no_lease() -> None:
+    world, _ = ring_with_daemons(address_range="10.0.0.0/26")
+    leased(answer(world, "h2", ClaimAddress("user:ann", WEB, 26, 5_000)))
+    groups = {"db": Group(("10.0.0.40/26",), prefer="h1"), "web": Group(("10.0.0.20/26",))}
+    answer(world, "h1", Apply(Plan(pool={"b": Pool("10.0.0.32/28", hosts=("h2",))}, group=groups)))
+    world.run_for(15_000)
+
+    shown: Any = answer(world, "h3", ShowGroups())
+
+    db, web = (group["why"] for group in shown["groups"])
+    assert db == "h1 cannot lease 10.0.0.40, as it is not in `hosts` of the pool b"
+    assert web.startswith("10.0.0.20 is in use by user:ann")
