@@ -28,7 +28,7 @@ class RuntimeLeases:
         self._via = via
         self._addresses = SharedSearch(addresses_in_containers)
         self._veths = SharedSearch(lambda: trio.to_thread.run_sync(addresses_behind_veths))
-        self._can_read_veths = True
+        self._can_search = True
         self._kept_for: dict[str, str] = {}
         """Number of a lease → the process or namespace for which it was kept, so that the log says that once."""
 
@@ -37,8 +37,12 @@ class RuntimeLeases:
         return [lease for lease in await leases_of(self.asker, holder) if lease.via == self._via]
 
     async def in_use(self, leases: Sequence[Lease]) -> set[int]:
-        """Return the addresses of `leases` that a process still has, although its engine has no container for them."""
-        processes = await self._addresses.after(self._addresses.begun) if leases else {}
+        """Return the addresses of `leases` that a process still has without a container, or all if that is unknown."""
+        try:
+            processes = await self._addresses.after(self._addresses.begun) if leases else {}
+        except OSError as error:
+            _log.info("the addresses of processes cannot be read, so they count as used: %s", error.strerror)
+            return {lease.at for lease in leases}
         found = [(lease, at) for lease in leases if (at := _first_of(lease, processes)) is not None]
         for lease, address in found:
             self._keep(lease, f"process {processes[address]}")
@@ -64,17 +68,18 @@ class RuntimeLeases:
     async def still_used(self, released: set[int]) -> tuple[set[int], set[int]]:
         """Like `in_use_or_behind_veths`, for addresses whose leases have ended.
 
-        Returns those in use, and those that the caller has to look for again, as the veths could not be read.
+        Returns those in use, and those that the caller has to look for again, as a search has failed.
         """
-        in_use = released.intersection(await self._addresses.after(self._addresses.begun))
+        in_use: set[int] = set()
         try:
+            in_use = released.intersection(await self._addresses.after(self._addresses.begun))
             in_use |= await self.still_behind_veths(released - in_use)
         except OSError as error:  # too many files are open, for example
-            if self._can_read_veths:
-                _log.info("released addresses are looked for again, as the veths cannot be read: %s", error.strerror)
-            self._can_read_veths = False
+            if self._can_search:
+                _log.info("released addresses are looked for again, as that has failed: %s", error.strerror)
+            self._can_search = False
             return in_use, released - in_use
-        self._can_read_veths = True
+        self._can_search = True
         return in_use, set()
 
     async def still_behind_veths(self, released: set[int]) -> set[int]:

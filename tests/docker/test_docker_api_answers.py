@@ -169,6 +169,23 @@ async def test_unreadable_veths_hide_no_address_that_a_process_has(
         assert await host.held() == {"gateway:10.32.5.0/24", address}
 
 
+async def test_too_many_open_files_end_no_lease_and_only_delay_the_look(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(reconciler_module, "GRACE_S", -1.0)
+    async with hosting(tmp_path) as host:
+        address, forgotten = await host.give("10.32.5.7"), await host.give("10.32.5.8")
+        await host.driver.release_address(NET, address)
+        monkeypatch.setattr(engine_module, "PROC", Mock(__truediv__=Mock(), glob=Mock(side_effect=OSError(24, "many"))))
+        await host.look()
+        assert forgotten in await host.held()
+
+        on_the_cable(monkeypatch, tmp_path / "proc", address)
+        await host.look()
+
+        assert address in await host.held()
+
+
 async def test_an_address_is_leased_again_later_if_the_disk_was_full(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -60,7 +60,7 @@ class Driver:
         self.released_gateways: set[Gateway] = set()
         """Gateways that Docker has released. The reconciler releases their leases if no other network uses them."""
         self.released: dict[int, float] = {}
-        """Addresses that Docker has released. The reconciler leases those again that a container still has."""
+        """Address → when Docker has released it. The reconciler leases those again that a container still has."""
         self._earlier: dict[int, str] = {}
         """Address → the number of its lease at the start, until Docker has released that address."""
         self._repeats_until_s = 0.0
