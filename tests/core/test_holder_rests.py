@@ -197,8 +197,9 @@ def test_a_host_asks_for_free_addresses_before_it_issues_a_resting_one() -> None
     assert leased(answer(world, host, Allocate("next", SUBNET, 5_000))).at != ip("10.0.0.20")
 
 
+@pytest.mark.parametrize("has_failed", [False, True])
 @pytest.mark.parametrize("with_free", range(3))
-def test_it_asks_the_next_owner_if_one_has_none(with_free: int) -> None:
+def test_it_gets_them_although_other_owners_have_none_or_have_just_failed(with_free: int, has_failed: bool) -> None:
     """Each of the others owns four or five addresses of the subnet, and only one has released them."""
     world, host = with_a_released_claim()
     others = sorted(world.hosts.keys() - {host})
@@ -210,6 +211,9 @@ def test_it_asks_the_next_owner_if_one_has_none(with_free: int) -> None:
     world.run_for(35_000)
     leased(answer(world, host, ClaimAddress("imported", ip("10.0.0.20"), 28, 10_000)))
     answer(world, host, Release("imported"))
+    for other in set(others) - {others[with_free]} if has_failed else ():
+        world.cut(host, other)
+        world.cut(others[with_free], other)
 
     assert leased(answer(world, host, Allocate("next", SUBNET, 5_000))).at != ip("10.0.0.20")
 

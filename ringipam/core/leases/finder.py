@@ -77,8 +77,8 @@ class Item(Struct):
     blocks: list[Range] | None = None
     """Blocks of other hosts to ask for. The last one is asked for first."""
     waiter: Waiter | None = None
-    asked: set[tuple[str, Range]] | None = None
-    """The hosts that were asked for free addresses, as only resting ones were left here."""
+    free_until_ms: int | None = None
+    """Until when it waits for free addresses of other hosts, once it has found only resting ones here."""
 
 
 class Finder(Part):
@@ -180,10 +180,11 @@ class Finder(Part):
 
     def _awaits_free(self, item: Item) -> bool:
         """Ask other hosts for free addresses of any source. Returns whether the request waits for that."""
-        item.asked = asked = item.asked or set()
-        until_ms = item.since_ms + min(self.settings.donor_ms, item.timeout_ms // 2)
-        wanted = (self.ranges.issuable(source) for source in item.sources if self._is_open(source))
-        return any(self._demand.awaits_free(issuable, asked, until_ms) for issuable in wanted)
+        wanted = [self.ranges.issuable(source) for source in item.sources if self._is_open(source)]
+        if item.free_until_ms is None:
+            item.free_until_ms = min(self.effects.now + self.settings.donor_ms, item.since_ms + item.timeout_ms // 2)
+            self._demand.ask_for_free(wanted)
+        return self._demand.awaits_free(wanted, item.free_until_ms)
 
     def _search(self, item: Item, taken: list[int]) -> None:
         """Ask other hosts for space, one source after the other. Raise an error when no source has any."""

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
+
 from ringipam.core.part import Part
 from ringipam.core.settings import NEVER
 from ringipam.core.space.obstacles import Obstacles
@@ -60,16 +62,16 @@ class Demand(Part):
         if free < minimum:
             self._searches.prefetch(issuable, self.of(issuable))
 
-    def awaits_free(self, issuable: Range, asked: set[tuple[str, Range]], until_ms: int) -> bool:
-        """Whether a request waits for free addresses of other hosts, before it gets a resting one (S20).
+    def ask_for_free(self, wanted: Iterable[Range]) -> None:
+        """Ask other hosts before a request gets a resting address, whose former holder may not have stopped (S20)."""
+        for issuable in wanted if self.settings.prefetch else ():
+            self._searches.prefetch_at_once(issuable, self.of(issuable))
 
-        The former holder of that may not have stopped yet. `asked` collects the donors of this request.
-        """
-        left_ms = until_ms - self.effects.now
-        if left_ms <= 0 or not self.settings.prefetch:
-            return False
-        if is_awaited := self._searches.prefetch_in_turn(issuable, self.of(issuable), asked):
-            self._patience.within(left_ms)
+    def awaits_free(self, wanted: Iterable[Range], until_ms: int) -> bool:
+        """Whether that request still waits for an answer."""
+        is_awaited = self.effects.now < until_ms and any(map(self._searches.awaited_at_once, wanted))
+        if is_awaited:
+            self._patience.within(until_ms - self.effects.now)
         return is_awaited
 
     def _retry_requests(self) -> None:

@@ -26,6 +26,8 @@ from ringipam.model.address import Range
 
 PREFETCH_PAUSE_MS = 10_000
 """Pause after a prefetch that found no space."""
+ASKED_AT_ONCE = 3
+"""How many donors are asked for free addresses while a request could get a resting one. One of them may be down."""
 BLOCKS_TRIED_MAX = 16
 """How many blocks of other hosts are asked for before a request fails."""
 TEMPORARY = (Denial.NO_WITNESS, Denial.NOT_YET, Denial.RESTING)
@@ -42,6 +44,8 @@ class Key(NamedTuple):
     """Whether a user is waiting. Otherwise it is a prefetch."""
     is_named: bool = False
     """Whether no other block will do."""
+    donor: str = ""
+    """The only peer that is asked, if several are asked at once."""
 
 
 @dataclass(slots=True, eq=False)
@@ -67,8 +71,6 @@ class _Search:
     """When to ask a donor again that did not answer, or refused for now."""
     prefetch_ms: int = 0
     """When a prefetch may ask again."""
-    fruitless: set[str] = field(default_factory=set)
-    """The donors that have refused a prefetch, or not answered it."""
     paused_until_ms: int = 0
     """Set by a grant, and cleared once a request needs no more space."""
 
@@ -130,25 +132,26 @@ class Searches(Part):
         search = self._searches.setdefault(key, _Search(key, want))
         search.want = want
         if search.asked is None and self.effects.now >= search.prefetch_ms:
-            donor = self._choose(search, [peer for peer in self.owners(wanted).others if self.members.reachable(peer)])
+            donor = self._choose(wanted, [peer for peer in self.owners(wanted).others if self.members.reachable(peer)])
             if donor is None:
                 search.prefetch_ms = self.effects.now + PREFETCH_PAUSE_MS
             else:
                 self._ask(search, donor)
 
-    def prefetch_in_turn(self, wanted: Range, want: int, asked: set[tuple[str, Range]]) -> bool:
-        """Prefetch from the next donor, unless it was `asked` or has just refused. Returns whether one is awaited."""
-        key = Key(wanted, exact=False, urgent=False)
-        search = self._searches.get(key) or _Search(key, want)
-        if search.asked is None:
-            others = (peer for peer in self.owners(wanted).others if peer not in search.fruitless)
-            donors = [peer for peer in others if (peer, wanted) not in asked and self.members.reachable(peer)]
-            if (donor := self._choose(search, donors)) is None:
-                return False
-            asked.add((donor, wanted))
-            self._searches[key], search.want = search, want
+    def prefetch_at_once(self, wanted: Range, want: int) -> None:
+        """Prefetch from several donors, apart from those that have just refused."""
+        keys = {peer: Key(wanted, exact=False, urgent=False, donor=peer) for peer in self.owners(wanted).others}
+        donors = [peer for peer, key in keys.items() if key not in self._searches and self.members.reachable(peer)]
+        for _ in range(ASKED_AT_ONCE - self.awaited_at_once(wanted)):
+            if (donor := self._choose(wanted, donors)) is None:
+                return
+            donors.remove(donor)
+            search = self._searches[keys[donor]] = _Search(keys[donor], want)
             self._ask(search, donor)
-        return True
+
+    def awaited_at_once(self, wanted: Range) -> int:
+        """How many of these donors have not answered yet."""
+        return sum(bool(key.donor and key.wanted == wanted and one.asked) for key, one in self._searches.items())
 
     @property
     def under_way(self) -> int:
@@ -204,9 +207,8 @@ class Searches(Part):
                         found[Range((first + number) * size, (first + number + 1) * size)] = None
         return self.rng.shuffled(list(found))[:BLOCKS_TRIED_MAX]
 
-    def _choose(self, search: _Search, candidates: list[str]) -> str | None:
+    def _choose(self, wanted: Range, candidates: list[str]) -> str | None:
         """A random donor, weighted by the free space that each reported."""
-        wanted = search.key.wanted
         owners, within = self.owners(wanted).others, self.ranges.of(wanted.start)
         weights = []
         for peer in candidates:
@@ -226,12 +228,12 @@ class Searches(Part):
             return
         unmet = [waiter for waiter in search.waiters if not waiter.found]
         donors = {peer: None for waiter in unmet for peer in self.open_donors(waiter)}
-        donor = self._choose(search, [peer for peer in donors if search.retry_ms.get(peer, 0) <= self.effects.now])
-        if donor is not None:
+        due = [peer for peer in donors if search.retry_ms.get(peer, 0) <= self.effects.now]
+        if (donor := self._choose(search.key.wanted, due)) is not None:
             self._ask(search, donor)
 
     def _ask(self, search: _Search, donor: str) -> None:
-        (start, end), exact, urgent, is_named = search.key
+        (start, end), exact, urgent, is_named, _ = search.key
         timeout_ms = self.settings.donor_ms
 
         def request(number: int) -> SpaceRequest:
@@ -261,10 +263,9 @@ class Searches(Part):
         match exchange.answers.get(donor):
             case None:
                 search.retry_ms[donor] = search.prefetch_ms = self.effects.now + self.settings.donor_ms
-                search.fruitless.add(donor)
                 self._router.unanswered(donor)
+                self.effects.retry_requests |= bool(search.key.donor)
             case Denied() as denied:
-                search.fruitless.add(donor)
                 self._refused(search, donor, denied)
             case Grant():
                 # Without a pause, hosts whose requests also wait for something else would take the last addresses from
