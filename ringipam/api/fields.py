@@ -9,7 +9,7 @@ from ringipam.api.request import Outer
 from ringipam.errors import RequestError
 from ringipam.model.address import Address, parse_listed
 from ringipam.model.config import TIMEOUT_S, TIMEOUT_S_MAX, check_timeout
-from ringipam.model.lease import DESCRIPTION, TICKET, VIA, check_description, check_labels
+from ringipam.model.lease import ALSO_ON, DESCRIPTION, TICKET, VIA, check_description, check_labels
 
 
 def own_labels(labels: object) -> dict[str, str]:
@@ -17,8 +17,8 @@ def own_labels(labels: object) -> dict[str, str]:
     if isinstance(labels, Mapping) and isinstance(note := labels.get(DESCRIPTION), str):
         labels = {**labels, DESCRIPTION: check_description(note)}
     found = check_labels(labels)
-    if TICKET in found:
-        raise RequestError(f"the label {TICKET} is set by the daemon")
+    for key in found.keys() & {TICKET, ALSO_ON}:
+        raise RequestError(f"the label {key} is set by the daemon")
     if found.get(VIA) == "":
         raise RequestError(f"the label {VIA} names an integration, and cannot be empty")
     return found

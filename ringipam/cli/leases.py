@@ -199,7 +199,7 @@ def _lookup(options: Namespace) -> int:
     holder = _holder(options)
     leases = client(options).lookup(holder)
     print_answer(options, _as_json(leases), *(lease.interface for lease in leases))
-    for lease in (one for one in leases if one.is_outrun or one.rival):
+    for lease in (one for one in leases if one.is_outrun or one.also_on):
         warn(f"another host may use {lease.address} too: see `ringipam status`")
     if not leases and (elsewhere := _elsewhere(options, holder)):
         warn(elsewhere)

@@ -38,7 +38,7 @@ RESERVED, STANDBY, ACTIVE, UNMANAGED, UNALLOCATED = "reserved", "standby", "acti
 
 # The keys under which the wire, the database and JSON have the fields of the same name. See `Lease`.
 VIA, ROLE, TICKET, NAMED = "ringipam.via", "ringipam.role", "ringipam.ticket", "ringipam.named"
-RIVAL = "ringipam.rival"
+ALSO_ON = "ringipam.also-on"
 OUTRUN = "outrun"
 """Stands for the boot in the `TICKET` of a claim whose address was taken while its host was off."""
 SHARED_GATEWAY = "shared-gateway"
@@ -113,8 +113,8 @@ class Lease(Struct, frozen=True, gc=False):
     """Somebody has asked for exactly this address for a container."""
     ticket = _Text(TICKET)
     """If it is unique by routes: its ticket, the boot in which that was published, and how long to wait for others."""
-    rival = _Text(RIVAL)
-    """If it is a claim by routes: the member that had a lease of the address too, when it last answered."""
+    also_on = _Text(ALSO_ON)
+    """If it is a claim by routes: the hosts that had the address too when they last answered, separated by spaces."""
     foreign = _Text(FOREIGN)
     """The device that answered for a claimed or spare address."""
     state = _Text(STATE)

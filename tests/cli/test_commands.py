@@ -16,7 +16,7 @@ from running import Run
 from ringipam.api.leases import AllocateAll
 from ringipam.errors import NoSpaceError, StoreError
 from ringipam.model.address import parse_address, parse_cidr
-from ringipam.model.lease import OUTRUN, RIVAL, TICKET
+from ringipam.model.lease import ALSO_ON, OUTRUN, TICKET
 
 
 def test_allocate_claim_and_lookup_print_one_address_a_line(run: Run, book: FakeNode) -> None:
@@ -51,7 +51,7 @@ def test_lookup_of_an_unknown_id_prints_nothing_and_fails(run: Run, book: FakeNo
     assert (done.status, done.out, done.err) == (1, "", "")
 
 
-@pytest.mark.parametrize("labels", [{TICKET: f"1f {OUTRUN} 1"}, {RIVAL: "h1"}])
+@pytest.mark.parametrize("labels", [{TICKET: f"1f {OUTRUN} 1"}, {ALSO_ON: "h1"}])
 def test_lookup_warns_of_a_claim_by_routes_whose_address_another_host_has(
     run: Run, book: FakeNode, labels: dict[str, str]
 ) -> None:

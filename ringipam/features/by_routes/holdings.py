@@ -11,7 +11,7 @@ ticket is the one that was published before, so this host is still the first one
 
 A claim whose address was taken while this host was off is *outrun*. Its holder may use the address without asking, and
 only the lease shows that. So it stays, marked and without routes, and each comparison tries to take the address again.
-A claim that has its routes back is *refused* while a member has the address too. Its lease names that member.
+A claim that has its routes back is *refused* while a member has the address too. Its lease names such members.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ from msgspec.structs import replace
 from ringipam.api.leases import Leased, Leases, Release
 from ringipam.errors import InUseError, NotFoundError, NotReadyError, RequestTimeoutError, RingIpamError, StoreError
 from ringipam.features.by_routes.choices import leftovers, longest_wait_s, replaced_tickets
-from ringipam.features.by_routes.requests import RecordLease, is_on_container
+from ringipam.features.by_routes.requests import ContestedError, LeaseChecked, RecordLease, is_on_container
 from ringipam.features.by_routes.table import Table, route_to
 from ringipam.features.by_routes.tickets import (
     Record,
@@ -38,7 +38,7 @@ from ringipam.features.by_routes.tickets import (
     read_record,
     read_ticket,
 )
-from ringipam.features.by_routes.wording import came_later, was_outrun, was_refused, without_lease
+from ringipam.features.by_routes.wording import came_later, has_not_answered, was_outrun, was_refused, without_lease
 from ringipam.host.upkeep import PlanReader, answer_to, going_on, logger
 from ringipam.kernel.netlink import Netlink
 from ringipam.kernel.routes import RouteChanges, add_route, leads_elsewhere, put_route, routes
@@ -118,14 +118,12 @@ class Holdings:
         # A link may have come up only after the wait. For a claim, nothing on the disk says whether it has asked since.
         if (before := self.leased.get(lease.at)) and (lease.class_ == STATIC or lease.lease in self._unchecked):
             try:
-                with suppress(NotFoundError):
-                    await answer_to(self._asker, replace(recorded_again(lease), dry_run=True, was_off=True))
+                await self._ask_members(lease)
             except InUseError:  # the routes stay, as the other lease may be the one that was outrun
                 self.compare_soon()
                 raise
             if not self.has(before):
                 return None  # it was released meanwhile
-            self._refused.pop(lease.at, None)
             self._unchecked.discard(lease.lease)
         record = _record(lease)
         if lease.at not in self.leased and self._has_stayed(record) and record.ticket not in self._ended:
@@ -142,6 +140,19 @@ class Holdings:
             raise InUseError(came_later(lease.at, lease.id))
         self._check_alone(lease, self.held[encoded(lease.at)])
         return self.leased[lease.at]
+
+    async def _ask_members(self, lease: Lease) -> None:
+        """Raise InUseError if a member has the address of a lease too, or had it and is silent."""
+        with suppress(NotFoundError):
+            answer = await answer_to(self._asker, replace(recorded_again(lease), dry_run=True, was_off=True))
+            if isinstance(answer, LeaseChecked) and answer.silent:
+                raise ContestedError(has_not_answered(lease, answer.silent))
+        self._refused.pop(lease.at, None)
+
+    async def _ask_again(self, claim: Lease) -> None:
+        """End a refusal as soon as the other hosts have released the address."""
+        with suppress(RingIpamError):
+            await self._ask_members(claim)
 
     def has(self, lease: Lease) -> bool:
         """Whether the routes of a lease are still published with its ticket."""
@@ -365,9 +376,14 @@ class Holdings:
         self._ready.set()
         self._restore_routes(self.leased, there)
         self._remove_leftovers(there, may_learn=may_learn)
-        refused = {at: lease for at, (lease, _) in leases.items() if lease.rival and at in self.leased}
+        await self._note_refusals(nursery, [lease for lease, _ in leases.values()])
+
+    async def _note_refusals(self, nursery: trio.Nursery, leases: Iterable[Lease]) -> None:
+        refused = {lease.at: lease for lease in leases if lease.also_on and lease.at in self.leased}
         managed = await ranges(self._asker) if refused else ()  # there, `conflicts` shows both holders
         self._refused = {at: one for at, one in refused.items() if not any(at in each.range for each in managed)}
+        for claim in self._refused.values():
+            nursery.start_soon(self._ask_again, claim)
 
     def _remove_leftovers(self, there: Collection[int], *, may_learn: bool) -> None:
         unused, self.unexplained = leftovers(there, self.held, self._returning, self._ended, may_learn=may_learn)

@@ -41,7 +41,7 @@ from ringipam.errors import (
 )
 from ringipam.features.by_routes.choices import Scope, Single, source_of
 from ringipam.features.by_routes.holdings import Holdings, recorded_again
-from ringipam.features.by_routes.requests import LeaseChecked, RecordLease, is_on_container
+from ringipam.features.by_routes.requests import ContestedError, LeaseChecked, RecordLease, is_on_container
 from ringipam.features.by_routes.table import is_routed, routed
 from ringipam.features.by_routes.tickets import encoded
 from ringipam.features.by_routes.wording import was_outrun
@@ -198,9 +198,9 @@ class ByRoutesAsker:
             try:
                 if kept := await self.holdings.kept(lease):
                     return await self._relabel(kept, verb), replaced
-            except InUseError as error:
-                if lease.class_ == STATIC and "holder" in error.details:
-                    raise  # the lease of that member may be the one that has to give way
+            except ContestedError:
+                raise
+            except InUseError:
                 if isinstance(verb, Allocate):
                     replaced.append(lease)
                     continue

@@ -6,12 +6,19 @@ from msgspec import Struct
 
 from ringipam.api.leases import ClaimAddress, Leased
 from ringipam.api.request import Request
+from ringipam.errors import InUseError
 from ringipam.model.lease import VIA
 
 
 class LeaseChecked(Struct, frozen=True):
     is_searching: bool
     """The network is still being asked for strangers, or the members whether this host's data is current."""
+    silent: tuple[str, ...] = ()
+    """The hosts that had the address of a claim too, and have not answered."""
+
+
+class ContestedError(InUseError):
+    """A member has the address of a claim too. Either lease may be the one that has to give way."""
 
 
 class RecordLease(Request[Leased | LeaseChecked], frozen=True):

@@ -15,12 +15,14 @@ from ringipam.core.peer import Peer
 from ringipam.core.state import State
 from ringipam.core.waiting import Waiting
 from ringipam.errors import InUseError, NotFoundError, NotReadyError, OutOfRangeError, RequestError
-from ringipam.features.by_routes.requests import LeaseChecked, RecordLease, is_on_container
+from ringipam.features.by_routes.requests import ContestedError, LeaseChecked, RecordLease, is_on_container
 from ringipam.model.address import enclosing, to_address
-from ringipam.model.lease import RIVAL, STATIC, Lease, lasting_class
+from ringipam.model.lease import ALSO_ON, STATIC, Lease, lasting_class
 
 ASK_MS = 1_000
 """How long the members have to say whether they have an address."""
+ALSO_ON_MAX = 3
+"""So many names of hosts fit into a label."""
 
 
 def parts(peer: Peer, stored: Stored) -> list[Part]:
@@ -57,7 +59,7 @@ class Records(Part):
             self._record_again(request, verb, lease)
 
     def _record_again(self, request: int, verb: RecordLease, lease: Lease) -> None:
-        wanted = relabelled(lease, verb.class_, verb.labels).changed({RIVAL: lease.rival})
+        wanted = relabelled(lease, verb.class_, verb.labels).changed({ALSO_ON: lease.also_on})
         if not wanted.is_outrun:
             self.use.check_may_return(lease, was_off=verb.was_off)
         if verb.dry_run:
@@ -102,25 +104,19 @@ class Records(Part):
 
         So a lease with a ticket counts only if its host reports it: a replica can list leases that have ended.
         A claim that was outrun keeps new holders out, but not the one that has outrun it. If both are marked, that is
-        the later one. A claim remembers the host that has contradicted it, and waits for that one's word.
+        the later one. A claim remembers the hosts that have contradicted it, until they answer otherwise.
         """
         own = self.leases.by_number.get(verb.lease)
         is_marked = own is not None and own.is_outrun
         if verb.was_off:
             leases = [one for one in leases if not one.is_outrun or (is_marked and one.lease > verb.lease)]
-        held = (lease for lease in leases if not lease.ticket or lease.lease in theirs)
-        other = next((lease for lease in held if lease.lease != verb.lease), None)
-        if own is not None and other is None and own.rival in silent:
-            self._checks.answer(request, _silent_rival(own))
-            return
-        if own is not None and own.class_ == STATIC and own.rival != (rival := other.host if other else ""):
-            self.use.relabel(own.changed({RIVAL: rival}))
-        refusal = other and in_use(verb.address, other.id, other.host)
-        self._checks.answer(request, refusal or LeaseChecked(is_searching=False))
-
-
-def _silent_rival(claim: Lease) -> InUseError:
-    return InUseError(
-        f"{claim.address} was in use on {claim.rival}, which is silent: start it, or remove it if it is off for good",
-        holder={"id": "", "host": claim.rival},
-    )
+        others = [one for one in leases if one.lease != verb.lease and (not one.ticket or one.lease in theirs)]
+        refusal = in_use(verb.address, others[0].id, others[0].host) if others else None
+        awaited: tuple[str, ...] = ()
+        if own is not None and own.class_ == STATIC:
+            awaited = tuple(host for host in own.also_on.split() if host in silent)
+            hosts = sorted(list(dict.fromkeys((*awaited, *(one.host for one in others))))[:ALSO_ON_MAX])
+            if own.also_on.split() != hosts:
+                self.use.relabel(own.changed({ALSO_ON: " ".join(hosts)}))
+            refusal = refusal and ContestedError(refusal.message, **refusal.details)
+        self._checks.answer(request, refusal or LeaseChecked(is_searching=False, silent=awaited))

@@ -1,4 +1,4 @@
-"""The warnings about addresses that are unique by routes (docs/operations/warnings.md)."""
+"""The warnings and errors about addresses that are unique by routes (docs/operations/warnings.md)."""
 
 from __future__ import annotations
 
@@ -21,7 +21,15 @@ def was_outrun(address: int, holder: str) -> str:
 
 
 def was_refused(claim: Lease) -> str:
-    return f"a repeated claim of {claim.id} was refused, as {claim.address} is in use on {claim.rival} too"
+    hosts = ", ".join(claim.also_on.split())
+    return f"a repeated claim of {claim.id} is refused, as {claim.address} is in use on {hosts} too"
+
+
+def has_not_answered(claim: Lease, hosts: Collection[str]) -> str:
+    return (
+        f"{claim.address} was in use on {', '.join(hosts)} too, from where no answer comes: bring that back, or remove"
+        " it if it is off for good"
+    )
 
 
 def without_lease(addresses: Collection[int], *, is_alone: bool) -> str:

@@ -21,6 +21,7 @@ from ringipam.features.importing.found import Choices, Entry, Found, Subnet, par
 from ringipam.model.address import Cidr, address_text, enclosing, parse_address, parse_interface, to_address
 from ringipam.model.lease import (
     ACTIVE,
+    ALSO_ON,
     BLOCK,
     LASTING,
     MAC_LABEL,
@@ -287,7 +288,7 @@ def _read_lease(place: str, cells: dict[str, str], found: Found) -> None:
         return
     if not holder or class_ not in (*LASTING, STATIC, BLOCK, "container"):
         raise RequestError(f"not the id and class of a lease: {holder[:80]!r}, {class_[:80]!r}")
-    if TICKET in labels:
+    if TICKET in labels or ALSO_ON in labels:
         raise RequestError(f"{cells['address']} is unique by routes: only its container can ask for it")
     address = parse_address(cells["address"])
     _, prefix_len = parse_interface(f"{address_text(address)}/{parse_mask(cells['prefixlen'])}")

@@ -27,7 +27,7 @@ pytestmark = pytest.mark.root
 ADDRESS = parse_address("10.61.0.9")
 CLAIM = ClaimAddress("db", ADDRESS, 24, 20_000, settle_ms=1_000)
 WEB = replace(CLAIM, id="web")
-REFUSED = "a repeated claim of db was refused, as 10.61.0.9 is in use on h1 too"
+REFUSED = "a repeated claim of db is refused, as 10.61.0.9 is in use on h1 too"
 CANDIDATE = new_ticket(ADDRESS, 1, 1)
 
 
@@ -124,8 +124,9 @@ def test_a_repeated_claim_asks_the_members_that_could_not_be_reached_after_the_r
             assert asker.holdings.warnings() == [REFUSED]
 
             answer(world, "h1", Release("web"))
-            await asker.ask(CLAIM)
+            await pass_time(world, 15)
             assert not asker.holdings.warnings()
+            await asker.ask(CLAIM)
 
     in_own_network(play)
 
@@ -146,13 +147,43 @@ def test_a_refusal_outlives_a_restart_and_the_silence_of_the_other_host_until_th
         async with daemon(world, "h2", boot="other") as asker:
             await pass_time(world, 15)
             assert asker.holdings.warnings() == [REFUSED]
-            with pytest.raises(InUseError, match="on h1, which is silent"):
+            with pytest.raises(InUseError, match="on h1 too, from where no answer comes"):
                 await asker.ask(CLAIM)
 
             assert isinstance(answer(world, "h2", RemovePeers(("h1",), off=True, force=False, timeout_ms=20_000)), dict)
-            assert not leased(await asker.ask(CLAIM)).rival
+            assert not leased(await asker.ask(CLAIM)).also_on
             await pass_time(world, 15)
             assert not asker.holdings.warnings()
+
+    in_own_network(play)
+
+
+def test_a_silent_host_that_had_the_address_keeps_no_routes_away_and_is_not_forgotten_over_a_third_one() -> None:
+    async def play() -> None:
+        world, number = await claim_and_reboot()
+        await take_on_h1_while_h2_is_off(world)
+        async with daemon(world, "h2", boot="other"):
+            await pass_time(world, 5)
+        world.crash("h1")
+        world.network.cut_between(["h3"], [name for name in world.hosts if name != "h3"])
+        world.run_for(20_000)
+        async with daemon(world, "h3") as third:
+            await third.ask(replace(CLAIM, id="third"))
+        flush()
+        world.network.mend_all()
+        world.run_for(30_000)
+
+        async with daemon(world, "h2", boot="other") as asker:
+            await pass_time(world, 12)
+            answer(world, "h3", Release("third"))
+            await pass_time(world, 25)
+
+            assert ADDRESS in routed()
+            assert asker.holdings.warnings() == [REFUSED]
+            for verb in CLAIM, Allocate("db", parse_cidr("10.61.0.0/24"), 20_000, "static", settle_ms=1_000):
+                with pytest.raises(InUseError, match="on h1 too"):
+                    await asker.ask(verb)
+            assert [lease.lease for lease in await leases_of(asker, "db")] == [number]
 
     in_own_network(play)
 
