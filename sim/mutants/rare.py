@@ -100,13 +100,13 @@ TESTED = (
         "S32",
         "routes-ignore-brought-leases",
         "An address is chosen by routes although a member has brought a lease of it.",
-        Edit(Records._found, "if not lease.ticket or", "if"),
+        Edit(Records._found, "(not one.ticket or ", "("),
     ),
     caught_by_tests(
         "S32",
         "routes-ignore-members",
         "An address is chosen by routes although a member that answers has it.",
-        Edit(Records._found, " or lease.lease in theirs", ""),
+        Edit(Records._found, " or one.lease in theirs", ""),
     ),
     caught_by_tests(
         "S34",
