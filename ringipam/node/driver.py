@@ -99,6 +99,10 @@ class Driver:
         """The pools by which the next request is decided. They may not be on disk yet, so users must not see them."""
         return self._peer.state.pools.all
 
+    @property
+    def in_conflict(self) -> int:
+        return self._peer.state.possession.in_conflict.size
+
     def handle(self, event: Event) -> None:
         """Pass an event to the peer. Raises PeerError if the peer rejects a message."""
         self._step(event)

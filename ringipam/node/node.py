@@ -139,6 +139,11 @@ class Node(DualStack):
             return True
         return any(pool.unique_by == unique_by for pool in backend.pools.values())
 
+    @property
+    def in_conflict(self) -> int:
+        """How many addresses are in conflict. It may not be on disk yet, so it is only a reason to ask."""
+        return self._backend.in_conflict if isinstance(self._backend, Driver) else 0
+
     async def perform(self, kind: type[Verb], /, **arguments: Any) -> Any:
         return kind.result(await kind.operation.parse(arguments).send(self.ask))
 

@@ -185,7 +185,7 @@ class SpareKeeper:
         used = self._look(now)
         known = used if self._has_begun else None  # at first, no address is known
         seen = frozenset(self._confirmed), known, dict(self._foreign)
-        told = self._present, *seen, self._host.plan.version
+        told = self._present, *seen, self._host.plan.version, self._host.node.in_conflict
         if told == self._told and now < self._ask_s:
             return
         self._ask_s = now + ASK_S

@@ -1,13 +1,14 @@
-"""A host brings a spare address that is in use to a ring without its range (docs/operations/two-rings.md)."""
+"""Spare addresses when the hosts of one ring come into another one (docs/operations/two-rings.md)."""
 
 from __future__ import annotations
 
-from holders import answer, leased
+from holders import answer, in_doubt, leased
 from test_holder_rings import EXTRA, give_up, two_rings
 
 from ringipam.api.cluster import AddRange
-from ringipam.api.leases import Allocate
+from ringipam.api.leases import Allocate, ClaimAddress
 from ringipam.api.views import ShowStatus
+from ringipam.errors import InUseError
 from ringipam.features.spares.requests import KeepSpares, UseSpare
 from ringipam.model.lease import STANDBY, STATE, spare_id
 
@@ -26,3 +27,13 @@ def test_status_says_that_it_stays_down_after_a_reboot_until_the_range_is_added(
     world.run_for(10_000)
     assert [first for first, *_ in answer(world, "h4", KeepSpares(frozenset())).places] == [spare.at]
     assert "is not configured" not in str(answer(world, "h4", ShowStatus()))
+
+
+def test_nobody_begins_to_use_a_standby_address_that_a_holder_of_the_other_ring_has() -> None:
+    world, _ = two_rings()
+    spare = leased(answer(world, "h2", Allocate(spare_id("ready", 1), None, 10_000, "spare", {STATE: STANDBY})))
+    leased(answer(world, "h5", ClaimAddress("vm", spare.at, 27, 10_000)))
+    give_up(world)
+    assert str(spare.address) in in_doubt(world, "h2")
+
+    assert isinstance(answer(world, "h2", UseSpare(spare.at)), InUseError)
