@@ -43,10 +43,10 @@ def _addresses(options: Namespace) -> None:
     elif not found["addresses"]:
         print("no spare addresses: they come some seconds after `ringipam apply` of a pool with `standby`")
     else:
-        rows = [
-            (one["address"], one["pool"], one["state"], one["since"], " ".join(one["used_by"]) or one["problem"])
-            for one in found["addresses"]
-        ]
+        rows = []
+        for one in found["addresses"]:
+            used_by = "; ".join(filter(None, (" ".join(one["used_by"]), one["problem"])))
+            rows.append((one["address"], one["pool"], one["state"], one["since"], used_by))
         print_table(("ADDRESS", "POOL", "STATE", "SINCE", "USED BY"), rows)
 
 
