@@ -6,6 +6,7 @@ from typing import Any
 
 from solo import Solo, ip
 from test_disputes import with_carried_leases
+from test_holder_rings import give_up, two_rings
 from test_hostile_and_rare import C
 from test_weave_defects import B
 
@@ -117,3 +118,15 @@ def test_the_ranges_of_a_former_peer_lead_to_the_same_host() -> None:
     solo.receive(new, Rumour(2, (), (Member(new, "b:1", 9, Health.ALIVE, (), next_hops=(HOP,)),)))
 
     assert found(solo).others == (PrefixOwner(parse_cidr("10.0.0.8/29"), "b", (HOP,)),)
+
+
+def test_no_route_leads_to_the_host_that_only_keeps_the_lease_of_a_user_of_another_ring() -> None:
+    """It would take the packets for the holder in the ring that stays, such as the answers of its DHCP server."""
+    world, lease = two_rings()
+    ask(world, "h1", ClaimAddress("user:bob", lease.at, 27, 5_000))
+    give_up(world)
+    for host in world.hosts:
+        ask(world, host, FindRoutes(next_hops=(int(host[1:]),)))
+    world.run_for(5_000)
+
+    assert [one.host for one in ask(world, "h2", FindRoutes()).others if lease.at in one.prefix.range] == ["h1"]

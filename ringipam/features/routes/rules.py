@@ -62,7 +62,10 @@ class NextHops(Part):
     def _publish(self, hops: tuple[int, ...]) -> None:
         """Tell all hosts where to send packets for this host's containers, also for those at addresses of others."""
         excluded = to_ranges(sorted(self._leased_and_excluded()))
-        strays = tuple(Range(*one) for one in merged(sorted((*self._disputes.strays, *excluded))))[:STRAYS_MAX]
+        # A user or machine of another ring is not behind this host, which only keeps its lease.
+        kept = {lease.span for lease in self.leases.lasting.values()}
+        carried = (piece for piece in self._disputes.strays if piece not in kept)
+        strays = tuple(Range(*one) for one in merged(sorted((*carried, *excluded))))[:STRAYS_MAX]
         if (hops, strays) != (self.members.me.next_hops, self.members.me.strays):
             self.members.spread((), (self.members.publish(next_hops=hops, strays=strays),), self.me)
 
