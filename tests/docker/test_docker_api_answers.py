@@ -17,6 +17,7 @@ from ringipam.runtimes import engine as engine_module
 from ringipam.runtimes.apiclient import ApiError
 from ringipam.runtimes.docker import reconciler as reconciler_module
 from ringipam.runtimes.docker.plugin import Plugin
+from ringipam.runtimes.docker.pools import PoolRequest
 from ringipam.runtimes.engine import Engine
 from ringipam.server.http import Request
 
@@ -184,6 +185,26 @@ async def test_too_many_open_files_end_no_lease_and_only_delay_the_look(
         await host.look()
 
         assert address in await host.held()
+
+
+async def test_an_address_is_leased_again_although_docker_shows_only_the_size_of_its_subnet(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """As numbers, all IPv4 addresses lie in `::/64`."""
+    async with hosting(tmp_path) as host:
+        pool = await host.driver.request_pool(PoolRequest("local", "0.0.0.0/29", "", None, v6=False))
+        host.api.networks[1]["IPAM"]["Config"] = [
+            {"Subnet": subnet} for subnet in ("0.0.0.0/29", "0.0.0.0/24", "::/64")
+        ]
+        address = await host.give("", str(pool))
+        on_the_cable(monkeypatch, tmp_path / "proc", address)
+        await host.driver.release_address(str(pool), address)
+
+        await host.look()
+        assert address in await host.held()
+
+        await host.driver.release_address(str(pool), address)
+        assert address not in await host.held(), "it is a lease of that pool"
 
 
 async def test_an_address_is_leased_again_later_if_the_disk_was_full(

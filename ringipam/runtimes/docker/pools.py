@@ -14,7 +14,7 @@ from msgspec import Meta, Struct
 from msgspec.structs import replace
 
 from ringipam.errors import OutOfRangeError, RequestError
-from ringipam.model.address import Cidr, Range, address_text, parse_cidr, parse_subnet
+from ringipam.model.address import Cidr, Range, address_text, enclosing, family_of, parse_cidr, parse_subnet
 from ringipam.model.lease import gateway_id
 
 Text = Annotated[str, Meta(max_length=256)]
@@ -137,6 +137,14 @@ def without_subnet(request: PoolRequest) -> PoolRequest:
 def may_be_subnet(shown: Cidr, subnet: Cidr) -> bool:
     """Whether a network that Docker shows may have this subnet. Before version 29, it shows `0.0.0.0/24` as written."""
     return shown == subnet or (ANY.get(address_text(shown.start)) == subnet.family and shown.size == subnet.size)
+
+
+def subnet_with(shown: Cidr, address: int) -> Cidr | None:
+    """Return the subnet that a network has if a container of it has this address, or None if none can have it."""
+    if family_of(address) != shown.family:
+        return None
+    subnet = enclosing(address, shown.prefix_len)
+    return subnet if may_be_subnet(shown, subnet) and address in subnet.issuable else None
 
 
 def blocks_wanted(request: PoolRequest, ranges: Sequence[Cidr]) -> list[tuple[Cidr, int]]:

@@ -23,7 +23,7 @@ from ringipam.model.lease import Lease
 from ringipam.node.store.files import replace_file
 from ringipam.runtimes.apiclient import ApiError
 from ringipam.runtimes.docker.driver import BLOCK, ENDPOINT, GATEWAY, GATEWAYS, POOL, Driver, Gateway
-from ringipam.runtimes.docker.pools import LOCAL, DockerPool, may_be_subnet
+from ringipam.runtimes.docker.pools import LOCAL, DockerPool, may_be_subnet, subnet_with
 from ringipam.runtimes.engine import Engine, Network, Snapshot
 from ringipam.runtimes.leases import AbandonedLeases
 from ringipam.server.questions import leases_of, status_of
@@ -217,8 +217,12 @@ class Reconciler:
             return undecided
         # Read the leases again: Docker releases such addresses when it starts, before it answers.
         leases = await self._leases.of()
+        shown = {subnet for subnet, _ in self._subnets(snapshot)}
+        known = shown | {lease.block for lease in leases}
         for address in sorted(forgotten - {lease.at for lease in leases}):
-            for subnet in {subnet for subnet, _ in self._subnets(snapshot) if address in subnet.issuable}:
+            # Docker may show only the size of a subnet. What it has released was ours, even if all leases are lost.
+            possible = set(filter(None, (subnet_with(one, address) for one in shown)))
+            for subnet in possible & known or (sorted(possible, key=str)[:1] if address in released else ()):
                 text = address_text(address)
                 try:
                     await self._driver.claim(_pool_of(subnet, leases), address, HOLD_TIMEOUT_MS)
@@ -263,7 +267,7 @@ class Reconciler:
         leased, errors = {lease.at for lease in leases}, []
         for network in self._ours(snapshot):
             for subnet, address in product(network.gateways, sorted(network.reserved - leased)):
-                if address not in subnet.issuable:
+                if subnet_with(subnet, address) != subnet:
                     continue
                 try:
                     pool = _pool_of(subnet, leases, network.parts.get(subnet))
