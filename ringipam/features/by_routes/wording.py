@@ -17,6 +17,7 @@ def was_outrun(address: int, holder: str) -> str:
     return (
         f"{address_text(address)} of {holder} was taken while this host was off, and {holder} must not use it: see"
         f" `ringipam why {address_text(address)}`. Free it there, or give {holder} another address and release this one"
+        ". Once a range contains it, it stays refused until you release it here too"
     )
 
 
