@@ -14,7 +14,7 @@ from ringipam.api.leases import AllLeased, Allocate, AllocateAll, ClaimAddress, 
 from ringipam.errors import InUseError, RequestError
 from ringipam.kernel.netlink import Netlink
 from ringipam.kernel.routes import way_to
-from ringipam.model.address import Cidr
+from ringipam.model.address import Cidr, parse_subnet
 from ringipam.model.attachment import SAME, SET
 from ringipam.model.lease import NAMED, VIA, Lease, gateway_id, network
 from ringipam.model.plan import TRIES_PER_REQUEST
@@ -59,6 +59,8 @@ def address_request(
         sources.sort(key=lambda source: network(source.subnet) not in subnets)  # the attachment keeps its address
     first, *others = sources
     pool = ipam.text("pool") if settle_ms else ""
+    if pool and ipam.text("subnet") and parse_subnet(ipam.text("subnet")) != first.subnet:
+        pool = ""  # it is a further set, such as that of the other family
     return Allocate(
         container,
         first.subnet,
