@@ -9,6 +9,8 @@ from ringipam.api.leases import LeaseList, Leases
 from ringipam.errors import NotReadyError, RequestError
 from ringipam.features.importing.changes import addresses_of, pools_of
 from ringipam.features.importing.formats.hostlocal import NETWORK_NAME
+from ringipam.kernel.netlink import Netlink
+from ringipam.kernel.routes import routes
 from ringipam.model.address import Cidr, Range, address_text, parse_address
 from ringipam.model.attachment import NETWORK
 from ringipam.model.lease import BLOCK, Lease, gateway_id
@@ -68,9 +70,36 @@ def addresses(
     withheld = [Range(parse_address(first), parse_address(last) + 1) for first, last in obstacles["withheld"]]
     for name, cidrs in spans.items():  # not before the gateways are checked, as those are among them
         networks[name] = {at: None for cidr in cidrs for at in _each(name, cidr, withheld)} | networks[name]
+    by_routes = {one.block for one in own if one.ticket} | {one.subnet for one in pools if one.unique_by == "routes"}
+    _reserve_routed(networks, spans, by_routes, warn)
     _warn_of_sharing(spans, [one for one in leases if one.host != host], warn)
     _warn_of_other_subnets(spans, subnets, leases, warn)
     return networks
+
+
+def _reserve_routed(
+    networks: dict[str, dict[int, Lease | None]],
+    spans: Mapping[str, set[Cidr]],
+    by_routes: set[Cidr],
+    warn: Callable[[str], None],
+) -> None:
+    for name, cidrs in spans.items():
+        for cidr in (one for one in cidrs if _overlaps(one.range, by_routes)):
+            networks[name] = dict.fromkeys(_each(name, cidr, _routed_within(cidr))) | networks[name]
+            warn(
+                f"{name} shares {cidr} by routes, which host-local does not read, and which end with the leases here:"
+                " give it a rangeStart and rangeEnd that no other host uses"
+            )
+
+
+def _routed_within(subnet: Cidr) -> list[Range]:
+    """The parts of a subnet that lie behind other hosts, which need not be members."""
+    try:
+        with Netlink() as netlink:
+            found = [one.destination for one in routes(netlink, 0) if one.gateway is not None]
+    except OSError as error:
+        raise RequestError(f"nothing was written: the routes cannot be read: {error.strerror}") from None
+    return [one.range for one in found if one.size < subnet.size and subnet.range.covers(one.range)]
 
 
 def _with_named(subnets: Mapping[str, set[Cidr]], named: Sequence[tuple[str, Cidr]]) -> dict[str, set[Cidr]]:

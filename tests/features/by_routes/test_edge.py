@@ -13,7 +13,7 @@ from tempfile import TemporaryDirectory
 from threading import Barrier
 
 import pytest
-from lab import Host, Lab, leases_of, run, until
+from lab import RINGIPAM, Host, Lab, leases_of, run, until
 from routingdaemons import Daemons, stopped
 
 pytestmark = [pytest.mark.root, pytest.mark.skipif(shutil.which("bird") is None, reason="needs bird")]
@@ -346,8 +346,9 @@ def test_only_containers_get_such_addresses(site: Site, holder: str) -> None:
     assert status == 400
 
 
-def test_the_label_of_the_daemon_is_refused(site: Site) -> None:
-    body = {"id": "evil", "labels": {"ringipam.ticket": "x"}}
+@pytest.mark.parametrize("label", ["ringipam.ticket", "ringipam.also-on"])
+def test_a_label_of_the_daemon_is_refused(site: Site, label: str) -> None:
+    body = {"id": "evil", "labels": {label: "x"}}
 
     assert site.hosts[0].http("POST", "/v1/leases", json.dumps(body))[0] == 400
 
@@ -415,6 +416,27 @@ def cni(host: Host, command: str, ipam: object, container: str = "c1") -> dict[s
     _, answer = host.http("POST", "/v1/cni", f"{head}\0{json.dumps(config)}")
     found: dict[str, list[dict[str, str]]] = json.loads(answer or "{}")
     return found
+
+
+def test_further_ranges_beside_a_pool_have_their_own_length(site: Site) -> None:
+    ipam = {"type": "ringipam", "pool": "edge", "ranges": [[{"subnet": "fd61::/64"}]]}
+
+    cni(site.hosts[0], "ADD", ipam)
+
+    assert {lease["subnet"] for lease in leases_of(site.hosts[0])} == {"10.60.0.0/25", "fd61::/64"}
+
+
+@pytest.mark.feature("importing")
+def test_hand_back_reserves_what_a_host_outside_the_ring_has(site: Site, tmp_path: Path) -> None:
+    host, route = site.hosts[0], ("10.60.0.64/31", "via", site.hosts[1].address)
+    run(*host.inside, "ip", "route", "add", *route)
+    try:
+        options = "--socket", str(host.socket), "--network", "edge=10.60.0.0/25"
+        run(*host.inside, *RINGIPAM, "hand-back", str(tmp_path), *options)
+    finally:
+        run(*host.inside, "ip", "route", "del", *route)
+
+    assert {path.name for path in (tmp_path / "edge").glob("10.60.0.6?")} == {"10.60.0.64", "10.60.0.65"}
 
 
 def test_a_host_takes_no_gateway_that_a_container_of_a_member_has(site: Site) -> None:
