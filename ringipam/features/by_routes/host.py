@@ -44,7 +44,7 @@ from ringipam.features.by_routes.holdings import Holdings, recorded_again
 from ringipam.features.by_routes.requests import ContestedError, LeaseChecked, RecordLease, is_on_container
 from ringipam.features.by_routes.table import is_routed, routed
 from ringipam.features.by_routes.tickets import encoded
-from ringipam.features.by_routes.wording import was_outrun
+from ringipam.features.by_routes.wording import was_outrun, was_refused
 from ringipam.host import Host
 from ringipam.host.keyedlock import KeyedLock
 from ringipam.host.upkeep import PlanReader, answer_to, running
@@ -117,13 +117,13 @@ class ByRoutesAsker:
         return answer
 
     async def _ask_ring(self, verb: Verb) -> Answer:
-        """The ring answers with any lease of this host, also with an outrun one in a range that was added since."""
+        """The ring answers with any lease of this host, also with a claim that is outrun or refused."""
         answer = await self._asker.ask(verb)
         leased = answer.leased if isinstance(answer, AllLeased) else [answer] if isinstance(answer, Leased) else []
-        for lease in (one.lease for one in leased if one.lease.is_outrun):
+        for lease in (one.lease for one in leased if one.lease.is_outrun or one.lease.at in self.holdings.refused):
             with trio.CancelScope(shield=True):
                 await self._give_up(*(one.lease for one in leased if one.new))
-            raise InUseError(was_outrun(lease.at, lease.id))
+            raise InUseError(was_outrun(lease.at, lease.id) if lease.is_outrun else was_refused(lease))
         return answer
 
     async def _planned(self) -> dict[str, Pool]:

@@ -122,6 +122,8 @@ def test_a_repeated_claim_asks_the_members_that_could_not_be_reached_after_the_r
                 await asker.ask(CLAIM)
             await pass_time(world, 25)
             assert asker.holdings.warnings() == [REFUSED]
+            with pytest.raises(InUseError, match=REFUSED):  # as by Weave's API, which knows no routes
+                await asker.ask(replace(CLAIM, settle_ms=0, outside=True))
 
             answer(world, "h1", Release("web"))
             await pass_time(world, 15)
