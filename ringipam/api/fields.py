@@ -17,8 +17,8 @@ def own_labels(labels: object) -> dict[str, str]:
     if isinstance(labels, Mapping) and isinstance(note := labels.get(DESCRIPTION), str):
         labels = {**labels, DESCRIPTION: check_description(note)}
     found = check_labels(labels)
-    for key in found.keys() & {TICKET, ALSO_ON}:
-        raise RequestError(f"the label {key} is set by the daemon")
+    if ours := found.keys() & {TICKET, ALSO_ON}:
+        raise RequestError(f"the label {min(ours)} is set by the daemon")
     if found.get(VIA) == "":
         raise RequestError(f"the label {VIA} names an integration, and cannot be empty")
     return found

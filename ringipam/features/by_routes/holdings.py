@@ -91,7 +91,7 @@ class Holdings:
         """Address → its holder here, if another host had it first."""
         self._outrun: dict[int, str] = {}
         """Address → the holder of a claim that is outrun."""
-        self.refused: dict[int, Lease] = {}
+        self._refused: dict[int, Lease] = {}
         """Address → a claim that is refused."""
         self._compare_s = 0.0
 
@@ -147,7 +147,7 @@ class Holdings:
             answer = await answer_to(self._asker, replace(recorded_again(lease), dry_run=True, was_off=True))
             if isinstance(answer, LeaseChecked) and answer.silent:
                 raise ContestedError(has_not_answered(lease, answer.silent))
-        self.refused.pop(lease.at, None)
+        self._refused.pop(lease.at, None)
 
     async def _ask_again(self, claim: Lease) -> None:
         """End a refusal as soon as the other hosts have released the address."""
@@ -263,7 +263,7 @@ class Holdings:
         if lease := self.leased.pop(address, None):
             self._unchecked.discard(lease.lease)
         self._conflicts.pop(address, None)
-        self.refused.pop(address, None)
+        self._refused.pop(address, None)
         if ticket := self.held.pop(encoded(address), None):
             self._ended.add(ticket.held)
             with going_on():
@@ -381,8 +381,8 @@ class Holdings:
     async def _note_refusals(self, nursery: trio.Nursery, leases: Iterable[Lease]) -> None:
         refused = {lease.at: lease for lease in leases if lease.also_on and lease.at in self.leased}
         managed = await ranges(self._asker) if refused else ()  # there, `conflicts` shows both holders
-        self.refused = {at: one for at, one in refused.items() if not any(at in each.range for each in managed)}
-        for claim in self.refused.values():
+        self._refused = {at: one for at, one in refused.items() if not any(at in each.range for each in managed)}
+        for claim in self._refused.values():
             nursery.start_soon(self._ask_again, claim)
 
     def _remove_leftovers(self, there: Collection[int], *, may_learn: bool) -> None:
@@ -432,7 +432,9 @@ class Holdings:
         """Take an address unless another host has it. A try also fails if somebody deletes its ticket meanwhile."""
         address, table = wanted.address, self.table
         if address in self._outrun:  # our route would cut off a holder that has none, again and again
-            await answer_to(self._asker, replace(wanted, dry_run=True, was_off=True))
+            answer = await answer_to(self._asker, replace(wanted, dry_run=True, was_off=True))
+            if isinstance(answer, LeaseChecked) and answer.silent:
+                return False  # its holder would lose the address with a mere reboot
         for _ in range(TRIES_PER_REQUEST):
             if encoded(address) in table.numbers() or not table.leads_only_here(address, wanted.prefix_len):
                 break
@@ -465,7 +467,7 @@ class Holdings:
     def warnings(self) -> list[str]:
         found = [came_later(address, holder) for address, holder in self._conflicts.items()]
         found += [was_outrun(address, holder) for address, holder in self._outrun.items()]
-        found += map(was_refused, self.refused.values())
+        found += map(was_refused, self._refused.values())
         if self.unexplained:
             found.append(without_lease(self.unexplained, is_alone=self.is_alone()))
         return found

@@ -120,11 +120,14 @@ class ByRoutesAsker:
         """The ring answers with any lease of this host, also with a claim that is outrun or refused."""
         answer = await self._asker.ask(verb)
         leased = answer.leased if isinstance(answer, AllLeased) else [answer] if isinstance(answer, Leased) else []
-        for lease in (one.lease for one in leased if one.lease.is_outrun or one.lease.at in self.holdings.refused):
-            with trio.CancelScope(shield=True):
-                await self._give_up(*(one.lease for one in leased if one.new))
-            raise InUseError(was_outrun(lease.at, lease.id) if lease.is_outrun else was_refused(lease))
-        return answer
+        doubtful = [one.lease for one in leased if one.lease.is_outrun or one.lease.also_on]
+        managed = await ranges(self._asker) if doubtful else ()  # there, a refused claim is a conflict like others
+        lease = next((one for one in doubtful if one.is_outrun or not any(one.at in r.range for r in managed)), None)
+        if lease is None:
+            return answer
+        with trio.CancelScope(shield=True):
+            await self._give_up(*(one.lease for one in leased if one.new))
+        raise InUseError(was_outrun(lease.at, lease.id) if lease.is_outrun else was_refused(lease))
 
     async def _planned(self) -> dict[str, Pool]:
         """Return the pools whose addresses are unique by routes."""

@@ -133,7 +133,7 @@ def test_a_repeated_claim_asks_the_members_that_could_not_be_reached_after_the_r
     in_own_network(play)
 
 
-def test_a_refusal_outlives_a_restart_and_the_silence_of_the_other_host_until_that_is_removed() -> None:
+def test_a_refusal_outlives_a_reboot_and_the_silence_of_the_other_host_until_that_is_removed() -> None:
     async def play() -> None:
         world, _ = await claim_and_reboot()
         await take_on_h1_while_h2_is_off(world)
@@ -146,8 +146,12 @@ def test_a_refusal_outlives_a_restart_and_the_silence_of_the_other_host_until_th
                 await asker.ask(CLAIM)
 
         world.crash("h1")
-        async with daemon(world, "h2", boot="other") as asker:
-            await pass_time(world, 15)
+        flush()
+        async with daemon(world, "h2", boot="third") as asker:
+            with pytest.raises(InUseError, match=REFUSED):
+                await asker.ask(replace(CLAIM, settle_ms=0, outside=True))
+            await pass_time(world, 25)
+            assert ADDRESS in routed()
             assert asker.holdings.warnings() == [REFUSED]
             with pytest.raises(InUseError, match="on h1 too, from where no answer comes"):
                 await asker.ask(CLAIM)
@@ -160,7 +164,7 @@ def test_a_refusal_outlives_a_restart_and_the_silence_of_the_other_host_until_th
     in_own_network(play)
 
 
-def test_a_silent_host_that_had_the_address_keeps_no_routes_away_and_is_not_forgotten_over_a_third_one() -> None:
+def test_an_outrun_claim_waits_for_a_silent_host_that_had_the_address_also_after_a_third_one_had_it() -> None:
     async def play() -> None:
         world, number = await claim_and_reboot()
         await take_on_h1_while_h2_is_off(world)
@@ -180,11 +184,9 @@ def test_a_silent_host_that_had_the_address_keeps_no_routes_away_and_is_not_forg
             answer(world, "h3", Release("third"))
             await pass_time(world, 25)
 
-            assert ADDRESS in routed()
-            assert asker.holdings.warnings() == [REFUSED]
-            for verb in CLAIM, Allocate("db", parse_cidr("10.61.0.0/24"), 20_000, "static", settle_ms=1_000):
-                with pytest.raises(InUseError, match="on h1 too"):
-                    await asker.ask(verb)
+            assert not routed()
+            with pytest.raises(InUseError, match="db must not use it"):
+                await asker.ask(CLAIM)
             assert [lease.lease for lease in await leases_of(asker, "db")] == [number]
 
     in_own_network(play)
