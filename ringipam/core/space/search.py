@@ -90,7 +90,7 @@ def range_fingerprint(ring: Ring, wanted: Range, number: int) -> bytes:
 
 
 class Searches(Part):
-    """All searches. Each asks one donor at a time."""
+    """All searches. Each asks one donor at a time, so `prefetch_at_once` has one for each donor."""
 
     def __init__(self, state: State, router: Router) -> None:
         super().__init__(state)
@@ -138,16 +138,18 @@ class Searches(Part):
             else:
                 self._ask(search, donor)
 
-    def prefetch_at_once(self, wanted: Range, want: int) -> None:
-        """Prefetch from several donors, apart from those that have just refused."""
+    def prefetch_at_once(self, wanted: Range, want: int) -> int:
+        """Prefetch from several donors, apart from those that have just refused. Returns how many it has asked now."""
         keys = {peer: Key(wanted, exact=False, urgent=False, donor=peer) for peer in self.owners(wanted).others}
         donors = [peer for peer, key in keys.items() if key not in self._searches and self.members.reachable(peer)]
-        for _ in range(ASKED_AT_ONCE - self.awaited_at_once(wanted)):
-            if (donor := self._choose(wanted, donors)) is None:
-                return
+        count = min(len(donors), ASKED_AT_ONCE - self.awaited_at_once(wanted))
+        for _ in range(count):
+            donor = self._choose(wanted, donors)
+            assert donor is not None
             donors.remove(donor)
             search = self._searches[keys[donor]] = _Search(keys[donor], want)
             self._ask(search, donor)
+        return count
 
     def awaited_at_once(self, wanted: Range) -> int:
         """How many of these donors have not answered yet."""
