@@ -11,7 +11,7 @@ from ringipam.features.importing.changes import addresses_of, pools_of
 from ringipam.features.importing.formats.hostlocal import NETWORK_NAME
 from ringipam.kernel.netlink import Netlink
 from ringipam.kernel.routes import routes
-from ringipam.model.address import Cidr, Range, address_text, parse_address
+from ringipam.model.address import Cidr, Range, address_text, parse_address, parse_cidr
 from ringipam.model.attachment import NETWORK
 from ringipam.model.lease import BLOCK, Lease, gateway_id
 from ringipam.model.plan import Pool
@@ -39,7 +39,8 @@ def addresses(
             "nothing was written: this host may have had leases that it does not know now."
             " Try again when it has heard from the other hosts; see `ringipam status`"
         )
-    host, plan = daemon.status()["peer"]["name"], daemon.plan()["plan"]
+    status, plan = daemon.status(), daemon.plan()["plan"]
+    host = status["peer"]["name"]
     own, leases = daemon.leases(), _of_cluster(daemon, warn)
     subnets: dict[str, set[Cidr]] = {}
     for lease in _of_containers([*own, *(one for one in leases if one.host == host)]):  # also those of a former peer
@@ -71,6 +72,8 @@ def addresses(
     for name, cidrs in spans.items():  # not before the gateways are checked, as those are among them
         networks[name] = {at: None for cidr in cidrs for at in _each(name, cidr, withheld)} | networks[name]
     by_routes = {one.block for one in own if one.ticket} | {one.subnet for one in pools if one.unique_by == "routes"}
+    managed = [parse_cidr(one["range"]) for one in status["ranges"]]
+    by_routes |= {cidr for _, cidr in named if not _overlaps(cidr.range, managed)}  # they can only be by routes
     _reserve_routed(networks, spans, by_routes, warn)
     _warn_of_sharing(spans, [one for one in leases if one.host != host], warn)
     _warn_of_other_subnets(spans, subnets, leases, warn)
@@ -85,7 +88,8 @@ def _reserve_routed(
 ) -> None:
     for name, cidrs in spans.items():
         for cidr in (one for one in cidrs if _overlaps(one.range, by_routes)):
-            networks[name] = dict.fromkeys(_each(name, cidr, _routed_within(cidr))) | networks[name]
+            routed = [part for one in by_routes if one.range.intersect(cidr.range) for part in _routed_within(one)]
+            networks[name] = dict.fromkeys(_each(name, cidr, routed)) | networks[name]
             warn(
                 f"{name} shares {cidr} by routes, which host-local does not read, and which end with the leases here:"
                 " give it a rangeStart and rangeEnd that no other host uses"

@@ -427,16 +427,18 @@ def test_further_ranges_beside_a_pool_have_their_own_length(site: Site) -> None:
 
 
 @pytest.mark.feature("importing")
-def test_hand_back_reserves_what_a_host_outside_the_ring_has(site: Site, tmp_path: Path) -> None:
-    host, route = site.hosts[0], ("10.60.0.64/31", "via", site.hosts[1].address)
+@pytest.mark.parametrize("subnet", ["10.60.0.0/25", "10.60.0.64/30", "10.62.0.0/25"], ids=["pool", "part", "no pool"])
+def test_hand_back_reserves_what_a_host_outside_the_ring_has(site: Site, tmp_path: Path, subnet: str) -> None:
+    start = subnet.rpartition(".")[0]
+    host, route = site.hosts[0], (f"{start}.64/30", "via", site.hosts[1].address)
     run(*host.inside, "ip", "route", "add", *route)
     try:
-        options = "--socket", str(host.socket), "--network", "edge=10.60.0.0/25"
+        options = "--socket", str(host.socket), "--network", f"edge={subnet}"
         run(*host.inside, *RINGIPAM, "hand-back", str(tmp_path), *options)
     finally:
         run(*host.inside, "ip", "route", "del", *route)
 
-    assert {path.name for path in (tmp_path / "edge").glob("10.60.0.6?")} == {"10.60.0.64", "10.60.0.65"}
+    assert {path.name for path in (tmp_path / "edge").glob("*.6?")} == {f"{start}.{n}" for n in range(64, 68)}
 
 
 def test_a_host_takes_no_gateway_that_a_container_of_a_member_has(site: Site) -> None:
