@@ -7,7 +7,7 @@ import json
 import re
 import sys
 from argparse import Namespace
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
 from datetime import UTC, datetime
 
 from ringipam.api.overview import GROUPED
@@ -17,6 +17,7 @@ from ringipam.model.config import OLDER_THAN_S, check_age
 from ringipam.model.lease import (
     BLOCK,
     DESCRIPTION,
+    GATEWAY,
     MAC_LABEL,
     SHORT_ID_LENGTH,
     Lease,
@@ -206,6 +207,13 @@ def _lookup(options: Namespace) -> int:
     return 0 if leases else 1
 
 
+def _check_one_gateway(leases: Sequence[Lease]) -> None:
+    """CNI and Docker each have a gateway of their own in a subnet, under the same id."""
+    if len({lease.via for lease in leases} - {""}) > 1:
+        shown = " and ".join(f"{lease.address} for {lease.via or 'a claim'}" for lease in leases)
+        raise RequestError(f"{leases[0].id} has {shown}: name the address that is no longer used")
+
+
 def _release(options: Namespace) -> None:
     if options.address is None and None not in (options.id, options.user or options.machine):
         options.id, options.address = None, options.id  # `release --user NAME ADDRESS`
@@ -215,6 +223,8 @@ def _release(options: Namespace) -> None:
         except RequestError as error:
             options.wrong_usage(error.message)
     holder = _holder(options)
+    if options.address is None and holder.startswith(GATEWAY):
+        _check_one_gateway(client(options).lookup(holder))
     try:
         released = client(options).release(holder, options.address)
     except NotFoundError as error:

@@ -11,12 +11,13 @@ from pathlib import Path
 
 import pytest
 from asking import FakeNode
+from msgspec.structs import replace
 from running import Run
 
 from ringipam.api.leases import AllocateAll
 from ringipam.errors import NoSpaceError, StoreError
 from ringipam.model.address import parse_address, parse_cidr
-from ringipam.model.lease import ALSO_ON, OUTRUN, TICKET
+from ringipam.model.lease import ALSO_ON, OUTRUN, TICKET, VIA
 
 
 def test_allocate_claim_and_lookup_print_one_address_a_line(run: Run, book: FakeNode) -> None:
@@ -59,6 +60,17 @@ def test_lookup_warns_of_a_claim_by_routes_whose_address_another_host_has(
     book.leases = {key: lease.changed(labels) for key, lease in book.leases.items()}
 
     assert "another host may use 10.32.0.9 too" in run("lookup", "db").err
+
+
+def test_the_gateways_of_cni_and_docker_are_not_released_together(run: Run, book: FakeNode) -> None:
+    for address in "10.32.0.5/28", "10.32.0.8/28":
+        run("claim", "c1", address)
+    holder, leases = "gateway:10.32.0.0/28", zip(book.leases.items(), ("cni", "docker"), strict=True)
+    book.leases = {key: replace(lease, id=holder, labels={VIA: via}) for (key, lease), via in leases}
+
+    assert "10.32.0.5 for cni and 10.32.0.8 for docker: name the address" in run("release", holder).err
+    assert run("release", holder, "10.32.0.5").status == 0
+    assert run("lookup", holder).out == "10.32.0.8/28\n"
 
 
 def test_release_frees_everything_or_one_address(run: Run, book: FakeNode) -> None:
