@@ -41,8 +41,6 @@ from ringipam.model.plan import Pool, pool_named
 
 RELINK_MS = 3_000
 """How long a request waits for the link to an unreachable owner to return, before it fails for lack of space."""
-ASKED_MAX = 9
-"""After asking so many hosts for free addresses, a request takes a resting one. The subnet is probably full."""
 MEMBER = Standing.MEMBER
 
 SingleRequest = Allocate | AllocateBlock | ClaimAddress
@@ -81,8 +79,6 @@ class Item(Struct):
     waiter: Waiter | None = None
     free_until_ms: int | None = None
     """Until when it waits for free addresses of other hosts, once it has found only resting ones here."""
-    asked: int = 0
-    """How often it has asked a host for them."""
 
 
 class Finder(Part):
@@ -187,8 +183,7 @@ class Finder(Part):
         wanted = [self.ranges.issuable(source) for source in item.sources if self._is_open(source)]
         if item.free_until_ms is None:
             item.free_until_ms = min(self.effects.now + self.settings.donor_ms, item.since_ms + item.timeout_ms // 2)
-        if item.asked < ASKED_MAX and self.effects.now < item.free_until_ms:  # other requests may use up a grant
-            item.asked += self._demand.ask_for_free(wanted)
+            self._demand.ask_for_free(wanted)
         return self._demand.awaits_free(wanted, item.free_until_ms)
 
     def _search(self, item: Item, taken: list[int]) -> None:

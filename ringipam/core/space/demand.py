@@ -62,12 +62,10 @@ class Demand(Part):
         if free < minimum:
             self._searches.prefetch(issuable, self.of(issuable))
 
-    def ask_for_free(self, wanted: Iterable[Range]) -> int:
-        """Ask other hosts before a request gets a resting address, whose former holder may not have stopped (S20).
-
-        Returns how many it has asked.
-        """
-        return sum(self._searches.prefetch_at_once(one, self.of(one)) for one in wanted if self.settings.prefetch)
+    def ask_for_free(self, wanted: Iterable[Range]) -> None:
+        """Ask other hosts before a request gets a resting address, whose former holder may not have stopped (S20)."""
+        for issuable in wanted if self.settings.prefetch else ():
+            self._searches.prefetch_at_once(issuable, self.of(issuable))
 
     def awaits_free(self, wanted: Iterable[Range], until_ms: int) -> bool:
         """Whether that request still waits for an answer."""

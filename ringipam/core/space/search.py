@@ -138,18 +138,16 @@ class Searches(Part):
             else:
                 self._ask(search, donor)
 
-    def prefetch_at_once(self, wanted: Range, want: int) -> int:
-        """Prefetch from several donors, apart from those that have just refused. Returns how many it has asked now."""
+    def prefetch_at_once(self, wanted: Range, want: int) -> None:
+        """Prefetch from several donors, apart from those that have just refused."""
         keys = {peer: Key(wanted, exact=False, urgent=False, donor=peer) for peer in self.owners(wanted).others}
         donors = [peer for peer, key in keys.items() if key not in self._searches and self.members.reachable(peer)]
-        count = min(len(donors), ASKED_AT_ONCE - self.awaited_at_once(wanted))
-        for _ in range(count):
-            donor = self._choose(wanted, donors)
-            assert donor is not None
+        for _ in range(ASKED_AT_ONCE - self.awaited_at_once(wanted)):
+            if (donor := self._choose(wanted, donors)) is None:
+                return
             donors.remove(donor)
             search = self._searches[keys[donor]] = _Search(keys[donor], want)
             self._ask(search, donor)
-        return count
 
     def awaited_at_once(self, wanted: Range) -> int:
         """How many of these donors have not answered yet."""
