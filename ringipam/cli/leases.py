@@ -211,7 +211,7 @@ def _check_one_gateway(leases: Sequence[Lease]) -> None:
     """CNI and Docker each have a gateway of their own in a subnet, under the same id."""
     if len({lease.via for lease in leases} - {""}) > 1:
         shown = " and ".join(f"{lease.address} for {lease.via or 'a claim'}" for lease in leases)
-        raise RequestError(f"{leases[0].id} has {shown}: name the address that is no longer used")
+        raise RequestError(f"{leases[0].id} has {shown}: name the address to release")
 
 
 def _release(options: Namespace) -> None:

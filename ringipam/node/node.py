@@ -141,7 +141,7 @@ class Node(DualStack):
 
     @property
     def in_conflict(self) -> int:
-        """How many addresses are in conflict. It may not be on disk yet, so it is only a reason to ask."""
+        """How many addresses are in conflict. The number may not be on disk yet, so users must not see it."""
         return self._backend.in_conflict if isinstance(self._backend, Driver) else 0
 
     async def perform(self, kind: type[Verb], /, **arguments: Any) -> Any:

@@ -78,7 +78,7 @@ class Item(Struct):
     """Blocks of other hosts to ask for. The last one is asked for first."""
     waiter: Waiter | None = None
     free_until_ms: int | None = None
-    """Until when it waits for free addresses of other hosts, once it has found only resting ones here."""
+    """When it stops waiting for free addresses from other hosts. Set once only resting ones are left here."""
 
 
 class Finder(Part):

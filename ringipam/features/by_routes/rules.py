@@ -22,7 +22,7 @@ from ringipam.model.lease import ALSO_ON, STATIC, Lease, lasting_class
 ASK_MS = 1_000
 """How long the members have to say whether they have an address."""
 ALSO_ON_MAX = 3
-"""So many names of hosts fit into a label."""
+"""A label has room for three host names."""
 
 
 def parts(peer: Peer, stored: Stored) -> list[Part]:

@@ -103,11 +103,17 @@ def test_the_holder_that_has_outrun_a_claim_keeps_the_address_over_its_own_reboo
     in_own_network(play)
 
 
+async def outrun_and_cut_off():
+    """h1 has taken the address, and h2 comes back without a link to any host."""
+    world, _ = await claim_and_reboot()
+    await take_on_h1_while_h2_is_off(world)
+    world.network.cut_between(["h2"], [name for name in world.hosts if name != "h2"])
+    return world
+
+
 def test_a_repeated_claim_asks_the_members_that_could_not_be_reached_after_the_reboot() -> None:
     async def play() -> None:
-        world, _ = await claim_and_reboot()
-        await take_on_h1_while_h2_is_off(world)
-        world.network.cut_between(["h2"], [name for name in world.hosts if name != "h2"])
+        world = await outrun_and_cut_off()
 
         async with daemon(world, "h2", boot="other") as asker:
             await pass_time(world, 10)
@@ -135,9 +141,7 @@ def test_a_repeated_claim_asks_the_members_that_could_not_be_reached_after_the_r
 
 def test_a_refusal_outlives_a_reboot_and_the_silence_of_the_other_host_until_that_is_removed() -> None:
     async def play() -> None:
-        world, _ = await claim_and_reboot()
-        await take_on_h1_while_h2_is_off(world)
-        world.network.cut_between(["h2"], [name for name in world.hosts if name != "h2"])
+        world = await outrun_and_cut_off()
         async with daemon(world, "h2", boot="other") as asker:
             await pass_time(world, 10)
             world.network.mend_all()
