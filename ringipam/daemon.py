@@ -20,6 +20,7 @@ from ringipam.host.journal import WINDOW_S, Journal, open_journal
 from ringipam.host.sdnotify import is_wanted, notify, watchdog_s
 from ringipam.host.upkeep import logger, running
 from ringipam.kernel.routes import may_change_routes
+from ringipam.kernel.shortage import allow_more_files
 from ringipam.library import open_node
 from ringipam.model.config import Config
 from ringipam.node.environment import Environment
@@ -58,6 +59,7 @@ def run(config: Config, reload: Callable[[], Config]) -> int:
     If the daemon cannot start or cannot continue, it raises RingIpamError if people read its log. Otherwise it logs the
     reason.
     """
+    allow_more_files()
     features.modules("requests")  # they add their routes
     journal = open_journal(config.log_format)
     config = _for_this_host(config)

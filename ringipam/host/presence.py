@@ -17,6 +17,7 @@ from pathlib import Path
 import trio
 
 from ringipam.kernel.netlink import WithSocket
+from ringipam.kernel.shortage import SHORTAGES
 
 PREFIX = b"ringipam-daemon-"
 SOCKETS = Path("/proc/thread-self/net/unix")
@@ -39,9 +40,11 @@ class Presence(WithSocket):
             self._socket.bind(b"\0" + self._name)
 
     def is_alone(self) -> bool:
-        """Return whether no other daemon that takes addresses is running here."""
+        """Return whether no other daemon that takes addresses is running here. False in a shortage."""
         now_s = trio.current_time()
-        with suppress(OSError):
+        try:
             if now_s >= self._shared_until_s and b" @" + PREFIX in SOCKETS.read_bytes().replace(self._name, b""):
                 self._shared_until_s = now_s + RECHECK_S
+        except OSError as error:
+            return error.errno not in SHORTAGES
         return now_s >= self._shared_until_s

@@ -9,7 +9,6 @@ from contextlib import suppress
 from functools import partial
 from pathlib import Path
 from random import SystemRandom
-from socket import if_indextoname, if_nametoindex
 
 import trio
 
@@ -19,10 +18,11 @@ from ringipam.errors import RequestError
 from ringipam.host.announcements import Announcements
 from ringipam.host.upkeep import answer_to, going_on, now_s, running
 from ringipam.kernel.addresses import VIRTUAL, AddressTable, NewAddresses, Present, networks
-from ringipam.kernel.links import INSIDE, Link, cut_off, links
+from ringipam.kernel.links import INSIDE, Link, cut_off, index_of, link_name, links
 from ringipam.kernel.neighbours import behind, neighbours
 from ringipam.kernel.netlink import INTERFACES, Changes, Netlink
 from ringipam.kernel.routes import PROTOCOL, routes
+from ringipam.kernel.shortage import unless_short
 from ringipam.model.address import Cidr, enclosing, parse_address, to_address
 from ringipam.server.routes import Asker
 
@@ -50,6 +50,7 @@ class Surroundings:
         self._table = table
         self._announcements = announcements
         self._next_hops: dict[int, int] = {}
+        self._name_servers: list[int] = []
         self._on_link: list[tuple[Cidr, int]] = []
         """The networks in which this host has a /128 or /32, as from DHCPv6, with their interfaces."""
         self._outward: dict[int, int] = {}
@@ -134,6 +135,8 @@ class Surroundings:
             async with running(partial(self._tell_meanwhile, near)):
                 with going_on():
                     await self._search_near(near, search)
+                    continue
+                await trio.sleep(REPEAT_S)  # the core asks again at once
 
     async def _tell_meanwhile(self, near: Sequence[tuple[Cidr, Link]]) -> None:
         """Tell the core of new addresses during a search. That goes on, as they may come faster than a search ends.
@@ -202,7 +205,7 @@ class Surroundings:
         named = []
         for network, name in self._named:
             with suppress(OSError):  # this host has no interface with that name or alternative name
-                named.append((network, if_nametoindex(name)))
+                named.append((network, index_of(self._table.netlink, name)))
         own = (one for one in networks(self._table.read()) if _has_others(one[0]))
         attached = dict.fromkeys((*named, *self._on_link, *own))
         return [(network, known[device]) for network, device in attached if device in known]
@@ -215,7 +218,9 @@ class Surroundings:
 
     def _needs(self) -> Mapping[int, str]:
         """Return the addresses that this host needs itself."""
-        needs = dict.fromkeys(name_servers(), "its name server") | dict.fromkeys(self._next_hops, "its next hop")
+        with suppress(OSError):  # the last ones still count
+            self._name_servers = name_servers()
+        needs = dict.fromkeys(self._name_servers, "its name server") | dict.fromkeys(self._next_hops, "its next hop")
         needs |= dict.fromkeys(_own(self._table.read()), OWN)
         return {address: use for address, use in needs.items() if _is_global(address)}
 
@@ -232,7 +237,7 @@ class Surroundings:
                 self._proxies[key] = await self._answers_for_all(device, network, mac)
         strangers = {at: mac for at, mac in found.items() if not self._proxies.get((device, network, mac))}
         self._announcements.watch(device, [address for address in addresses if address not in strangers])
-        return dict.fromkeys(addresses, "") | {at: _answer(device, mac) for at, mac in strangers.items()}
+        return dict.fromkeys(addresses, "") | {at: self._answer(device, mac) for at, mac in strangers.items()}
 
     def _is_forwarding(self, link: Link, answered: Iterable[str]) -> bool:
         """Whether the switch has let a neighbour answer since an interface came up. Containers answer without it."""
@@ -243,7 +248,7 @@ class Surroundings:
 
     def _claimed(self, device: int, address: int, mac: str) -> None:
         """Somebody else has an address that was free."""
-        self._answers[address] = _answer(device, mac)
+        self._answers[address] = self._answer(device, mac)
         self._asking.cancel()
 
     async def _answers_for_all(self, device: int, network: Cidr, mac: str) -> bool:
@@ -255,9 +260,10 @@ class Surroundings:
         # Some proxies leave it to a real device to answer for its address.
         return len(answers) == len(chosen) and 2 * list(answers.values()).count(mac) > len(chosen)
 
-
-def _answer(device: int, mac: str) -> str:
-    return f"{mac} on {if_indextoname(device)}"
+    def _answer(self, device: int, mac: str) -> str:
+        with suppress(OSError):  # the interface is gone
+            return f"{mac} on {link_name(self._table.netlink, device)}"
+        return mac
 
 
 def _own(there: Iterable[Present]) -> Iterable[int]:
@@ -299,8 +305,9 @@ def foreign_next_hops(netlink: Netlink) -> dict[int, int]:
 
 
 def name_servers() -> list[int]:
+    """Return the addresses in resolv.conf. Raises OSError in a shortage."""
     found = []
-    with suppress(OSError):
+    with unless_short():
         for text in NAME_SERVER.findall(Path("/etc/resolv.conf").read_text(errors="replace")):
             with suppress(RequestError):
                 found.append(parse_address(text))

@@ -19,7 +19,7 @@ from typing import NamedTuple
 
 import trio
 
-from ringipam.kernel.links import ETHERNET
+from ringipam.kernel.links import ETHERNET, index_of, link_name
 from ringipam.kernel.netlink import WithSocket, ignoring, pack_address, read_address
 from ringipam.kernel.pings import with_checksum
 from ringipam.model.address import IPV4, family_of, parse_address
@@ -65,7 +65,7 @@ class Announcer(WithSocket):
 
         Those that do not know the address yet ignore it, but not those in `listed`, which are asked for their own.
         """
-        name = socket.if_indextoname(device)
+        name = link_name(self, device)
         kind, own = self._hardware(name)
         if kind != ETHERNET:
             return  # a tunnel or `lo`, which has no neighbours
@@ -82,7 +82,7 @@ class Announcer(WithSocket):
 
     def search(self, device: int, address: int) -> None:
         """Ask whether another host has an address, before this one does (RFC 5227, 2.1.1; RFC 4862, 5.4.2)."""
-        name, wanted = socket.if_indextoname(device), pack_address(address)
+        name, wanted = link_name(self, device), pack_address(address)
         if family_of(address) == 4:
             self._send(name, ETH_P_ARP, EVERYONE, _request(self._hardware(name)[1], IPV4, address))  # from 0.0.0.0
         else:
@@ -174,7 +174,7 @@ class Listener:
         if len(packet) == ARP.size:
             _, _, _, _, _, mac, sender, _, _ = ARP.unpack(packet)
             with suppress(OSError):  # the device is gone
-                self._hear(socket.if_nametoindex(name), sender, mac)
+                self._hear(index_of(self._arp, name), sender, mac)
 
     def _hear_advertisement(self) -> None:
         assert self._icmp is not None

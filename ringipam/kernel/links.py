@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import errno
+import fcntl
+import os
 import socket
 import struct
 from collections.abc import Sequence
@@ -9,7 +12,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from ringipam.kernel.namespaces import NAMED
-from ringipam.kernel.netlink import DUMP, Netlink, attribute, attributes, number_in
+from ringipam.kernel.netlink import DUMP, Netlink, WithSocket, attribute, attributes, number_in
 
 NEW_LINK, GET_LINK = 16, 18
 MAC, MTU, PARENT, MASTER, INFO, FAMILIES, PARENT_NAMESPACE, PERMANENT_MAC = 1, 4, 5, 10, 18, 26, 37, 54
@@ -21,6 +24,10 @@ LOOPBACK, RUNNING, NOARP = 0x8, 0x40, 0x80
 ETHERNET = 1
 HEAD = struct.Struct("=BxHiII")
 """struct ifinfomsg: family, type, index, flags, and which flags to change."""
+NAMED_INDEX = struct.Struct("=16si20x")
+"""struct ifreq: name and index (netdevice(7))."""
+SIOCGIFNAME, SIOCGIFINDEX = 0x8910, 0x8933
+NAME_BYTES_MAX = 15
 INSIDE = "veth", "tun"
 """The kinds of interfaces that connect containers and virtual machines to a bridge."""
 
@@ -50,9 +57,20 @@ def delete_link(netlink: Netlink, name: str) -> None:
     netlink.pyroute2("link", "del", ifname=name)
 
 
-def index_of(netlink: Netlink, name: str) -> int:
-    """Return the number of a link, by which addresses and routes name it. Raises OSError."""
-    return int(netlink.pyroute2("link", "get", ifname=name)[0]["index"])
+def index_of(opened: WithSocket | socket.socket, name: str) -> int:
+    """Return the number of a link, by which addresses and routes name it. Raises OSError.
+
+    It asks through any open socket. `socket.if_nametoindex` opens one, and says "no interface" if that fails.
+    """
+    if len(encoded := os.fsencode(name)) > NAME_BYTES_MAX:  # the kernel would cut it
+        raise OSError(errno.ENODEV, os.strerror(errno.ENODEV))
+    return int(NAMED_INDEX.unpack(fcntl.ioctl(opened, SIOCGIFINDEX, NAMED_INDEX.pack(encoded, 0)))[1])
+
+
+def link_name(opened: WithSocket | socket.socket, index: int) -> str:
+    """The reverse of `index_of`. Raises OSError."""
+    name, _ = NAMED_INDEX.unpack(fcntl.ioctl(opened, SIOCGIFNAME, NAMED_INDEX.pack(b"", index)))
+    return os.fsdecode(name.partition(b"\0")[0])
 
 
 def is_running(netlink: Netlink, index: int) -> bool:

@@ -9,6 +9,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from ringipam.kernel.netlink import Netlink, T, in_thread
+from ringipam.kernel.shortage import process_directories
 
 NAMED = Path("/run/netns")
 """Where `ip netns` keeps namespaces."""
@@ -53,17 +54,17 @@ def processes(namespace: str | Path) -> list[int]:
     """Return the processes in a network namespace, given by name or path. Raises OSError."""
     wanted = os.stat(NAMED / namespace)
     found = []
-    for process in filter(str.isdecimal, os.listdir("/proc")):
+    for process in process_directories():
         with suppress(OSError):  # it has ended
-            if os.path.samestat(os.stat(f"/proc/{process}/ns/net"), wanted):
-                found.append(int(process))
+            if os.path.samestat(os.stat(process / "ns/net"), wanted):
+                found.append(int(process.name))
     return found
 
 
 def connected_namespaces(netlink: Netlink) -> Iterator[Path]:
     """Yield the namespaces to which an interface of this one leads, such as those of its containers."""
     seen = {os.stat("/proc/thread-self/ns/net").st_ino}
-    running = (Path("/proc", name, "ns/net") for name in os.listdir("/proc") if name.isdecimal())
+    running = (process / "ns/net" for process in process_directories())
     for path in (*NAMED.glob("*"), *running):
         with suppress(OSError), path.open("rb") as file:  # it has ended, or belongs to another user
             if (inode := os.fstat(file.fileno()).st_ino) not in seen:

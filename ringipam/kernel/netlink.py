@@ -46,6 +46,9 @@ class WithSocket:
     def __exit__(self, *_: object) -> None:
         self._socket.close()
 
+    def fileno(self) -> int:
+        return self._socket.fileno()
+
 
 class Netlink(WithSocket):
     """A connection to the kernel. It stays in the network namespace in which it was opened."""
@@ -93,15 +96,11 @@ INTERFACES = 0x1 | ADDRESSES
 
 
 class Changes(WithSocket):
-    """Notices whether something has changed."""
+    """Notices whether something has changed. Its descriptor is readable after a change."""
 
     def __init__(self, groups: int, protocol: int = socket.NETLINK_ROUTE) -> None:
         self._socket = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW | socket.SOCK_NONBLOCK, protocol)
         self._socket.bind((0, groups))
-
-    def fileno(self) -> int:
-        """Return the descriptor that is readable after a change."""
-        return self._socket.fileno()
 
     def any(self) -> bool:
         """Return whether something has changed since the last call."""

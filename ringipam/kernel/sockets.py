@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from ringipam.kernel.netlink import DUMP, Netlink, read_address
+from ringipam.kernel.shortage import process_directories
 
 NETLINK_SOCK_DIAG, SOCK_DIAG_BY_FAMILY = 4, 20
 REQUEST = struct.Struct("=BBBxI48x")
@@ -72,7 +73,7 @@ def processes_of(inodes: Collection[int]) -> dict[int, str]:
     """Return the process that has each socket, as `NAME (PID)`. It reads the file descriptors of all processes."""
     wanted = {f"socket:[{inode}]": inode for inode in inodes}
     found: dict[int, str] = {}
-    for process in Path("/proc").glob("[0-9]*") if wanted else ():
+    for process in process_directories() if wanted else ():
         with suppress(OSError):  # it has ended
             for descriptor in (process / "fd").iterdir():
                 with suppress(FileNotFoundError):  # it was closed

@@ -20,6 +20,7 @@ from msgspec import DecodeError
 from msgspec.json import decode
 
 from ringipam.errors import RequestError
+from ringipam.kernel.shortage import process_directories, unless_short
 from ringipam.model.address import Cidr, enclosing, parse_address, parse_interface
 from ringipam.runtimes.apiclient import ApiClient, ApiError, RefusedError
 from ringipam.runtimes.cni.netns import PROC, addresses_seen_by
@@ -178,7 +179,7 @@ async def addresses_in_containers() -> dict[int, str]:
     """Return the addresses in the network namespaces that the daemon sees, except its own, each with a process id.
 
     An engine whose data was deleted knows no containers, but they can go on running. One that is killed as it starts a
-    container can leave `runc init` behind, which has the address and answers for it.
+    container can leave `runc init` behind, which has the address and answers for it. Raises OSError.
     """
     return await trio.to_thread.run_sync(_addresses_in_containers)
 
@@ -186,8 +187,8 @@ async def addresses_in_containers() -> dict[int, str]:
 def _addresses_in_containers() -> dict[int, str]:
     found: dict[int, str] = {}
     seen: set[int] = set()
-    for process in (PROC / "self", *PROC.glob("[0-9]*")):
-        with suppress(OSError):  # it has ended
+    for process in (PROC / "self", *process_directories()):
+        with unless_short():  # it has ended
             # Each namespace has its own file. Unlike `ns/net`, every user may look at it.
             if (namespace := (process / "net/fib_trie").stat().st_ino) in seen:
                 continue

@@ -14,7 +14,8 @@ from msgspec.structs import replace
 from ringipam.api.cluster import Prime
 from ringipam.api.request import Answer, Permission, Report, Verb, as_json
 from ringipam.api.views import ShowUsage
-from ringipam.errors import RequestError, RingIpamError
+from ringipam.errors import NotReadyError, RequestError, RingIpamError
+from ringipam.kernel.shortage import SHORTAGES, refusal
 from ringipam.server import openapi, v1, weave
 from ringipam.server.http import TEXT, Request, Response
 from ringipam.server.metrics import CONTENT_TYPE, Metrics
@@ -84,7 +85,9 @@ class Api:
             return await route.respond(asker, Arguments(path, request.query, request.body)), "ok"
         except RingIpamError as error:
             return route.refuse(error), error.code
-        except Exception:
+        except Exception as error:
+            if isinstance(error, OSError) and error.errno in SHORTAGES:
+                return route.refuse(refusal(error)), NotReadyError.code
             _log.exception("%s %s failed", request.method, route.path)
             broken = RingIpamError("internal error: see the daemon's log")
             return route.refuse(broken), broken.code

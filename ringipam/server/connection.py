@@ -5,7 +5,6 @@ It uses non-blocking sockets and trio's low-level functions, which take half the
 
 from __future__ import annotations
 
-import errno
 import logging
 import math
 import socket
@@ -21,6 +20,7 @@ from http import HTTPStatus
 
 import trio
 
+from ringipam.kernel.shortage import SHORTAGES
 from ringipam.node.pending import source_of
 from ringipam.server.hangup import HangupWatch
 from ringipam.server.http import CONTINUE, TEXT, Request, RequestParser, Response, render
@@ -167,7 +167,7 @@ async def _next_client(listener: socket.socket) -> tuple[socket.socket, str]:
         except (BlockingIOError, ConnectionAbortedError):
             continue
         except OSError as error:
-            if error.errno not in (errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM):
+            if error.errno not in SHORTAGES:
                 raise
             _log.warning("cannot accept a connection: %s", error.strerror)
             await trio.sleep(0.1)  # file descriptors or memory may be available again by then

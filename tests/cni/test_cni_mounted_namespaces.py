@@ -67,7 +67,8 @@ async def test_a_file_that_cannot_be_read_does_not_show_that_the_address_is_gone
 
     monkeypatch.setattr(Path, "read_text", failing)
 
-    assert (await cni("DEL", OWN, netns="")).done
+    answer = await cni("DEL", OWN, netns="")
+    assert answer.done if name == "mountinfo" else (answer.status, answer.number) == (503, 11), "it is stored for later"
     assert len(await cni.leases()) == 1
 
 

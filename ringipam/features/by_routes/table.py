@@ -6,7 +6,6 @@ import random
 import secrets
 import socket
 from collections.abc import Callable, Collection, Iterator, Sequence
-from contextlib import suppress
 from functools import cache
 from itertools import chain, islice
 
@@ -26,6 +25,7 @@ from ringipam.kernel.routes import (
     routes,
     way_to,
 )
+from ringipam.kernel.shortage import unless_short
 from ringipam.model.address import Cidr, Range, enclosing, family_of
 
 LOOPBACK = 1
@@ -142,7 +142,7 @@ def routed(addresses: Collection[int]) -> frozenset[int]:
     Both stay while the ringipam daemon of their host is down. The ticket can arrive seconds after the route.
     """
     found = []
-    with suppress(OSError), Netlink() as netlink:  # without netlink, this host gets no such routes either
+    with unless_short(), Netlink() as netlink:  # without netlink, this host gets no such routes either
         found = _singles(netlink)
     tickets = {ticket.address for route in found if (ticket := read_ticket(route.destination.start))}
     learned = {route.destination.start for route in found if route.is_learned}
@@ -151,7 +151,7 @@ def routed(addresses: Collection[int]) -> frozenset[int]:
 
 def is_routed(address: int) -> bool:
     """Return whether another program has a route to just this address. All are read only if a lookup cannot tell."""
-    with suppress(OSError), Netlink() as netlink:
+    with unless_short(), Netlink() as netlink:
         if leads_elsewhere(netlink, address) is None:
             return bool(routed([address]))
         return has_host_route(netlink, address)

@@ -20,6 +20,7 @@ import trio
 
 from ringipam.errors import RequestError
 from ringipam.features.machines.relay import Relay
+from ringipam.kernel.shortage import process_directories, unless_short
 from ringipam.model.address import address_text, parse_address
 from ringipam.model.mac import check_mac
 from ringipam.model.plan import DHCP_LEASE_S
@@ -58,11 +59,15 @@ class Hosts:
         if not self.directory.is_dir():
             self.directory.mkdir(parents=True)
             self.directory.chmod(0o755)
-        for file in sorted(self.directory.glob(f"{OURS}*"), key=lambda file: file.stat().st_mtime_ns):
+        for file in sorted(self._ours(), key=lambda file: file.stat().st_mtime_ns):
             for line in file.read_text(errors="replace").splitlines():
                 with suppress(RequestError, ValueError):  # a power failure can damage it; all are written anew
                     mac, address, _ = line.split(",")
                     self.entries[parse_address(address)] = check_mac(mac)
+
+    def _ours(self) -> list[Path]:
+        """Return our files. Raises OSError, which `Path.glob` would hide: dnsmasq offers what a missed one lists."""
+        return [file for file in self.directory.iterdir() if file.name.startswith(OURS)]
 
     @property
     def has_many_files(self) -> bool:
@@ -127,7 +132,7 @@ class Hosts:
     def _write_all(self, more: list[str]) -> None:
         """Replace all our files by one, which dnsmasq reads only after SIGHUP, as it does not watch for links."""
         file = self._written([*_lines(self.entries), *more])
-        former = list(self.directory.glob(f"{OURS}*"))
+        former = self._ours()
         os.link(file, self.directory / f"{OURS}all-{secrets.token_hex(4)}")
         for each in (file, *former):
             each.unlink()
@@ -158,8 +163,8 @@ def find_readers(directory: Path) -> list[int]:
     """Return the numbers of the dnsmasq processes that read a directory. Raises OSError."""
     wanted = _description(directory)
     found = []
-    for process in Path("/proc").glob("[0-9]*"):
-        with suppress(OSError):  # it has ended
+    for process in process_directories():
+        with unless_short():  # it has ended
             if (process / "comm").read_bytes() != b"dnsmasq\n":
                 continue
             try:
@@ -188,9 +193,10 @@ def _configured_directories(process: Path) -> set[Path]:
         options.append(("conf-file", "/etc/dnsmasq.conf"))
     for name, path in islice(options, OPTIONS_MAX):  # the list grows
         if name != "dhcp-hostsdir":
-            for file in Path(path).glob("*") if name in ("conf-dir", "7") else [Path(path)]:
-                with suppress(OSError):
-                    options += OPTION.findall(file.read_text(errors="replace"))
+            with unless_short():
+                for file in Path(path).iterdir() if name in ("conf-dir", "7") else [Path(path)]:
+                    with unless_short():
+                        options += OPTION.findall(file.read_text(errors="replace"))
     # The file of our own server lies in its directory, and may have been deleted with that.
     own = {Path(path).parent.resolve() for name, path in options if name == "conf-file" and Path(path).name == CONFIG}
     return own | {Path(path).resolve() for name, path in options if name == "dhcp-hostsdir"}

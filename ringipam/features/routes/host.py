@@ -198,8 +198,8 @@ class RouteKeeper:
         """
         known = len(self._foreign)
         found: set[int] = set()
-        servers = set(name_servers())
         with self._problems.reporting("routes"), Netlink(NETLINK_SOCK_DIAG) as sockets:
+            servers = set(name_servers())
             near = _networks(self._ways.shared(addresses(self._netlink), self._hosts()))
             used = connected_addresses(sockets).union(foreign_next_hops(self._netlink), servers)
             found = {

@@ -5,7 +5,6 @@ Addresses are added with a lifetime, and renewed. So the kernel removes them if 
 
 from __future__ import annotations
 
-import socket
 from collections.abc import AsyncIterator, Callable, Collection, Mapping, Sequence
 from contextlib import asynccontextmanager, suppress
 from functools import cache
@@ -29,7 +28,8 @@ from ringipam.kernel.addresses import (
     preceding,
     put_address,
 )
-from ringipam.kernel.links import cut_off, is_running, links
+from ringipam.kernel.links import cut_off, index_of, is_running, links
+from ringipam.kernel.netlink import Netlink
 from ringipam.model.address import address_text
 from ringipam.model.config import Config
 from ringipam.model.health import Event
@@ -153,7 +153,7 @@ class GroupKeeper:
             self._cut_for, self._cut = there, cut_off(links(self._netlink)) if self._groups else set()
         is_up = cache(lambda device: device not in self._cut and is_running(self._netlink, device))
         up = {place.address: place.device for place in self._up}
-        devices = _devices(self._groups.values(), there, up, is_up)
+        devices = _devices(self._netlink, self._groups.values(), there, up, is_up)
         announcements.devices = {*devices.values(), *up.values()} - {0}
         tagged = {one.interface for one in there if one.tag == VIRTUAL}
         present = {place.address for place in tagged}
@@ -271,7 +271,11 @@ class GroupKeeper:
 
 
 def _devices(
-    groups: Collection[Group], there: Collection[Present], up: Mapping[int, int], is_up: Callable[[int], bool]
+    netlink: Netlink,
+    groups: Collection[Group],
+    there: Collection[Present],
+    up: Mapping[int, int],
+    is_up: Callable[[int], bool],
 ) -> dict[int, int]:
     """Return the interface for each address, or 0: the one that its group names, or else one in its network.
 
@@ -283,7 +287,7 @@ def _devices(
         found[address] = 0
         if name:
             with suppress(OSError):
-                found[address] = socket.if_nametoindex(name)
+                found[address] = index_of(netlink, name)
         else:
             fitting = [
                 (network.size, not is_up(device), device != up.get(address), device)

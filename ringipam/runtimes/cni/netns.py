@@ -10,6 +10,7 @@ from ipaddress import IPv6Address
 from pathlib import Path
 
 from ringipam.kernel.namespaces import inside
+from ringipam.kernel.shortage import unless_short
 from ringipam.node.boot_id import BOOT_ID, boot_id
 
 PROC = Path("/proc")
@@ -22,7 +23,10 @@ QUICK = ("/proc/", "/run/", "/var/run/")
 
 @dataclass(frozen=True, slots=True)
 class Kernel:
-    """Reads files of the kernel, which tests replace. A namespace is named by the "device:inode" of `stat`."""
+    """Reads files of the kernel, which tests replace. A namespace is named by the "device:inode" of `stat`.
+
+    Searches raise OSError in a shortage.
+    """
 
     proc: Path = PROC
     boot_id: Path = BOOT_ID
@@ -100,13 +104,12 @@ class Kernel:
 
     def mount_of(self, namespace: str) -> str:
         """Return a path at which a namespace is mounted, as by `ip netns add`, or ""."""
-        try:
+        with unless_short():
             return self._find_mount(namespace)
-        except OSError:
-            return ""
+        return ""
 
     def _find_mount(self, namespace: str) -> str:
-        """Like `mount_of`, but raises OSError. A daemon in a container may lack mounts that process 1 has."""
+        """Like `mount_of`, but raises any OSError. A daemon in a container may lack mounts that process 1 has."""
         for process, root in (("self", ""), ("1", f"{self.proc}/1/root")):
             mounts = (self.proc / process / "mountinfo").read_text(errors="surrogateescape")
             for inode, path in NAMESPACE_MOUNT.findall(mounts):
@@ -119,11 +122,10 @@ class Kernel:
 
         All mounts are read only if the namespace is not at `last_path`.
         """
-        try:
+        with unless_short():
             path = last_path if self.at(last_path) == namespace else self._find_mount(namespace)
             return inside(path, lambda: _read_addresses(self.proc / "thread-self")) if path else frozenset()
-        except OSError:
-            return None
+        return None
 
     def names_process(self, path: str) -> bool:
         """Return whether a path is /proc/PID/ns/net of a process that exists, even if /proc hides that."""
@@ -151,11 +153,13 @@ class Kernel:
 
 
 def addresses_seen_by(process: Path) -> frozenset[str]:
-    """Return the addresses in the network namespace of a process or thread in /proc, or none if it has ended."""
-    try:
+    """Return the addresses in the network namespace of a process or thread in /proc, or none if it has ended.
+
+    Raises OSError in a shortage.
+    """
+    with unless_short():
         return _read_addresses(process)
-    except OSError:
-        return frozenset()
+    return frozenset()
 
 
 def _read_addresses(process: Path) -> frozenset[str]:

@@ -9,6 +9,7 @@ import trio
 
 from ringipam.errors import NoSpaceError, NotReadyError, RequestTimeoutError, RingIpamError
 from ringipam.kernel.routes import may_change_routes
+from ringipam.kernel.shortage import SHORTAGES, refusal
 from ringipam.model.address import Cidr, address_text, to_address
 from ringipam.model.attachment import ASKED_FOR, BOOT, INTERFACE, NETNS, NETNS_ID, NETWORK, SET
 from ringipam.model.lease import Lease
@@ -86,6 +87,10 @@ class Plugin:
             return await self._verbs[call.command](call, network) or b""
         except RingIpamError as error:
             raise cni_error(error, network.version, later=call.command == "DEL") from error
+        except OSError as error:
+            if error.errno not in SHORTAGES:
+                raise
+            raise cni_error(refusal(error), network.version, later=call.command == "DEL") from error
 
     async def replay(self, body: bytes) -> None:
         """Carry out a DEL that was stored as a tombstone. Raises CniError."""

@@ -34,7 +34,7 @@ import logging
 
 import trio
 
-from ringipam.errors import RingIpamError
+from ringipam.host.upkeep import going_on
 from ringipam.model.attachment import ASKED_FOR, BOOT, NETNS, NETNS_ID, SEEN_FROM
 from ringipam.model.lease import Lease
 from ringipam.runtimes.cni.attachments import Attachments
@@ -62,9 +62,8 @@ class Reaper:
         while True:
             await trio.sleep(self._check_interval_s)
             try:
-                await self.check()
-            except RingIpamError:
-                pass  # the next check tries again
+                with going_on():  # the next check tries again
+                    await self.check()
             except Exception:
                 _log.exception("looking for containers that are gone failed")
 

@@ -7,7 +7,6 @@ out nor removed blocks every ADD: it would be carried out later, and may concern
 
 from __future__ import annotations
 
-import errno
 import logging
 import os
 import time
@@ -18,6 +17,7 @@ from pathlib import Path
 import trio
 
 from ringipam.errors import RingIpamError
+from ringipam.kernel.shortage import SHORTAGES
 from ringipam.node.store.files import read_file, sync_directory
 from ringipam.runtimes.cni.errors import IO_FAILURE, TRY_LATER, CniError, one_line
 from ringipam.server.http import BODY_SIZE_MAX
@@ -29,8 +29,6 @@ TICK_NS = 50_000_000
 """Resolution of file time stamps. A directory that changed just now may change again with the same time stamp."""
 AT_ONCE = 32
 """Number of releases that are made at the same time, so that they share commits."""
-SHORT = (errno.EMFILE, errno.ENFILE, errno.ENOMEM, errno.EINTR)
-"""The daemon lacks resources for now. The file may be fine."""
 
 _log = logging.getLogger(__name__)
 
@@ -117,7 +115,7 @@ class Tombstones:
         except FileNotFoundError:
             return
         except OSError as error:
-            why, code, later = error.strerror or str(error), "disk", error.errno in SHORT
+            why, code, later = error.strerror or str(error), "disk", error.errno in SHORTAGES
         except RingIpamError as error:
             why, code, later = error.message, error.code, isinstance(error, CniError) and error.later
         except Exception:

@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-import os
 import socket
-from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
@@ -12,6 +10,7 @@ from typing import NamedTuple
 from ringipam.kernel.addresses import present_addresses
 from ringipam.kernel.namespaces import NAMED, inside
 from ringipam.kernel.netlink import Netlink
+from ringipam.kernel.shortage import process_directories
 from ringipam.model.attachment import BOOT, INTERFACE, NETNS, NETNS_ID, NETWORK, SEEN_FROM, SET
 from ringipam.model.lease import LABEL_LENGTH_MAX, VIA
 from ringipam.node.boot_id import BOOT_ID, boot_id
@@ -38,7 +37,7 @@ class Running:
         self._seen: dict[int, list[Sighting]] = {}
         own = _identity(Path("/proc/thread-self/ns/net"))
         paths: dict[str, list[Path]] = {}
-        for path in (*NAMED.glob("*"), *(Path("/proc", name, "ns/net") for name in _processes())):
+        for path in (*NAMED.glob("*"), *(process / "ns/net" for process in process_directories())):
             paths.setdefault(_identity(path), []).append(path)
         for namespace, found in paths.items():
             if namespace not in ("", own):
@@ -65,10 +64,6 @@ class Running:
         interface = interface or (seen.interface if seen else USUAL_INTERFACE)
         fitting = {key: text for key, text in labels.items() if text and len(key + text) <= LABEL_LENGTH_MAX}
         return {VIA: "cni", NETWORK: network, INTERFACE: interface, SET: str(set_), **fitting}
-
-
-def _processes() -> Iterator[str]:
-    return filter(str.isdecimal, os.listdir("/proc"))
 
 
 def _identity(path: Path) -> str:
