@@ -13,7 +13,7 @@ from ringipam.kernel.netlink import Netlink
 from ringipam.kernel.routes import routes
 from ringipam.model.address import Cidr, Range, address_text, parse_address, parse_cidr
 from ringipam.model.attachment import NETWORK
-from ringipam.model.lease import BLOCK, Lease, gateway_id
+from ringipam.model.lease import BLOCK, Lease, gateway_id, spare_pool
 from ringipam.model.plan import Pool
 
 if TYPE_CHECKING:
@@ -54,7 +54,11 @@ def addresses(
     networks: dict[str, dict[int, Lease | None]] = {name: {} for name in spans}
     for name, cidrs in spans.items():
         for cidr in cidrs:
-            taken = [*_taken(cidr, leases, pools, host), *(Range(at, at + 1) for at in unleased)]
+            around = [one for one in subnets.get(name, ()) if one.range.covers(cidr.range)]
+            subnet = max(around, key=lambda one: one.size, default=cidr)  # the operator may name only a part
+            taken = [*_taken(subnet, leases, pools, host), *(Range(at, at + 1) for at in unleased)]
+            for block in () if around else (one for one in leases if _is_block_of(subnet, one, host)):
+                warn(f"{cidr} lies in the block of {block.id}: name another subnet, unless that block is for {name}")
             networks[name] |= dict.fromkeys(_each(name, cidr, taken))
     for lease in _of_containers(own):
         networks[lease.labels[NETWORK]][lease.at] = lease
@@ -164,10 +168,15 @@ def _of_containers(leases: Iterable[Lease]) -> Iterator[Lease]:
 def _taken(subnet: Cidr, leases: Iterable[Lease], pools: Iterable[Pool], host: str) -> Iterator[Range]:
     """Yield what is leased or kept free. A pool around the subnet, or such a block of this host, is the network's."""
     for lease in leases:
-        if not (lease.class_ == BLOCK and lease.host == host and lease.span.covers(subnet.range)):
+        if not _is_block_of(subnet, lease, host):
             yield lease.span
     for pool in pools:
         yield from pool.excluded if pool.subnet.range.covers(subnet.range) else [pool.subnet.range]
+
+
+def _is_block_of(subnet: Cidr, lease: Lease, host: str) -> bool:
+    """Whether containers that name a subnet on this host get addresses of this lease (S33)."""
+    return lease.class_ == BLOCK and not spare_pool(lease.id) and lease.host == host and lease.span.covers(subnet.range)
 
 
 def _each(name: str, subnet: Cidr, spans: Iterable[Range]) -> set[int]:

@@ -46,7 +46,8 @@ class Ground(Part):
         pools = {name: refusal for name, refusal in refusals.items() if refusal}
         copies, others = self.settings.copies > 0, bool(self.members.others())
         # A host that has met nobody, although others own addresses, cannot tell whether it had leases before.
-        recovering = self._listings.is_recovering() or not (others or self.possession.complete())
+        needs_ring = bool(self.possession.cluster or self.settings.ranges or self.settings.dial)
+        recovering = self._listings.is_recovering() or (needs_ring and not (others or self.possession.complete()))
         held = self.register.held_within() if verb.devices_of else ()
         devices = [str(one.address) for one in held if is_device(one) and one.host == verb.devices_of]
         obstacle = self._lasting.obstacle()

@@ -516,6 +516,11 @@ def test_all_that_is_taken_is_handed_back_or_nothing(launch: Launch, run: Run, t
     run("hand-back", state := tmp_path / "part", "--network", "web=10.44.0.0/30")
     assert {path.name for path in (state / "web").glob("10.*")} == {"10.44.0.1", "10.44.0.2", "10.44.0.3"}
 
+    first.allocate("own", "10.44.0.32/29", block=29)
+    run("hand-back", state := tmp_path / "in a block", "--network", "web=10.44.0.32/31")
+    assert {path.name for path in (state / "web").glob("10.*")} == {"10.44.0.1", "10.44.0.32", "10.44.0.33"}
+    assert "lies in the block of own" in run("hand-back", tmp_path / "unknown", "--network", "db=10.44.0.32/29").err
+
     assert "shares" not in done.err
     second.allocate("far", "10.44.0.0/24")
     sharing = run("hand-back", tmp_path / "shared", "--network", "db=10.44.0.128/25").err
