@@ -218,6 +218,24 @@ def test_it_gets_them_although_other_owners_have_none_or_have_just_failed(with_f
     assert leased(answer(world, host, Allocate("next", SUBNET, 5_000))).at != ip("10.0.0.20")
 
 
+def test_requests_that_come_together_ask_again_when_the_first_has_used_up_the_grant() -> None:
+    """The owner has so few that it grants one or two at a time."""
+    world = world_of()
+    for last in range(17, 31):
+        host = "h2" if last < 26 else "h3"
+        leased(answer(world, host, ClaimAddress(f"c{last}", ip(f"10.0.0.{last}"), 28, 10_000, class_="container")))
+    for last in range(17, 26, 2):
+        answer(world, "h2", Release(f"c{last}"))
+    world.run_for(35_000)
+    for last in range(26, 31):
+        answer(world, "h3", Release(f"c{last}"))
+
+    requests = [world.ask("h3", Allocate(f"next-{number}", SUBNET, 5_000)) for number in range(3)]
+    world.run_for(2_000)
+
+    assert all(leased(request.answer).at < ip("10.0.0.26") for request in requests)
+
+
 @pytest.mark.parametrize("timeout_ms", [100, 5_000])
 def test_it_issues_the_resting_one_in_time_if_nobody_answers(timeout_ms: int) -> None:
     world, host = with_a_released_claim()
