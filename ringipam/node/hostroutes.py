@@ -2,14 +2,17 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Iterable, Mapping
+from functools import cache
 from socket import if_indextoname
 
 from ringipam.core.ring.intervals import difference
+from ringipam.kernel.links import INSIDE, Link, links
 from ringipam.kernel.netlink import Netlink
 from ringipam.kernel.routes import PROTOCOL, routes
 from ringipam.model.address import Cidr, Range, parse_cidr
 from ringipam.model.config import Config
+from ringipam.model.lease import Lease
 from ringipam.model.plan import Pool
 
 SHORTEST = {4: 8, 6: 16}
@@ -18,16 +21,23 @@ PRIVATE = tuple(map(parse_cidr, ("10.0.0.0/8", "172.16.0.0/12", "100.64.0.0/10",
 """RFC 1918, and RFC 6598."""
 
 
-def overlaps(config: Config) -> dict[str, Range]:
+def overlaps(config: Config, leases: Iterable[Lease] = ()) -> dict[str, Range]:
     """Return a warning for each route that overlaps a range and is not excluded, with the common addresses.
 
     Routes to single hosts are ignored, and those without a gateway to a whole range or the default subnet, as they
     usually lead to containers. Routing daemons bring our own routes back from the other hosts. So those to the same
-    destination as one of ours are ignored too, and with `--routes export` all through a gateway.
+    destination as one of ours are ignored too, and with `--routes export` all through a gateway. So is the
+    subnet of one of `leases` on a bridge without a card, as Docker and CNI make it.
     """
+    subnets = cache(lambda: {lease.block for lease in leases})  # seldom needed, and there can be a million
+
+    def is_leased(to: Cidr) -> bool:
+        return any(one != to and one.range.covers(to.range) for one in config.ranges) and to in subnets()
+
     try:
         with Netlink() as netlink:
             there = routes(netlink, 0)
+            inner = _inner_bridges(links(netlink))
             ours = {route.destination for route in there if route.protocol == PROTOCOL}
             foreign = {
                 (route.destination, if_indextoname(route.device), route.gateway is None): None
@@ -35,6 +45,7 @@ def overlaps(config: Config) -> dict[str, Range]:
                 if route.protocol != PROTOCOL
                 and not (route.is_learned and route.destination in ours)
                 and route.device
+                and not (route.device in inner and route.gateway is None and is_leased(route.destination))
                 and SHORTEST[route.destination.family] <= route.destination.prefix_len < route.destination.bits
                 and not (config.routes == "export" and route.gateway is not None)
             }
@@ -56,6 +67,11 @@ def overlaps(config: Config) -> dict[str, Range]:
                 text = f"{text}: if that is not the containers' own network, keep its addresses out with --exclude"
             found[text] = common
     return found
+
+
+def _inner_bridges(found: Collection[Link]) -> set[int]:
+    with_cards = {one.bridge for one in found if one.kind not in INSIDE}
+    return {one.number for one in found if one.kind == "bridge"} - with_cards
 
 
 def unplanned(found: Mapping[str, Range], pools: Collection[Pool]) -> list[str]:

@@ -22,6 +22,7 @@ from ringipam.core.rng import Rng
 from ringipam.core.settings import Settings
 from ringipam.errors import NotReadyError, RingIpamError, StoreError
 from ringipam.model.config import Config, format_endpoint
+from ringipam.model.lease import Lease
 from ringipam.model.plan import Pool
 from ringipam.node.clock import Clock
 from ringipam.node.credentials import Credentials
@@ -174,7 +175,7 @@ class Node(DualStack):
     async def run(self, stored: Stored, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         """Run one peer after another until cancelled, as a failed commit ends a peer (safety.md S14)."""
         async with trio.open_nursery() as nursery:
-            nursery.start_soon(self._check_routes)
+            nursery.start_soon(self._check_routes, list(stored.leases.values()))
             nursery.start_soon(self._past.keep_flushed)
             nursery.start_soon(self._credentials.watch, self._environment.in_thread)
             pause_s = RETRY_S_MIN
@@ -284,8 +285,8 @@ class Node(DualStack):
     def _pools(self) -> list[Pool]:
         return list(self._backend.pools.values()) if isinstance(self._backend, Driver) else []
 
-    async def _check_routes(self) -> None:
-        warnings = await self._environment.in_thread(overlaps, self.config, abandon_on_cancel=True)
+    async def _check_routes(self, leases: Sequence[Lease]) -> None:
+        warnings = await self._environment.in_thread(overlaps, self.config, leases, abandon_on_cancel=True)
         self.warning_sources.append(lambda: unplanned(warnings, self._pools()))
         for text in warnings:
             self._log.warning("%s", text)

@@ -5,9 +5,10 @@ from __future__ import annotations
 import re
 from collections.abc import Callable
 from ipaddress import ip_interface, ip_network
+from pathlib import Path
 
 import pytest
-from lab import Lab, assert_no_address_twice, until
+from lab import Lab, assert_no_address_twice, run, until
 
 pytestmark = pytest.mark.root
 
@@ -116,3 +117,20 @@ def test_the_last_free_address_of_a_subnet_goes_to_whoever_asks(
     assert assert_no_address_twice(lab.hosts) == last
     lab.hosts[2].cli("release", "last")
     assert lab.hosts[1].cli("allocate", "next", "--subnet", subnet, "--timeout", "10").strip()
+
+
+def test_after_a_restart_only_the_bridges_of_other_programs_cause_a_warning(tmp_path: Path) -> None:
+    with Lab(tmp_path, 1) as lab:
+        [host] = lab.hosts
+        host.launch()
+        host.cli("allocate", "network", "--block", "24", "--subnet", "10.32.5.0/24")
+        for name, address in ("ours", "10.32.5.1/24"), ("theirs", "10.32.6.1/24"):
+            run(*host.inside, "ip", "link", "add", name, "up", "type", "bridge")
+            run(*host.inside, "ip", "address", "add", address, "dev", name)
+        host.stop()
+        host.launch()
+
+        [warning] = until(
+            "it has looked", lambda: [one for one in host.view("status")["warnings"] if "overlaps" in one]
+        )
+    assert "(device theirs)" in warning
