@@ -91,7 +91,7 @@ def add_commands(commands: Commands) -> None:
             action="append",
             default=[],
         ),
-        argument("--pool", "NAME", "the pool of the address, instead of a subnet", default=""),
+        argument("--pool", "NAME", "the pool of the address, instead of a subnet", action="append", default=[]),
         argument("--block", "LEN", "allocate a whole block with this prefix length", type=int),
         *notes,
         TIMEOUT,
@@ -162,7 +162,10 @@ def _holder(options: Namespace) -> str:
 
 def _allocate(options: Namespace) -> None:
     holder = _holder(options)
-    if options.subnet[1:] and (options.pool or options.block is not None):
+    pool = options.pool[-1] if options.pool else ""
+    if len(set(options.pool)) > 1:
+        warn("only the last --pool counts: for an address of each pool, repeat the command")
+    if options.subnet[1:] and (pool or options.block is not None):
         options.wrong_usage("--pool and --block cannot be combined with several --subnet")
     if options.subnet[1:]:
         leases = client(options).allocate_all(holder, options.subnet, options.timeout, _labels(options))
@@ -170,7 +173,7 @@ def _allocate(options: Namespace) -> None:
     else:
         subnet = next(iter(options.subnet), None)
         labels, daemon = _labels(options), client(options)
-        leases = [daemon.allocate(holder, subnet, options.timeout, labels, pool=options.pool, block=options.block)]
+        leases = [daemon.allocate(holder, subnet, options.timeout, labels, pool=pool, block=options.block)]
         print_answer(options, leases[0].as_json(), leases[0].interface)
     _tell_unlabelled(options, leases)
 

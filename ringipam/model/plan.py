@@ -315,7 +315,7 @@ def _check_pool(pool: Pool) -> None:
 def _new_pool(pool: Pool) -> Pool:
     """Return a pool in the form that all releases read, or raise RequestError.
 
-    Also refuse gateways that no host can have. Earlier releases accepted them, so they may be in existing plans.
+    Also refuse gateways and blocks that no host can have. Earlier releases accepted them, so plans may have them.
     """
     pool = replace(
         _tidy(pool),
@@ -330,6 +330,8 @@ def _new_pool(pool: Pool) -> Pool:
     subnet = pool.subnet
     if pool.gateway and subnet.family == 4 and parse_address(pool.gateway) not in subnet.issuable:
         raise RequestError(f"the gateway {pool.gateway} is the first or last address of {pool.cidr}, which no host has")
+    if pool.standby and pool.block > subnet.bits - 2:
+        raise RequestError(f"the smallest block is a /{subnet.bits - 2}: for single addresses, leave out `block`")
     return pool
 
 

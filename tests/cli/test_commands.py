@@ -35,6 +35,11 @@ def test_a_claim_that_looks_like_a_block_says_that_it_is_none(run: Run, book: Fa
     assert run("claim", "c2", "10.32.0.32/32").err == ""
 
 
+def test_a_second_pool_is_not_dropped_in_silence(run: Run, book: FakeNode) -> None:
+    assert "only the last --pool counts" in run("allocate", "c1", "--pool", "a", "--pool", "b").err
+    assert [verb.pool for verb in book.asked] == ["b"]
+
+
 def test_an_address_of_each_of_several_subnets_is_one_request(run: Run, book: FakeNode) -> None:
     subnets = ("--subnet", "10.32.4.0/24", "--subnet", "fd00:32::/64")
 

@@ -62,16 +62,7 @@ def addresses(
             networks[name] |= dict.fromkeys(_each(name, cidr, taken))
     for lease in _of_containers(own):
         networks[lease.labels[NETWORK]][lease.at] = lease
-    for name, cidrs in (spans | subnets).items():
-        for cidr in cidrs:
-            gateways = [str(one.address) for one in own if one.id == gateway_id(cidr) and one.via == "cni"]
-            gateways += [pool.gateway for pool in pools if pool.gateway and pool.subnet == cidr]
-            first = address_text(cidr.start + 1)
-            default = f"unless the configuration of {name} names a gateway, host-local takes {first}"
-            if gateways and gateways[0] != first:
-                warn(f'{default}. The containers have another one: add "gateway": "{gateways[0]}"')
-            elif not gateways and cidr.start + 1 in networks[name]:
-                warn(f"{default}, which is in use. Name the gateway that the containers have")
+    _warn_of_gateways(networks, spans | subnets, own, pools, warn)
     withheld = [Range(parse_address(first), parse_address(last) + 1) for first, last in obstacles["withheld"]]
     for name, cidrs in spans.items():  # not before the gateways are checked, as those are among them
         networks[name] = {at: None for cidr in cidrs for at in _each(name, cidr, withheld)} | networks[name]
@@ -120,6 +111,25 @@ def _with_named(subnets: Mapping[str, set[Cidr]], named: Sequence[tuple[str, Cid
 
 def _overlaps(span: Range, cidrs: Iterable[Cidr]) -> bool:
     return any(span.intersect(cidr.range) for cidr in cidrs)
+
+
+def _warn_of_gateways(
+    networks: Mapping[str, Mapping[int, Lease | None]],
+    subnets: Mapping[str, set[Cidr]],
+    own: Sequence[Lease],
+    pools: Sequence[Pool],
+    warn: Callable[[str], None],
+) -> None:
+    for name, cidrs in subnets.items():
+        for cidr in cidrs:
+            gateways = [str(one.address) for one in own if one.id == gateway_id(cidr) and one.via == "cni"]
+            gateways += [pool.gateway for pool in pools if pool.gateway and pool.subnet == cidr]
+            first = address_text(cidr.start + 1)
+            default = f"unless the configuration of {name} names a gateway, host-local takes {first}"
+            if gateways and gateways[0] != first:
+                warn(f'{default}. The containers have another one: add "gateway": "{gateways[0]}"')
+            elif not gateways and cidr.start + 1 in networks[name]:
+                warn(f"{default}, which is in use. Name the gateway that the containers have")
 
 
 def _warn_of_other_subnets(

@@ -183,6 +183,7 @@ def test_a_pool_that_has_moved_gets_new_addresses() -> None:
         ({"test": "fd00::1"}, "cannot test addresses"),
         ({"test": ""}, "needs a gateway"),
         ({"block": 20}, "no blocks of /20"),
+        ({"block": 31}, "the smallest block is a /30"),
         ({"standby": 2_000}, "1 to 1024 spare addresses"),
         ({"cidr": "fd00::/48", "block": 64, "test": "fd00::1"}, "1 to 1024 spare addresses"),
         ({"release_after_s": float("inf")}, "release_after_s"),
