@@ -53,6 +53,8 @@ class CheckGateway(Request[GatewayAllowed], frozen=True):
     timeout_ms: int = 2_000
     is_taken: bool = False
     """It was allowed before, and the address is on this host now. That can be for another holder, such as a group."""
+    has_ticket: bool = False
+    """Whether some host has the address by routes, or is about to."""
 
 
 class Farewell(Request[None], frozen=True):

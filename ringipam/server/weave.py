@@ -139,8 +139,10 @@ def _subnet_of(arguments: Arguments) -> Cidr | None:
 
 async def _lookup(asker: Asker, arguments: Arguments) -> Response:
     subnet = _subnet_of(arguments) or await default_subnet(asker)
-    leases = await leases_of(asker, check_id(arguments.path["id"]))
-    return text_response(HTTPStatus.OK, " ".join(lease.interface for lease in _inside(subnet, leases)))
+    leases = _inside(subnet, await leases_of(asker, check_id(arguments.path["id"])))
+    if outrun := [lease for lease in leases if lease.is_outrun]:  # this answer has no room for a warning
+        raise RequestError(f"another host may use {outrun[0].address} too: see `ringipam status`")
+    return text_response(HTTPStatus.OK, " ".join(lease.interface for lease in leases))
 
 
 async def _default(asker: Asker, arguments: Arguments) -> Response:

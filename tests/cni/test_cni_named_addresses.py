@@ -10,6 +10,9 @@ from calling import SUBNET, Host, conf, open_host
 from calling import Answer as Said
 from test_cni_leases import PTP, TWO
 
+from ringipam.api.leases import AllocateAll, ClaimAddress
+from ringipam.model.address import parse_address
+
 # ── requested addresses ───────────────────────────────────────────────────────────────────────────
 
 
@@ -274,3 +277,20 @@ async def test_the_default_subnet_has_a_gateway_too(tmp_path: Path) -> None:
     assert bridged[0].json["ips"] == [{"address": "10.1.0.2/30", "gateway": "10.1.0.1"}]
     assert bridged[1].number == 11
     assert routed.json["ips"] == [{"address": "10.2.0.1/24", "gateway": "10.2.0.2"}]
+
+
+async def test_a_gateway_is_checked_again_after_a_long_wait(cni: Host, monkeypatch: pytest.MonkeyPatch) -> None:
+    """A wait for routes can outlast the rest of the gateway."""
+    monkeypatch.setattr("ringipam.runtimes.cni.issuer.CHECKED_S", 0.0)
+    await cni.node.allocate("first")
+    ask = cni.node.ask
+
+    async def slowly(verb: Any) -> Any:
+        if isinstance(verb, AllocateAll):
+            await ask(ClaimAddress("other", parse_address("10.1.2.77"), 24, 5_000, class_="container"))
+        return await ask(verb)
+
+    monkeypatch.setattr(cni.node, "ask", slowly)
+    said = await cni("ADD", conf(ipam={"subnet": SUBNET, "gateway": "10.1.2.77"}, type="ptp"))
+
+    assert "cannot be the gateway: other" in said.text

@@ -361,3 +361,45 @@ def test_nor_before_it_has_learned_what_these_know_of_its_next_holder(holder: st
         world.run_for(50)
 
     assert not [one for one in requests if isinstance(one.answer, Leased) and one.answer.lease.at == gateway.at]
+
+
+@pytest.mark.parametrize("taker", ["h1", "h2"], ids=["its owner", "another host"])
+def test_no_host_takes_an_address_in_conflict_as_a_new_gateway(taker: str) -> None:
+    """Only a host that was removed by mistake has the lease, and nobody asks that one."""
+    world = World(address_range="10.0.0.0/28", checked=False)
+    lease = leased(answer(world, "h3", Allocate("c1", None, 20_000)))
+    world.run_for(5_000)
+    world.crash("h3")
+    world.run_for(15_000)
+    assert answer(world, "h1", RemovePeers((world.hosts["h3"].settings.peer,), 30_000, off=True))["taken"]
+    world.restart("h3")
+    world.run_for(15_000)
+
+    refusal = answer(world, taker, CheckGateway(lease.at))
+
+    assert isinstance(refusal, NotReadyError)
+    assert "may be in use" in refusal.message
+
+
+@pytest.mark.parametrize("taker", ["h1", "h3"])
+def test_nor_one_whose_lease_by_routes_was_lost_unless_it_is_a_gateway_already(taker: str) -> None:
+    world, _ = with_bridge()
+    address = parse_address("10.60.0.1")
+    world.ask("h3", LookAround((), (), {}, {}, kept=frozenset([address])))
+    world.run_for(7_000)
+    assert isinstance(answer(world, taker, CheckGateway(address)), NotReadyError)
+
+    world.ask("h2", LookAround((), (), {address: OWN}, {}))
+    world.run_for(7_000)
+    assert isinstance(answer(world, taker, CheckGateway(address)), GatewayAllowed)
+
+
+def test_nor_one_whose_ticket_may_be_that_of_a_silent_member() -> None:
+    world, _ = with_bridge()
+    address = parse_address("10.60.0.1")
+    assert isinstance(answer(world, "h1", CheckGateway(address, has_ticket=True)), GatewayAllowed), "it can be a claim"
+
+    world.crash("h3")
+
+    assert isinstance(answer(world, "h1", CheckGateway(address, has_ticket=True)), NotReadyError)
+    assert isinstance(answer(world, "h1", CheckGateway(address)), GatewayAllowed)

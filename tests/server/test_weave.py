@@ -12,6 +12,7 @@ from speaking import Speaker
 from ringipam.api.cluster import Prime, RemovePeers
 from ringipam.api.leases import ClaimAddress, Leases
 from ringipam.errors import NoSpaceError, RequestTimeoutError
+from ringipam.model.lease import OUTRUN, TICKET
 
 
 async def test_an_allocation_is_200_and_plain_text_and_the_same_when_repeated(http: Speaker) -> None:
@@ -186,3 +187,12 @@ async def test_head_is_405(http: Speaker, target: str) -> None:
 @pytest.mark.parametrize("target", ["/ip/", "/ip/c1/", "/ip/c1/10.32.0.0/24/", "/IP/c1", "/peer/", "/", "*"])
 async def test_a_bad_path_is_404(http: Speaker, target: str) -> None:
     assert (await http("DELETE" if target != "*" else "OPTIONS", target)).status == 404
+
+
+async def test_a_claim_whose_address_another_host_has_taken_is_not_returned(http: Speaker, book: FakeNode) -> None:
+    await http("PUT", "/ip/db/10.32.0.9/12")
+    book.leases = {key: lease.changed({TICKET: f"1f {OUTRUN} 1"}) for key, lease in book.leases.items()}
+
+    answer = await http("GET", "/ip/db")
+
+    assert (answer.status, "another host may use 10.32.0.9" in answer.text) == (400, True)

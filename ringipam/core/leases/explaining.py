@@ -21,7 +21,7 @@ from ringipam.core.settings import name_of
 from ringipam.core.state import State
 from ringipam.core.waiting import Waiting
 from ringipam.core.wire.leases import AddressFound, AddressQuery, PastLease
-from ringipam.errors import InUseError, NotReadyError
+from ringipam.errors import InUseError, NotReadyError, RingIpamError
 from ringipam.model.address import address_text
 from ringipam.model.lease import SPARE, Lease, age_text, as_claimed, machine_of
 from ringipam.model.plan import description_in
@@ -59,8 +59,8 @@ class Explaining(Part):
         self.asked(self.me, query(inquiry.number))  # the disk knows who had the address before
 
     def _check_gateway(self, request: int, verb: CheckGateway) -> None:
-        """Refuse a gateway that somebody has, or that is new while its owner is silent."""
-        address, shown = verb.address, address_text(verb.address)
+        """Refuse a gateway that somebody has, or may have."""
+        address = verb.address
         if verb.is_taken and self.use.may_keep_gateway(address):
             # With `ptp`, it goes with the last container, which may end before the new one is connected.
             self.strangers.gateways_ms[address] = self.effects.now + self.settings.strict_rest_ms
@@ -69,34 +69,50 @@ class Explaining(Part):
 
         asked, was_on_hold = {"", self.me, *self.members.others()}, bool(self.history.on_hold)
 
-        def found(leases: list[Lease], silent: set[str]) -> None:
+        def found(inquiry: Exchange[AddressFound]) -> None:
             owner = self.possession.ring.at(address).owner
-            silent = silent | ({owner} - asked)  # it has joined without this host's knowledge
-            if (ended := self.use.offered_against_gateway(address)) is not None:
-                self.effects.reply(request, may_still_use(ended.lease))
-            elif (holder := self.use.holder_of_gateway(address, leases)) is not None:
-                text = f"{shown} cannot be the gateway: {holder.id} on {holder.host} has it"
-                self.effects.reply(request, InUseError(text))
-            elif owner in silent and not self.use.is_gateway_already(address, owner):
-                text = f"{name_of(owner)} owns the gateway {shown} and cannot be reached: {GONE_OR_BACK}"
-                self.effects.reply(request, NotReadyError(text))
-            else:
-                is_certain = owner not in silent if owner else self.possession.complete() and not silent
-                self.effects.reply(request, GatewayAllowed(is_certain and not was_on_hold))
+            silent = {*inquiry.silent} | ({owner} - asked)  # it has joined without this host's knowledge
+            is_certain = owner not in silent if owner else self.possession.complete() and not silent
+            refusal = self._against_gateway(verb, inquiry, silent)
+            self.effects.reply(request, refusal or GatewayAllowed(is_certain and not was_on_hold))
 
-        self.find_leases(address, verb.timeout_ms, found, is_wanted=True)
+        self._inquire(address, verb.timeout_ms, found, is_wanted=True)
+
+    def _against_gateway(
+        self, verb: CheckGateway, inquiry: Exchange[AddressFound], silent: set[str]
+    ) -> RingIpamError | None:
+        """A holder refuses any gateway. A mere doubt refuses only a new one, or no container could start anywhere."""
+        address, shown = verb.address, address_text(verb.address)
+        owner, leases = self.possession.ring.at(address).owner, _leases(inquiry, self._leases_at(address))
+        if (ended := self.use.offered_against_gateway(address)) is not None:
+            return may_still_use(ended.lease)
+        if (holder := self.use.holder_of_gateway(address, leases)) is not None:
+            return InUseError(f"{shown} cannot be the gateway: {holder.id} on {holder.host} has it")
+        doubters = [self.me] if self.use.doubts_gateway(address) else []
+        doubters += sorted(peer for peer, answer in inquiry.answers.items() if answer.is_in_doubt)
+        if doubters and not self.use.is_gateway_already(address, *doubters):
+            return NotReadyError(f"the gateway {shown} may be in use: see `ringipam status` on {name_of(doubters[0])}")
+        if owner in silent and not self.use.is_gateway_already(address, owner):
+            return NotReadyError(f"{name_of(owner)} owns the gateway {shown} and cannot be reached: {GONE_OR_BACK}")
+        if verb.has_ticket and silent and not leases and not self.use.is_gateway_already(address, *silent):
+            host = name_of(min(silent))
+            return NotReadyError(f"{host} may have the gateway {shown} by routes and cannot be reached: {GONE_OR_BACK}")
+        return None
 
     def find_leases(self, address: int, timeout_ms: int, done: Found, *, is_wanted: bool = False) -> None:
         """Call `done` with the leases of an address on all hosts that can be reached.
 
         If it `is_wanted` for use without a lease, it rests on all of them, so that their answers stay true (S37).
         """
+        self._inquire(address, timeout_ms, partial(self._found, self._leases_at(address), done), is_wanted=is_wanted)
+
+    def _inquire(
+        self, address: int, timeout_ms: int, done: Callable[[Exchange[AddressFound]], None], *, is_wanted: bool = False
+    ) -> None:
         if is_wanted:
             self.use.await_host(address)
         query = partial(AddressQuery, address=address, is_wanted=is_wanted)
-        self._inquiries.ask(
-            self.members.others(), query, timeout_ms, partial(self._found, self._leases_at(address), done)
-        )
+        self._inquiries.ask(self.members.others(), query, timeout_ms, done)
 
     def find_with_hosts(
         self, address: int, timeout_ms: int, done: Callable[[list[Lease], set[str], set[str]], None]
@@ -110,7 +126,7 @@ class Explaining(Part):
             silent = set(map(name_of, inquiry.silent)).difference(map(name_of, inquiry.answers))
             done(_leases(inquiry, self._leases_at(address)), theirs, silent)
 
-        self._inquiries.ask(self.members.others(), partial(AddressQuery, address=address), timeout_ms, found)
+        self._inquire(address, timeout_ms, found)
 
     def _found(self, own: list[Lease], done: Found, inquiry: Exchange[AddressFound]) -> None:
         done(_leases(inquiry, own), set(inquiry.silent))
@@ -134,7 +150,8 @@ class Explaining(Part):
         if query.is_wanted and is_owner and (ended := self.use.offered_against_gateway(query.address)):
             leases.append(ended.lease)  # the asker may not know that the machine had it by DHCP (S38)
         unready = self._confirmations.unready.get(query.address, set()) if is_owner else set()
-        found = AddressFound(query.number, tuple(leases), past, tuple(sorted(unready)))
+        is_in_doubt = self.use.doubts_gateway(query.address)
+        found = AddressFound(query.number, tuple(leases), past, tuple(sorted(unready)), is_in_doubt)
         if asker == self.me:
             self._inquiries.answered(asker, found)
         else:

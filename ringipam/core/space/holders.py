@@ -134,6 +134,11 @@ class Holders:
                 return Holder(lease.id, lease.host, lease)
         return self._group_with(address)
 
+    def doubts_gateway(self, address: int) -> bool:
+        """Whether this host knows that an address may have a holder without a lease, and is not its gateway already."""
+        is_here = address in self._strangers.own or address in self._strangers.leased_own
+        return address in self._strangers.kept or (address in self._possession.in_conflict and not is_here)
+
     def may_keep_gateway(self, address: int) -> bool:
         """Whether a gateway that is on this host has no other holder here. A group that only waits for it is none."""
         holder = self.holder_of_gateway(address, self.held(address, address + 1))
@@ -227,12 +232,12 @@ class Holders:
     def _is_other_hardware(self, mac: str) -> bool:
         return bool(mac and self._strangers.macs) and mac not in self._strangers.macs
 
-    def is_gateway_already(self, address: int, owner: str) -> bool:
-        """Whether a host other than its owner has an address, or had it lately.
+    def is_gateway_already(self, address: int, *apart_from: str) -> bool:
+        """Whether a host other than these, such as its owner, has an address, or had it lately.
 
         Then it was issued since only to somebody who asked for just this one (S37).
         """
-        return bool(self._strangers.peers_with(address) - {owner})
+        return bool(self._strangers.peers_with(address).difference(apart_from))
 
     def held(self, start: int, end: int) -> list[Lease]:
         """All leases that cover an address of `[start, end)`: of this host, or lasting ones."""

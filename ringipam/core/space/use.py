@@ -289,7 +289,7 @@ class Use(Holders):
 
     def offered_against_gateway(self, address: int) -> Registration | None:
         """Like `offered_to_another`, unless a host has that gateway already: a newcomer also counts old removals."""
-        return None if self.is_gateway_already(address, "") else self.offered_to_another(address, "")
+        return None if self.is_gateway_already(address) else self.offered_to_another(address, "")
 
     def still_offered(self, span: Range) -> list[Registration]:
         """Return the removals of the machines that may still use one of these addresses."""

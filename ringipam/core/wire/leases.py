@@ -124,6 +124,8 @@ class AddressFound(Body):
     past: Annotated[tuple[PastLease, ...], limits.LEASES_MAX]
     waits_for: Added[PeerIds] = ()
     """Of the owner of the address: the members that have not confirmed the latest change of its lease."""
+    is_in_doubt: Added[bool] = False
+    """Whether the address may have a holder that `leases` do not show."""
 
 
 # ── replicas ─────────────────────────────────────────────────────────────────────────────────────

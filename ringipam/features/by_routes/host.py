@@ -15,6 +15,7 @@ import trio
 from msgspec.structs import replace
 
 from ringipam.api.cluster import Apply, Leave, Rejoin
+from ringipam.api.host import CheckGateway
 from ringipam.api.leases import (
     AllLeased,
     Allocate,
@@ -106,6 +107,8 @@ class ByRoutesAsker:
             case Apply() if verb.plan.group:
                 taken = await trio.to_thread.run_sync(routed, _virtual(verb.plan))  # a table can be large
                 verb = replace(verb, routed=taken)
+            case CheckGateway(is_taken=False) if self.holdings.is_able:
+                verb = replace(verb, has_ticket=encoded(verb.address) in self.holdings.table.numbers())
             case AllocateBlock(pool=pool) if pool and pool in await self._planned():
                 raise RequestError(f"the pool {pool} has no blocks, as its addresses are unique by routes")
         answer = await self._ask_ring(verb)

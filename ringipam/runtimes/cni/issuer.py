@@ -25,6 +25,8 @@ from ringipam.runtimes.cni.results import Issued
 ADD_MS = 10_000
 """Timeout for space from other hosts. Runtimes give a plugin a minute or more."""
 UNDO_S = 10.0
+CHECKED_S = 5.0
+"""How long the check of a gateway counts. Its rest must last until the others have heard that this host has it."""
 
 _Request = Allocate | ClaimAddress
 
@@ -87,6 +89,7 @@ class Issuer:
         """Lease one address from every set, or none at all. Also lease gateways for this host where it has none."""
         # If a set has several ranges, the address decides where a gateway is needed. Else one commit stores both.
         known = [ranges[0] for ranges in sets if len(ranges) == 1]
+        valid_until_s = trio.current_time() + CHECKED_S
         checked = await self._check_gateways(known)
         first = _gateway_requests(known)
         leased = await self._ask(*first.values(), *requests)
@@ -94,6 +97,8 @@ class Issuer:
         try:
             await trio.lowlevel.checkpoint_if_cancelled()  # if the caller has hung up, nobody learns of the addresses
             chosen = [range_with(ranges, one.lease.at) or ranges[0] for ranges, one in zip(sets, leased, strict=True)]
+            if trio.current_time() > valid_until_s:
+                checked = set()
             # The leases have waited until this host has joined its ring, and heard the others. The first check has not.
             checked |= await self._check_gateways(source for source in chosen if source.gateway not in checked)
             if later := [request for subnet, request in _gateway_requests(chosen).items() if subnet not in first]:

@@ -468,6 +468,20 @@ def test_a_host_takes_no_gateway_that_a_container_of_a_member_has(site: Site) ->
     assert f"{gateway} cannot be the gateway: first on h1 has it" in answer
 
 
+def test_nor_while_only_the_ticket_shows_that(site: Site) -> None:
+    one, *others = site.hosts
+    for host in others:  # so there is no replica
+        host.stop()
+    gateway = allocate(one, "first")
+    one.stop()
+    others[0].launch("--routes", "off", *site.peers_of(others[0]))
+    until("the ticket has arrived", lambda: gateway in site.routed(others[0]) and site.tickets(others[0]))
+
+    answer = cni(others[0], "ADD", {"type": "ringipam", "pool": "edge", "gateway": gateway})
+
+    assert f"h1 may have the gateway {gateway} by routes" in answer["msg"]
+
+
 def test_an_address_whose_lease_was_lost_is_not_issued_from_a_range_that_is_added(tmp_path: Path) -> None:
     """`status` says that nobody else gets it, and a claim that it needs none. But the ring looks at no routes."""
     with Lab(tmp_path, 1) as lab:
