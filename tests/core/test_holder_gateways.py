@@ -10,7 +10,7 @@ from holders import allocate_all, answer, apply, leased
 from test_holder_absences import lose_disk
 from test_replicas import world_of
 
-from ringipam.api.cluster import Leave, RemovePeers
+from ringipam.api.cluster import Apply, Leave, RemovePeers
 from ringipam.api.host import CheckGateway, GatewayAllowed, LookAround
 from ringipam.api.leases import Allocate, AllocateBlock, ClaimAddress, Leased, Release
 from ringipam.core.space.needs import OWN
@@ -18,7 +18,7 @@ from ringipam.errors import InUseError, NotReadyError
 from ringipam.model.address import Range, parse_address
 from ringipam.model.config import parse_init
 from ringipam.model.lease import ROLE, STATIC, VIA, Lease, gateway_id
-from ringipam.model.plan import Group
+from ringipam.model.plan import Group, Plan
 from sim.cluster import World
 
 
@@ -403,3 +403,29 @@ def test_nor_one_whose_ticket_may_be_that_of_a_silent_member() -> None:
 
     assert isinstance(answer(world, "h1", CheckGateway(address, has_ticket=True)), NotReadyError)
     assert isinstance(answer(world, "h1", CheckGateway(address)), GatewayAllowed)
+
+
+@pytest.mark.parametrize("planner", ["h1", "h3"])
+@pytest.mark.parametrize("later_ms", [-2_000, -40, -20, -10, -5, 0, 5, 20, 2_000])
+def test_of_a_group_and_a_new_gateway_outside_the_ranges_one_gets_the_address(planner: str, later_ms: int) -> None:
+    world, _ = with_bridge()
+    plan = Apply(Plan(group={"web": Group(("10.60.0.1/24",))}))
+    first, second = [("h3", CheckGateway(parse_address("10.60.0.1"))), (planner, plan)][:: 1 if later_ms > 0 else -1]
+
+    requests = [world.ask(*first)]
+    world.run_for(abs(later_ms))
+    requests.append(world.ask(*second))
+    world.run_for(5_000)
+
+    assert sorted(isinstance(one.answer, InUseError | NotReadyError) for one in requests) == [False, True]
+
+
+def test_a_group_gets_the_address_of_a_gateway_that_was_not_taken_after_all() -> None:
+    world, _ = with_bridge()
+    answer(world, "h3", CheckGateway(parse_address("10.60.0.1")))
+    plan = Apply(Plan(group={"web": Group(("10.60.0.1/24",))}))
+    world.run_for(20_000)
+    assert isinstance(answer(world, "h3", plan), InUseError)
+    world.run_for(20_000)
+
+    assert answer(world, "h3", plan)["changes"]

@@ -76,7 +76,7 @@ class Explaining(Part):
             refusal = self._against_gateway(verb, inquiry, silent)
             self.effects.reply(request, refusal or GatewayAllowed(is_certain and not was_on_hold))
 
-        self._inquire(address, verb.timeout_ms, found, is_wanted=True)
+        self._inquire(address, verb.timeout_ms, found, is_wanted=True, is_gateway=True)
 
     def _against_gateway(
         self, verb: CheckGateway, inquiry: Exchange[AddressFound], silent: set[str]
@@ -107,11 +107,17 @@ class Explaining(Part):
         self._inquire(address, timeout_ms, partial(self._found, self._leases_at(address), done), is_wanted=is_wanted)
 
     def _inquire(
-        self, address: int, timeout_ms: int, done: Callable[[Exchange[AddressFound]], None], *, is_wanted: bool = False
+        self,
+        address: int,
+        timeout_ms: int,
+        done: Callable[[Exchange[AddressFound]], None],
+        *,
+        is_wanted: bool = False,
+        is_gateway: bool = False,
     ) -> None:
         if is_wanted:
-            self.use.await_host(address)
-        query = partial(AddressQuery, address=address, is_wanted=is_wanted)
+            self.use.await_host(address, is_gateway=is_gateway)
+        query = partial(AddressQuery, address=address, is_wanted=is_wanted, is_gateway=is_gateway)
         self._inquiries.ask(self.members.others(), query, timeout_ms, done)
 
     def find_with_hosts(
@@ -133,7 +139,7 @@ class Explaining(Part):
 
     def asked(self, sender: str, query: AddressQuery) -> None:
         if query.is_wanted:
-            self.use.await_host(query.address)
+            self.use.await_host(query.address, is_gateway=query.is_gateway)
         if len(self._reads) < READS_MAX and (sender, query) not in self._reads.values():  # it is repeated
             self._counter += 1
             self._reads[self._counter] = sender, query

@@ -137,7 +137,16 @@ class Holders:
     def doubts_gateway(self, address: int) -> bool:
         """Whether this host knows that an address may have a holder without a lease, and is not its gateway already."""
         is_here = address in self._strangers.own or address in self._strangers.leased_own
-        return address in self._strangers.kept or (address in self._possession.in_conflict and not is_here)
+        is_doubtful = address in self._possession.in_conflict or address in self._shared.group_at
+        return address in self._strangers.kept or (is_doubtful and not is_here)
+
+    def check_no_new_gateway(self, address: int) -> None:
+        """Raise an error if a group is to get an address outside the ranges that a host is taking as its gateway.
+
+        If that host asks later, `doubts_gateway` refuses it. So at most one of them gets the address (S37).
+        """
+        if self._effects.now < self._strangers.new_gateways_ms.get(address, 0):
+            raise InUseError(f"{address_text(address)} cannot be an address of a group: CNI names it as a gateway")
 
     def may_keep_gateway(self, address: int) -> bool:
         """Whether a gateway that is on this host has no other holder here. A group that only waits for it is none."""

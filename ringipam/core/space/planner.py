@@ -116,10 +116,12 @@ class Planner(Part):
             {name: exact(one) for name, one in plan.pool.items()}, {name: exact(one) for name, one in groups.items()}
         )
 
+    def _new_virtual(self, plan: Plan) -> list[int]:
+        return [at for group in plan.group.values() for at, *_ in group.placed if at not in self.shared.group_at]
+
     def _search(self, request: int, plan: Plan, due_ms: int) -> None:
         """Go on once strangers were searched for at the new addresses of groups."""
-        new = [at for group in plan.group.values() for at, *_ in group.placed if at not in self.shared.group_at]
-        if [at for at in new if self.use.must_search(at, at + 1)] and self.effects.now < due_ms:
+        if [at for at in self._new_virtual(plan) if self.use.must_search(at, at + 1)] and self.effects.now < due_ms:
             self.timers.new(partial(self._search, request, plan, due_ms)).after(CHECK_MS)
             return
         try:
@@ -134,6 +136,8 @@ class Planner(Part):
             return  # it was refused, or its caller has gone
         try:
             self._check_routed(verb)  # after the hosts were asked, as they can name the container
+            for address in self._new_virtual(plan):
+                self.use.check_no_new_gateway(address)
             self._requests.answer(request, self._store(verb, plan, silent))
         except RingIpamError as error:  # there are too many names, for example
             self._requests.answer(request, error)

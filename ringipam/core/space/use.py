@@ -358,7 +358,7 @@ class Use(Holders):
         for lease in self._held_at(start, end):
             self._withhold(lease.at, lease.at + 1)
 
-    def await_host(self, address: int) -> None:
+    def await_host(self, address: int, *, is_gateway: bool = False) -> None:
         """A host takes or has an address without a lease. It rests until the others have heard of that (S37).
 
         Every host notes a new gateway, as the address may be granted to it just now.
@@ -372,6 +372,8 @@ class Use(Holders):
             self._objections.keep(Resting(address, address + 1, until, strict=True))
         elif self.holder(address) is None:  # otherwise the asker is told of the holder
             self._strangers.expected_ms[address] = until
+            if is_gateway:
+                self._strangers.new_gateways_ms[address] = until
 
     def rest_own_of_others(self, span: Range, asker: str) -> None:
         """Let the addresses of other hosts rest before they are granted. The asker may not have heard of them (S37)."""

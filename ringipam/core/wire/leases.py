@@ -114,6 +114,8 @@ class AddressQuery(Body):
     address: Wide
     is_wanted: Added[bool] = False
     """Whether the address is about to be a gateway, or a virtual one outside the ranges, unless somebody has it."""
+    is_gateway: Added[bool] = False
+    """Whether it is wanted as a gateway that the sender puts on an interface."""
 
 
 @message(53)
