@@ -13,6 +13,7 @@ from sim.features import modules
 from sim.mutants import (
     durability,
     election,
+    gateways,
     gossip,
     lasting,
     pools,
@@ -40,7 +41,7 @@ MUTANTS: dict[str, Mutant] = {
 """Caught by a checker on some seed, or by exploration."""
 TESTED: dict[str, Mutant] = {
     mutant.name: mutant
-    for theme in (rules, replicas, lasting, pools, rare, two_rings, *_OF_FEATURES)
+    for theme in (rules, replicas, lasting, pools, rare, two_rings, gateways, *_OF_FEATURES)
     for mutant in (theme.TESTED if hasattr(theme, "TESTED") else theme.MUTANTS)
 }
 """Caught by the unit tests."""

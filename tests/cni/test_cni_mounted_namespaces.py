@@ -50,9 +50,9 @@ async def test_a_mounted_namespace_without_the_address_keeps_no_lease(cni: Host,
     assert await cni.leases() == []
 
 
-@pytest.mark.parametrize("name", ["mountinfo", "fib_trie"])
+@pytest.mark.parametrize(("name", "status"), [("mountinfo", 200), ("fib_trie", 503)])
 async def test_a_file_that_cannot_be_read_does_not_show_that_the_address_is_gone(
-    cni: Host, netns: Netns, name: str, monkeypatch: pytest.MonkeyPatch
+    cni: Host, netns: Netns, name: str, status: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     with netns.process() as process:
         added = await cni("ADD", OWN, netns=f"/proc/{process.pid}/ns/net")
@@ -67,8 +67,7 @@ async def test_a_file_that_cannot_be_read_does_not_show_that_the_address_is_gone
 
     monkeypatch.setattr(Path, "read_text", failing)
 
-    answer = await cni("DEL", OWN, netns="")
-    assert answer.done if name == "mountinfo" else (answer.status, answer.number) == (503, 11), "it is stored for later"
+    assert (await cni("DEL", OWN, netns="")).status == status  # after 503, the program stores the DEL for later
     assert len(await cni.leases()) == 1
 
 

@@ -28,6 +28,13 @@ def look(world: World, *own: int) -> None:
     world.run_for(7_000)
 
 
+def had(world: World, host: str, gateway: int) -> None:
+    """A host has a gateway of `ptp` for some minutes, until its last container ends."""
+    for own in {gateway: OWN}, {gateway: OWN}, {}:
+        world.ask(host, LookAround((), (), own, {}))
+        world.run_for(61_000 if own else 7_000)
+
+
 def with_bridge() -> tuple[World, Lease]:
     """h3 has a network of Docker without containers."""
     world = World(address_range="10.0.0.0/28", checked=False)
@@ -380,6 +387,9 @@ def test_no_host_takes_an_address_in_conflict_as_a_new_gateway(taker: str) -> No
     assert isinstance(refusal, NotReadyError)
     assert "may be in use" in refusal.message
 
+    had(world, taker, lease.at)
+    assert isinstance(answer(world, taker, CheckGateway(lease.at)), GatewayAllowed), "it is not new"
+
 
 @pytest.mark.parametrize("taker", ["h1", "h3"])
 def test_nor_one_whose_lease_by_routes_was_lost_unless_it_is_a_gateway_already(taker: str) -> None:
@@ -404,11 +414,17 @@ def test_nor_one_whose_ticket_may_be_that_of_a_silent_member() -> None:
     assert isinstance(answer(world, "h1", CheckGateway(address, has_ticket=True)), NotReadyError)
     assert isinstance(answer(world, "h1", CheckGateway(address)), GatewayAllowed)
 
+    claimed = leased(answer(world, "h2", ClaimAddress("router", address + 1, 24, 5_000, outside=True))).at
+    had(world, "h2", address)
+    for known in claimed, address:
+        assert isinstance(answer(world, "h1", CheckGateway(known, has_ticket=True)), GatewayAllowed)
+
 
 @pytest.mark.parametrize("planner", ["h1", "h3"])
-@pytest.mark.parametrize("later_ms", [-2_000, -40, -20, -10, -5, 0, 5, 20, 2_000])
+@pytest.mark.parametrize("later_ms", [-2_000, -20, -14, -12, -10, -8, -5, 0, 5, 2_000])
 def test_of_a_group_and_a_new_gateway_outside_the_ranges_one_gets_the_address(planner: str, later_ms: int) -> None:
     world, _ = with_bridge()
+    had(world, "h2", parse_address("10.60.0.1"))
     plan = Apply(Plan(group={"web": Group(("10.60.0.1/24",))}))
     first, second = [("h3", CheckGateway(parse_address("10.60.0.1"))), (planner, plan)][:: 1 if later_ms > 0 else -1]
 

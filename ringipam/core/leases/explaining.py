@@ -88,6 +88,8 @@ class Explaining(Part):
             return may_still_use(ended.lease)
         if (holder := self.use.holder_of_gateway(address, leases)) is not None:
             return InUseError(f"{shown} cannot be the gateway: {holder.id} on {holder.host} has it")
+        if any(answer.is_of_group for answer in inquiry.answers.values()):
+            return NotReadyError(f"the plan of another host gives the gateway {shown} to a group: name another")
         doubters = [self.me] if self.use.doubts_gateway(address) else []
         doubters += sorted(peer for peer, answer in inquiry.answers.items() if answer.is_in_doubt)
         if doubters and not self.use.is_gateway_already(address, *doubters):
@@ -95,8 +97,8 @@ class Explaining(Part):
         if owner in silent and not self.use.is_gateway_already(address, owner):
             return NotReadyError(f"{name_of(owner)} owns the gateway {shown} and cannot be reached: {GONE_OR_BACK}")
         if verb.has_ticket and silent and not leases and not self.use.is_gateway_already(address, *silent):
-            host = name_of(min(silent))
-            return NotReadyError(f"{host} may have the gateway {shown} by routes and cannot be reached: {GONE_OR_BACK}")
+            who = " or ".join(sorted(set(map(name_of, silent))))
+            return NotReadyError(f"{who} may have the gateway {shown} by routes and cannot be reached: {GONE_OR_BACK}")
         return None
 
     def find_leases(self, address: int, timeout_ms: int, done: Found, *, is_wanted: bool = False) -> None:
@@ -156,8 +158,8 @@ class Explaining(Part):
         if query.is_wanted and is_owner and (ended := self.use.offered_against_gateway(query.address)):
             leases.append(ended.lease)  # the asker may not know that the machine had it by DHCP (S38)
         unready = self._confirmations.unready.get(query.address, set()) if is_owner else set()
-        is_in_doubt = self.use.doubts_gateway(query.address)
-        found = AddressFound(query.number, tuple(leases), past, tuple(sorted(unready)), is_in_doubt)
+        is_in_doubt, is_of_group = self.use.doubts_gateway(query.address), query.address in self.shared.group_at
+        found = AddressFound(query.number, tuple(leases), past, tuple(sorted(unready)), is_in_doubt, is_of_group)
         if asker == self.me:
             self._inquiries.answered(asker, found)
         else:

@@ -79,8 +79,8 @@ class Item(Struct):
     waiter: Waiter | None = None
     free_until_ms: int | None = None
     """When it stops waiting for free addresses from other hosts. Set once only resting ones are left here."""
-    asked_at: int = -1
-    """`ring_changes` when it last asked for them. It asks again after a grant, which other requests may use up."""
+    ring_changes: int = -1
+    """`Possession.ring_changes` when it last asked. It asks again after a grant, which other requests may use up."""
 
 
 class Finder(Part):
@@ -185,8 +185,8 @@ class Finder(Part):
         wanted = [self.ranges.issuable(source) for source in item.sources if self._is_open(source)]
         if item.free_until_ms is None:
             item.free_until_ms = min(self.effects.now + self.settings.donor_ms, item.since_ms + item.timeout_ms // 2)
-        if item.asked_at != self.possession.ring_changes and self.effects.now < item.free_until_ms:
-            item.asked_at = self.possession.ring_changes
+        if item.ring_changes != self.possession.ring_changes and self.effects.now < item.free_until_ms:
+            item.ring_changes = self.possession.ring_changes
             self._demand.ask_for_free(wanted)
         return self._demand.awaits_free(wanted, item.free_until_ms)
 

@@ -135,18 +135,19 @@ class Holders:
         return self._group_with(address)
 
     def doubts_gateway(self, address: int) -> bool:
-        """Whether this host knows that an address may have a holder without a lease, and is not its gateway already."""
-        is_here = address in self._strangers.own or address in self._strangers.leased_own
-        is_doubtful = address in self._possession.in_conflict or address in self._shared.group_at
-        return address in self._strangers.kept or (is_doubtful and not is_here)
+        """Whether this host has lost the lease of an address, or has a conflict there and has not had it itself."""
+        has_had = self._me in self._strangers.peers_with(address) or address in self._strangers.leased_own
+        return address in self._strangers.lost_leases or (address in self._possession.in_conflict and not has_had)
 
     def check_no_new_gateway(self, address: int) -> None:
         """Raise an error if a group is to get an address outside the ranges that a host is taking as its gateway.
 
-        If that host asks later, `doubts_gateway` refuses it. So at most one of them gets the address (S37).
+        If that host asks later, it is told of the group. So at most one of them gets the address (S37).
         """
         if self._effects.now < self._strangers.new_gateways_ms.get(address, 0):
-            raise InUseError(f"{address_text(address)} cannot be an address of a group: CNI names it as a gateway")
+            raise InUseError(
+                f"CNI has just asked for {address_text(address)} as a gateway: give the group another address"
+            )
 
     def may_keep_gateway(self, address: int) -> bool:
         """Whether a gateway that is on this host has no other holder here. A group that only waits for it is none."""

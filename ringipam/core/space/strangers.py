@@ -128,7 +128,7 @@ class Strangers:
         """The networks of `shared.named` that the daemon has looked for."""
         self.own: frozenset[int] = frozenset()
         """The addresses that this host has by itself. It tells them later, and only as many as a document holds."""
-        self.kept: frozenset[int] = frozenset()
+        self.lost_leases: frozenset[int] = frozenset()
         """Those of `own` that are on no interface of this host. A holder here has lost their leases."""
         self.macs: frozenset[str] = frozenset()
         """As `LookAround.macs`."""

@@ -128,6 +128,8 @@ class AddressFound(Body):
     """Of the owner of the address: the members that have not confirmed the latest change of its lease."""
     is_in_doubt: Added[bool] = False
     """Whether the address may have a holder that `leases` do not show."""
+    is_of_group: Added[bool] = False
+    """Whether the sender's plan gives the address to a group. Outside the ranges, that has no lease."""
 
 
 # ── replicas ─────────────────────────────────────────────────────────────────────────────────────

@@ -9,7 +9,6 @@ from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager, suppress
 from os import kill
 from pathlib import Path
-from socket import if_indextoname
 from typing import Any
 
 import trio
@@ -22,6 +21,7 @@ from ringipam.features.machines.sightings import watch_use
 from ringipam.host import Host
 from ringipam.host.upkeep import answer_to, logger, running
 from ringipam.kernel.addresses import present_addresses
+from ringipam.kernel.links import link_name
 from ringipam.model.address import Cidr, address_text, enclosing, parse_address, to_address
 from ringipam.model.config import DHCP_OWN
 from ringipam.model.lease import network as network_of
@@ -155,7 +155,7 @@ class DhcpKeeper:
         for (device, address, length), _, tag in present_addresses(self._host.table.netlink) if is_needed else ():
             network = enclosing(address, length)
             if not tag and network.family == 4 and length < 31 and not to_address(address).is_loopback:
-                found.setdefault(network, (address, if_indextoname(device)))
+                found.setdefault(network, (address, link_name(self._host.table.netlink, device)))
         for network, relay in list(self._relays.items()):
             if found.get(network) != (relay.own, relay.device):
                 self._relays.pop(network).close()

@@ -26,7 +26,7 @@ ADD_MS = 10_000
 """Timeout for space from other hosts. Runtimes give a plugin a minute or more."""
 UNDO_S = 10.0
 CHECKED_S = 5.0
-"""How long the check of a gateway counts. Its rest must last until the others have heard that this host has it."""
+"""How long the check of a gateway counts. The address must still rest when the others hear that this host has it."""
 
 _Request = Allocate | ClaimAddress
 

@@ -1,0 +1,41 @@
+"""Mutants of the rules for gateways that CNI names. Unit tests catch them, as no simulated host takes one."""
+
+from __future__ import annotations
+
+from ringipam.core.leases.explaining import Explaining
+from ringipam.core.space.holders import Holders
+from ringipam.core.space.planner import Planner
+from sim.mutants.mutant import Edit, caught_by_tests
+
+TESTED = (
+    caught_by_tests(
+        "S37",
+        "gateway-in-conflict",
+        "A host takes an address in conflict as its gateway.",
+        Edit(Holders.doubts_gateway, "address in self._possession.in_conflict", "False"),
+    ),
+    caught_by_tests(
+        "S37",
+        "gateway-over-a-lost-lease",
+        "A host takes the address of a container whose lease by routes was lost.",
+        Edit(Holders.doubts_gateway, "address in self._strangers.lost_leases", "False"),
+    ),
+    caught_by_tests(
+        "S37",
+        "gateway-over-a-ticket",
+        "A host takes an address that a silent member has by routes.",
+        Edit(Explaining._against_gateway, "verb.has_ticket", "False"),
+    ),
+    caught_by_tests(
+        "S37",
+        "gateway-overtakes-a-plan",
+        "A host takes the address of a group of which it has not heard yet.",
+        Edit(Explaining._against_gateway, "answer.is_of_group", "False"),
+    ),
+    caught_by_tests(
+        "S37",
+        "plan-overtakes-a-gateway",
+        "A group gets an address that a host is about to take as its gateway.",
+        Edit(Planner._finish, "self.use.check_no_new_gateway(address)", "pass"),
+    ),
+)
