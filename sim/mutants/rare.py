@@ -509,7 +509,7 @@ TESTED = (
         "S37",
         "new-owner-counts-as-asked",
         "A host takes a gateway whose owner it has learned of only after it has asked the members.",
-        Edit(Explaining._check_gateway, "silent | ({owner} - asked)", "silent"),
+        Edit(Explaining._check_gateway, " | ({owner} - asked)", ""),
     ),
     caught_by_tests(
         "S37",
