@@ -445,3 +445,19 @@ def test_a_group_gets_the_address_of_a_gateway_that_was_not_taken_after_all() ->
     world.run_for(20_000)
 
     assert answer(world, "h3", plan)["changes"]
+
+
+def test_a_host_whose_data_is_not_confirmed_yet_tells_new_addresses_and_withdraws_none() -> None:
+    world, _ = with_bridge()
+    assert world.owner_of("10.0.0.2") == world.owner_of("10.0.0.3") == "h1"
+    look(world, parse_address("10.0.0.2"))
+    world.hosts["h3"].settings = replace(world.hosts["h3"].settings, verify=True)
+    world.crash("h2")
+    world.crash("h3")
+    world.restart("h3")
+    world.run_for(5_000)
+
+    look(world, parse_address("10.0.0.3"))
+
+    for address in map(parse_address, ("10.0.0.2", "10.0.0.3")):
+        assert isinstance(answer(world, "h1", ClaimAddress("c1", address, 28, 5_000, is_new=True)), InUseError)

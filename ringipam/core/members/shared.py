@@ -8,6 +8,7 @@ document again and so has seen them.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping
+from contextlib import suppress
 
 from msgspec.structs import replace
 
@@ -15,7 +16,7 @@ from ringipam.core.durable import PutDocument, Stored
 from ringipam.core.effects import Effects
 from ringipam.core.members.members import Members
 from ringipam.core.settings import Settings, name_of
-from ringipam.core.space.needs import NEEDS, read_needs
+from ringipam.core.space.needs import NEEDS, extended, read_needs
 from ringipam.core.space.pools import Pools
 from ringipam.core.wire.gossip import DocumentVersion, Rumour, Seen
 from ringipam.core.wire.limits import COUNTER_MAX, REPLACED_MAX
@@ -95,6 +96,17 @@ class SharedDocuments:
         if any(map(self._has_too_many, new)) or len(new) > DOCUMENTS_MAX:
             raise RequestError("too many names have been used, some for deleted ones: reuse one of them")
         self.learn([self._next(name, content) for name, content in contents.items()], self._me)
+
+    def tell_addresses(self, kind: str, content: str, *, is_on_hold: bool) -> bool:
+        """Change this host's document of the kind `NEEDS` or `TWICE`. Returns whether it differed."""
+        name = f"{kind}{self._me}"
+        told = self.contents.get(name, "")
+        if is_on_hold and content != told:
+            content = extended(told, content) if self.compared else told
+        if content != told:
+            with suppress(RequestError):  # there are too many names
+                self.change({name: content})
+        return content != told
 
     def _next(self, name: str, content: str) -> DocumentVersion:
         known = self.documents.get(name, ())

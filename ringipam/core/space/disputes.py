@@ -6,7 +6,6 @@ DHCP servers are told too, if a machine has one. An operator resolves the confli
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
-from contextlib import suppress
 from hashlib import blake2b
 from typing import NamedTuple
 
@@ -25,7 +24,6 @@ from ringipam.core.state import State
 from ringipam.core.wire.claims import Segment
 from ringipam.core.wire.leases import StoreLasting
 from ringipam.core.wire.space import Denial, Dispute, Disputed
-from ringipam.errors import RequestError
 from ringipam.model.address import ALL_ADDRESSES, Cidr, Range
 
 TELL_INTERVAL_MS = 5_000
@@ -114,15 +112,13 @@ class Disputes(Part):
             self._tell()
         if not self.history.fenced:
             self._claim_carried()
-        if not self.history.on_hold and (self.possession.conflicts or self.shared.twice.get(self.me)):
+        if not self.history.fenced and (self.possession.conflicts or self.shared.twice.get(self.me)):
             self._tell_servers()
 
     def _tell_servers(self) -> None:
         """Name the addresses of machines that are leased here too. No DHCP server begins to offer them (S30)."""
-        name, content = f"{TWICE}{self.me}", write_needs([dict.fromkeys(self.use.beside_machines(), LEASED)])
-        if self.shared.contents.get(name, "") != content:
-            with suppress(RequestError):  # there are too many names
-                self.shared.change({name: content})
+        content = write_needs([dict.fromkeys(self.use.beside_machines(), LEASED)])
+        self.shared.tell_addresses(TWICE, content, is_on_hold=bool(self.history.on_hold))
 
     # ── leases at addresses of other owners ──────────────────────────────────────────────────────
 

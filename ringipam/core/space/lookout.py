@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Container, Iterable
-from contextlib import suppress
 
 from ringipam.api.host import LookAround, ToSearch
 from ringipam.core.durable import DropMeta, Stored
@@ -11,7 +10,6 @@ from ringipam.core.part import Part, Verbs
 from ringipam.core.space.needs import BRIDGE, FOUND, HAD, HAD_MS, LEFT_MACHINES, NEEDS, OFFERED, OWN, TALKS, write_needs
 from ringipam.core.state import State
 from ringipam.core.waiting import Waiting
-from ringipam.errors import RequestError
 from ringipam.model.address import parse_address, to_address
 from ringipam.model.lease import GATEWAY, STATIC, Lease, spare_pool
 
@@ -144,13 +142,13 @@ class Lookout(Part):
         return holder.lease if holder is not None else None
 
     def _tell(self) -> None:
-        name = f"{NEEDS}{self.me}"
-        if self.effects.now < self._tell_ms:
+        history = self.history
+        if self.effects.now < self._tell_ms or not self.possession.cluster:
             return
-        if self.possession.cluster and not self.history.on_hold and self.shared.contents.get(name, "") != self._needs:
+        if history.fenced or history.recovering or history.hold_passes:  # only `--on-restart verify` waits for long
+            return
+        if self.shared.tell_addresses(NEEDS, self._needs, is_on_hold=bool(history.on_hold)):
             self._tell_ms = self.effects.now + TELL_MS
-            with suppress(RequestError):  # there are too many names: the others see the address of this host anyway
-                self.shared.change({name: self._needs})
 
     def _check(self, *, at_once: bool = False) -> None:
         if self.strangers.is_watched:

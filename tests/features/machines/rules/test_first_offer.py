@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from unittest.mock import patch
 
 import pytest
 from holders import answer, leased
 from test_holder_rings import give_up, two_rings
 
-from ringipam.api.cluster import Apply, RemovePeers
+from ringipam.api.cluster import Apply, Connect, Rejoin, RemovePeers
 from ringipam.api.leases import ClaimAddress, Leased, Release
 from ringipam.api.views import ShowStatus
 from ringipam.core.leases.register import ONLY_HERE
@@ -384,3 +385,28 @@ def test_s30_an_address_does_not_become_free_while_a_server_offers_it_that_has_b
     assert world.hosts[owner].disk.durable.register[address].held
     assert answer(world, owner, Release("machine:m1")).leases
     assert servers.offers == {"h1": {}, "h2": {}}
+
+
+def test_s30_a_host_whose_data_is_not_confirmed_yet_holds_an_offer_back_too() -> None:
+    (world, _), address = two_rings(), SPAN.start + 3
+    leased(answer(world, "h4", ClaimAddress("container", address, SPAN.prefix_len, 8_000)))
+    answer(world, "h1", PutMachine("m1", MAC))
+    leased(answer(world, "h1", ClaimAddress("machine:m1", address, SPAN.prefix_len, 8_000)))
+    servers = Servers(world, world.stream("faults"), "h1")
+    answer(world, "h1", Apply(Plan(pool={POOL: Pool(str(SPAN), announce=("dhcp",))})))
+    world.run_for(30_000)
+    assert servers.offers["h1"] == {address: MAC}
+    world.crash("h3")
+    answer(world, "h4", Connect("h1:6783"))
+    world.run_for(3_000)
+    answer(world, "h4", Rejoin())
+    world.run_for(1_000)
+    world.hosts["h4"].settings = replace(world.hosts["h4"].settings, verify=True)
+
+    for host in "h4", "h1":
+        world.crash(host)
+        world.restart(host)
+        world.run_for(10_000)
+
+    assert "waiting for h3" in answer(world, "h4", ShowStatus())["reason"]
+    assert servers.offers["h1"] == {}
