@@ -5,6 +5,7 @@ It is for long campaigns, needs a C compiler and takes some minutes. No release 
 
 from __future__ import annotations
 
+import os
 import re
 import shutil
 import subprocess
@@ -45,6 +46,7 @@ def build(directory: Path) -> None:
     done = subprocess.run(
         [sys.executable, "-m", "mypyc", *_modules(directory)],
         cwd=directory,
+        env={"MYPYC_OPT_LEVEL": "1", "MYPYC_DEBUG_LEVEL": "0", **os.environ},  # more only makes compiling slower
         capture_output=True,
         text=True,
         check=False,
