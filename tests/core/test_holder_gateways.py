@@ -14,6 +14,7 @@ from ringipam.api.cluster import Apply, Leave, RemovePeers
 from ringipam.api.host import CheckGateway, GatewayAllowed, LookAround
 from ringipam.api.leases import Allocate, AllocateBlock, ClaimAddress, Leased, Release
 from ringipam.core.space.needs import OWN
+from ringipam.core.wire.gossip import Rumour
 from ringipam.errors import InUseError, NotReadyError
 from ringipam.model.address import Range, parse_address
 from ringipam.model.config import parse_init
@@ -461,3 +462,40 @@ def test_a_host_whose_data_is_not_confirmed_yet_tells_new_addresses_and_withdraw
 
     for address in map(parse_address, ("10.0.0.2", "10.0.0.3")):
         assert isinstance(answer(world, "h1", ClaimAddress("c1", address, 28, 5_000, is_new=True)), InUseError)
+
+
+def test_an_owner_that_may_have_forgotten_a_lease_allows_no_new_gateway() -> None:
+    world, gateway = with_bridge()
+    world.hosts["h3"].settings = replace(world.hosts["h3"].settings, verify=True)
+    world.crash("h2")
+    world.crash("h3")
+    world.restart("h3")
+    world.run_for(15_000)
+
+    assert "h3 owns the gateway" in str(answer(world, "h1", CheckGateway(gateway.at + 1)))
+
+    world.restart("h2")
+    world.run_for(5_000)
+    assert answer(world, "h1", CheckGateway(gateway.at + 1)) == GatewayAllowed(is_certain=True)
+
+
+def test_a_lease_that_was_lost_twice_does_not_look_like_the_gateway_of_a_former_peer() -> None:
+    world, _ = with_bridge()
+    address = parse_address("10.60.0.1")
+    for _ in range(2):
+        lose_disk(world, "h3")
+        world.ask("h3", LookAround((), (), {}, {}, kept=frozenset([address])))
+        world.run_for(7_000)
+
+        assert isinstance(answer(world, "h1", CheckGateway(address)), NotReadyError)
+
+
+def test_a_host_that_has_missed_a_grant_does_not_take_the_word_of_the_former_owner() -> None:
+    world, address = World(address_range="10.0.0.0/28", checked=False), parse_address("10.0.0.2")
+    leased(answer(world, "h1", Allocate("first", None, 20_000)))
+    world.run_for(5_000)
+    world.network.unsaid = frozenset([Rumour])
+    leased(answer(world, "h3", ClaimAddress("web", address, 28, 20_000, class_="container")))
+    world.crash("h3")
+
+    assert isinstance(answer(world, "h2", CheckGateway(address, timeout_ms=30)), NotReadyError)

@@ -13,6 +13,7 @@ from ringipam.api.leases import LeaseReport
 from ringipam.api.views import ExplanationReport, PastLeaseReport, Why
 from ringipam.core.events import FindPastLeases
 from ringipam.core.exchange import Exchange, Exchanges
+from ringipam.core.gossip.antientropy import segments_in
 from ringipam.core.leases.confirmations import Confirmations
 from ringipam.core.leases.finder import may_still_use
 from ringipam.core.leases.silence import GONE_OR_BACK
@@ -22,7 +23,7 @@ from ringipam.core.state import State
 from ringipam.core.waiting import Waiting
 from ringipam.core.wire.leases import AddressFound, AddressQuery, PastLease
 from ringipam.errors import InUseError, NotReadyError, RingIpamError
-from ringipam.model.address import address_text
+from ringipam.model.address import Range, address_text
 from ringipam.model.lease import SPARE, Lease, age_text, as_claimed, machine_of
 from ringipam.model.plan import description_in
 
@@ -92,14 +93,19 @@ class Explaining(Part):
             return NotReadyError(f"the plan of another host gives the gateway {shown} to a group: name another")
         doubters = [self.me] if self.use.doubts_gateway(address) else []
         doubters += sorted(peer for peer, answer in inquiry.answers.items() if answer.is_in_doubt)
-        if doubters and not self.use.is_gateway_already(address, *doubters):
+        if doubters and not self.use.is_gateway_elsewhere(address, doubters):
             return NotReadyError(f"the gateway {shown} may be in use: see `ringipam status` on {name_of(doubters[0])}")
         if owner in silent and not self.use.is_gateway_already(address, owner):
-            return NotReadyError(f"{name_of(owner)} owns the gateway {shown} and cannot be reached: {GONE_OR_BACK}")
+            return NotReadyError(f"{name_of(owner)} owns the gateway {shown} and {self._why_silent([owner])}")
         if verb.has_ticket and silent and not leases and not self.use.is_gateway_already(address, *silent):
             who = " or ".join(sorted(set(map(name_of, silent))))
-            return NotReadyError(f"{who} may have the gateway {shown} by routes and cannot be reached: {GONE_OR_BACK}")
+            return NotReadyError(f"{who} may have the gateway {shown} by routes and {self._why_silent(silent)}")
         return None
+
+    def _why_silent(self, peers: Iterable[str]) -> str:
+        if any(map(self.members.reachable, peers)):
+            return "has not answered: try again, or see `ringipam status` there"
+        return f"cannot be reached: {GONE_OR_BACK}"
 
     def find_leases(self, address: int, timeout_ms: int, done: Found, *, is_wanted: bool = False) -> None:
         """Call `done` with the leases of an address on all hosts that can be reached.
@@ -142,6 +148,12 @@ class Explaining(Part):
     def asked(self, sender: str, query: AddressQuery) -> None:
         if query.is_wanted:
             self.use.await_host(query.address, is_gateway=query.is_gateway)
+        if query.is_gateway and self.history.on_hold and not self._leases_at(query.address):
+            return  # it may have forgotten a lease, so it counts as silent
+        if query.is_gateway and not self.history.on_hold and self.possession.ring.at(query.address).owner:
+            # The sender may have missed a grant to a host that is silent now.
+            for page in segments_in(self.possession.ring, [Range(query.address, query.address + 1)]):
+                self.effects.send(sender, page)
         if len(self._reads) < READS_MAX and (sender, query) not in self._reads.values():  # it is repeated
             self._counter += 1
             self._reads[self._counter] = sender, query

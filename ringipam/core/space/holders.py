@@ -249,6 +249,10 @@ class Holders:
         """
         return bool(self._strangers.peers_with(address).difference(apart_from))
 
+    def is_gateway_elsewhere(self, address: int, peers: Iterable[str]) -> bool:
+        """The same, also without the former peers of these. Each has told the address of a lost lease as its own."""
+        return not set(map(name_of, self._strangers.peers_with(address))) <= set(map(name_of, peers))
+
     def held(self, start: int, end: int) -> list[Lease]:
         """All leases that cover an address of `[start, end)`: of this host, or lasting ones."""
         blocks = (lease for lease in self._leases.blocks_within(start, end) if lease.at < start)
