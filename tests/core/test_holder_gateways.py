@@ -499,3 +499,26 @@ def test_a_host_that_has_missed_a_grant_does_not_take_the_word_of_the_former_own
     world.crash("h3")
 
     assert isinstance(answer(world, "h2", CheckGateway(address, timeout_ms=30)), NotReadyError)
+
+
+def test_a_fenced_host_takes_no_new_gateway_as_it_would_tell_nobody() -> None:
+    world, _ = with_bridge()
+    old, new = parse_address("10.60.0.1"), parse_address("10.61.0.1")
+    had(world, "h3", old)
+    world.crash("h3")
+    world.hosts["h3"].disk.durable.meta["fenced"] = "its disk was rolled back"
+    world.restart("h3")
+    world.run_for(5_000)
+
+    assert "rolled back" in str(answer(world, "h3", CheckGateway(new)))
+    assert isinstance(answer(world, "h3", CheckGateway(old)), GatewayAllowed)
+
+
+def test_no_user_claims_a_gateway_that_a_host_is_about_to_take() -> None:
+    world, address = World(address_range="10.0.0.0/28", copies=2, checked=False), parse_address("10.0.0.2")
+    leased(answer(world, "h1", Allocate("first", None, 20_000)))
+    world.run_for(5_000)
+    answer(world, "h3", CheckGateway(address))
+
+    assert isinstance(answer(world, "h2", ClaimAddress("user:ann", address, 28, 5_000)), InUseError)
+    leased(answer(world, "h2", ClaimAddress("router", address, 28, 5_000)))

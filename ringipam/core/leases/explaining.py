@@ -95,6 +95,9 @@ class Explaining(Part):
         doubters += sorted(peer for peer, answer in inquiry.answers.items() if answer.is_in_doubt)
         if doubters and not self.use.is_gateway_elsewhere(address, doubters):
             return NotReadyError(f"the gateway {shown} may be in use: see `ringipam status` on {name_of(doubters[0])}")
+        is_new = not (self.use.is_gateway_already(address) or leases or address in self.strangers.own)
+        if is_new and self.history.fenced and not self.members.gone(self.me):  # it tells nobody of its addresses
+            return NotReadyError(f"this host cannot take {shown} as a new gateway: {self.history.fenced}")
         if owner in silent and not self.use.is_gateway_already(address, owner):
             return NotReadyError(f"{name_of(owner)} owns the gateway {shown} and {self._why_silent([owner])}")
         if verb.has_ticket and silent and not leases and not self.use.is_gateway_already(address, *silent):
