@@ -50,7 +50,8 @@ class CheckGateway(Request[GatewayAllowed], frozen=True):
     """Ask whether this host may put an address on its own interface, as the gateway of containers."""
 
     address: int
-    timeout_ms: int = 2_000
+    timeout_ms: int = 3_000
+    """Longer than the 2 s after its start in which a host does not answer."""
     is_taken: bool = False
     """It was allowed before, and the address is on this host now. That can be for another holder, such as a group."""
     has_ticket: bool = False

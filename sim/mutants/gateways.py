@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from ringipam.core.leases.explaining import Explaining
+from ringipam.core.leases.finder import Finder
 from ringipam.core.space.holders import Holders
 from ringipam.core.space.planner import Planner
 from sim.mutants.mutant import Edit, caught_by_tests
@@ -37,5 +38,29 @@ TESTED = (
         "plan-overtakes-a-gateway",
         "A group gets an address that a host is about to take as its gateway.",
         Edit(Planner._finish, "self.use.check_no_new_gateway(address)", "pass"),
+    ),
+    caught_by_tests(
+        "S37",
+        "gateway-by-an-old-disk",
+        "An owner that may have forgotten a lease allows a gateway.",
+        Edit(Explaining._check_gateway, "answer.may_have_forgotten", "False"),
+    ),
+    caught_by_tests(
+        "S37",
+        "gateway-by-a-former-owner",
+        "A host that has missed a grant asks only the former owner.",
+        Edit(Explaining.asked, "self.effects.send(sender, page)", "pass"),
+    ),
+    caught_by_tests(
+        "S37",
+        "gateway-of-a-fenced-host",
+        "A fenced host takes a new gateway, and tells nobody.",
+        Edit(Explaining._against_gateway, "if is_new and", "if False and"),
+    ),
+    caught_by_tests(
+        "S37",
+        "user-overtakes-a-gateway",
+        "A user claims an address that a host is about to take as its gateway.",
+        Edit(Finder._without_stranger, "self.use.check_no_new_gateway(verb.address)", "pass"),
     ),
 )

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from copy import deepcopy
 from dataclasses import replace
 from itertools import product
 
@@ -463,6 +464,11 @@ def test_a_host_whose_data_is_not_confirmed_yet_tells_new_addresses_and_withdraw
     for address in map(parse_address, ("10.0.0.2", "10.0.0.3")):
         assert isinstance(answer(world, "h1", ClaimAddress("c1", address, 28, 5_000, is_new=True)), InUseError)
 
+    world.restart("h2")
+    world.run_for(10_000)
+    look(world)
+    leased(answer(world, "h1", ClaimAddress("c1", parse_address("10.0.0.3"), 28, 5_000, is_new=True)))
+
 
 def test_an_owner_that_may_have_forgotten_a_lease_allows_no_new_gateway() -> None:
     world, gateway = with_bridge()
@@ -512,6 +518,9 @@ def test_a_fenced_host_takes_no_new_gateway_as_it_would_tell_nobody() -> None:
 
     assert "rolled back" in str(answer(world, "h3", CheckGateway(new)))
     assert isinstance(answer(world, "h3", CheckGateway(old)), GatewayAllowed)
+    elsewhere = world.ask("h1", CheckGateway(new))
+    world.run_for(200)
+    assert isinstance(elsewhere.answer, GatewayAllowed), "it holds up no other host"
 
 
 def test_no_user_claims_a_gateway_that_a_host_is_about_to_take() -> None:
@@ -522,3 +531,36 @@ def test_no_user_claims_a_gateway_that_a_host_is_about_to_take() -> None:
 
     assert isinstance(answer(world, "h2", ClaimAddress("user:ann", address, 28, 5_000)), InUseError)
     leased(answer(world, "h2", ClaimAddress("router", address, 28, 5_000)))
+
+
+def test_two_old_disks_do_not_withdraw_what_a_host_has_told_since() -> None:
+    (world, _), address = with_bridge(), parse_address("10.0.0.2")
+    snapshots = {name: deepcopy(world.hosts[name].disk.durable) for name in ("h2", "h3")}
+    look(world, address)
+    for name in world.hosts:
+        world.crash(name)
+    for name, snapshot in snapshots.items():
+        host = world.hosts[name]
+        host.disk.durable, host.settings = snapshot, replace(host.settings, verify=True)
+        world.restart(name)
+    world.run_for(8_000)
+    look(world, address + 1)
+    look(world, address + 1, address + 2)
+    world.restart("h1")
+    world.run_for(20_000)
+
+    assert isinstance(answer(world, "h1", ClaimAddress("c1", address, 28, 5_000, is_new=True)), InUseError)
+
+
+def test_a_gateway_waits_for_an_owner_that_has_just_started() -> None:
+    world, gateway = with_bridge()
+    world.crash("h2")
+    world.crash("h3")
+    world.restart("h3")
+    world.run_for(100)
+
+    request = world.ask("h1", CheckGateway(gateway.at + 1))
+    world.run_for(1_000)
+    assert request.open
+    world.run_for(2_500)
+    assert request.answer == GatewayAllowed(is_certain=True)

@@ -73,6 +73,7 @@ class Explaining(Part):
         def found(inquiry: Exchange[AddressFound]) -> None:
             owner = self.possession.ring.at(address).owner
             silent = {*inquiry.silent} | ({owner} - asked)  # it has joined without this host's knowledge
+            silent.update(peer for peer, answer in inquiry.answers.items() if answer.may_have_forgotten)
             is_certain = owner not in silent if owner else self.possession.complete() and not silent
             refusal = self._against_gateway(verb, inquiry, silent)
             self.effects.reply(request, refusal or GatewayAllowed(is_certain and not was_on_hold))
@@ -93,7 +94,7 @@ class Explaining(Part):
             return NotReadyError(f"the plan of another host gives the gateway {shown} to a group: name another")
         doubters = [self.me] if self.use.doubts_gateway(address) else []
         doubters += sorted(peer for peer, answer in inquiry.answers.items() if answer.is_in_doubt)
-        if doubters and not self.use.is_gateway_elsewhere(address, doubters):
+        if doubters and not self.use.is_gateway_on_other_host(address, doubters):
             return NotReadyError(f"the gateway {shown} may be in use: see `ringipam status` on {name_of(doubters[0])}")
         is_new = not (self.use.is_gateway_already(address) or leases or address in self.strangers.own)
         if is_new and self.history.fenced and not self.members.gone(self.me):  # it tells nobody of its addresses
@@ -107,7 +108,7 @@ class Explaining(Part):
 
     def _why_silent(self, peers: Iterable[str]) -> str:
         if any(map(self.members.reachable, peers)):
-            return "has not answered: try again, or see `ringipam status` there"
+            return "cannot say who has it: try again, or see `ringipam status` there"
         return f"cannot be reached: {GONE_OR_BACK}"
 
     def find_leases(self, address: int, timeout_ms: int, done: Found, *, is_wanted: bool = False) -> None:
@@ -151,8 +152,8 @@ class Explaining(Part):
     def asked(self, sender: str, query: AddressQuery) -> None:
         if query.is_wanted:
             self.use.await_host(query.address, is_gateway=query.is_gateway)
-        if query.is_gateway and self.history.on_hold and not self._leases_at(query.address):
-            return  # it may have forgotten a lease, so it counts as silent
+        if query.is_gateway and self.history.hold_passes:
+            return  # when the question is repeated, this host knows whether its disk is old
         if query.is_gateway and not self.history.on_hold and self.possession.ring.at(query.address).owner:
             # The sender may have missed a grant to a host that is silent now.
             for page in segments_in(self.possession.ring, [Range(query.address, query.address + 1)]):
@@ -174,7 +175,10 @@ class Explaining(Part):
             leases.append(ended.lease)  # the asker may not know that the machine had it by DHCP (S38)
         unready = self._confirmations.unready.get(query.address, set()) if is_owner else set()
         is_in_doubt, is_of_group = self.use.doubts_gateway(query.address), query.address in self.shared.group_at
-        found = AddressFound(query.number, tuple(leases), past, tuple(sorted(unready)), is_in_doubt, is_of_group)
+        is_unsure = bool(self.history.fenced) or (self.history.unconfirmed and self.history.trusts_from_ms is None)
+        found = AddressFound(
+            query.number, tuple(leases), past, tuple(sorted(unready)), is_in_doubt, is_of_group, is_unsure
+        )
         if asker == self.me:
             self._inquiries.answered(asker, found)
         else:

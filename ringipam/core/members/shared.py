@@ -16,7 +16,7 @@ from ringipam.core.durable import PutDocument, Stored
 from ringipam.core.effects import Effects
 from ringipam.core.members.members import Members
 from ringipam.core.settings import Settings, name_of
-from ringipam.core.space.needs import NEEDS, extended, read_needs
+from ringipam.core.space.needs import NEEDS, OWN, read_needs, write_needs
 from ringipam.core.space.pools import Pools
 from ringipam.core.wire.gossip import DocumentVersion, Rumour, Seen
 from ringipam.core.wire.limits import COUNTER_MAX, REPLACED_MAX
@@ -37,6 +37,8 @@ ADDING = "adding/"
 """The documents about coordinators that may have added a range. Members write them while they wait for the outcome."""
 FORMER = "former/"
 """The documents that name peers whose leases another one has restored. Such a peer deletes its own if it runs again."""
+FURTHER = "/more"
+"""The end of the name of a document with the addresses that a host has told while it was on hold."""
 TWICE = "twice/"
 """The documents in which each peer names the addresses of machines that somebody else has on its host."""
 MANY = MACHINE, NEEDS, KEPT, FORMER, TWICE
@@ -98,15 +100,27 @@ class SharedDocuments:
         self.learn([self._next(name, content) for name, content in contents.items()], self._me)
 
     def tell_addresses(self, kind: str, content: str, *, is_on_hold: bool) -> bool:
-        """Change this host's document of the kind `NEEDS` or `TWICE`. Returns whether it differed."""
-        name = f"{kind}{self._me}"
-        told = self.contents.get(name, "")
-        if is_on_hold and content != told:
-            content = extended(told, content) if self.compared else told
-        if content != told:
-            with suppress(RequestError):  # there are too many names
-                self.change({name: content})
-        return content != told
+        """Change this host's document of the kind `NEEDS` or `TWICE`. Returns whether there was something to tell.
+
+        A host on hold may have an old disk, and must not replace a newer document. So it tells further addresses in a
+        second one, once it has heard a member.
+        """
+        name, further = f"{kind}{self._me}", f"{kind}{self._me}{FURTHER}"
+        wanted = {name: content, further: ""}
+        if is_on_hold:
+            told = read_needs(self.contents.get(name, ""))
+            new = {at: use for at, use in read_needs(content).items() if at not in told or use == OWN != told[at]}
+            wanted = {further: write_needs([new])} if self.compared else {}
+        changes = {one: text for one, text in wanted.items() if self.contents.get(one, "") != text}
+        with suppress(RequestError):  # there are too many names
+            self.change(changes)
+        return bool(changes)
+
+    def _addresses_in(self, name: str) -> dict[int, str]:
+        """The addresses in both documents of `tell_addresses`, by the name of either."""
+        name = name.removesuffix(FURTHER)
+        told, further = (read_needs(self.contents.get(one, "")) for one in (name, f"{name}{FURTHER}"))
+        return told | {at: use for at, use in further.items() if told.get(at) != OWN}
 
     def _next(self, name: str, content: str) -> DocumentVersion:
         known = self.documents.get(name, ())
@@ -192,10 +206,10 @@ class SharedDocuments:
         elif kind == ADDING[:-1]:
             self._adding[own] = read_subnets(versions[0].content)
         elif kind == NEEDS[:-1]:
-            self.needs[own] = read_needs(versions[0].content)
+            self.needs[own.removesuffix(FURTHER)] = self._addresses_in(name)
             self.needs_changes += 1
         elif kind == TWICE[:-1]:
-            self.twice[own] = read_needs(versions[0].content)
+            self.twice[own.removesuffix(FURTHER)] = self._addresses_in(name)
 
     def _read_plan(self) -> None:
         plan = read_documents(self.contents)

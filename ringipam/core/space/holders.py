@@ -145,7 +145,9 @@ class Holders:
         If that host asks later, it is told of the holder. So at most one of them gets the address (S37).
         """
         if self._effects.now < self._strangers.new_gateways_ms.get(address, 0):
-            raise InUseError(f"CNI has just asked for {address_text(address)} as a gateway: choose another address")
+            raise InUseError(
+                f"CNI has just asked for {address_text(address)} as a gateway: choose another address, or wait 30 s"
+            )
 
     def may_keep_gateway(self, address: int) -> bool:
         """Whether a gateway that is on this host has no other holder here. A group that only waits for it is none."""
@@ -247,8 +249,8 @@ class Holders:
         """
         return bool(self._strangers.peers_with(address).difference(apart_from))
 
-    def is_gateway_elsewhere(self, address: int, peers: Iterable[str]) -> bool:
-        """The same, also without the former peers of these. Each has told the address of a lost lease as its own."""
+    def is_gateway_on_other_host(self, address: int, peers: Iterable[str]) -> bool:
+        """Like `is_gateway_already`, but compares host names. Former peers also list the address of a lost lease."""
         return not set(map(name_of, self._strangers.peers_with(address))) <= set(map(name_of, peers))
 
     def held(self, start: int, end: int) -> list[Lease]:

@@ -145,7 +145,7 @@ class Lookout(Part):
         history = self.history
         if self.effects.now < self._tell_ms or not self.possession.cluster:
             return
-        if history.fenced or history.recovering or history.hold_passes:  # only `--on-restart verify` waits for long
+        if history.fenced or history.recovering or history.hold_passes:  # the last two end within seconds
             return
         if self.shared.tell_addresses(NEEDS, self._needs, is_on_hold=bool(history.on_hold)):
             self._tell_ms = self.effects.now + TELL_MS

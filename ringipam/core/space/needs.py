@@ -47,17 +47,6 @@ def write_needs(parts: Iterable[Mapping[int, str]]) -> str:
     return json.encode({use: " ".join(texts) for use, texts in found.items()}).decode() if found else ""
 
 
-def extended(told: str, content: str) -> str:
-    """Return a document with the new addresses of `content`, and all that it had.
-
-    A host whose data is not confirmed may have an old disk. So it warns of further addresses, and withdraws none.
-    """
-    before, now = read_needs(told), read_needs(content)
-    kept = {at: OWN if now.get(at) == OWN else use for at, use in before.items()}
-    new = {at: use for at, use in now.items() if at not in before}
-    return write_needs([kept, new]) if new or kept != before else told
-
-
 def read_needs(content: str) -> dict[int, str]:
     """Return the addresses that a host needs itself, and what for."""
     needs: dict[int, str] = {}

@@ -130,6 +130,8 @@ class AddressFound(Body):
     """Whether the address may have a holder that `leases` do not show."""
     is_of_group: Added[bool] = False
     """Whether the sender's plan gives the address to a group. Outside the ranges, that has no lease."""
+    may_have_forgotten: Added[bool] = False
+    """Whether the sender is fenced, or waits without a limit for its data to be confirmed."""
 
 
 # ── replicas ─────────────────────────────────────────────────────────────────────────────────────
