@@ -14,6 +14,7 @@ from test_replicas import world_of
 from ringipam.api.cluster import Apply, Leave, RemovePeers
 from ringipam.api.host import CheckGateway, GatewayAllowed, LookAround
 from ringipam.api.leases import Allocate, AllocateBlock, ClaimAddress, Leased, Release
+from ringipam.api.views import Why
 from ringipam.core.space.needs import OWN
 from ringipam.core.wire.gossip import Rumour
 from ringipam.errors import InUseError, NotReadyError
@@ -479,10 +480,20 @@ def test_an_owner_that_may_have_forgotten_a_lease_allows_no_new_gateway() -> Non
     world.run_for(15_000)
 
     assert "h3 owns the gateway" in str(answer(world, "h1", CheckGateway(gateway.at + 1)))
+    assert "h3 may have forgotten a lease" in answer(world, "h1", Why(gateway.at + 1))["free"]
 
     world.restart("h2")
     world.run_for(5_000)
     assert answer(world, "h1", CheckGateway(gateway.at + 1)) == GatewayAllowed(is_certain=True)
+
+
+def test_the_refusal_does_not_propose_to_remove_the_former_peer_of_a_running_host() -> None:
+    world = World(address_range="10.0.0.0/28", copies=2, checked=False)
+    lease = leased(answer(world, "h3", Allocate("c1", None, 20_000)))
+    world.run_for(5_000)
+    lose_disk(world, "h3")
+
+    assert "may have lost leases" in str(answer(world, "h1", CheckGateway(lease.at + 1)))
 
 
 def test_a_lease_that_was_lost_twice_does_not_look_like_the_gateway_of_a_former_peer() -> None:

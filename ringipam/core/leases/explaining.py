@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Collection, Iterable
 from functools import partial
 from itertools import chain
 
@@ -106,7 +106,9 @@ class Explaining(Part):
             return NotReadyError(f"{who} may have the gateway {shown} by routes and {self._why_silent(silent)}")
         return None
 
-    def _why_silent(self, peers: Iterable[str]) -> str:
+    def _why_silent(self, peers: Collection[str]) -> str:
+        if any(map(self.shared.successor_of, peers)):
+            return "may have lost leases: see `ringipam status`"
         if any(map(self.members.reachable, peers)):
             return "cannot say who has it: try again, or see `ringipam status` there"
         return f"cannot be reached: {GONE_OR_BACK}"
@@ -222,7 +224,7 @@ class Explaining(Part):
                 pool=self.pools.of(address) or None,
                 owner=name_of(owner) or None,
                 leases=list(map(LeaseReport.of, leases)),
-                free=None if leases else self._why_free(address, owner),
+                free=None if leases else self._why_free(address, owner, inquiry.answers.get(owner)),
                 waits_for=sorted(map(name_of, unready)) if ending else [],
                 past=[PastLeaseReport(*one) for one in past],
                 missing=sorted(map(self.members.title, {*inquiry.silent, *silent})),
@@ -246,7 +248,7 @@ class Explaining(Part):
         users = " and ".join(filter(None, [f"the group {group}" if group else "", self.use.stranger(address)]))
         return f"{users} ({IN_DOUBT})" if users and address in self.possession.in_conflict else users
 
-    def _why_free(self, address: int, owner: str) -> str:
+    def _why_free(self, address: int, owner: str, owners_answer: AddressFound | None) -> str:
         """What becomes of an address that nobody is known to have."""
         where = self.ranges.of(address)
         if user := self._user(address):
@@ -255,6 +257,8 @@ class Explaining(Part):
             return f"it lies outside {self.ranges}" if self.ranges.all else "this host has no ring"
         if address in self.possession.in_conflict:
             return IN_DOUBT
+        if owners_answer is not None and owners_answer.may_have_forgotten:
+            return f"but {name_of(owner)} may have forgotten a lease: see `ringipam status` there"
         if address not in where.issuable:
             return f"it is an end of {where}, which is never issued"
         rest = next(iter(self.use.resting(address, address + 1)), None) if owner == self.me else None
