@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from ringipam.core.leases.explaining import Explaining
-from ringipam.core.leases.finder import Finder
 from ringipam.core.space.holders import Holders
 from ringipam.core.space.planner import Planner
 from sim.mutants.mutant import Edit, caught_by_tests
@@ -56,11 +55,5 @@ TESTED = (
         "gateway-of-a-fenced-host",
         "A fenced host takes a new gateway, and tells nobody.",
         Edit(Explaining._against_gateway, "if is_new and", "if False and"),
-    ),
-    caught_by_tests(
-        "S37",
-        "user-overtakes-a-gateway",
-        "A user claims an address that a host is about to take as its gateway.",
-        Edit(Finder._without_stranger, "self.use.check_no_new_gateway(verb.address)", "pass"),
     ),
 )

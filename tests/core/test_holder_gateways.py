@@ -534,16 +534,6 @@ def test_a_fenced_host_takes_no_new_gateway_as_it_would_tell_nobody() -> None:
     assert isinstance(elsewhere.answer, GatewayAllowed), "it holds up no other host"
 
 
-def test_no_user_claims_a_gateway_that_a_host_is_about_to_take() -> None:
-    world, address = World(address_range="10.0.0.0/28", copies=2, checked=False), parse_address("10.0.0.2")
-    leased(answer(world, "h1", Allocate("first", None, 20_000)))
-    world.run_for(5_000)
-    answer(world, "h3", CheckGateway(address))
-
-    assert isinstance(answer(world, "h2", ClaimAddress("user:ann", address, 28, 5_000)), InUseError)
-    leased(answer(world, "h2", ClaimAddress("router", address, 28, 5_000)))
-
-
 def test_two_old_disks_do_not_withdraw_what_a_host_has_told_since() -> None:
     (world, _), address = with_bridge(), parse_address("10.0.0.2")
     snapshots = {name: deepcopy(world.hosts[name].disk.durable) for name in ("h2", "h3")}

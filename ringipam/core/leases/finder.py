@@ -377,7 +377,6 @@ class Finder(Part):
         if not verb.id.startswith(("group:", GATEWAY)):
             if lasting_class(verb.id):
                 self.use.check_not_shared(verb.address)
-                self.use.check_no_new_gateway(verb.address)
                 self.use.check_hardware(verb.address, verb.id)
             self.use.check_not_of_another(verb.address, verb.address + 1)
         if is_new and (user := self.use.stranger(verb.address)):

@@ -140,9 +140,9 @@ class Holders:
         return address in self._strangers.lost_leases or (address in self._possession.in_conflict and not has_had)
 
     def check_no_new_gateway(self, address: int) -> None:
-        """Raise an error if a group, user or machine is to get an address that a host is taking as its gateway.
+        """Raise an error if a group is to get an address outside the ranges that a host is taking as its gateway.
 
-        If that host asks later, it is told of the holder. So at most one of them gets the address (S37).
+        If that host asks later, it is told of the group. So at most one of them gets the address (S37).
         """
         if self._effects.now < self._strangers.new_gateways_ms.get(address, 0):
             raise InUseError(

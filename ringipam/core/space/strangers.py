@@ -141,7 +141,7 @@ class Strangers:
         self.expected_ms: dict[int, int] = {}
         """Addresses outside the ranges that a member has asked about, for a gateway or group → until when they rest."""
         self.new_gateways_ms: dict[int, int] = {}
-        """Addresses that a host has asked for as its gateway → until when no group, user or machine gets them."""
+        """Those that a host has asked for as its gateway → until when no group gets them."""
         self._needed_for: object = None
         self._needed: dict[int, Need] = {}
         self._spans: tuple[Range, ...] = ()

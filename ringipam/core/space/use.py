@@ -364,8 +364,6 @@ class Use(Holders):
         Every host notes a new gateway, as the address may be granted to it just now.
         """
         until = self._effects.now + self._settings.strict_rest_ms
-        if is_gateway and self.holder(address) is None:
-            self._strangers.new_gateways_ms[address] = until
         if any(rest.strict and rest.until > until - RENEW_MS for rest in self.resting(address, address + 1)):
             return
         if self.space.count(address, address + 1):
@@ -374,6 +372,8 @@ class Use(Holders):
             self._objections.keep(Resting(address, address + 1, until, strict=True))
         elif self.holder(address) is None:  # otherwise the asker is told of the holder
             self._strangers.expected_ms[address] = until
+            if is_gateway:
+                self._strangers.new_gateways_ms[address] = until
 
     def rest_own_of_others(self, span: Range, asker: str) -> None:
         """Let the addresses of other hosts rest before they are granted. The asker may not have heard of them (S37)."""
