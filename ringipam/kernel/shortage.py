@@ -7,7 +7,6 @@ of addresses skips only the first kind of error, and its caller changes nothing 
 from __future__ import annotations
 
 import errno
-import os
 import resource
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -42,6 +41,6 @@ def refusal(error: OSError) -> NotReadyError:
     return NotReadyError(f"the daemon is short of resources ({error.strerror}): repeat the request")
 
 
-def process_directories() -> list[Path]:
+def process_directories(proc: Path = Path("/proc")) -> list[Path]:
     """Return the directory of each process in /proc. Raises OSError, which `Path.glob` hides since Python 3.12."""
-    return [Path("/proc", name) for name in os.listdir("/proc") if name.isdecimal()]
+    return [path for path in proc.iterdir() if path.name.isdecimal()]

@@ -187,7 +187,7 @@ async def addresses_in_containers() -> dict[int, str]:
 def _addresses_in_containers() -> dict[int, str]:
     found: dict[int, str] = {}
     seen: set[int] = set()
-    for process in (PROC / "self", *process_directories()):
+    for process in (PROC / "self", *process_directories(PROC)):
         with unless_short():  # it has ended
             # Each namespace has its own file. Unlike `ns/net`, every user may look at it.
             if (namespace := (process / "net/fib_trie").stat().st_ino) in seen:

@@ -177,7 +177,9 @@ async def test_too_many_open_files_end_no_lease_and_only_delay_the_look(
     async with hosting(tmp_path) as host:
         address, forgotten = await host.give("10.32.5.7"), await host.give("10.32.5.8")
         await host.driver.release_address(NET, address)
-        monkeypatch.setattr(engine_module, "PROC", Mock(__truediv__=Mock(), glob=Mock(side_effect=OSError(24, "many"))))
+        monkeypatch.setattr(
+            engine_module, "PROC", Mock(__truediv__=Mock(), iterdir=Mock(side_effect=OSError(24, "many")))
+        )
         await host.look()
         assert forgotten in await host.held()
 

@@ -140,7 +140,7 @@ async def test_an_error_in_the_block_arrives_as_itself(tmp_path: Path) -> None:
 
 
 async def test_a_warning_of_this_host_stands_in_status(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(node_module, "overlaps", lambda config: {"a route is in the way": (0, 1)})
+    monkeypatch.setattr(node_module, "overlaps", lambda *_: {"a route is in the way": (0, 1)})
     async with open_node(alone(tmp_path)) as node:
 
         async def warned() -> bool:

@@ -479,7 +479,7 @@ def test_nor_while_only_the_ticket_shows_that(site: Site) -> None:
 
     answer = cni(others[0], "ADD", {"type": "ringipam", "pool": "edge", "gateway": gateway})
 
-    assert f"h1 may have the gateway {gateway} by routes" in answer["msg"]
+    assert f"h1 or h3 may have the gateway {gateway} by routes" in answer["msg"]
 
 
 def test_an_address_whose_lease_was_lost_is_not_issued_from_a_range_that_is_added(tmp_path: Path) -> None:
