@@ -129,11 +129,7 @@ def in_the_simulator(script: Script) -> Outcome:
         older_ring_ms=OLDER_RING_MS,
         copies=0,
         checked=False,  # the checkers would not expect a script's cuts
-        start=False,
     )
-    for host in world.hosts.values():
-        host.settings = replace(host.settings, always_waits=True)  # as real nodes
-        host.start()
     world.network.weather.delay_ms = (0, 0)
     for host in world.hosts.values():
         host.disk.delay_ms = (0, 0)
