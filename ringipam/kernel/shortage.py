@@ -42,5 +42,7 @@ def refusal(error: OSError) -> NotReadyError:
 
 
 def process_directories(proc: Path = Path("/proc")) -> list[Path]:
-    """Return the directory of each process in /proc. Raises OSError, which `Path.glob` hides since Python 3.12."""
-    return [path for path in proc.iterdir() if path.name.isdecimal()]
+    """Return the directory of each visible process. Raises OSError in a shortage, which `Path.glob` can hide."""
+    with unless_short():
+        return [path for path in proc.iterdir() if path.name.isdecimal()]
+    return []
