@@ -444,12 +444,10 @@ def test_hand_back_reserves_what_a_host_outside_the_ring_has(site: Site, tmp_pat
 @pytest.mark.feature("importing")
 def test_a_host_that_needs_no_ring_hands_back(tmp_path: Path) -> None:
     ipam = {"type": "ringipam", "subnet": "10.63.0.0/24", "uniqueBy": "routes", "settle": 0.1}
-    network = json.dumps({"cniVersion": "1.0.0", "name": "edge", "type": "ptp", "ipam": ipam})
-    call = f"CNI_COMMAND=ADD\0CNI_CONTAINERID=c1\0CNI_NETNS=/nowhere/ns\0CNI_IFNAME=eth0\0\0{network}"
     with Lab(tmp_path, 1) as lab:
         lab.ranges, [host] = (), lab.hosts
         host.launch("--init", "observer")
-        [added] = json.loads(host.http("POST", "/v1/cni", call)[1])["ips"]
+        [added] = cni(host, "ADD", ipam)["ips"]
         run(*host.inside, *RINGIPAM, "hand-back", str(tmp_path / "networks"), "--socket", str(host.socket))
 
     assert (tmp_path / "networks/edge" / added["address"].partition("/")[0]).read_text() == "c1\neth0"
