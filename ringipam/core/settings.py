@@ -49,6 +49,8 @@ class Settings:
     """Ask other hosts for space before it is needed."""
     verify: bool = False
     """After a start, issue nothing until a peer has confirmed that the data is current (`--on-restart verify`)."""
+    always_waits: bool = False
+    """Wait up to 2 s for that even without copies (S12). Real nodes do; most simulated worlds leave the wait out."""
     copies: int = 0
     """How many other hosts have a replica of this host's leases."""
     routes: str = "off"

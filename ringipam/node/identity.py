@@ -62,6 +62,7 @@ def settings(config: Config, stored: Stored, bound_to: tuple[str, int], boot_id:
         copies=config.copies,
         routes=config.routes or "off",
         boot_id=boot_id,
+        always_waits=True,
     )
 
 

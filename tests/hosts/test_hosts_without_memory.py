@@ -7,6 +7,7 @@ import signal
 import sqlite3
 from collections.abc import Callable
 from contextlib import closing
+from pathlib import Path
 
 import pytest
 from lab import Host, Lab, assert_no_address_twice, fill, leases_of, rings_equal, until
@@ -212,3 +213,18 @@ def test_the_first_host_of_a_ring_joins_it_again_on_a_new_disk_with_the_same_com
     assert first.allocate("again", 20)
     assert [host.view("status")["cluster"] for host in lab.hosts] == [cluster] * 3
     assert assert_no_address_twice(lab.hosts) == 3
+
+
+def test_without_copies_a_host_also_lets_the_others_confirm_its_data(tmp_path: Path) -> None:
+    with Lab(tmp_path, 2) as lab:
+        host = lab.hosts[0]
+        lab.launch_all("--copies", "0")
+        host.allocate("first")
+
+        def is_confirmed_after_a_start() -> bool:  # on a busy machine, the answer can take longer than the wait
+            host.stop()
+            host.launch("--copies", "0", *lab.peers_of(host))
+            host.allocate("second")
+            return "every other host confirms" in host.log
+
+        until("it has waited", is_confirmed_after_a_start, 60)

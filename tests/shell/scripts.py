@@ -29,10 +29,13 @@ from sim.cluster import World as SimulatedWorld
 QUARANTINE_S = 5
 STEP_MS = 4_137
 """Not a multiple of the protocol's periods, so that no state is compared just as it changes."""
+CUT_MS = 2_000
+"""A cut takes so much longer than other steps, as a host that has noticed it issues nothing for that time (S12)."""
 TIMEOUT_MS = 2_500
-NOT_COMPARED = ("peer", "commit", "issued after")
+NOT_COMPARED = ("peer", "commit", "doubted at", "issued after")
 """Metadata that is not compared. The runtime stores `peer`, and the simulator passes it to its peers. The number of
-commits differs because unlinked hosts retry at random times. Numbers of leases are random."""
+commits differs because unlinked hosts retry at random times. `doubted at` is such a number, stored when the last link
+ends, which a simulated host may notice only after it has the next one. Numbers of leases are random."""
 
 
 @dataclass(frozen=True)
@@ -129,7 +132,11 @@ def in_the_simulator(script: Script) -> Outcome:
         older_ring_ms=OLDER_RING_MS,
         copies=0,
         checked=False,  # the checkers would not expect a script's cuts
+        start=False,
     )
+    for host in world.hosts.values():
+        host.settings = replace(host.settings, always_waits=True)  # as real nodes
+        host.start()
     world.network.weather.delay_ms = (0, 0)
     for host in world.hosts.values():
         host.disk.delay_ms = (0, 0)
@@ -148,6 +155,7 @@ def in_the_simulator(script: Script) -> Outcome:
                 world.run_for(OLDER_RING_MS)
             case Cut():
                 world.cut(*script.hosts)
+                world.run_for(CUT_MS)
             case Mend():
                 world.mend(*script.hosts)
         world.run_for(STEP_MS)
@@ -191,6 +199,7 @@ async def _play(script: Script, world: World) -> Outcome:
             case Cut():
                 world.network.cut(one, other, world.nursery)
                 world.network.cut(other, one, world.nursery)
+                await trio.sleep(CUT_MS / 1000)
             case Mend():
                 world.network.mend(one, other)
                 world.network.mend(other, one)

@@ -284,7 +284,7 @@ class Spreading(Part):
             # A host that knows nobody may have been put back to the time before the others joined.
             doubts = bool(self.possession.cluster and (others or (self.settings.dial and self._knows_nobody)))
         else:
-            doubts = bool(self.settings.copies and others)
+            doubts = bool((self.settings.copies or self.settings.always_waits) and others)
         if doubts:
             self.history.doubt(verify=verify)
             self.members.position = None
