@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from ringipam.core.leases.explaining import Explaining
-from ringipam.core.space.holders import Holders
+from ringipam.core.space.gateways import Gateways
 from ringipam.core.space.planner import Planner
 from sim.mutants.mutant import Edit, caught_by_tests
 
@@ -12,25 +12,25 @@ TESTED = (
         "S37",
         "gateway-in-conflict",
         "A host takes an address in conflict as its gateway.",
-        Edit(Holders.doubts_gateway, "address in self._possession.in_conflict", "False"),
+        Edit(Gateways.doubts_gateway, "address in self._possession.in_conflict", "False"),
     ),
     caught_by_tests(
         "S37",
         "gateway-over-a-lost-lease",
         "A host takes the address of a container whose lease by routes was lost.",
-        Edit(Holders.doubts_gateway, "address in self._strangers.lost_leases", "False"),
+        Edit(Gateways.doubts_gateway, "address in self._strangers.lost_leases", "False"),
     ),
     caught_by_tests(
         "S37",
         "gateway-over-a-ticket",
         "A host takes an address that a silent member has by routes.",
-        Edit(Explaining._against_gateway, "verb.has_ticket", "False"),
+        Edit(Gateways.against_gateway, "verb.has_ticket", "False"),
     ),
     caught_by_tests(
         "S37",
         "gateway-overtakes-a-plan",
         "A host takes the address of a group of which it has not heard yet.",
-        Edit(Explaining._against_gateway, "answer.is_of_group", "False"),
+        Edit(Gateways.against_gateway, "answer.is_of_group", "False"),
     ),
     caught_by_tests(
         "S37",
@@ -54,6 +54,6 @@ TESTED = (
         "S37",
         "gateway-of-a-fenced-host",
         "A fenced host takes a new gateway, and tells nobody.",
-        Edit(Explaining._against_gateway, "if is_new and", "if False and"),
+        Edit(Gateways.against_gateway, "if is_new and", "if False and"),
     ),
 )

@@ -21,6 +21,7 @@ from ringipam.core.members.spreading import Spreading
 from ringipam.core.settings import Settings
 from ringipam.core.space.disputes import Disputes
 from ringipam.core.space.donor import Donor
+from ringipam.core.space.gateways import Gateways
 from ringipam.core.space.holders import Holders
 from ringipam.core.space.lookout import Lookout
 from ringipam.core.space.objections import Objections
@@ -431,7 +432,7 @@ TESTED = (
         "S32",
         "local-address-is-the-gateway",
         "CNI takes an address for its gateway because it is on the host, although a group or user has it.",
-        Edit(Holders.may_keep_gateway, "return holder is None or ", "return True or "),
+        Edit(Gateways.may_keep_gateway, "return holder is None or ", "return True or "),
     ),
     caught_by_tests(
         "S38",

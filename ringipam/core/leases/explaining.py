@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterable
+from collections.abc import Callable, Iterable
 from functools import partial
 from itertools import chain
 
@@ -15,14 +15,13 @@ from ringipam.core.events import FindPastLeases
 from ringipam.core.exchange import Exchange, Exchanges
 from ringipam.core.gossip.antientropy import segments_in
 from ringipam.core.leases.confirmations import Confirmations
-from ringipam.core.leases.finder import may_still_use
-from ringipam.core.leases.silence import GONE_OR_BACK
+from ringipam.core.leases.silence import why_holders_are_unknown
 from ringipam.core.part import Messages, Part, Verbs
 from ringipam.core.settings import name_of
+from ringipam.core.space.gateways import Heard
 from ringipam.core.state import State
 from ringipam.core.waiting import Waiting
 from ringipam.core.wire.leases import AddressFound, AddressQuery, PastLease
-from ringipam.errors import InUseError, NotReadyError, RingIpamError
 from ringipam.model.address import Range, address_text
 from ringipam.model.lease import SPARE, Lease, age_text, as_claimed, machine_of
 from ringipam.model.plan import description_in
@@ -75,43 +74,11 @@ class Explaining(Part):
             silent = {*inquiry.silent} | ({owner} - asked)  # it has joined without this host's knowledge
             silent.update(peer for peer, answer in inquiry.answers.items() if answer.may_have_forgotten)
             is_certain = owner not in silent if owner else self.possession.complete() and not silent
-            refusal = self._against_gateway(verb, inquiry, silent)
+            heard = Heard(_leases(inquiry, self._leases_at(address)), inquiry.answers, silent)
+            refusal = self.use.against_gateway(verb, heard, partial(why_holders_are_unknown, self))
             self.effects.reply(request, refusal or GatewayAllowed(is_certain and not was_on_hold))
 
         self._inquire(address, verb.timeout_ms, found, is_wanted=True, is_gateway=True)
-
-    def _against_gateway(
-        self, verb: CheckGateway, inquiry: Exchange[AddressFound], silent: set[str]
-    ) -> RingIpamError | None:
-        """A holder refuses any gateway. A mere doubt refuses only a new one, or no container could start anywhere."""
-        address, shown = verb.address, address_text(verb.address)
-        owner, leases = self.possession.ring.at(address).owner, _leases(inquiry, self._leases_at(address))
-        if (ended := self.use.offered_against_gateway(address)) is not None:
-            return may_still_use(ended.lease)
-        if (holder := self.use.holder_of_gateway(address, leases)) is not None:
-            return InUseError(f"{shown} cannot be the gateway: {holder.id} on {holder.host} has it")
-        if any(answer.is_of_group for answer in inquiry.answers.values()):
-            return NotReadyError(f"the plan of another host gives the gateway {shown} to a group: name another")
-        doubters = [self.me] if self.use.doubts_gateway(address) else []
-        doubters += sorted(peer for peer, answer in inquiry.answers.items() if answer.is_in_doubt)
-        if doubters and not self.use.is_gateway_on_other_host(address, doubters):
-            return NotReadyError(f"the gateway {shown} may be in use: see `ringipam status` on {name_of(doubters[0])}")
-        is_new = not (self.use.is_gateway_already(address) or leases or address in self.strangers.own)
-        if is_new and self.history.fenced and not self.members.gone(self.me):  # it tells nobody of its addresses
-            return NotReadyError(f"this host cannot take {shown} as a new gateway: {self.history.fenced}")
-        if owner in silent and not self.use.is_gateway_already(address, owner):
-            return NotReadyError(f"{name_of(owner)} owns the gateway {shown} and {self._why_silent([owner])}")
-        if verb.has_ticket and silent and not leases and not self.use.is_gateway_already(address, *silent):
-            who = " or ".join(sorted(set(map(name_of, silent))))
-            return NotReadyError(f"{who} may have the gateway {shown} by routes and {self._why_silent(silent)}")
-        return None
-
-    def _why_silent(self, peers: Collection[str]) -> str:
-        if any(map(self.shared.successor_of, peers)):
-            return "may have lost leases: see `ringipam status`"
-        if any(map(self.members.reachable, peers)):
-            return "cannot say who has it: try again, or see `ringipam status` there"
-        return f"cannot be reached: {GONE_OR_BACK}"
 
     def find_leases(self, address: int, timeout_ms: int, done: Found, *, is_wanted: bool = False) -> None:
         """Call `done` with the leases of an address on all hosts that can be reached.

@@ -19,6 +19,7 @@ from ringipam.core.part import Part
 from ringipam.core.ring.intervals import difference
 from ringipam.core.settings import name_of
 from ringipam.core.space.demand import Demand
+from ringipam.core.space.holders import may_still_use
 from ringipam.core.space.obstacles import LEAVING, Obstacles, holders_text
 from ringipam.core.space.search import Searches, Waiter
 from ringipam.core.state import State
@@ -424,11 +425,6 @@ def is_address(holder: str) -> bool:
 
 def _same_labels(lease: Lease, verb: Allocate | ClaimAddress) -> bool:
     return all(lease.labels.get(key) == verb.labels.get(key) for key in verb.same)
-
-
-def may_still_use(ended: Lease) -> InUseError:
-    """The error for a request for the address of a removed machine (S38)."""
-    return InUseError(f"{ended.id} may still use {ended.address} by DHCP: see `ringipam why`")
 
 
 def in_use(address: int, holder: str, host: str) -> InUseError:

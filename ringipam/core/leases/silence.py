@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Collection
+
 from ringipam.core.part import Part
 from ringipam.core.settings import name_of
 
@@ -20,6 +22,15 @@ def why_owner_is_silent(part: Part, owner: str) -> str:
             " machine with the same name, switch it off first"
         )
     return f"{name}, which owns the address, cannot be reached: {GONE_OR_BACK}"
+
+
+def why_holders_are_unknown(part: Part, peers: Collection[str]) -> str:
+    """Why these peers did not say who has an address, and what to do. It follows their names in a sentence."""
+    if any(map(part.shared.successor_of, peers)):
+        return "may have lost leases: see `ringipam status`"
+    if any(map(part.members.reachable, peers)):
+        return "cannot say who has it: try again, or see `ringipam status` there"
+    return f"cannot be reached: {GONE_OR_BACK}"
 
 
 def who_knows_of_removal(part: Part, target: str) -> str:

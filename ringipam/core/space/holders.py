@@ -11,6 +11,7 @@ from sortedcontainers import SortedDict
 from ringipam.core.ring.intervals import Intervals, difference, merged, to_ranges
 from ringipam.core.settings import name_of
 from ringipam.core.space.needs import OWN
+from ringipam.core.wire.leases import Registration
 from ringipam.errors import InUseError
 from ringipam.model.address import ALL_ADDRESSES, Range, address_text, parse_address
 from ringipam.model.lease import (
@@ -18,12 +19,9 @@ from ringipam.model.lease import (
     STATIC,
     Lease,
     age_text,
-    as_claimed,
     group_id,
     is_device,
-    is_gateway_id,
     is_nameless,
-    is_own_gateway,
 )
 
 if TYPE_CHECKING:
@@ -58,6 +56,8 @@ class Holders:
         """Those among them that somebody else may have."""
         self._reserved: SortedDict = SortedDict()
         """Addresses that this host asks for, with the leases that they are for (core/leases/brought.py)."""
+        self._offered: dict[int, int] = {}
+        """Address that a machine may still use → until when."""
 
     def holder(self, address: int, within: Range | None = None) -> Holder | None:
         """Return who has an address, so that nobody else may begin to use it; None if nobody is known to.
@@ -104,6 +104,19 @@ class Holders:
         lasting = (lease for span in self._possession.in_conflict for lease in self._register.held_within(*span))
         return [one.at for one in lasting if one.class_ == "machine" and self._leases.covering(one.at) is not None]
 
+    def offered_to_another(self, address: int, holder: str) -> Registration | None:
+        """Return the removal of a machine that may still use an address, unless `holder` is that hardware again."""
+        ended = self._register.changes.get(address)
+        if ended is None or self._offered.get(address, 0) <= self._effects.now:
+            return None
+        had = ended.lease.mac or ended.lease.mac_withheld
+        return None if ended.lease.id == holder and had in ("", self._shared.mac_of(holder)) else ended
+
+    def still_offered(self, span: Range) -> list[Registration]:
+        """Return the removals of the machines that may still use one of these addresses."""
+        found = (self.offered_to_another(address, "") for address in self._offered if address in span)
+        return list(filter(None, found))
+
     def is_meant(self, lease: Lease) -> bool:
         """Whether a request on this host for the id of a lease is about that lease.
 
@@ -117,50 +130,6 @@ class Holders:
     def _is_only_name(self, host: str) -> bool:
         """Whether this is the name of this host, and of no other one."""
         return host == self._settings.name and host not in self._shared.namesakes
-
-    def holder_of_gateway(self, address: int, leases: Iterable[Lease]) -> Holder | None:
-        """Return who keeps this host from taking an address as a gateway. `leases` are its leases on all hosts.
-
-        Hosts can share a gateway, and a claim by hand only keeps it from containers. But a host that has not had it yet
-        takes none that another host has chosen for itself, or for which a device answered.
-        """
-        is_mine = self._me in self._strangers.peers_with(address)
-        for lease in leases:
-            is_claim = as_claimed(lease).class_ == STATIC and not lease.via
-            if not is_gateway_id(lease.id) and not (is_claim and (is_mine or not lease.foreign)):
-                return Holder(lease.id, lease.host, lease)
-            is_here = self._is_only_name(lease.host) or lease.lease in self._leases.by_number
-            if is_own_gateway(lease) and not (is_here or is_mine):
-                return Holder(lease.id, lease.host, lease)
-        return self._group_with(address)
-
-    def doubts_gateway(self, address: int) -> bool:
-        """Whether this host has lost the lease of an address, or has a conflict there and has not had it itself."""
-        has_had = self._me in self._strangers.peers_with(address) or address in self._strangers.leased_own
-        return address in self._strangers.lost_leases or (address in self._possession.in_conflict and not has_had)
-
-    def check_no_new_gateway(self, address: int) -> None:
-        """Raise an error if a group is to get an address outside the ranges that a host is taking as its gateway.
-
-        If that host asks later, it is told of the group. So at most one of them gets the address (S37).
-        """
-        if self._effects.now < self._strangers.new_gateways_ms.get(address, 0):
-            raise InUseError(
-                f"CNI has just asked for {address_text(address)} as a gateway: choose another address, or wait 30 s"
-            )
-
-    def may_keep_gateway(self, address: int) -> bool:
-        """Whether a gateway that is on this host has no other holder here. A group that only waits for it is none."""
-        holder = self.holder_of_gateway(address, self.held(address, address + 1))
-        return holder is None or (holder.lease is None and address not in self.configured)
-
-    def beside_gateways(self) -> list[Lease]:
-        """The leases that conflict with a gateway on a bridge here. One that was claimed here means this host."""
-        there = [at for at in self._strangers.on_bridges() if at not in self.configured]
-        lasting = filter(None, map(self._register.at, there))
-        others = (one for one in lasting if one.class_ == "group" or one.host != self._settings.name)
-        containers = filter(_is_in_container, filter(None, map(self._leases.at, there)))
-        return [*(lease for lease in others if not self.may_keep_gateway(lease.at)), *containers]
 
     def beside_host(self, address: int) -> Lease | None:
         """Return the lease here that conflicts with a host's own address. A claim does not: it can mean that host."""
@@ -241,17 +210,6 @@ class Holders:
 
     def _is_other_hardware(self, mac: str) -> bool:
         return bool(mac and self._strangers.macs) and mac not in self._strangers.macs
-
-    def is_gateway_already(self, address: int, *apart_from: str) -> bool:
-        """Whether a host other than these, such as its owner, has an address, or had it lately.
-
-        Then it was issued since only to somebody who asked for just this one (S37).
-        """
-        return bool(self._strangers.peers_with(address).difference(apart_from))
-
-    def is_gateway_on_other_host(self, address: int, peers: Iterable[str]) -> bool:
-        """Like `is_gateway_already`, but compares host names. Former peers also list the address of a lost lease."""
-        return not set(map(name_of, self._strangers.peers_with(address))) <= set(map(name_of, peers))
 
     def held(self, start: int, end: int) -> list[Lease]:
         """All leases that cover an address of `[start, end)`: of this host, or lasting ones."""
@@ -383,7 +341,6 @@ class Holders:
         return list(to_ranges(sorted(address for address in self._leases.addresses() if self._ranges.of(address))))
 
 
-def _is_in_container(lease: Lease) -> bool:
-    """Whether an address cannot be meant for the host. One that Docker names can be an auxiliary address."""
-    is_of_runtime = lease.via == "cni" or (lease.via == "docker" and not lease.is_named)
-    return is_of_runtime and lease.class_ == "container" and not is_gateway_id(lease.id)
+def may_still_use(ended: Lease) -> InUseError:
+    """The error for a request for the address of a removed machine (S38)."""
+    return InUseError(f"{ended.id} may still use {ended.address} by DHCP: see `ringipam why`")

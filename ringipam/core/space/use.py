@@ -1,8 +1,8 @@
 """Decides for every feature whether somebody may begin to use an address, and whether it may be free again.
 
 Containers, blocks, users, machines, virtual and spare addresses all ask here. The questions that change nothing are in
-the base class (holders.py). On the host that possesses an address (possession.py), it is in one of these
-states:
+the base classes (holders.py, gateways.py). On the host that possesses an address (possession.py), it is in one of
+these states:
 
     free ── begin ──▶ held ── end ──▶ resting ── time ──▶ free
 
@@ -28,7 +28,7 @@ from ringipam.core.leases.book import exclude_each_other
 from ringipam.core.ring.intervals import difference, merged
 from ringipam.core.ring.quarantine import Resting
 from ringipam.core.ring.space import Space
-from ringipam.core.space.holders import Holders
+from ringipam.core.space.gateways import Gateways
 from ringipam.core.space.needs import OWN
 from ringipam.core.space.objections import Objections
 from ringipam.core.space.possession import EPOCH_JUMP_MAX
@@ -51,7 +51,7 @@ REGISTER_MAX = 1_000_000
 """Lasting leases, including those that have ended. A hostile member could otherwise invent them without end."""
 
 
-class Use(Holders):
+class Use(Gateways):
     def __init__(self, state: State, stored: Stored) -> None:
         super().__init__(state)
         self.space = Space()
@@ -60,7 +60,6 @@ class Use(Holders):
         until = self._effects.now + self._settings.offered_ms  # anew after each start, as the clock may have been wrong
         offered = (key.removeprefix(OFFERED) for key in stored.meta if key.startswith(OFFERED))
         self._offered = {parse_address(text): until for text in offered}
-        """Address that a machine may still use → until when."""
         self._objections = Objections(self._settings, stored, self._effects)
         if self._possession.cluster:
             self._fill(stored)
@@ -278,23 +277,6 @@ class Use(Holders):
         if ended.lease.class_ == "machine" and (ended.address in self._shared.pools.had_dhcp or is_catching_up):
             self._offered[ended.address] = self._effects.now + self._settings.offered_ms
             self._effects.change(PutMeta(f"{OFFERED}{address_text(ended.address)}", "1"))
-
-    def offered_to_another(self, address: int, holder: str) -> Registration | None:
-        """Return the removal of a machine that may still use an address, unless `holder` is that hardware again."""
-        ended = self._register.changes.get(address)
-        if ended is None or self._offered.get(address, 0) <= self._effects.now:
-            return None
-        had = ended.lease.mac or ended.lease.mac_withheld
-        return None if ended.lease.id == holder and had in ("", self._shared.mac_of(holder)) else ended
-
-    def offered_against_gateway(self, address: int) -> Registration | None:
-        """Like `offered_to_another`, unless a host has that gateway already: a newcomer also counts old removals."""
-        return None if self.is_gateway_already(address) else self.offered_to_another(address, "")
-
-    def still_offered(self, span: Range) -> list[Registration]:
-        """Return the removals of the machines that may still use one of these addresses."""
-        found = (self.offered_to_another(address, "") for address in self._offered if address in span)
-        return list(filter(None, found))
 
     def forget_old(self) -> None:
         """Forget the addresses that no removed machine or unheard host can use any more."""

@@ -1,0 +1,116 @@
+"""Says whether a host may take a gateway that CNI names. Hosts can share that, so it has no lease (safety.md S37)."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Iterable, Mapping
+from typing import NamedTuple
+
+from ringipam.api.host import CheckGateway
+from ringipam.core.settings import name_of
+from ringipam.core.space.holders import Holder, Holders, may_still_use
+from ringipam.core.wire.leases import AddressFound, Registration
+from ringipam.errors import InUseError, NotReadyError, RingIpamError
+from ringipam.model.address import address_text
+from ringipam.model.lease import STATIC, Lease, as_claimed, is_gateway_id, is_own_gateway
+
+
+class Heard(NamedTuple):
+    """What the members have said of an address."""
+
+    leases: list[Lease]
+    answers: Mapping[str, AddressFound]
+    silent: set[str]
+    """The peers that have not answered, or may have forgotten a lease."""
+
+
+class Gateways(Holders):
+    def against_gateway(
+        self, verb: CheckGateway, heard: Heard, why_silent: Callable[[Collection[str]], str]
+    ) -> RingIpamError | None:
+        """A holder refuses any gateway. A mere doubt refuses only a new one, or no container could start anywhere."""
+        address, shown = verb.address, address_text(verb.address)
+        owner, (leases, answers, silent) = self._possession.ring.at(address).owner, heard
+        if (ended := self.offered_against_gateway(address)) is not None:
+            return may_still_use(ended.lease)
+        if (holder := self.holder_of_gateway(address, leases)) is not None:
+            return InUseError(f"{shown} cannot be the gateway: {holder.id} on {holder.host} has it")
+        if any(answer.is_of_group for answer in answers.values()):
+            return NotReadyError(f"the plan of another host gives the gateway {shown} to a group: name another")
+        doubters = [self._me] if self.doubts_gateway(address) else []
+        doubters += sorted(peer for peer, answer in answers.items() if answer.is_in_doubt)
+        if doubters and not self.is_gateway_on_other_host(address, doubters):
+            return NotReadyError(f"the gateway {shown} may be in use: see `ringipam status` on {name_of(doubters[0])}")
+        is_new = not (self.is_gateway_already(address) or leases or address in self._strangers.own)
+        if is_new and self._history.fenced and not self._members.gone(self._me):  # it tells nobody of its addresses
+            return NotReadyError(f"this host cannot take {shown} as a new gateway: {self._history.fenced}")
+        if owner in silent and not self.is_gateway_already(address, owner):
+            return NotReadyError(f"{name_of(owner)} owns the gateway {shown} and {why_silent([owner])}")
+        if verb.has_ticket and silent and not leases and not self.is_gateway_already(address, *silent):
+            who = " or ".join(sorted(set(map(name_of, silent))))
+            return NotReadyError(f"{who} may have the gateway {shown} by routes and {why_silent(silent)}")
+        return None
+
+    def holder_of_gateway(self, address: int, leases: Iterable[Lease]) -> Holder | None:
+        """Return who keeps this host from taking an address as a gateway. `leases` are its leases on all hosts.
+
+        Hosts can share a gateway, and a claim by hand only keeps it from containers. But a host that has not had it yet
+        takes none that another host has chosen for itself, or for which a device answered.
+        """
+        is_mine = self._me in self._strangers.peers_with(address)
+        for lease in leases:
+            is_claim = as_claimed(lease).class_ == STATIC and not lease.via
+            if not is_gateway_id(lease.id) and not (is_claim and (is_mine or not lease.foreign)):
+                return Holder(lease.id, lease.host, lease)
+            is_here = self._is_only_name(lease.host) or lease.lease in self._leases.by_number
+            if is_own_gateway(lease) and not (is_here or is_mine):
+                return Holder(lease.id, lease.host, lease)
+        return self._group_with(address)
+
+    def doubts_gateway(self, address: int) -> bool:
+        """Whether this host has lost the lease of an address, or has a conflict there and has not had it itself."""
+        has_had = self._me in self._strangers.peers_with(address) or address in self._strangers.leased_own
+        return address in self._strangers.lost_leases or (address in self._possession.in_conflict and not has_had)
+
+    def check_no_new_gateway(self, address: int) -> None:
+        """Raise an error if a group is to get an address outside the ranges that a host is taking as its gateway.
+
+        If that host asks later, it is told of the group. So at most one of them gets the address (S37).
+        """
+        if self._effects.now < self._strangers.new_gateways_ms.get(address, 0):
+            raise InUseError(
+                f"CNI has just asked for {address_text(address)} as a gateway: choose another address, or wait 30 s"
+            )
+
+    def may_keep_gateway(self, address: int) -> bool:
+        """Whether a gateway that is on this host has no other holder here. A group that only waits for it is none."""
+        holder = self.holder_of_gateway(address, self.held(address, address + 1))
+        return holder is None or (holder.lease is None and address not in self.configured)
+
+    def beside_gateways(self) -> list[Lease]:
+        """The leases that conflict with a gateway on a bridge here. One that was claimed here means this host."""
+        there = [at for at in self._strangers.on_bridges() if at not in self.configured]
+        lasting = filter(None, map(self._register.at, there))
+        others = (one for one in lasting if one.class_ == "group" or one.host != self._settings.name)
+        containers = filter(_is_in_container, filter(None, map(self._leases.at, there)))
+        return [*(lease for lease in others if not self.may_keep_gateway(lease.at)), *containers]
+
+    def is_gateway_already(self, address: int, *apart_from: str) -> bool:
+        """Whether a host other than these, such as its owner, has an address, or had it lately.
+
+        Then it was issued since only to somebody who asked for just this one (S37).
+        """
+        return bool(self._strangers.peers_with(address).difference(apart_from))
+
+    def is_gateway_on_other_host(self, address: int, peers: Iterable[str]) -> bool:
+        """Like `is_gateway_already`, but compares host names. Former peers also list the address of a lost lease."""
+        return not set(map(name_of, self._strangers.peers_with(address))) <= set(map(name_of, peers))
+
+    def offered_against_gateway(self, address: int) -> Registration | None:
+        """Like `offered_to_another`, unless a host has that gateway already: a newcomer also counts old removals."""
+        return None if self.is_gateway_already(address) else self.offered_to_another(address, "")
+
+
+def _is_in_container(lease: Lease) -> bool:
+    """Whether an address cannot be meant for the host. One that Docker names can be an auxiliary address."""
+    is_of_runtime = lease.via == "cni" or (lease.via == "docker" and not lease.is_named)
+    return is_of_runtime and lease.class_ == "container" and not is_gateway_id(lease.id)
