@@ -10,6 +10,7 @@ from __future__ import annotations
 import re
 from dataclasses import dataclass, replace
 from pathlib import Path
+from unittest.mock import patch
 
 import trio
 from world import PORT, World, simulated
@@ -29,13 +30,13 @@ from sim.cluster import World as SimulatedWorld
 QUARANTINE_S = 5
 STEP_MS = 4_137
 """Not a multiple of the protocol's periods, so that no state is compared just as it changes."""
-CUT_MS = 2_000
-"""A cut takes so much longer than other steps, as a host that has noticed it issues nothing for that time (S12)."""
+NOTICED_MS = (1, 1)
+"""When a cut or crash is noticed. That must not be random, as the host then waits for 2 s (S12)."""
 TIMEOUT_MS = 2_500
 NOT_COMPARED = ("peer", "commit", "doubted at", "issued after")
 """Metadata that is not compared. The runtime stores `peer`, and the simulator passes it to its peers. The number of
-commits differs because unlinked hosts retry at random times. `doubted at` is such a number, stored when the last link
-ends, which a simulated host may notice only after it has the next one. Numbers of leases are random."""
+commits differs because unlinked hosts retry at random times. `doubted at` is such a number. Numbers of leases are
+random."""
 
 
 @dataclass(frozen=True)
@@ -123,6 +124,7 @@ def _verb(rng: Rng, number: int, address_range: Cidr) -> Verb:
 # ── simulator ─────────────────────────────────────────────────────────────────────────────────────
 
 
+@patch("sim.network.CUT_NOTICED_MS", NOTICED_MS)
 def in_the_simulator(script: Script) -> Outcome:
     world = SimulatedWorld(
         hosts=script.hosts,
@@ -155,7 +157,6 @@ def in_the_simulator(script: Script) -> Outcome:
                 world.run_for(OLDER_RING_MS)
             case Cut():
                 world.cut(*script.hosts)
-                world.run_for(CUT_MS)
             case Mend():
                 world.mend(*script.hosts)
         world.run_for(STEP_MS)
@@ -166,6 +167,7 @@ def in_the_simulator(script: Script) -> Outcome:
 # ── real runtime ──────────────────────────────────────────────────────────────────────────────────
 
 
+@patch("memory_sockets.CUT_NOTICED_MS", NOTICED_MS)
 def in_the_shell(script: Script, seed: int) -> Outcome:
     async def main(nursery: trio.Nursery, directory: Path) -> Outcome:
         world = World(Rng(seed), len(script.hosts), script.address_range, directory, nursery)
@@ -199,7 +201,6 @@ async def _play(script: Script, world: World) -> Outcome:
             case Cut():
                 world.network.cut(one, other, world.nursery)
                 world.network.cut(other, one, world.nursery)
-                await trio.sleep(CUT_MS / 1000)
             case Mend():
                 world.network.mend(one, other)
                 world.network.mend(other, one)
