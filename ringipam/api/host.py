@@ -33,12 +33,18 @@ class LookAround(Request[ToSearch], frozen=True):
     """Addresses that something here uses without a lease, on no interface of the host. They count as its own."""
     macs: frozenset[str] = frozenset()
     """Those of the interfaces of this host; none if they are unknown."""
+    spare: frozenset[int] = frozenset()
+    """The addresses that a daemon has put on an interface here as spare ones."""
 
 
 class FindPool(Request[Pool], frozen=True):
     """Return a pool of the address plan. If this host may not have heard of it yet, that is NotReadyError."""
 
     name: str
+
+
+CHECKED_MS = 5_000
+"""How long the check of a gateway counts. The address must still rest when the others hear that this host has it."""
 
 
 class GatewayAllowed(Struct, frozen=True):

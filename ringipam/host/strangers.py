@@ -17,7 +17,7 @@ from ringipam.core.space.needs import OWN
 from ringipam.errors import RequestError
 from ringipam.host.announcements import Announcements
 from ringipam.host.upkeep import answer_to, going_on, now_s, running
-from ringipam.kernel.addresses import VIRTUAL, AddressTable, NewAddresses, Present, networks
+from ringipam.kernel.addresses import SPARE, VIRTUAL, AddressTable, NewAddresses, Present, networks
 from ringipam.kernel.links import INSIDE, Link, cut_off, index_of, link_name, links
 from ringipam.kernel.neighbours import behind, neighbours
 from ringipam.kernel.netlink import INTERFACES, Changes, Netlink
@@ -180,14 +180,17 @@ class Surroundings:
         return ()
 
     def _question(self, near: Sequence[tuple[Cidr, Link]], answers: Mapping[int, str]) -> LookAround:
-        needs, self._has_new = self._needs(), False
+        there = self._table.read()
+        needs, self._has_new = self._needs(there), False
         self._told = frozenset(address for address, use in needs.items() if use == OWN)
         bridges: dict[int, list[Cidr]] = {}
         for network, link in near:
             if self._is_inner(link):
                 bridges.setdefault(link.number, []).append(network)
         own = tuple(one for one, link in near if link.number not in bridges)
-        return LookAround(own, tuple(map(tuple, bridges.values())), needs, answers, self._named, self._kept, self._macs)
+        bridged = tuple(map(tuple, bridges.values()))
+        spare = frozenset(one.interface.address for one in there if one.tag == SPARE)
+        return LookAround(own, bridged, needs, answers, self._named, self._kept, self._macs, spare)
 
     def _near(self) -> list[tuple[Cidr, Link]]:
         """Return the networks in which this daemon can search, with their interfaces."""
@@ -216,12 +219,12 @@ class Surroundings:
             self._next_hops = foreign_next_hops(self._table.netlink)
             self._on_link = _on_link(self._table)
 
-    def _needs(self) -> Mapping[int, str]:
+    def _needs(self, there: Iterable[Present]) -> Mapping[int, str]:
         """Return the addresses that this host needs itself."""
         with suppress(OSError):  # the last ones still count
             self._name_servers = name_servers()
         needs = dict.fromkeys(self._name_servers, "its name server") | dict.fromkeys(self._next_hops, "its next hop")
-        needs |= dict.fromkeys(_own(self._table.read()), OWN)
+        needs |= dict.fromkeys(_own(there), OWN)
         return {address: use for address, use in needs.items() if _is_global(address)}
 
     async def _search(self, link: Link, network: Cidr, addresses: Collection[int]) -> dict[int, str]:

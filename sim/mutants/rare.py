@@ -516,7 +516,7 @@ TESTED = (
         "S37",
         "claim-overtakes-what-hosts-have",
         "A host that has just started records a claim of the address of another host.",
-        Edit(Finder._without_stranger, "(is_new or self.use.is_learning)", "is_new"),
+        Edit(Use.may_claim, "(is_new or self.is_learning)", "is_new"),
     ),
     caught_by_tests(
         "S37",

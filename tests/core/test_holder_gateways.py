@@ -565,3 +565,37 @@ def test_a_gateway_waits_for_an_owner_that_has_just_started() -> None:
     assert request.open
     world.run_for(2_500)
     assert request.answer == GatewayAllowed(is_certain=True)
+
+
+@pytest.mark.parametrize("is_taken", [True, False])
+def test_the_claim_of_a_user_waits_until_a_host_could_tell_of_its_new_gateway(is_taken: bool) -> None:
+    world, address = World(address_range="10.0.0.0/28", copies=2, checked=False), parse_address("10.0.0.2")
+    leased(answer(world, "h1", Allocate("first", None, 20_000)))
+    world.run_for(5_000)
+    answer(world, "h3", CheckGateway(address))
+
+    assert "CNI has just asked" in str(answer(world, "h2", ClaimAddress("user:ann", address, 28, 2_000)))
+    claim = world.ask("h2", ClaimAddress("user:ann", address, 28, 20_000))
+    world.run_for(5_000)
+    look(world, *[address] * is_taken)
+
+    assert isinstance(claim.answer, InUseError if is_taken else Leased)
+
+
+def test_no_user_claims_a_shared_gateway_on_a_host_from_which_it_has_just_gone() -> None:
+    world, address = World(address_range="10.0.0.0/28", copies=2, checked=False), parse_address("10.0.0.2")
+    leased(answer(world, "h1", Allocate("first", None, 20_000)))
+    look(world, address)
+    for own in {address: OWN}, {}:
+        world.ask("h1", LookAround((), (), own, {}))
+
+    assert "used by h3" in str(answer(world, "h1", ClaimAddress("user:ann", address, 28, 2_000)))
+
+
+@pytest.mark.parametrize("taker", ["h1", "h3"])
+def test_no_host_takes_a_spare_address_without_its_lease_for_a_shared_gateway(taker: str) -> None:
+    (world, _), address = with_bridge(), parse_address("10.0.0.2")
+    world.ask("h3", LookAround((), (), {address: OWN}, {}, spare=frozenset([address])))
+    world.run_for(7_000)
+
+    assert "may be in use" in str(answer(world, taker, CheckGateway(address)))

@@ -78,6 +78,7 @@ class Explaining(Part):
             refusal = self.use.against_gateway(verb, heard, partial(why_holders_are_unknown, self))
             self.effects.reply(request, refusal or GatewayAllowed(is_certain and not was_on_hold))
 
+        self.use.note_gateway(address)
         self._inquire(address, verb.timeout_ms, found, is_wanted=True, is_gateway=True)
 
     def find_leases(self, address: int, timeout_ms: int, done: Found, *, is_wanted: bool = False) -> None:
@@ -97,7 +98,7 @@ class Explaining(Part):
         is_gateway: bool = False,
     ) -> None:
         if is_wanted:
-            self.use.await_host(address, is_gateway=is_gateway)
+            self.use.await_host(address)
         query = partial(AddressQuery, address=address, is_wanted=is_wanted, is_gateway=is_gateway)
         self._inquiries.ask(self.members.others(), query, timeout_ms, done)
 
@@ -120,7 +121,9 @@ class Explaining(Part):
 
     def asked(self, sender: str, query: AddressQuery) -> None:
         if query.is_wanted:
-            self.use.await_host(query.address, is_gateway=query.is_gateway)
+            self.use.await_host(query.address)
+        if query.is_gateway:
+            self.use.note_gateway(query.address)
         if query.is_gateway and self.history.hold_passes:
             return  # when the question is repeated, this host knows whether its disk is old
         if query.is_gateway and not self.history.on_hold and self.possession.ring.at(query.address).owner:

@@ -19,14 +19,13 @@ from ringipam.core.part import Part
 from ringipam.core.ring.intervals import difference
 from ringipam.core.settings import name_of
 from ringipam.core.space.demand import Demand
-from ringipam.core.space.holders import may_still_use
 from ringipam.core.space.obstacles import LEAVING, Obstacles, holders_text
 from ringipam.core.space.search import Searches, Waiter
 from ringipam.core.state import State
 from ringipam.core.wire.members import Standing
 from ringipam.core.wire.space import Denial
 from ringipam.errors import FencedError, InUseError, NoSpaceError, NotReadyError, OutOfRangeError, RequestError
-from ringipam.model.address import Cidr, Range, address_text, enclosing, parse_address, to_address
+from ringipam.model.address import Cidr, Range, enclosing, parse_address, to_address
 from ringipam.model.lease import (
     ANONYMOUS,
     BLOCK,
@@ -358,7 +357,7 @@ class Finder(Part):
         """Find a claimed address that nobody is known to have here, or ask its owner for it."""
         exactly = Range(verb.address, verb.address + 1)
         if self.possession.possesses(*exactly):
-            return self._without_stranger(verb, subnet)
+            return Vacancy(verb.address, subnet) if self.use.may_claim(verb) else None
         if item.waiter is None:
             item.waiter = self._searches.add_waiter(exactly, 1, exact=True)
         for peer in self._searches.owners(exactly).others:
@@ -366,32 +365,6 @@ class Finder(Part):
             if denied is not None and denied.reason is Denial.IN_USE:
                 raise in_use(verb.address, denied.holder, name_of(peer))
         return None
-
-    def _without_stranger(self, verb: ClaimAddress, subnet: Cidr) -> Vacancy | None:
-        """Only what begins to use an address is refused if something else answers for it (S37)."""
-        if self.use.must_search(verb.address, verb.address + 1):
-            return None
-        is_new = verb.is_new or (verb.id.startswith("group:") and verb.address not in self.use.configured)
-        for name, pool in self.pools.all.items() if verb.is_new else ():
-            if pool.gateway == address_text(verb.address):
-                raise InUseError(f"{to_address(verb.address)} is the gateway of the pool {name}")
-        if not verb.id.startswith(("group:", GATEWAY)):
-            if lasting_class(verb.id):
-                self.use.check_not_shared(verb.address)
-                self.use.check_hardware(verb.address, verb.id)
-            self.use.check_not_of_another(verb.address, verb.address + 1)
-        if is_new and (user := self.use.stranger(verb.address)):
-            raise InUseError(
-                f"{to_address(verb.address)} is used by {user}, which has no lease: see `ringipam conflicts`"
-            )
-        if lasting_class(verb.id) and (ended := self.use.offered_to_another(verb.address, verb.id)):
-            raise may_still_use(ended.lease)
-        if verb.id.startswith(GATEWAY) and (ended := self.use.offered_against_gateway(verb.address)):
-            raise may_still_use(ended.lease)
-        # What runs already is recorded during a rest, unless this host is about to hear whose own address it is.
-        if (is_new or self.use.is_learning) and self.use.must_rest(verb.address, verb.address + 1):
-            return None
-        return Vacancy(verb.address, subnet)
 
     def _is_for(self, lease: Lease, verb: ClaimAddress) -> bool:
         """Whether a lease of this id answers a claim (S7). Devices of two hosts can have one id."""

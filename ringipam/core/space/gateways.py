@@ -3,15 +3,21 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable, Mapping
-from typing import NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
-from ringipam.api.host import CheckGateway
+from ringipam.api.host import CHECKED_MS, CheckGateway
 from ringipam.core.settings import name_of
 from ringipam.core.space.holders import Holder, Holders, may_still_use
 from ringipam.core.wire.leases import AddressFound, Registration
 from ringipam.errors import InUseError, NotReadyError, RingIpamError
 from ringipam.model.address import address_text
 from ringipam.model.lease import STATIC, Lease, as_claimed, is_gateway_id, is_own_gateway
+
+if TYPE_CHECKING:
+    from ringipam.core.state import State
+
+TOLD_MS = CHECKED_MS + 7_000
+"""So long after its question, a host has told the others of its new gateway, unless it is cut off."""
 
 
 class Heard(NamedTuple):
@@ -24,6 +30,11 @@ class Heard(NamedTuple):
 
 
 class Gateways(Holders):
+    def __init__(self, state: State) -> None:
+        super().__init__(state)
+        self._asked_ms: dict[int, int] = {}
+        """Address → when a host last asked whether it may take it."""
+
     def against_gateway(
         self, verb: CheckGateway, heard: Heard, why_silent: Callable[[Collection[str]], str]
     ) -> RingIpamError | None:
@@ -71,12 +82,30 @@ class Gateways(Holders):
         has_had = self._me in self._strangers.peers_with(address) or address in self._strangers.leased_own
         return address in self._strangers.lost_leases or (address in self._possession.in_conflict and not has_had)
 
+    def note_gateway(self, address: int) -> None:
+        """A host asks whether it may take a gateway. If that has a holder, it is told so."""
+        if self.holder_of_gateway(address, self.held(address, address + 1)) is None:
+            self._asked_ms[address] = self._effects.now
+
+    def _was_asked_for(self, address: int, within_ms: int) -> bool:
+        return address in self._asked_ms and self._effects.now < self._asked_ms[address] + within_ms
+
+    def awaits_gateway(self, address: int) -> bool:
+        """Whether a host may have taken an address as its gateway, and not told so yet. Its ADD may have failed."""
+        return self._was_asked_for(address, TOLD_MS) and address not in self._strangers.own
+
+    def age_gateways(self) -> None:
+        """Let claims go on that have waited for a gateway, and forget old questions."""
+        self._effects.retry_requests |= bool(self._asked_ms)
+        since_ms = self._effects.now - max(TOLD_MS, self._settings.strict_rest_ms)
+        self._asked_ms = {at: asked_ms for at, asked_ms in self._asked_ms.items() if asked_ms > since_ms}
+
     def check_no_new_gateway(self, address: int) -> None:
         """Raise an error if a group is to get an address outside the ranges that a host is taking as its gateway.
 
         If that host asks later, it is told of the group. So at most one of them gets the address (S37).
         """
-        if self._effects.now < self._strangers.new_gateways_ms.get(address, 0):
+        if self._ranges.of(address) is None and self._was_asked_for(address, self._settings.strict_rest_ms):
             raise InUseError(
                 f"CNI has just asked for {address_text(address)} as a gateway: choose another address, or wait 30 s"
             )

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from itertools import chain
 from typing import TYPE_CHECKING, NamedTuple
 
@@ -11,6 +11,7 @@ from sortedcontainers import SortedDict
 from ringipam.core.ring.intervals import Intervals, difference, merged, to_ranges
 from ringipam.core.settings import name_of
 from ringipam.core.space.needs import OWN
+from ringipam.core.space.strangers import Need
 from ringipam.core.wire.leases import Registration
 from ringipam.errors import InUseError
 from ringipam.model.address import ALL_ADDRESSES, Range, address_text, parse_address
@@ -141,12 +142,32 @@ class Holders:
         leases = filter(None, map(self._register.at, sorted(self._strangers.leased_own)))
         return [lease for lease in leases if self._is_other_hardware(self._shared.mac_of(lease.id))]
 
+    def stranger(self, address: int) -> str:
+        """Return what uses an address without a lease, as far as this host knows, or ""."""
+        return self._strangers.user(address)
+
+    def check_not_of_another(self, start: int, end: int) -> None:
+        """Raise an error if another host has one of these addresses by itself. Nobody can claim that here (S37)."""
+        for address in among(self._strangers.needed, start, end):
+            if (need := self.own_of_another(address)) is not None:
+                raise InUseError(f"{address_text(address)} is used by {need}: claim it on that host")
+
+    def stranger_against(self, address: int, *, is_named: bool, is_new: bool) -> str:
+        """Return what keeps a holder from getting an address that it has chosen outside the ranges, or "" (S37)."""
+        if not is_new:
+            return self.own_of_another(address) or ""
+        need = None if is_named else self._strangers.needed.get(address)
+        return self.stranger(address) or str(need or "")
+
     def own_of_another(self, address: int) -> str | None:
         """Return a description of the other host that has an address by itself, or None."""
         need = self._strangers.needed.get(address)
         if need is None or need.use != OWN or address in self._strangers.own:
             return None
-        return None if self._is_only_name(need.host) else str(need)
+        if not self._is_only_name(need.host):
+            return str(need)
+        # What this host has told is withdrawn only seconds after a shared gateway has gone from here.
+        return next((str(Need(host, OWN)) for host in self._strangers.hosts_with(address) if host != need.host), None)
 
     def check_not_shared(self, address: int) -> None:
         """Raise an error if several hosts have an address by themselves. Then it is no user's or machine's (S37)."""
@@ -344,3 +365,10 @@ class Holders:
 def may_still_use(ended: Lease) -> InUseError:
     """The error for a request for the address of a removed machine (S38)."""
     return InUseError(f"{ended.id} may still use {ended.address} by DHCP: see `ringipam why`")
+
+
+def among(addresses: Collection[int], start: int, end: int) -> list[int]:
+    """Those that lie in `[start, end)`, in order."""
+    if end - start == 1:
+        return [start] if start in addresses else []
+    return sorted(at for at in addresses if start <= at < end)

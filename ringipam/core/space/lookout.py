@@ -51,7 +51,7 @@ class Lookout(Part):
         if (own := frozenset(at for at, use in (needs | kept).items() if use == OWN)) != self.strangers.own:
             self.strangers.own = own  # each allocation compares it, which is fast if it is the same object
             self.effects.retry_requests = True
-        self.strangers.lost_leases = frozenset(at for at in kept if needs.get(at) != OWN)
+        self.strangers.lost_leases = frozenset(at for at in kept if needs.get(at) != OWN) | (verb.spare & own)
         self.strangers.leased_own = frozenset(at for at, use in told.items() if use == OWN and at not in needs)
         in_blocks = frozenset(filter(self._is_in_block, self.strangers.leased_own))
         if in_blocks != self.strangers.own_in_blocks:
@@ -81,6 +81,7 @@ class Lookout(Part):
 
     def _tick(self) -> None:
         self.strangers.silent_ms += CHECK_MS
+        self.use.age_gateways()
         self._check()
 
     def _gateways(self) -> dict[int, str]:

@@ -129,7 +129,7 @@ class Strangers:
         self.own: frozenset[int] = frozenset()
         """The addresses that this host has by itself. It tells them later, and only as many as a document holds."""
         self.lost_leases: frozenset[int] = frozenset()
-        """Those of `own` that are on no interface of this host. A holder here has lost their leases."""
+        """Those of `own` whose leases a holder here has lost: spare ones, and those on no interface of this host."""
         self.macs: frozenset[str] = frozenset()
         """As `LookAround.macs`."""
         self.leased_own: frozenset[int] = frozenset()
@@ -140,8 +140,6 @@ class Strangers:
         """Named gateways for which an ADD has asked no other host → until when they count as this host's own."""
         self.expected_ms: dict[int, int] = {}
         """Addresses outside the ranges that a member has asked about, for a gateway or group → until when they rest."""
-        self.new_gateways_ms: dict[int, int] = {}
-        """Those that a host has asked for as its gateway → until when no group gets them."""
         self._needed_for: object = None
         self._needed: dict[int, Need] = {}
         self._spans: tuple[Range, ...] = ()
@@ -423,4 +421,3 @@ class Strangers:
         for address in [at for at, one in self.taken.items() if one.since_ms + VALID_MS <= now]:
             del self.taken[address]
         self.expected_ms = {at: until_ms for at, until_ms in self.expected_ms.items() if now < until_ms}
-        self.new_gateways_ms = {at: until_ms for at, until_ms in self.new_gateways_ms.items() if now < until_ms}

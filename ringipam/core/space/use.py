@@ -19,9 +19,10 @@ An address must never be in `space` while it is held. So only this file changes 
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from typing import TYPE_CHECKING
 
+from ringipam.api.leases import ClaimAddress
 from ringipam.core.durable import DropLease, DropMeta, PutLease, PutMeta, Stored
 from ringipam.core.events import LeaseEnded
 from ringipam.core.leases.book import exclude_each_other
@@ -29,6 +30,7 @@ from ringipam.core.ring.intervals import difference, merged
 from ringipam.core.ring.quarantine import Resting
 from ringipam.core.ring.space import Space
 from ringipam.core.space.gateways import Gateways
+from ringipam.core.space.holders import among, may_still_use
 from ringipam.core.space.needs import OWN
 from ringipam.core.space.objections import Objections
 from ringipam.core.space.possession import EPOCH_JUMP_MAX
@@ -38,7 +40,7 @@ from ringipam.core.wire.members import Free
 from ringipam.core.wire.space import Rest
 from ringipam.errors import InUseError, PeerError
 from ringipam.model.address import ALL_ADDRESSES, Cidr, Range, address_text, parse_address
-from ringipam.model.lease import LASTING, STATIC, Lease
+from ringipam.model.lease import GATEWAY, LASTING, STATIC, Lease, lasting_class
 
 if TYPE_CHECKING:
     from ringipam.core.state import State
@@ -141,6 +143,34 @@ class Use(Gateways):
         blocks = ((-(-start // size) * size, end) for start, end in pieces)
         return next((start for start, end in blocks if start + size <= end), None)
 
+    def may_claim(self, verb: ClaimAddress) -> bool:
+        """Whether a claim gets an address now, which this host possesses and no lease covers. Raises an error if never.
+
+        Only what begins to use an address is refused if something else answers for it (S37).
+        """
+        address, shown = verb.address, address_text(verb.address)
+        if self.must_search(address, address + 1):
+            return False
+        is_new = verb.is_new or (verb.id.startswith("group:") and address not in self.configured)
+        for name, pool in self._shared.pools.all.items() if verb.is_new else ():
+            if pool.gateway == shown:
+                raise InUseError(f"{shown} is the gateway of the pool {name}")
+        if not verb.id.startswith(("group:", GATEWAY)):
+            if lasting_class(verb.id):
+                self.check_not_shared(address)
+                self.check_hardware(address, verb.id)
+            self.check_not_of_another(address, address + 1)
+        if is_new and (user := self.stranger(address)):
+            raise InUseError(f"{shown} is used by {user}, which has no lease: see `ringipam conflicts`")
+        if lasting_class(verb.id) and (ended := self.offered_to_another(address, verb.id)):
+            raise may_still_use(ended.lease)
+        if verb.id.startswith(GATEWAY) and (ended := self.offered_against_gateway(address)):
+            raise may_still_use(ended.lease)
+        if lasting_class(verb.id) and self.awaits_gateway(address):
+            return False
+        # What runs already is recorded during a rest, unless this host is about to hear whose own address it is.
+        return not ((is_new or self.is_learning) and self.must_rest(address, address + 1))
+
     def must_search(self, start: int, end: int) -> bool:
         """Whether strangers have to be searched for before somebody gets `[start, end)`. Begins with that."""
         return self._strangers.must_search(start, end)
@@ -157,23 +187,6 @@ class Use(Gateways):
     def without_strangers(self, pieces: Sequence[Range]) -> Sequence[Range]:
         """The parts of `pieces` that no stranger is known to use."""
         return self._strangers.without(pieces)
-
-    def stranger(self, address: int) -> str:
-        """Return what uses an address without a lease, as far as this host knows, or ""."""
-        return self._strangers.user(address)
-
-    def check_not_of_another(self, start: int, end: int) -> None:
-        """Raise an error if another host has one of these addresses by itself. Nobody can claim that here (S37)."""
-        for address in _among(self._strangers.needed, start, end):
-            if (need := self.own_of_another(address)) is not None:
-                raise InUseError(f"{address_text(address)} is used by {need}: claim it on that host")
-
-    def stranger_against(self, address: int, *, is_named: bool, is_new: bool) -> str:
-        """Return what keeps a holder from getting an address that it has chosen outside the ranges, or "" (S37)."""
-        if not is_new:
-            return self.own_of_another(address) or ""
-        need = None if is_named else self._strangers.needed.get(address)
-        return self.stranger(address) or str(need or "")
 
     def look_ahead(self) -> None:
         """Search for strangers at the addresses that are issued next."""
@@ -302,7 +315,7 @@ class Use(Gateways):
         if self._ranges.of(start) is None:
             return False
         # What is still on an interface is this host's own from now on, not only once the daemon has looked again (S37).
-        if left := [at for at in _among(self._strangers.leased_own, start, end) if not self._held_at(at, at + 1)]:
+        if left := [at for at in among(self._strangers.leased_own, start, end) if not self._held_at(at, at + 1)]:
             self._strangers.own = self._strangers.own.union(left)
         if end - start == 1:
             mine = self._possession.possesses_ignoring_hold(start, end) and start not in self._ranges.excluded
@@ -340,7 +353,7 @@ class Use(Gateways):
         for lease in self._held_at(start, end):
             self._withhold(lease.at, lease.at + 1)
 
-    def await_host(self, address: int, *, is_gateway: bool = False) -> None:
+    def await_host(self, address: int) -> None:
         """A host takes or has an address without a lease. It rests until the others have heard of that (S37).
 
         Every host notes a new gateway, as the address may be granted to it just now.
@@ -354,13 +367,11 @@ class Use(Gateways):
             self._objections.keep(Resting(address, address + 1, until, strict=True))
         elif self.holder(address) is None:  # otherwise the asker is told of the holder
             self._strangers.expected_ms[address] = until
-            if is_gateway:
-                self._strangers.new_gateways_ms[address] = until
 
     def rest_own_of_others(self, span: Range, asker: str) -> None:
         """Let the addresses of other hosts rest before they are granted. The asker may not have heard of them (S37)."""
         needed = self._strangers.needed
-        for address in _among(needed, *span):
+        for address in among(needed, *span):
             if needed[address].use == OWN and self._shared.needs.get(asker, {}).get(address) != OWN:
                 self.await_host(address)
 
@@ -453,13 +464,6 @@ class Use(Gateways):
             self.free(address, address + 1)
         else:  # the address may have arrived before the removal of its machine (S38)
             self._rest_offered([Range(address, address + 1)])
-
-
-def _among(addresses: Collection[int], start: int, end: int) -> list[int]:
-    """Those that lie in `[start, end)`, in order."""
-    if end - start == 1:
-        return [start] if start in addresses else []
-    return sorted(at for at in addresses if start <= at < end)
 
 
 def _stands_for(lasting: Lease, own: Lease) -> bool:

@@ -9,7 +9,7 @@ from typing import Any
 
 import trio
 
-from ringipam.api.host import CheckGateway
+from ringipam.api.host import CHECKED_MS, CheckGateway
 from ringipam.api.leases import AllLeased, Allocate, AllocateAll, ClaimAddress, Leased, Source
 from ringipam.errors import InUseError, RequestError
 from ringipam.kernel.netlink import Netlink
@@ -25,8 +25,7 @@ from ringipam.runtimes.cni.results import Issued
 ADD_MS = 10_000
 """Timeout for space from other hosts. Runtimes give a plugin a minute or more."""
 UNDO_S = 10.0
-CHECKED_S = 5.0
-"""How long the check of a gateway counts. The address must still rest when the others hear that this host has it."""
+CHECKED_S = CHECKED_MS / 1000
 
 _Request = Allocate | ClaimAddress
 
