@@ -105,7 +105,7 @@ class Run:
             all_end=various.housekeeping_ms > 0,
             timeout_ms=SHORT_WAITS_MS if plan.features else WAITS_MS,
         )
-        self.features = Features(world, second_ring(plan)) if plan.features else None
+        self.features = Features(world, plan) if plan.features else None
         faults_rng = rng.fork()
         if plan.only is not None:
             self.faults = list(plan.only)

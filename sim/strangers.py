@@ -1,6 +1,6 @@
 """Other devices in the network of the simulated hosts, which take, keep and give up addresses (safety.md S37).
 
-Each host's daemon searches for them as the core asks, and hears when one takes an address. It also reports the spare
+Each host's daemon searches for them as the core asks, and hears when one takes an address. It also reports the
 addresses on its own interfaces. Devices ask the network first, too, so they take none that is in use.
 """
 
@@ -66,10 +66,16 @@ class NobodyGetsTheAddressOfADevice(Checker):
             self._watched_ms.pop(name, None)
             self._tell(name, {})
 
+    def notice(self, name: str) -> None:
+        """The kernel tells the daemon of a host that an address has come or gone."""
+        if name in self._watched_ms:
+            self._tell(name, {})
+
     def _tell(self, name: str, found: dict[int, str]) -> None:
         if self.world.hosts[name].up:
-            own = dict.fromkeys(sorted(self._uses.on_interfaces.get(name, ())), OWN)
-            self.world.ask(name, LookAround((NETWORK,), (), own, found))
+            spare = frozenset(self._uses.on_interfaces.get(name, ()))
+            own = dict.fromkeys(sorted((*spare, *self._uses.gateways_on(name))), OWN)
+            self.world.ask(name, LookAround((NETWORK,), (), own, found, spare=spare))
 
     def _searched(self, name: str, life: int, addresses: list[int]) -> None:
         if self.world.hosts[name].life == life:

@@ -106,6 +106,10 @@ class EachAddressHasOneUser(Checker):
         """Each returns the addresses that a host gives to nothing new, whatever is excused, and who uses them."""
         self.on_interfaces: dict[str, set[int]] = {}
         """Host → the spare addresses that its kernel has. Its daemon sees them there, with or without a lease."""
+        self.gateways_on: Callable[[str], list[int]] = lambda host: []
+        """Returns the named gateways that the kernel of a host has."""
+        self.excuses: list[Callable[[Use, Use], str]] = []
+        """Each says why docs/safety.md allows a new use beside an old one, if one is of its kind, or returns ""."""
         self.lapses: list[Lapse] = []
         self._told: dict[str, Use] = {}
         """Number of the lease → its use."""
@@ -334,6 +338,8 @@ class EachAddressHasOneUser(Checker):
 
     def _excuse(self, address: int, new: Use, old: Use) -> str:
         """Why nobody could know that the address has a holder, or ""."""
+        if why := next(filter(None, (excuse(new, old) for excuse in self.excuses)), ""):
+            return why
         hosts = {self._known_by(new), self._known_by(old)}
         offering = {use.host for use in (new, old) if use.kind == OFFER}
         serving = {use.host for use in (new, old) if use.kind == "group" or (use.lease and use.lease.ticket)}
@@ -342,7 +348,7 @@ class EachAddressHasOneUser(Checker):
             # So do its groups and its addresses by routes: the others end groups and add ranges without asking it.
             goes_on = offering | serving if lapse.why == WRONG_OFF else offering
             concerned = address in lapse.addresses or goes_on & lapse.hosts
-            if concerned and hosts & lapse.hosts and not self._heard(lapse.noticed_ms, *lapse.hosts):
+            if concerned and hosts & lapse.hosts and not self.heard(lapse.noticed_ms, *lapse.hosts):
                 return lapse.why
         issuers = {self._issuer(use, address) for use in (new, old)}
         is_from_twins = (hosts | issuers) & self.world.doubts.copies.keys() or self._granted_by_twins(address, issuers)
@@ -351,7 +357,7 @@ class EachAddressHasOneUser(Checker):
         if any(use.kind in ("group", OFFER) and self._twin_has_answered(use, address) for use in (new, old)):
             return "a clone has answered for its twin"
         joined = (use.host for use in (new, old) if use.host in self._rings.since_ms)
-        are_heard = all(self._heard(self._rings.since_ms[host], host) for host in joined)
+        are_heard = all(self.heard(self._rings.since_ms[host], host) for host in joined)
         joins = any(
             self._rings.of.get(use.host, self._ring(use.host)) != self._ring(use.host) for use in (new, old) if use.host
         )
@@ -378,7 +384,7 @@ class EachAddressHasOneUser(Checker):
     def _twin_has_answered(self, use: Use, address: int) -> bool:
         """Whether only the twin of a host knows that a use has to end, and the host cannot be heard."""
         doubts, hosts, name = self.world.doubts, self.world.hosts, use.host
-        if name not in doubts.copies or self._heard(doubts.copied_ms, name):
+        if name not in doubts.copies or self.heard(doubts.copied_ms, name):
             return False
         own, twins = (hosts[one].disk.durable.register.get(address) for one in (name, doubts.copies[name]))
         if own is None or twins is None or twins.stamp <= own.stamp:
@@ -396,7 +402,7 @@ class EachAddressHasOneUser(Checker):
         changes = [host.disk.durable.register.get(use.span.start) for host in self.world.hosts.values()]
         return "" if any(one is not None and one.lease.id == use.holder for one in changes) else use.lease.host
 
-    def _heard(self, since_ms: int | None, *hosts: str) -> bool:
+    def heard(self, since_ms: int | None, *hosts: str) -> bool:
         """Whether these hosts could be heard for long enough since then, and since the last fault.
 
         A host that is down cannot be heard. One that has been running for long enough was heard, whatever came later.
@@ -411,7 +417,7 @@ class EachAddressHasOneUser(Checker):
 
     def has_joined(self, host: str, other: str) -> bool:
         """Whether a host has changed to the ring of another one, and could be heard there."""
-        return self._ring(host) == self._ring(other) and self._heard(self._rings.since_ms.get(host), host)
+        return self._ring(host) == self._ring(other) and self.heard(self._rings.since_ms.get(host), host)
 
     def restarted(self, host: Host) -> None:
         self._lives.setdefault(host.name, []).append((self.world.loop.now, 0))

@@ -15,6 +15,7 @@ from sim.checkers.promises import FormerUsersStay, OldDataIsVerified, RecoveryKe
 from sim.checkers.use import EachAddressHasOneUser
 from sim.features import mixed
 from sim.features.feature import TIMEOUT_MS
+from sim.gateways import NamedGateways
 from sim.operators import Operators
 from sim.strangers import NobodyGetsTheAddressOfADevice
 from sim.unlucky import UnluckyUser
@@ -27,24 +28,30 @@ RANGES = ("10.0.0.0/27", "10.0.0.0/26", "10.0.0.0/26")
 SECOND_RING = 300
 """The share of seeds, in per mille, in which the last two hosts have formed a ring of their own."""
 SECOND_RING_STREAM = 8_723
+GATEWAYS = 400
+"""The share of seeds, in per mille, in which hosts take named gateways. These keep many addresses from others."""
+GATEWAYS_STREAM = 2_352
 USER_AT_MS = 9_000
 """When each host of a second ring gives an address to a user who keeps it until the rings are joined."""
 
 
 class Features:
-    def __init__(self, world: World, second_ring: tuple[str, ...]) -> None:
-        world.orders = Operators(world, second_ring)
+    def __init__(self, world: World, plan: Plan) -> None:
+        apart = second_ring(plan)
+        world.orders = Operators(world, apart)
         self.uses = EachAddressHasOneUser(world)
         world.watch(self.uses)
         world.watch(OldDataIsVerified(world, self.uses))
-        world.watch(FormerUsersStay(world, self.uses, second_ring))
+        world.watch(FormerUsersStay(world, self.uses, apart))
         world.watch(RecoverySparesTheLiving(world))
         world.watch(RecoveryKeepsWhatWasTold(world, self.uses))
         self.daemons = {feature.fault: feature.daemons(world, self.uses) for feature in mixed()}
         """The daemons of each feature, by the kind of fault that concerns them."""
         self.devices = NobodyGetsTheAddressOfADevice(world, self.uses)
         UnluckyUser(world, self.uses)
-        for name in second_ring:
+        if Rng(plan.seed ^ GATEWAYS_STREAM).chance(GATEWAYS):
+            NamedGateways(world, self.uses, self.devices.notice, world.loop.now + plan.quiet_ms + plan.seconds * 900)
+        for name in apart:
             world.loop.after(USER_AT_MS, world.ask, name, Allocate(f"user:of-{name}", None, TIMEOUT_MS))
         world.features = self
 
