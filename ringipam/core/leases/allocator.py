@@ -252,13 +252,14 @@ class Allocator(Part):
         if self.history.on_hold:
             return NotReadyError(f"nothing was issued within {seconds}: {self.history.on_hold}")
         for item in pending.items:
+            claimed = claimed_by(item.verb)
+            if claimed is not None and self.use.awaits_gateway(claimed.start) and self.possession.possesses(*claimed):
+                text = f"CNI has just asked for {to_address(claimed.start)} as a gateway"
+                return RequestTimeoutError(f"{text}: choose another address, or try again later (waited {seconds})")
             if item.waiter is not None:
                 return self._search_timeout(item, item.waiter, seconds)
             if self._finder.class_of(item.verb) in LASTING and (obstacle := self._lasting.obstacle()):
                 return NotReadyError(f"{item.verb.id} got no address within {seconds}: {obstacle}")
-            if (claimed := claimed_by(item.verb)) is not None and self.use.awaits_gateway(claimed.start):
-                text = f"CNI has just asked for {to_address(claimed.start)} as a gateway"
-                return RequestTimeoutError(f"{text}: choose another address, or try again later (waited {seconds})")
             if claimed is not None and self.use.must_rest(*claimed):
                 text = f"{to_address(claimed.start)} had another user, who may not have stopped yet"
                 return RequestTimeoutError(f"{text}: try again later (waited {seconds})")
