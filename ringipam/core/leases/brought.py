@@ -124,7 +124,7 @@ class Brought(Part):
         if is_lasting or (keeper and not is_untold and not self.members.gone(keeper)):
             self._stop(lease.at)  # another host was faster
             self.use.end_reservation(lease.at)
-            return True
+            return not self._warn_of_other_hardware(brought)
         if self.ranges.of(lease.at) is None:
             self.effects.warn(
                 f"brought {lease.address}",
@@ -150,6 +150,22 @@ class Brought(Part):
                 self._next.within(NEXT_MS)
             return False
         self._stop(lease.at)
+        return True
+
+    def _warn_of_other_hardware(self, lease: Lease) -> bool:
+        """Return whether another host has brought a lease with another MAC address, and no operator has chosen yet.
+
+        One of the two hosts has missed a change of hardware, and neither knows which.
+        """
+        known, key = self.register.at(lease.at), f"hardware {lease.address}"
+        if known is None or known.lease != lease.lease or len({known.first_mac, lease.first_mac} - {""}) < 2:
+            self.effects.warnings.pop(key, None)
+            return False
+        self.effects.warn(
+            key,
+            f"{lease.id} was brought from another ring as {known.first_mac}, and this host knew it as"
+            f" {lease.first_mac}: keep the replaced hardware off until `ringipam machine add` has named the new one",
+        )
         return True
 
     def _has(self, lease: Lease) -> bool:

@@ -197,8 +197,8 @@ class Confirmations(Part):
                 return
             if task.change is not None:
                 task.change, task.number = None, 0
-            lease, known, release = task.lease.lease, task.known, task.release
-            self._ask(task, [owner], lambda number: ChangeLasting(number, address, lease, known, release, task.labels))
+            wanted = task.lease.lease, task.known, task.release, task.labels, self.shared.of_machine(task.lease)
+            self._ask(task, [owner], lambda number: ChangeLasting(number, address, *wanted))
         if task.ask_ms <= self.effects.now:  # nothing can be done now
             task.ask_ms = self.effects.now + RETRY_MS
         self._timer.within(min(task.ask_ms, task.due_ms) - self.effects.now)
@@ -374,6 +374,7 @@ class Confirmations(Part):
                 self._answered.popitem(last=False)
             self._answer(sender, message.number, message.address, reason)
 
+        self.shared.learn(message.machine, sender)
         due_ms = self.effects.now + FORWARDED_MS
         lease = replace(known.lease, lease=message.lease)
         asker = sender, message.number
@@ -381,7 +382,8 @@ class Confirmations(Part):
 
     def _answer(self, asker: str, number: int, address: int, reason: str) -> None:
         known = self.register.changes.get(address)
-        self.effects.send(asker, LastingAnswer(number, not reason, (known,) if known else (), reason))
+        machine = self.shared.of_machine(known.lease) if known else ()
+        self.effects.send(asker, LastingAnswer(number, not reason, (known,) if known else (), reason, machine=machine))
 
     def store(self, sender: str, message: StoreLasting) -> None:
         """Store changes. Confirm that only if every removal of the sender will find them here (S29)."""
@@ -417,6 +419,7 @@ class Confirmations(Part):
         return FENCED if self.history.fenced else ""  # last, as the owner then does without this member
 
     def answered(self, sender: str, answer: LastingAnswer) -> None:
+        self.shared.learn(answer.machine, sender)
         self.use.learn_lasting(answer.changes)
         self.members.learn_names(answer.members, sender)  # one may have joined during a partition (V6)
         for task in [task for task in self._tasks if task.number == answer.number]:

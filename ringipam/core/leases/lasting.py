@@ -91,7 +91,9 @@ class Lasting(Part):
 
         def label(error: RingIpamError | None = None) -> None:
             if error is None:
-                labels = {MAC_LABEL: mac, WITHHELD: ""} if mac else users.first_labels(current)
+                # The owner may have answered the first step with a newer document than this host had (S30).
+                latest = self.shared.mac_for(current)
+                labels = {MAC_LABEL: latest, WITHHELD: ""} if latest else users.first_labels(current)
                 self._confirmations.label(current, {ENDING: "", **labels, **notes}, due_ms, partial(settle, labels))
             else:
                 on_result(error)

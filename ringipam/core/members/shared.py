@@ -253,6 +253,11 @@ class SharedDocuments:
         keeps = mac in self.macs_of(lease.id.removeprefix("machine:")) or self.as_here(lease).id != lease.id
         return mac if keeps else self.mac_of(lease.id)
 
+    def of_machine(self, lease: Lease) -> tuple[DocumentVersion, ...]:
+        """Return the versions of the document from which `mac_for` takes the MAC address of a lease, if any."""
+        name = machine_of(lease.id).removeprefix("machine:")
+        return self.documents.get(f"{MACHINE}{name}", ()) if name else ()
+
     def macs_of(self, name: str) -> set[str]:
         """Return the MAC address of a machine, or several if they were given its name at the same time."""
         found = (read_machine(version.content) for version in self.documents.get(f"{MACHINE}{name}", ()))

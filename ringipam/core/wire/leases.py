@@ -23,6 +23,7 @@ from ringipam.core.wire.fields import (
     message,
     record_of,
 )
+from ringipam.core.wire.gossip import Documents
 from ringipam.core.wire.kinds import Kind, Reader, converted, text, wide
 from ringipam.errors import PeerError
 from ringipam.model.address import number_of, to_address
@@ -299,6 +300,8 @@ class ChangeLasting(Body):
     release: bool
     labels: Added[Labels] = NO_LABELS
     """Labels that the lease gets. An empty value deletes one."""
+    machine: Added[Documents] = ()
+    """If the lease is that of a machine: its document, from which the label with its MAC address comes (S30)."""
 
 
 @message(50)
@@ -314,3 +317,5 @@ class LastingAnswer(Body):
     """If every member has to confirm the change: those that the sender knows, unless the question had their hash."""
     is_fenced: Added[bool] = False
     """The only reason is that the sender is fenced, which lasts until an operator acts."""
+    machine: Added[Documents] = ()
+    """As in `ChangeLasting`, if this answers one."""

@@ -108,7 +108,8 @@ class Machines(Part):
                 raise InUseError(
                     f"a machine {verb.name} has {lease.address} with {lease.mac}: add that one, or choose another name"
                 )
-        leases = self.register.of(machine_id(verb.name)) if former and former.mac != verb.mac else []
+        # A repetition must not succeed while the first request, which can still be undone, has not changed the leases.
+        leases = [one for one in self.register.of(holder) if former and {former.mac, one.mac} != {verb.mac}]
         self._lasting.check_servers(leases)
         machine = replace(former, mac=verb.mac) if former else Machine(verb.mac)
         if verb.description is not None:
@@ -119,7 +120,8 @@ class Machines(Part):
 
         def done(error: RingIpamError | None) -> None:
             self._changing.discard(verb.name)
-            if error is not None and not is_choice:
+            is_last = self.shared.macs_of(verb.name) == {verb.mac}  # else it would undo another operator's change, too
+            if error is not None and not is_choice and is_last:
                 self._store(verb.name, former)
                 for lease in leases:
                     self._lasting.confirm(lease, self.effects.now + CHANGE_MS)
@@ -134,6 +136,8 @@ class Machines(Part):
         """Allocate the address of the first interface, or of another one. Repeated, it is the same."""
         first = self._known(verb.name).mac
         holder = machine_id(verb.name, verb.mac if verb.mac not in ("", first) else None)
+        if holder == machine_id(verb.name):
+            self._servers.check_unique(verb.name)
         self._allocator.ask(request, Allocate(holder, None, verb.timeout_ms, pool=verb.pool))
 
     def _associate(self, request: int, verb: AssociateMachine) -> None:

@@ -1,0 +1,93 @@
+"""An address stays with the new hardware of a machine, also if some host has not heard of that (S30)."""
+
+from __future__ import annotations
+
+import pytest
+from holders import answer, leased
+from test_holder_former_machines import with_a_machine
+from test_holder_rings import MAC, OTHER, give_up
+
+from ringipam.api.cluster import AddRange, Apply, Prime
+from ringipam.api.views import ShowStatus
+from ringipam.core.wire.gossip import Members, Rumour
+from ringipam.errors import NotReadyError
+from ringipam.features.machines.requests import AddressMachine, PutMachine
+from ringipam.model.address import parse_cidr
+from ringipam.model.plan import Plan, Pool
+from sim.cluster import World
+from sim.features.machines.daemon import Servers
+
+NET = parse_cidr("10.0.0.0/27")
+ADDRESS = AddressMachine("m1", "metal", 8_000)
+DOCUMENTS = frozenset([Members, Rumour])
+
+
+@pytest.fixture
+def world() -> World:
+    """h1 serves DHCP, and all hosts know the machine m1, which has no address."""
+    world = World(hosts=4, init="consensus=4", copies=2, checked=False)
+    Servers(world, world.stream("servers"), "h1").networks["h1"] = (NET,)
+    answer(world, "h1", Prime(10_000))
+    world.run_for(5_000)
+    answer(world, "h1", Apply(Plan(pool={"metal": Pool(str(NET), announce=("dhcp",))})))
+    answer(world, "h1", PutMachine("m1", MAC))
+    world.run_for(25_000)
+    return world
+
+
+def test_a_host_that_knows_only_the_old_hardware_does_not_give_it_the_address(world: World) -> None:
+    world.network.unsaid = DOCUMENTS
+    answer(world, "h1", PutMachine("m1", OTHER))
+    leased(answer(world, "h1", ADDRESS))
+    world.run_for(1_000)
+
+    assert leased(answer(world, "h3", ADDRESS)).mac == OTHER
+
+
+def test_nor_does_the_owner_of_the_address(world: World) -> None:
+    leased(answer(world, "h1", ADDRESS))
+    world.run_for(1_000)
+    world.network.unsaid = DOCUMENTS
+
+    assert answer(world, "h3", PutMachine("m1", OTHER)) is None
+
+    assert leased(answer(world, "h1", ADDRESS)).mac == OTHER
+
+
+def test_a_repetition_does_not_succeed_while_the_first_change_waits(world: World) -> None:
+    leased(answer(world, "h2", ADDRESS))
+    world.run_for(3_000)
+    world.crash("h2")
+    world.run_for(15_000)
+    world.ask("h3", PutMachine("m1", OTHER))
+    world.run_for(3_000)
+
+    assert isinstance(answer(world, "h1", PutMachine("m1", OTHER)), NotReadyError)
+
+
+def test_a_name_of_two_machines_gets_no_first_address(world: World) -> None:
+    world.ask("h1", PutMachine("m2", OTHER))
+    world.ask("h3", PutMachine("m2", "02:00:5e:10:00:03"))
+    world.run_for(5_000)
+
+    assert "at the same time" in str(answer(world, "h1", AddressMachine("m2", "metal", 8_000)))
+
+
+def test_status_names_a_machine_that_came_from_another_ring_with_its_old_hardware() -> None:
+    world, _ = with_a_machine()
+    world.run_for(3_000)
+    world.network.cut_between(["h6"], ["h4", "h5"])
+    world.run_for(20_000)
+    assert answer(world, "h4", PutMachine("m1", OTHER)) is None
+    answer(world, "h1", AddRange(parse_cidr("10.1.0.0/29"), 10_000))
+    give_up(world, ["h6"])
+    world.network.mend_all()
+    give_up(world, ["h4", "h5"])
+    assert f"as {MAC}, and this host knew it as {OTHER}" in str(answer(world, "h4", ShowStatus())["warnings"])
+
+    for mac in MAC, OTHER:
+        assert answer(world, "h1", PutMachine("m1", mac)) is None
+        world.run_for(15_000)
+
+    assert "was brought" not in str(answer(world, "h4", ShowStatus())["warnings"])
+    assert [lease.mac for lease in world.hosts["h1"].peer.state.register.of("machine:m1")] == [OTHER]
