@@ -71,7 +71,7 @@ def no_such_lease(verb: Release) -> NotFoundError:
 def takes_place_of(new: Lease, lost: Lease) -> bool:
     """Whether a new lease shows that the holder of a lost one was restarted, and no longer uses its address.
 
-    A claim or another interface only adds an address.
+    A claim or another interface only adds an address. The id of a spare address names no service.
     """
     return (
         (new.id, new.subnet) == (lost.id, lost.subnet)
@@ -79,6 +79,7 @@ def takes_place_of(new: Lease, lost: Lease) -> bool:
         and STATIC not in (new.class_, lost.class_)
         and all(new.labels.get(key) == lost.labels.get(key) for key in SAME)
         and not is_nameless(lost)
+        and not spare_pool(lost.id)
     )
 
 

@@ -398,4 +398,4 @@ class Recovery(Part):
     def _is_outdated(self, lease: Lease, later: Iterable[Lease]) -> bool:
         """Whether its container has got another address in its place. Outside the ranges, the routes decide."""
         is_by_routes = bool(lease.ticket) and self.ranges.of(lease.at) is None
-        return is_by_routes or (not spare_pool(lease.id) and any(takes_place_of(one, lease) for one in later))
+        return is_by_routes or any(takes_place_of(one, lease) for one in later)

@@ -220,7 +220,7 @@ class Spares(Part):
             taken, number = {lease.id for lease in leases}, 0
             while ready < pool.standby:
                 number += 1
-                if (holder := spare_id(name, number)) not in taken:
+                if (holder := spare_id(name, number)) not in taken and not self.history.rivals.of(holder):
                     ready += 1
                     self._ids.add(holder)
                     found.append((holder, name, pool.block))

@@ -14,7 +14,7 @@ from test_replicas import SOON_MS, copies_of, leases_on, world_of
 
 from ringipam.api.cluster import Apply, RemovePeers
 from ringipam.api.leases import Allocate, AllocateBlock, ClaimAddress, Release
-from ringipam.api.views import ShowStatus
+from ringipam.api.views import ShowConflicts, ShowStatus
 from ringipam.core.durable import Stored
 from ringipam.errors import InUseError
 from ringipam.features.spares.requests import KeepSpares, UseSpare
@@ -337,3 +337,30 @@ def test_unless_an_old_disk_has_made_that_lease() -> None:
         world.run_for(30_000)
 
     assert in_doubt(world, "h2") == [str(spare.address)]
+
+
+def test_a_spare_address_without_its_lease_stays_named_when_its_host_gets_the_next_one() -> None:
+    world = world_of(checked=False)
+    pool = Pool("10.0.0.0/27", announce=("arp",), standby=1, test="10.0.0.254")
+    answer(world, "h1", Apply(Plan(pool={"ready": pool})))
+    world.run_for(5_000)
+    host, ask = world.hosts["h1"], Allocate(spare_id("ready", 1), None, 9_000, "spare", READY, pool="ready")
+    former, earlier = host.settings.peer, host.disk.read()
+    spare = leased(world, "h1", ask)
+    answer(world, "h1", UseSpare(spare.at))
+    world.run_for(5_000)
+    world.crash("h1")
+    world.network.cut_between(["h1"], ["h2", "h3", "h4"])
+    world.went_back(host, earlier, "its disk was put back")
+    world.restart("h1")
+    assert leased(world, "h1", Allocate("c1", pool.subnet, 9_000)).at == spare.at
+    world.network.mend_all()
+    world.run_for(30_000)
+    answer(world, "h1", RemovePeers((former,), 20_000, off=True))
+    world.run_for(35_000)
+    assert spare.id not in str(answer(world, "h1", KeepSpares(frozenset()))), "a release by that id would end both"
+
+    leased(world, "h1", ask)
+
+    (conflict,) = answer(world, "h1", ShowConflicts())["conflicts"]
+    assert [one["lease"] for one in conflict["lost_leases"]] == [spare.lease]
