@@ -68,6 +68,7 @@ class LeasesReport(Report):
     leases: list[LeaseReport]
     unreachable: Unreachable | UnsetType = UNSET
     copied: list[CopyReport] | UnsetType = UNSET
+    incomplete: list[str] | UnsetType = UNSET
 
 
 class Leased(Struct, frozen=True, gc=False):
@@ -113,18 +114,22 @@ class LeaseList(Struct, frozen=True, gc=False):
     recovering: bool = False
     """This host may have had more leases, or other ones: it still has to hear that from other hosts (safety.md S27).
     Only said of a list of all its leases."""
+    incomplete: tuple[str, ...] = ()
+    """Other hosts that have lost data, and have listed only the leases that they still know."""
 
     def as_json(self) -> dict[str, object]:
         return {
             "leases": [lease.as_json() for lease in self.leases],
             "unreachable": list(self.unreachable),
             "copied": [copied._asdict() for copied in self.copied],
+            **({"incomplete": list(self.incomplete)} if self.incomplete else {}),
         }
 
     @classmethod
     def from_json(cls, data: Json) -> Self:
         copied = tuple(Copied(one["host"], one["age_s"]) for one in data.get("copied", ()))
-        return cls(tuple(map(Lease.from_json, data["leases"])), tuple(data.get("unreachable", ())), copied)
+        leases, incomplete = tuple(map(Lease.from_json, data["leases"])), tuple(data.get("incomplete", ()))
+        return cls(leases, tuple(data.get("unreachable", ())), copied, incomplete=incomplete)
 
 
 # ── requests ──────────────────────────────────────────────────────────────────────────────────────

@@ -326,6 +326,8 @@ def _list(options: Namespace) -> None:
         )
     for host, age_s in found.copied:
         warn(f"{host} cannot be reached: its leases as of {age_text(age_s)} ago")
+    for host in found.incomplete:
+        warn(f"incomplete: {host} has lost data, and may lack leases: see `ringipam status` there")
     _tell_missing(found.unreachable)
 
 

@@ -322,6 +322,10 @@ class Views(Part):
         ]
         shown += (one for part in self._features for one in part.conflicts())
         shown += self._own_addresses()
+        for pool, held in self.use.at_pool_gateways():
+            router = f"the gateway of the pool {pool}"
+            advice = f"{held.id} has {router}: give it another address"
+            shown.append(ConflictReport.of(Range(*held.span), [held], held.since, advice, used_by=router))
         return ConflictsReport(shown + [self._stranger(at) for at in self.strangers.taken if self.use.stranger(at)])
 
     def _own_addresses(self) -> Iterator[ConflictReport]:

@@ -7,7 +7,7 @@ from dataclasses import replace
 from itertools import product
 
 import pytest
-from holders import allocate_all, answer, apply, leased
+from holders import allocate_all, answer, apply, in_doubt, leased
 from test_holder_absences import lose_disk
 from test_replicas import world_of
 
@@ -21,7 +21,7 @@ from ringipam.errors import InUseError, NotReadyError
 from ringipam.model.address import Range, parse_address
 from ringipam.model.config import parse_init
 from ringipam.model.lease import ROLE, STATIC, VIA, Lease, gateway_id
-from ringipam.model.plan import Group, Plan
+from ringipam.model.plan import Group, Plan, Pool
 from sim.cluster import World
 
 
@@ -599,3 +599,17 @@ def test_no_host_takes_a_spare_address_without_its_lease_for_a_shared_gateway(ta
     world.run_for(7_000)
 
     assert "may be in use" in str(answer(world, taker, CheckGateway(address)))
+
+
+def test_conflicts_shows_the_gateway_of_a_pool_that_its_owner_has_issued_before_it_heard_of_the_pool() -> None:
+    world, _ = with_bridge()
+    world.network.cut_between(["h1"], ["h2", "h3"])
+    assert answer(world, "h2", Apply(Plan(pool={"lan": Pool("10.0.0.0/29", gateway="10.0.0.1")})))["changes"]
+    leased(answer(world, "h1", Allocate("c1", None, 5_000)))
+    world.network.mend_all()
+    world.run_for(15_000)
+    assert in_doubt(world, "h1") == ["10.0.0.1"]
+
+    answer(world, "h1", Release("c1"))
+
+    assert in_doubt(world, "h1") == []

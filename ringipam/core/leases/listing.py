@@ -90,6 +90,7 @@ class _Listing:
     missing: list[str] = field(default_factory=list)
     copied: dict[str, ReplicaInfo] = field(default_factory=dict)
     """The replicas that were used."""
+    incomplete: set[str] = field(default_factory=set)
 
     def add(self, peer: str, leases: Iterable[Lease]) -> None:
         self.open.discard(peer)
@@ -128,6 +129,8 @@ class Listings(Part):
         lasting = self.register.of(verb.id) if verb.id is not None else self.register.held_within()
         if verb.id is None and not verb.cluster:
             lasting = [lease for lease in lasting if self.possession.ring.at(lease.at).owner == self.me]
+        if verb.id is None:  # these stay only here until their range is added
+            lasting = [*lasting, *(lease for lease in self.use.reserved() if self.ranges.of(lease.at) is None)]
         if verb.id is not None and verb.own:
             lasting = list(filter(self.use.is_meant, lasting))
         own = [*(self.leases.of(verb.id) if verb.id is not None else self.leases), *map(as_claimed, lasting)]
@@ -205,7 +208,8 @@ class Listings(Part):
         waited_ms = self.effects.now - listing.asked_ms  # the replicas were that much younger
         copied = (Copied(name_of(peer), (one.age_ms + waited_ms) // 1000) for peer, one in listing.copied.items())
         missing = sorted([*listing.missing, *map(self.members.title, listing.open)])
-        return LeaseList(tuple(listing.leases.values()), tuple(missing), tuple(copied))
+        incomplete = tuple(sorted(listing.incomplete))
+        return LeaseList(tuple(listing.leases.values()), tuple(missing), tuple(copied), incomplete=incomplete)
 
     # ── questions of other hosts ─────────────────────────────────────────────────────────────────
 
@@ -219,7 +223,7 @@ class Listings(Part):
 
     def _send_page(self, sender: str, query: LeaseQuery | ReplicaQuery, leases: SortedDict) -> None:
         page, reached = scan(leases, query.after, query.where, PAGE)
-        self.effects.send(sender, LeasePage(query.number, tuple(page), reached))
+        self.effects.send(sender, LeasePage(query.number, tuple(page), reached, self.history.lost_data))
 
     # ── replicas ─────────────────────────────────────────────────────────────────────────────────
 
@@ -274,6 +278,8 @@ class Listings(Part):
             fetch.done(None)
             return
         fetch.leases.extend(page.leases)
+        for listing in self._listings.open.values() if page.has_lost_data else ():
+            listing.incomplete.add(name_of(fetch.source))
         if page.reached and len(fetch.leases) < MEMBER_LEASES_MAX:
             self._ask_for_page(fetch, page.reached)
         else:

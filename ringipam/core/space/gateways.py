@@ -10,7 +10,7 @@ from ringipam.core.settings import name_of
 from ringipam.core.space.holders import Holder, Holders, may_still_use
 from ringipam.core.wire.leases import AddressFound, Registration
 from ringipam.errors import InUseError, NotReadyError, RingIpamError
-from ringipam.model.address import address_text
+from ringipam.model.address import address_text, parse_address
 from ringipam.model.lease import STATIC, Lease, as_claimed, is_gateway_id, is_own_gateway
 
 if TYPE_CHECKING:
@@ -122,6 +122,12 @@ class Gateways(Holders):
         others = (one for one in lasting if one.class_ == "group" or one.host != self._settings.name)
         containers = filter(_is_in_container, filter(None, map(self._leases.at, there)))
         return [*(lease for lease in others if not self.may_keep_gateway(lease.at)), *containers]
+
+    def at_pool_gateways(self) -> list[tuple[str, Lease]]:
+        """The pools whose gateway this host has issued before it heard of them, with that lease."""
+        pools = self._shared.plan.pool.items()
+        found = ((name, self._leases.at(parse_address(pool.gateway))) for name, pool in pools if pool.gateway)
+        return [(name, one) for name, one in found if one and one.class_ in ("container", "spare") and not one.is_named]
 
     def is_gateway_already(self, address: int, *apart_from: str) -> bool:
         """Whether a host other than these, such as its owner, has an address, or had it lately.

@@ -95,6 +95,8 @@ class LeasePage(Body):
     leases: Leases
     reached: LeaseId
     """The last lease that was considered; "" if there are no more."""
+    has_lost_data: Added[bool] = False
+    """Whether the sender has had further leases, which it does not know any more."""
 
 
 class PastLease(NamedTuple):

@@ -166,6 +166,11 @@ def _of_cluster(daemon: Client, warn: Callable[[str], None]) -> Sequence[Lease]:
             f"nothing was written: the leases of {', '.join(listed.unreachable)} are missing."
             " Try again when all hosts can be reached, or remove those that are off for good"
         )
+    if listed.incomplete:
+        raise NotReadyError(
+            f"nothing was written: {listed.incomplete[0]} has lost data, and may lack leases."
+            " First do what `ringipam status` says there"
+        )
     for host, age_s in listed.copied:
         warn(f"{host} cannot be reached: addresses that it has issued in the last {age_s} s may not be reserved")
     return listed.leases

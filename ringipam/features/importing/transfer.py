@@ -49,7 +49,8 @@ def look_at(daemon: Client, notes: list[Remark]) -> Cluster:
     """Return the state of the cluster. What is missing in it is added to `notes`."""
     status, plan, listed = daemon.status(), daemon.plan(), daemon.perform(Leases, cluster=True)
     for host in (*listed.unreachable, *(copied.host for copied in listed.copied)):
-        notes.append(Remark("", f"{host} cannot be reached: the import fails if it needs an address of that host"))
+        fails = f"{host} cannot be reached: the import fails if it has to lease an address of that host"
+        notes.append(Remark("", f"{fails}. Until it is back, it can issue its addresses in new pools, also a gateway"))
     machines = daemon.machines()["machines"] if hasattr(daemon, "machines") else []  # a feature adds that method
     silent = len(listed.unreachable) + len(listed.copied)
     is_cut_off = silent > 0 and silent >= sum(status["peers"].values())
