@@ -164,7 +164,8 @@ class Brought(Part):
         self.effects.warn(
             key,
             f"{lease.id} was brought from another ring as {known.first_mac}, and this host knew it as"
-            f" {lease.first_mac}: keep the replaced hardware off until `ringipam machine add` has named the new one",
+            f" {lease.first_mac}: keep the replaced hardware off. Run `ringipam machine add` with the first MAC"
+            " address. If the second is the new one, run it with that 15 s later",
         )
         return True
 

@@ -116,12 +116,15 @@ class Machines(Part):
             machine = replace(machine, description=verb.description)
         _check_size(verb.name, machine)
         is_choice = len(self.shared.macs_of(verb.name)) > 1  # to undo it would choose the hardware that is off (S30)
-        self._store(verb.name, machine)
+        is_repeated = former is not None and former.mac == verb.mac
+        if is_choice or not (leases and machine == former):
+            self._store(verb.name, machine)
 
         def done(error: RingIpamError | None) -> None:
             self._changing.discard(verb.name)
-            is_last = self.shared.macs_of(verb.name) == {verb.mac}  # else it would undo another operator's change, too
-            if error is not None and not is_choice and is_last:
+            if leases and self._is_overtaken(verb):
+                error = error or NotReadyError(f"the machine {verb.name} was changed by another request: repeat yours")
+            elif error is not None and not (is_choice or is_repeated):
                 self._store(verb.name, former)
                 for lease in leases:
                     self._lasting.confirm(lease, self.effects.now + CHANGE_MS)
@@ -131,6 +134,11 @@ class Machines(Part):
         after = after_all(len(leases), done)
         for lease in leases:
             self._lasting.confirm(lease, self.effects.now + CHANGE_MS, after)
+
+    def _is_overtaken(self, verb: PutMachine) -> bool:
+        """Whether another change has replaced this one, or has got the leases. To undo this one would undo both."""
+        macs, leases = self.shared.macs_of(verb.name), self._lasting.of(machine_id(verb.name))
+        return verb.mac not in macs or any((one.mac or one.mac_withheld) in macs - {verb.mac} for one in leases)
 
     def _address(self, request: int, verb: AddressMachine) -> None:
         """Allocate the address of the first interface, or of another one. Repeated, it is the same."""

@@ -18,6 +18,7 @@ from sim.cluster import World
 from sim.features.machines.daemon import Servers
 
 NET = parse_cidr("10.0.0.0/27")
+THIRD = "02:00:5e:10:00:03"
 ADDRESS = AddressMachine("m1", "metal", 8_000)
 DOCUMENTS = frozenset([Members, Rumour])
 
@@ -54,20 +55,43 @@ def test_nor_does_the_owner_of_the_address(world: World) -> None:
     assert leased(answer(world, "h1", ADDRESS)).mac == OTHER
 
 
-def test_a_repetition_does_not_succeed_while_the_first_change_waits(world: World) -> None:
+@pytest.mark.parametrize(("mac", "later_ms"), [(OTHER, 3_000), (OTHER, 9_000), (THIRD, 0)])
+def test_changes_that_meet_while_the_owner_is_down_leave_the_machine_as_it_was(
+    world: World, mac: str, later_ms: int
+) -> None:
     leased(answer(world, "h2", ADDRESS))
     world.run_for(3_000)
     world.crash("h2")
     world.run_for(15_000)
-    world.ask("h3", PutMachine("m1", OTHER))
-    world.run_for(3_000)
+    first = world.ask("h3", PutMachine("m1", OTHER))
+    world.run_for(later_ms)
+    second = world.ask("h1", PutMachine("m1", mac))
+    world.run_until(lambda: not first.open, 30_000)
+    world.run_for(500)
+    world.restart("h2")
+    world.run_for(40_000)
 
-    assert isinstance(answer(world, "h1", PutMachine("m1", OTHER)), NotReadyError)
+    assert {type(first.answer), type(second.answer)} == {NotReadyError}
+    assert leased(answer(world, "h4", ADDRESS)).mac == MAC
+
+
+def test_a_change_that_has_missed_another_one_does_not_undo_that(world: World) -> None:
+    world.network.unsaid = DOCUMENTS
+    answer(world, "h1", PutMachine("m1", OTHER))
+    leased(answer(world, "h1", ADDRESS))
+    world.run_for(1_000)
+
+    assert "repeat yours" in str(answer(world, "h3", PutMachine("m1", THIRD)))
+    world.run_for(30_000)
+    assert [lease.mac for lease in world.hosts["h1"].peer.state.register.of("machine:m1")] == [OTHER]
+
+    assert answer(world, "h3", PutMachine("m1", THIRD)) is None
+    assert leased(answer(world, "h1", ADDRESS)).mac == THIRD
 
 
 def test_a_name_of_two_machines_gets_no_first_address(world: World) -> None:
     world.ask("h1", PutMachine("m2", OTHER))
-    world.ask("h3", PutMachine("m2", "02:00:5e:10:00:03"))
+    world.ask("h3", PutMachine("m2", THIRD))
     world.run_for(5_000)
 
     assert "at the same time" in str(answer(world, "h1", AddressMachine("m2", "metal", 8_000)))
