@@ -613,3 +613,16 @@ def test_conflicts_shows_the_gateway_of_a_pool_that_its_owner_has_issued_before_
     answer(world, "h1", Release("c1"))
 
     assert in_doubt(world, "h1") == []
+
+
+def test_a_user_also_waits_on_a_host_that_has_the_gateway_which_another_one_is_taking() -> None:
+    world, address = World(address_range="10.0.0.0/28", copies=2, checked=False), parse_address("10.0.0.2")
+    leased(answer(world, "h1", Allocate("first", None, 20_000)))
+    answer(world, "h1", LookAround((), (), {address: OWN}, {}))
+    world.run_for(7_000)
+    answer(world, "h3", CheckGateway(address))
+
+    claim = world.ask("h1", ClaimAddress("user:ann", address, 28, 20_000))
+    look(world, address)
+
+    assert isinstance(claim.answer, InUseError)

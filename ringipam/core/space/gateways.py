@@ -92,7 +92,7 @@ class Gateways(Holders):
 
     def awaits_gateway(self, address: int) -> bool:
         """Whether a host may have taken an address as its gateway, and not told so yet. Its ADD may have failed."""
-        return self._was_asked_for(address, TOLD_MS) and address not in self._strangers.own
+        return self._was_asked_for(address, TOLD_MS)
 
     def age_gateways(self) -> None:
         """Let claims go on that have waited for a gateway, and forget old questions."""
