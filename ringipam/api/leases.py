@@ -115,7 +115,7 @@ class LeaseList(Struct, frozen=True, gc=False):
     """This host may have had more leases, or other ones: it still has to hear that from other hosts (safety.md S27).
     Only said of a list of all its leases."""
     incomplete: tuple[str, ...] = ()
-    """Other hosts that have lost data, and have listed only the leases that they still know."""
+    """Hosts that have lost data, and have listed only the leases that they still know."""
 
     def as_json(self) -> dict[str, object]:
         return {

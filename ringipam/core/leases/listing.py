@@ -129,8 +129,9 @@ class Listings(Part):
         lasting = self.register.of(verb.id) if verb.id is not None else self.register.held_within()
         if verb.id is None and not verb.cluster:
             lasting = [lease for lease in lasting if self.possession.ring.at(lease.at).owner == self.me]
-        if verb.id is None:  # these stay only here until their range is added
-            lasting = [*lasting, *(lease for lease in self.use.reserved() if self.ranges.of(lease.at) is None)]
+        if verb.id is None or verb.cluster:  # these stay only here until their range is added
+            outside = (lease for lease in self.use.reserved() if self.ranges.of(lease.at) is None)
+            lasting = [*lasting, *(lease for lease in outside if verb.id in (None, lease.id))]
         if verb.id is not None and verb.own:
             lasting = list(filter(self.use.is_meant, lasting))
         own = [*(self.leases.of(verb.id) if verb.id is not None else self.leases), *map(as_claimed, lasting)]
@@ -208,7 +209,7 @@ class Listings(Part):
         waited_ms = self.effects.now - listing.asked_ms  # the replicas were that much younger
         copied = (Copied(name_of(peer), (one.age_ms + waited_ms) // 1000) for peer, one in listing.copied.items())
         missing = sorted([*listing.missing, *map(self.members.title, listing.open)])
-        incomplete = tuple(sorted(listing.incomplete))
+        incomplete = tuple(sorted(listing.incomplete | ({self.settings.name} if self.history.lost_data else set())))
         return LeaseList(tuple(listing.leases.values()), tuple(missing), tuple(copied), incomplete=incomplete)
 
     # ── questions of other hosts ─────────────────────────────────────────────────────────────────

@@ -57,9 +57,8 @@ class Ground(Part):
 
     def _withheld(self) -> list[list[str]]:
         used = difference([ALL_ADDRESSES], self.strangers.without([ALL_ADDRESSES]))
-        removed = (ended.lease for ended in self.use.still_offered(ALL_ADDRESSES))
-        kept = (lease.span for lease in (*removed, *self.use.reserved()))
-        spans = (*self.ranges.excluded, *self.possession.in_conflict, *used, *kept)
+        removed = (ended.lease.span for ended in self.use.still_offered(ALL_ADDRESSES))
+        spans = (*self.ranges.excluded, *self.possession.in_conflict, *used, *removed)
         return [[address_text(start), address_text(end - 1)] for start, end in spans]
 
     def _gather(self, request: int, verb: Gather) -> None:

@@ -255,7 +255,7 @@ def _undo(daemon: Client, cluster: Cluster, changes: Changes, earlier: set[str],
     if not (changes.pools or changes.machines or changes.groups):
         return NOTHING + older
     listed = daemon.perform(Leases, cluster=True)
-    if not cluster.is_whole or listed.unreachable or listed.copied:
+    if not cluster.is_whole or listed.unreachable or listed.copied or listed.incomplete:
         return (
             "No address was imported. New pools, machines and groups stay, as a host that could not be reached may"
             f" have imported them too: repeat the command when all hosts are back{older}"

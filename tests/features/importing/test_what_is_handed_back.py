@@ -31,7 +31,8 @@ def test_a_user_from_another_ring_is_listed_before_its_range_is_added() -> None:
     lease = user_outside(world)
     give_up(world)
 
-    assert lease.lease in [one.lease for one in answer(world, "h5", Leases(cluster=True)).leases]
+    for verb in Leases(), Leases(cluster=True), Leases(lease.id, cluster=True):
+        assert lease.lease in [one.lease for one in answer(world, "h5", verb).leases]
 
 
 def test_the_list_of_a_host_with_an_old_disk_is_not_taken_for_whole() -> None:
@@ -47,5 +48,6 @@ def test_the_list_of_a_host_with_an_old_disk_is_not_taken_for_whole() -> None:
 
     listed = LeaseList.from_json(answer(world, "h1", Leases(cluster=True)).as_json())
 
+    assert answer(world, "h2", Leases(cluster=True)).incomplete == ("h2",)
     with pytest.raises(NotReadyError, match="h2 has lost data"):
         handback._of_cluster(SimpleNamespace(perform=lambda *_, **__: listed), print)
