@@ -24,7 +24,7 @@ from ringipam.core.space.needs import OWN
 from ringipam.core.wire.leases import AddressQuery
 from ringipam.core.wire.links import Envelope
 from ringipam.model.address import Range
-from ringipam.model.lease import STATIC, VIA, Lease, as_claimed
+from ringipam.model.lease import STATIC, VIA, Lease, as_claimed, spare_pool
 from sim.checkers.base import Checker
 from sim.checkers.use import WRONG_OFF, EachAddressHasOneUser, Use
 from sim.workload import UNLUCKY
@@ -52,8 +52,8 @@ class _Add:
     up_ms: int | None = None
     heard_by: set[tuple[str, int, str]] = field(default_factory=set)
     """The processes that have got the latest question."""
-    excuse: str = ""
-    """Why somebody could get the address since the first question."""
+    excuses: dict[str, str] = field(default_factory=dict)
+    """Id → why that could get the address since the first question. "" stands for a kernel or a DHCP server."""
 
     @property
     def use(self) -> Use:
@@ -140,6 +140,7 @@ class NamedGateways(Checker):
         self._abort(host.name)
 
     def _check(self, add: _Add) -> None:
+        add.is_certain = False
         add.checked_ms, add.heard_by = self.world.loop.now, {_process(self.world.hosts[add.host])}
         self._ask(add, CheckGateway(add.address, has_ticket=any(map(_has_ticket, self._uses.users(add.use.span)))))
 
@@ -167,7 +168,9 @@ class NamedGateways(Checker):
         world.mark("a host takes a named gateway")
         add.up_ms = world.loop.now
         if add.address in self._former and not add.is_certain:
-            add.excuse = "a gateway is taken back while its owner is cut off"
+            for use in self._uses.users(add.use.span):
+                if use.kind != GATEWAY and use.host != add.host:
+                    add.excuses[_id(use)] = "a gateway is taken back while its owner is cut off"
         self._up.append(add)
         self._uses.begins(add.use)
         is_alone = all(use.kind == GATEWAY or _is_claim(use) for use in self._uses.users(add.use.span))
@@ -198,15 +201,18 @@ class NamedGateways(Checker):
         """What a host could know counts when it makes a lease. The holder begins to use that later."""
         for lease in _made(host, changes):
             for add in (*self._up, *(one for _, one in self._running)):
-                if add.address in lease.span and not add.excuse:
-                    add.excuse = self._why_issued(host, add, lease)
+                if add.address in lease.span and (why := self._why_issued(host, add, lease)):
+                    add.excuses[lease.id] = why
+                    if lease.class_ in ("group", "machine") or spare_pool(lease.id):
+                        add.excuses[""] = why
 
     def _why_issued(self, host: Host, add: _Add, lease: Lease) -> str:
         taker, is_user = self.world.hosts[add.host], lease.class_ in ("user", "machine")
         if host is taker and add.up_ms is not None:
             return "it was claimed on the host that has it" if is_user else ""
         is_recent = self.world.loop.now < add.checked_ms + (WAITS_MS if is_user else RESTS_MS)
-        if not isinstance(host.peer, Peer) or (is_recent and _process(host) in add.heard_by):
+        must_know = _process(host) in add.heard_by or (add.is_certain and not is_user)  # a rest is stored and passed on
+        if not isinstance(host.peer, Peer) or (is_recent and must_know):
             return ""
         if any(lapse.why == WRONG_OFF and lapse.peer == taker.settings.peer for lapse in self._uses.lapses):
             return WRONG_OFF
@@ -221,7 +227,11 @@ class NamedGateways(Checker):
         in_block = self._uses.users(gateway.span) if other.span.size > 1 else ()
         if _is_claim(other) or any(map(_is_claim, in_block)):
             return "a claim can be meant for a gateway"
-        return next((add.excuse for add in self._up if add.excuse and add.address == gateway.span.start), "")
+        return max((add.excuses.get(_id(other), "") for add in self._up if add.use == gateway), default="")
+
+
+def _id(use: Use) -> str:
+    return use.holder if use.lease is not None else ""
 
 
 def _process(host: Host) -> tuple[str, int, str]:
