@@ -35,7 +35,7 @@ __all__ = ["MUTANTS", "TESTED", "Edit", "Explored", "Mutant", "Shown", "applied"
 _OF_FEATURES = modules("mutants")
 MUTANTS: dict[str, Mutant] = {
     mutant.name: mutant
-    for theme in (ring, durability, election, gossip, requests, space, removal, ranges, use, *_OF_FEATURES)
+    for theme in (ring, durability, election, gossip, requests, space, removal, ranges, use, gateways, *_OF_FEATURES)
     for mutant in getattr(theme, "MUTANTS", ())
 }
 """Caught by a checker on some seed, or by exploration."""

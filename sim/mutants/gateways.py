@@ -1,12 +1,51 @@
-"""Mutants of the rules for gateways that CNI names. Unit tests catch them, as no simulated host takes one."""
+"""Mutants of the rules for gateways that CNI names. Runs with all features catch some, unit tests the others."""
 
 from __future__ import annotations
 
 from ringipam.core.leases.explaining import Explaining
 from ringipam.core.space.gateways import Gateways
 from ringipam.core.space.planner import Planner
-from sim.mutants.mutant import Edit, caught_by_tests
+from ringipam.core.space.use import Use
+from sim.mutants.mutant import Edit, caught_by_tests, one_user
 
+MUTANTS = (
+    one_user(
+        "gateway-over-a-lease",
+        1,
+        "A host takes a gateway that somebody has leased on another host.",
+        Edit(Gateways.against_gateway, "self.holder_of_gateway(address, leases)", "self.holder(address)"),
+    ),
+    one_user(
+        "gateway-claimed-elsewhere",
+        4,
+        "A user claims an address that another host has as its gateway.",
+        Edit(Use.may_claim, "self.check_not_of_another(address, address + 1)", "pass"),
+    ),
+    one_user(
+        "gateway-does-not-rest",
+        4,
+        "An address is issued after a host has asked for it as its gateway, and before it tells that it has it.",
+        Edit(Explaining.asked, "self.use.await_host(query.address)", "pass"),
+    ),
+    one_user(
+        "user-overtakes-a-gateway",
+        4,
+        "A user claims a gateway before its host has told that it has it.",
+        Edit(Use.may_claim, "self.awaits_gateway(address)", "False"),
+    ),
+    one_user(
+        "gateway-of-a-silent-owner",
+        4,
+        "A host takes a new gateway although the owner of the address has not answered.",
+        Edit(Gateways.against_gateway, "if owner in silent and", "if False and"),
+    ),
+    one_user(
+        "gateway-over-a-ticket",
+        52,
+        "A host takes an address that a silent member has by routes.",
+        Edit(Gateways.against_gateway, "verb.has_ticket", "False"),
+    ),
+)
 TESTED = (
     caught_by_tests(
         "S37",
@@ -17,14 +56,8 @@ TESTED = (
     caught_by_tests(
         "S37",
         "gateway-over-a-lost-lease",
-        "A host takes the address of a container whose lease by routes was lost.",
+        "A host takes the address of a container or service whose lease was lost.",
         Edit(Gateways.doubts_gateway, "address in self._strangers.lost_leases", "False"),
-    ),
-    caught_by_tests(
-        "S37",
-        "gateway-over-a-ticket",
-        "A host takes an address that a silent member has by routes.",
-        Edit(Gateways.against_gateway, "verb.has_ticket", "False"),
     ),
     caught_by_tests(
         "S37",

@@ -20,6 +20,7 @@ def test_no_address_has_two_users(seed: int) -> None:
 @pytest.mark.feature("virtual", "spares", "machines")
 def test_every_feature_has_addresses_in_these_runs() -> None:
     missing = {"a group has an address", "a service uses a spare address", "a DHCP server offers an address"}
+    missing.add("a host takes a named gateway")
     for seed in range(1, 7):
         if missing:
             missing -= run(Plan(seed, copies=2, features=True)).marks.keys()

@@ -146,7 +146,8 @@ class Explaining(Part):
         if query.is_wanted and is_owner and (ended := self.use.offered_against_gateway(query.address)):
             leases.append(ended.lease)  # the asker may not know that the machine had it by DHCP (S38)
         unready = self._confirmations.unready.get(query.address, set()) if is_owner else set()
-        is_in_doubt, is_of_group = self.use.doubts_gateway(query.address), query.address in self.shared.group_at
+        is_in_doubt = query.is_gateway and self.use.doubts_gateway(query.address)
+        is_of_group = query.address in self.shared.group_at
         is_unsure = bool(self.history.fenced) or (self.history.unconfirmed and self.history.trusts_from_ms is None)
         found = AddressFound(
             query.number, tuple(leases), past, tuple(sorted(unready)), is_in_doubt, is_of_group, is_unsure
