@@ -357,6 +357,8 @@ class _Decision:
                 f"the machine {name} has {first}. If {entry.mac} replaces that, run `ringipam machine add` first;"
                 " if it is a further interface, list both"
             )
+        if first != entry.mac and entry.id == machine_id(name):
+            raise RequestError(f"{first} and {entry.mac} would both be the machine {name}: rename one")
         return entry.id or machine_id(name, None if first == entry.mac else entry.mac), name
 
     def _valid_name(self, entry: Entry) -> str:

@@ -536,3 +536,10 @@ def test_all_that_is_taken_is_handed_back_or_nothing(launch: Launch, run: Run, t
     done = run("hand-back", tmp_path / "none")
     assert (done.status, "nothing was written" in done.err) == (1, True)
     assert not (tmp_path / "none").exists()
+
+
+def test_two_machines_with_one_id_do_not_become_one(launch: Launch, run: Run, tmp_path: Path) -> None:
+    launch()
+    rows = (("machine:m1", f"10.44.0.{n}/24", "machine", {"mac": f"02:00:5e:10:00:0{n}"}) for n in (1, 2))
+
+    assert "would both be the machine m1" in run("import", listed(tmp_path / "file", *rows), "--dry-run").out

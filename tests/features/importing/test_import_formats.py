@@ -378,3 +378,10 @@ def test_a_file_that_cannot_be_read_gives_one_line(
     assert (done.status, done.out, done.err.count("\n")) == (1, "", 1)
     assert reason in done.err
     assert str(tmp_path / "file") in done.err
+
+
+def test_the_part_of_a_subnet_that_docker_uses_is_named(run: Run, tmp_path: Path) -> None:
+    config = [{"Subnet": "192.0.2.0/24", "IPRange": "192.0.2.128/25"}]
+    text = json.dumps([{"Name": "shop", "IPAM": {"Driver": "default", "Config": config}, "Containers": {}}])
+
+    assert "Docker issues only from 192.0.2.128/25" in str(planned(run, saved(tmp_path, text))["notes"])

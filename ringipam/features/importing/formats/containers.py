@@ -62,6 +62,7 @@ def _read_owned(
 class _Range(Struct, rename="pascal"):
     subnet: str = ""
     gateway: str = ""
+    part: str = field(default="", name="IPRange")
     auxiliary_addresses: dict[str, str] | None = None
 
 
@@ -101,6 +102,8 @@ def _read_network(place: str, network: _Network, found: Found) -> None:
         gateway = one.gateway.partition("/")[0]
         gateway = gateway and address_text(parse_interface(f"{gateway}/{subnet.prefix_len}")[0])
         found.subnets.append(Subnet(place, subnet, f"Docker's network {network.name}", gateway))
+        if one.part:
+            found.note(place, f"Docker issues only from {one.part}: exclude the rest from the pool before you use that")
         for name, text in (one.auxiliary_addresses or {}).items():
             found.add(Entry(place, *parse_interface(f"{text}/{subnet.prefix_len}"), name))
     for holder, endpoint in (network.containers or {}).items():
