@@ -283,8 +283,8 @@ class Confirmations(Part):
             missing = [
                 peer for peer in filter(self.members.reachable, self.members.others()) if peer not in task.confirmed
             ]
-            known = _hash(self._must_stop([change]))
-            self._ask(task, missing, lambda number: StoreLasting(number, segments, (change,), known))
+            known, machine = _hash(self._must_stop([change])), self.shared.of_machine(change.lease)
+            self._ask(task, missing, lambda number: StoreLasting(number, segments, (change,), known, machine))
             for peer in members:
                 if peer not in witnessed:
                     self._donor.request_witness(peer)
@@ -391,6 +391,7 @@ class Confirmations(Part):
         if message.number and any(change.claim.owner != sender for change in message.changes):
             raise PeerError(f"{sender} changes lasting leases of addresses that it does not own")
         self.possession.join(message.segments, sender)
+        self.shared.learn(message.machine, sender)
         self.use.learn_lasting(message.changes)
         if message.number and sender in self.members:
             newer = tuple(

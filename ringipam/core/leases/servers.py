@@ -37,9 +37,14 @@ class Servers(Part):
         if others := owners - {machine}:
             raise InUseError(f"{mac} belongs to the machine {min(others).partition(':')[2]}")
 
+    def hardware(self, name: str) -> set[str]:
+        """The MAC address of a machine, or several if operators who did not know of each other gave them its name."""
+        leases = (one for one in self.register.of(machine_id(name)) if self.shared.as_here(one).id == one.id)
+        return self.shared.macs_of(name).union(filter(None, map(self.shared.mac_for, leases)))
+
     def check_unique(self, name: str) -> None:
         """Raise an error if two machines got one name at once. Nobody can tell which one a request means (S30)."""
-        if len(macs := self.shared.macs_of(name)) > 1:
+        if len(macs := self.hardware(name)) > 1:
             raise RequestError(
                 f"the name {name} was given to {' and '.join(sorted(macs))} at the same time: switch one of them off,"
                 f" and run `ringipam machine add {name} --mac MAC` for the other"

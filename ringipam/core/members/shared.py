@@ -99,6 +99,11 @@ class SharedDocuments:
             raise RequestError("too many names have been used, some for deleted ones: reuse one of them")
         self.learn([self._next(name, content) for name, content in contents.items()], self._me)
 
+    def take_back(self, own: DocumentVersion, content: str) -> None:
+        """Replace a version that this peer has made, and none that others have made meanwhile."""
+        seen = (*(one for one in own.seen if one.writer != self._me), Seen(self._me, own.number))[-REPLACED_MAX:]
+        self.learn([DocumentVersion(own.name, own.number + 1, self._me, content, seen)], self._me)
+
     def tell_addresses(self, kind: str, content: str, *, is_on_hold: bool) -> bool:
         """Change this host's document of the kind `NEEDS` or `TWICE`. Returns whether there was something to tell.
 
@@ -248,9 +253,11 @@ class SharedDocuments:
         return mac if MAC.fullmatch(mac) else ""
 
     def mac_for(self, lease: Lease) -> str:
-        """Like `mac_of`. If two operators gave one name to different hardware at once, each keeps its address."""
-        mac = lease.mac or lease.mac_withheld
-        keeps = mac in self.macs_of(lease.id.removeprefix("machine:")) or self.as_here(lease).id != lease.id
+        """Like `mac_of`. But hardware keeps its address until an operator who knows of it has replaced it (S30)."""
+        mac, name = lease.mac or lease.mac_withheld, lease.id.removeprefix("machine:")
+        replaced = self.machines[name].replaces if name in self.machines else None
+        is_unknown = bool(mac) and replaced is not None and mac not in replaced
+        keeps = is_unknown or mac in self.macs_of(name) or self.as_here(lease).id != lease.id
         return mac if keeps else self.mac_of(lease.id)
 
     def of_machine(self, lease: Lease) -> tuple[DocumentVersion, ...]:

@@ -112,20 +112,23 @@ class Machines(Part):
         leases = [one for one in self.register.of(holder) if former and {former.mac, one.mac} != {verb.mac}]
         self._lasting.check_servers(leases)
         machine = replace(former, mac=verb.mac) if former else Machine(verb.mac)
+        hardware = self._servers.hardware(verb.name)
+        machine = machine.in_place_of(hardware.union(filter(None, (one.mac or one.mac_withheld for one in leases))))
         if verb.description is not None:
             machine = replace(machine, description=verb.description)
         _check_size(verb.name, machine)
-        is_choice = len(self.shared.macs_of(verb.name)) > 1  # to undo it would choose the hardware that is off (S30)
+        is_choice = len(hardware) > 1  # to undo it would choose the hardware that is off (S30)
         is_repeated = former is not None and former.mac == verb.mac
         if is_choice or not (leases and machine == former):
             self._store(verb.name, machine)
+        version = self.shared.documents[f"{MACHINE}{verb.name}"][0]
 
         def done(error: RingIpamError | None) -> None:
             self._changing.discard(verb.name)
             if leases and self._is_overtaken(verb):
                 error = error or NotReadyError(f"the machine {verb.name} was changed by another request: repeat yours")
-            elif error is not None and not (is_choice or is_repeated):
-                self._store(verb.name, former)
+            elif error is not None and former is not None and not (is_choice or is_repeated):
+                self.shared.take_back(version, former.in_place_of([verb.mac]).document())
                 for lease in leases:
                     self._lasting.confirm(lease, self.effects.now + CHANGE_MS)
             self.effects.reply(request, error)
@@ -136,7 +139,7 @@ class Machines(Part):
             self._lasting.confirm(lease, self.effects.now + CHANGE_MS, after)
 
     def _is_overtaken(self, verb: PutMachine) -> bool:
-        """Whether another change has replaced this one, or has got the leases. To undo this one would undo both."""
+        """Whether another change has replaced this one, or has got the leases."""
         macs, leases = self.shared.macs_of(verb.name), self._lasting.of(machine_id(verb.name))
         return verb.mac not in macs or any((one.mac or one.mac_withheld) in macs - {verb.mac} for one in leases)
 
@@ -251,8 +254,18 @@ class Machines(Part):
         )
 
     def warnings(self) -> list[str]:
-        """Interfaces with two addresses in a network. They got them on two sides of a partition."""
+        """Interfaces with two addresses in a network. They got them on two sides of a partition.
+
+        Also machines whose name other hardware has got from a host that did not know them.
+        """
         found = []
+        for lease in self.register.of_machines():
+            name, named = lease.id.removeprefix("machine:"), self.shared.mac_of(lease.id)
+            if named not in ("", lease.mac) and lease.mac in self._servers.hardware(name) - self.shared.macs_of(name):
+                found.append(
+                    f"the machine {name} is {named}, and {lease.mac} has its address {lease.address}: switch one of"
+                    " them off, and run `ringipam machine add` for the other"
+                )
         for leases in self.register.doubled():
             by_subnet: dict[object, list[Lease]] = {}
             for lease in leases:

@@ -11,7 +11,7 @@ from ringipam.api.cluster import AddRange, Apply, Prime
 from ringipam.api.views import ShowStatus
 from ringipam.core.wire.gossip import Members, Rumour
 from ringipam.errors import NotReadyError
-from ringipam.features.machines.requests import AddressMachine, PutMachine
+from ringipam.features.machines.requests import AddressMachine, PutMachine, RemoveMachine
 from ringipam.model.address import parse_cidr
 from ringipam.model.plan import Plan, Pool
 from sim.cluster import World
@@ -34,6 +34,11 @@ def world() -> World:
     answer(world, "h1", PutMachine("m1", MAC))
     world.run_for(25_000)
     return world
+
+
+def hardware(world: World, name: str = "m1") -> list[str]:
+    """The MAC addresses to which the server gives the addresses of a machine."""
+    return [lease.mac for lease in world.hosts["h1"].peer.state.register.of(f"machine:{name}")]
 
 
 def test_a_host_that_knows_only_the_old_hardware_does_not_give_it_the_address(world: World) -> None:
@@ -76,14 +81,17 @@ def test_changes_that_meet_while_the_owner_is_down_leave_the_machine_as_it_was(
 
 
 def test_a_change_that_has_missed_another_one_does_not_undo_that(world: World) -> None:
+    world.crash("h3")
     world.network.unsaid = DOCUMENTS
     answer(world, "h1", PutMachine("m1", OTHER))
     leased(answer(world, "h1", ADDRESS))
-    world.run_for(1_000)
+    world.restart("h3")
+    world.run_for(10_000)
+    assert "switch one of them off" in str(answer(world, "h3", ADDRESS)), "it has the lease, and not the document"
 
     assert "repeat yours" in str(answer(world, "h3", PutMachine("m1", THIRD)))
     world.run_for(30_000)
-    assert [lease.mac for lease in world.hosts["h1"].peer.state.register.of("machine:m1")] == [OTHER]
+    assert hardware(world) == [OTHER]
 
     assert answer(world, "h3", PutMachine("m1", THIRD)) is None
     assert leased(answer(world, "h1", ADDRESS)).mac == THIRD
@@ -114,4 +122,62 @@ def test_status_names_a_machine_that_came_from_another_ring_with_its_old_hardwar
         world.run_for(15_000)
 
     assert "was brought" not in str(answer(world, "h4", ShowStatus())["warnings"])
-    assert [lease.mac for lease in world.hosts["h1"].peer.state.register.of("machine:m1")] == [OTHER]
+    assert hardware(world) == [OTHER]
+
+
+def test_a_failed_change_on_a_host_that_was_down_does_not_bring_removed_hardware_back(world: World) -> None:
+    leased(answer(world, "h1", ADDRESS))
+    world.run_for(5_000)
+    world.crash("h3")
+    world.run_for(15_000)
+    for verb in RemoveMachine("m1"), PutMachine("m1", OTHER), ADDRESS:
+        answer(world, "h1", verb)
+    world.restart("h3")
+
+    assert isinstance(answer(world, "h3", PutMachine("m1", OTHER)), NotReadyError)
+
+    world.run_for(40_000)
+    assert hardware(world) == [OTHER]
+
+
+def test_an_old_disk_does_not_replace_hardware_that_it_has_forgotten(world: World) -> None:
+    earlier, address = world.hosts["h3"].disk.read(), AddressMachine("m2", "metal", 8_000)
+    answer(world, "h3", PutMachine("m2", OTHER))
+    world.run_for(2_000)
+    leased(answer(world, "h1", address))
+    world.crash("h3")
+    world.network.cut_between(["h3"], ["h1", "h2", "h4"])
+    world.went_back(world.hosts["h3"], earlier, "its disk was put back")
+    world.restart("h3")
+    for description in "", "in the cellar":
+        answer(world, "h3", PutMachine("m2", THIRD, description))
+    world.network.mend_all()
+    world.run_for(60_000)
+
+    assert hardware(world, "m2") == [OTHER]
+    assert f"is {THIRD}, and {OTHER} has its address" in str(answer(world, "h1", ShowStatus())["warnings"])
+    assert "switch one of them off" in str(answer(world, "h1", address))
+
+    assert answer(world, "h1", PutMachine("m2", THIRD)) is None
+    assert hardware(world, "m2") == [THIRD]
+
+
+def test_nor_does_a_host_that_removes_a_machine_without_knowing_its_address(world: World) -> None:
+    world.network.cut_between(["h3"], ["h1", "h2", "h4"])
+    world.run_for(15_000)
+    leased(answer(world, "h1", ADDRESS))
+    for verb in RemoveMachine("m1"), PutMachine("m1", OTHER):
+        assert answer(world, "h3", verb) is None
+    world.network.mend_all()
+    world.run_for(60_000)
+
+    assert hardware(world) == [MAC]
+
+
+def test_a_document_of_an_earlier_release_replaces_any_hardware(world: World) -> None:
+    leased(answer(world, "h1", ADDRESS))
+
+    world.hosts["h3"].peer.state.shared.change({"machine/m1": f'{{"mac":"{OTHER}"}}'})
+
+    world.run_for(40_000)
+    assert hardware(world) == [OTHER]
