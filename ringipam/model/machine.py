@@ -2,22 +2,17 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
 from json import dumps
 
 from msgspec import DecodeError, Struct, json, to_builtins
-from msgspec.structs import replace
 
 from ringipam.errors import RequestError
 from ringipam.model.address import ALL_ADDRESSES, Cidr, parse_cidr
-from ringipam.model.plan import DOCUMENT_LENGTH_MAX
 
 MACHINE, DHCP = "machine/", "dhcp/"
 """Documents about a machine, and of a host with a DHCP server, which names the subnets that it serves."""
 
 MAC_LENGTH = len("02:00:5e:10:00:01")
-REPLACES_MAX = 4
-"""How many earlier replacements a machine remembers. A lease that has missed more stays with its hardware."""
 
 
 class Machine(Struct, frozen=True, omit_defaults=True):
@@ -27,19 +22,12 @@ class Machine(Struct, frozen=True, omit_defaults=True):
     """The addresses of users that it uses. They are kept as long as a machine uses them."""
     description: str = ""
     """Earlier releases ignore it."""
-    replaces: tuple[str, ...] | None = None
-    """The MAC addresses whose addresses it gets (S30). Earlier releases do not name them, and None stands for all."""
+    old_macs: tuple[str, ...] | None = None
+    """The hardware whose addresses it gets (S30). Earlier releases do not name that, and None stands for any."""
 
     def document(self) -> str:
         """Like all documents, it is ASCII."""
-        text = dumps(to_builtins(self), separators=(",", ":"))
-        is_too_long = len(text) > DOCUMENT_LENGTH_MAX and self.replaces is not None
-        return replace(self, replaces=None).document() if is_too_long else text
-
-    def in_place_of(self, macs: Iterable[str]) -> Machine:
-        """Return the machine as one that also replaces this hardware."""
-        known = (self.replaces or ())[-REPLACES_MAX:]
-        return replace(self, replaces=tuple(one for one in dict.fromkeys((*known, *sorted(macs))) if one != self.mac))
+        return dumps(to_builtins(self), separators=(",", ":"))
 
 
 def read_subnets(content: str) -> tuple[Cidr, ...]:

@@ -7,7 +7,7 @@ document again and so has seen them.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 
 from msgspec.structs import replace
@@ -99,10 +99,9 @@ class SharedDocuments:
             raise RequestError("too many names have been used, some for deleted ones: reuse one of them")
         self.learn([self._next(name, content) for name, content in contents.items()], self._me)
 
-    def take_back(self, own: DocumentVersion, content: str) -> None:
-        """Replace a version that this peer has made, and none that others have made meanwhile."""
-        seen = (*(one for one in own.seen if one.writer != self._me), Seen(self._me, own.number))[-REPLACED_MAX:]
-        self.learn([DocumentVersion(own.name, own.number + 1, self._me, content, seen)], self._me)
+    def take_back(self, versions: Sequence[DocumentVersion], content: str) -> None:
+        """Replace only these versions of a document, and none that others have made at the same time."""
+        self.learn([self._next(versions[0].name, content)._replace(seen=_seen(versions))], self._me)
 
     def tell_addresses(self, kind: str, content: str, *, is_on_hold: bool) -> bool:
         """Change this host's document of the kind `NEEDS` or `TWICE`. Returns whether there was something to tell.
@@ -133,11 +132,7 @@ class SharedDocuments:
 
     def seen(self, name: str) -> tuple[Seen, ...]:
         """Return what the next version of a document replaces."""
-        seen: dict[str, int] = {}
-        for version in self.documents.get(name, ()):
-            for writer, number in (*version.seen, (version.writer, version.number)):
-                seen[writer] = max(number, seen.get(writer, 0))
-        return tuple(sorted((Seen(*one) for one in seen.items()), key=lambda one: one.number)[-REPLACED_MAX:])
+        return _seen(self.documents.get(name, ()))
 
     def within(self, spans: Iterable[Range]) -> tuple[DocumentVersion, ...]:
         """All versions of the documents in these ranges of positions."""
@@ -255,7 +250,7 @@ class SharedDocuments:
     def mac_for(self, lease: Lease) -> str:
         """Like `mac_of`. But hardware keeps its address until an operator who knows of it has replaced it (S30)."""
         mac, name = lease.mac or lease.mac_withheld, lease.id.removeprefix("machine:")
-        replaced = self.machines[name].replaces if name in self.machines else None
+        replaced = self.machines[name].old_macs if name in self.machines else None
         is_unknown = bool(mac) and replaced is not None and mac not in replaced
         keeps = is_unknown or mac in self.macs_of(name) or self.as_here(lease).id != lease.id
         return mac if keeps else self.mac_of(lease.id)
@@ -339,3 +334,11 @@ class SharedDocuments:
 
 def _rank(version: DocumentVersion) -> tuple[int, str, str]:
     return version.number, version.writer, version.content
+
+
+def _seen(versions: Iterable[DocumentVersion]) -> tuple[Seen, ...]:
+    seen: dict[str, int] = {}
+    for version in versions:
+        for writer, number in (*version.seen, (version.writer, version.number)):
+            seen[writer] = max(number, seen.get(writer, 0))
+    return tuple(sorted((Seen(*one) for one in seen.items()), key=lambda one: one.number)[-REPLACED_MAX:])

@@ -5,7 +5,7 @@ A machine's own addresses are lasting leases, so they survive the loss of any ho
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from functools import partial
 from itertools import islice
 from typing import TypeVar
@@ -24,6 +24,7 @@ from ringipam.core.peer import Peer
 from ringipam.core.settings import name_of
 from ringipam.core.state import State
 from ringipam.core.waiting import Waiting
+from ringipam.core.wire.gossip import DocumentVersion
 from ringipam.errors import InUseError, NotFoundError, NotReadyError, RequestError, RingIpamError
 from ringipam.features.machines.dhcp import Dhcp
 from ringipam.features.machines.notice import Notice
@@ -41,7 +42,7 @@ from ringipam.features.machines.requests import (
 )
 from ringipam.model.address import address_text
 from ringipam.model.lease import ENDING, LAST_USE, USED_BY, Lease, lasting_class, machine_id
-from ringipam.model.machine import MACHINE, Machine
+from ringipam.model.machine import MACHINE, Machine, read_machine
 from ringipam.model.plan import DOCUMENT_LENGTH_MAX
 
 LOOKED_MAX = 256
@@ -96,29 +97,24 @@ class Machines(Part):
 
     def _put(self, request: int, verb: PutMachine) -> None:
         """Add a machine, or change the MAC address of its first interface, which keeps its addresses."""
-        holder = machine_id(verb.name)
-        self._servers.check_mac(holder, verb.mac)
-        if any(lease.id != holder for lease in self.register.of_mac(verb.mac)):
-            raise InUseError(f"{verb.mac} is another interface of {verb.name}: release its address first")
-        if verb.name in self._changing:
-            raise NotReadyError(f"the machine {verb.name} is being changed by another request: repeat yours")
-        former = self.shared.machines.get(verb.name)
-        for lease in () if former else (*self.register.of(holder), *self.leases.of(holder)):  # from another ring
-            if lease.mac not in ("", verb.mac):
-                raise InUseError(
-                    f"a machine {verb.name} has {lease.address} with {lease.mac}: add that one, or choose another name"
-                )
+        former, hardware = self.shared.machines.get(verb.name), self._servers.hardware(verb.name)
+        self._check_put(verb, former)
         # A repetition must not succeed while the first request, which can still be undone, has not changed the leases.
-        leases = [one for one in self.register.of(holder) if former and {former.mac, one.mac} != {verb.mac}]
+        held = self.register.of(machine_id(verb.name))
+        leases = [one for one in held if former and {former.mac, one.mac} != {verb.mac}]
         self._lasting.check_servers(leases)
-        machine = replace(former, mac=verb.mac) if former else Machine(verb.mac)
-        hardware = self._servers.hardware(verb.name)
-        machine = machine.in_place_of(hardware.union(filter(None, (one.mac or one.mac_withheld for one in leases))))
+        had = _macs(leases)
+        old_macs = tuple(sorted((hardware | had) - {verb.mac}))
+        machine = replace(former or Machine(verb.mac), mac=verb.mac, old_macs=old_macs)
         if verb.description is not None:
             machine = replace(machine, description=verb.description)
         _check_size(verb.name, machine)
         is_choice = len(hardware) > 1  # to undo it would choose the hardware that is off (S30)
-        is_repeated = former is not None and former.mac == verb.mac
+        before = None
+        if leases and former is not None and former.mac != verb.mac and not is_choice:
+            # The document can be that of another request, which fails too.
+            before = replace(former, mac=min(had) if len(had) == 1 else former.mac, old_macs=(verb.mac,))
+            _check_size(verb.name, before)
         if is_choice or not (leases and machine == former):
             self._store(verb.name, machine)
         version = self.shared.documents[f"{MACHINE}{verb.name}"][0]
@@ -127,8 +123,8 @@ class Machines(Part):
             self._changing.discard(verb.name)
             if leases and self._is_overtaken(verb):
                 error = error or NotReadyError(f"the machine {verb.name} was changed by another request: repeat yours")
-            elif error is not None and former is not None and not (is_choice or is_repeated):
-                self.shared.take_back(version, former.in_place_of([verb.mac]).document())
+            elif error is not None and before is not None:
+                self._undo(verb, version, before)
                 for lease in leases:
                     self._lasting.confirm(lease, self.effects.now + CHANGE_MS)
             self.effects.reply(request, error)
@@ -138,10 +134,42 @@ class Machines(Part):
         for lease in leases:
             self._lasting.confirm(lease, self.effects.now + CHANGE_MS, after)
 
+    def _check_put(self, verb: PutMachine, former: Machine | None) -> None:
+        holder = machine_id(verb.name)
+        self._servers.check_mac(holder, verb.mac)
+        if any(lease.id != holder for lease in self.register.of_mac(verb.mac)):
+            raise InUseError(f"{verb.mac} is another interface of {verb.name}: release its address first")
+        if verb.name in self._changing:
+            raise NotReadyError(f"the machine {verb.name} is being changed by another request: repeat yours")
+        for lease in (*self.register.of(holder), *self.leases.of(holder)):  # they can be from another ring
+            if former is None and lease.mac not in ("", verb.mac):
+                raise InUseError(
+                    f"a machine {verb.name} has {lease.address} with {lease.mac}: add that one, or choose another name"
+                )
+            if former is not None and lease.first_mac == former.mac != verb.mac:  # it would become a device (S36)
+                raise NotReadyError(
+                    f"{lease.address} from another ring is not confirmed for {verb.name} yet: try again in 15 s, or"
+                    " see `ringipam conflicts`"
+                )
+
+    def _undo(self, verb: PutMachine, own: DocumentVersion, before: Machine) -> None:
+        """Take back a change of hardware, also in later versions of the document that have kept it (S30).
+
+        The new hardware loses only addresses that it is known to have got. A change that an old disk has forgotten
+        may have given it others.
+        """
+        later = (one for one in self.shared.documents[own.name] if one == own or one.replaces(own))
+        kept = {one: machine for one in later if (machine := read_machine(one.content)) and machine.mac == verb.mac}
+        if kept:
+            latest = before if own in kept else next(iter(kept.values()))
+            got = _macs(self.register.of(machine_id(verb.name))) & {verb.mac}
+            content = replace(latest, mac=before.mac, old_macs=tuple(got)).document()
+            self.shared.take_back(list(kept), content if len(content) <= DOCUMENT_LENGTH_MAX else before.document())
+
     def _is_overtaken(self, verb: PutMachine) -> bool:
         """Whether another change has replaced this one, or has got the leases."""
         macs, leases = self.shared.macs_of(verb.name), self._lasting.of(machine_id(verb.name))
-        return verb.mac not in macs or any((one.mac or one.mac_withheld) in macs - {verb.mac} for one in leases)
+        return verb.mac not in macs or not _macs(leases).isdisjoint(macs - {verb.mac})
 
     def _address(self, request: int, verb: AddressMachine) -> None:
         """Allocate the address of the first interface, or of another one. Repeated, it is the same."""
@@ -275,6 +303,11 @@ class Machines(Part):
                     both = " and ".join(f"{one.address} ({one.id})" for one in same)
                     found.append(f"one interface has {both}: find out which one it uses, and release the other one")
         return found
+
+
+def _macs(leases: Iterable[Lease]) -> set[str]:
+    """The hardware that has these addresses, or had them before the servers stopped to offer them."""
+    return {lease.mac or lease.mac_withheld for lease in leases} - {""}
 
 
 def _check_size(name: str, machine: Machine) -> None:

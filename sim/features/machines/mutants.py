@@ -6,6 +6,7 @@ from ringipam.core.leases.confirmations import Confirmations
 from ringipam.core.leases.lasting import Lasting
 from ringipam.core.members.outcomes import Outcomes
 from ringipam.core.members.rejoin import Rejoins
+from ringipam.core.members.shared import SharedDocuments
 from ringipam.core.space.holders import Holders
 from ringipam.core.space.possession import Possession
 from ringipam.core.space.use import Use
@@ -25,6 +26,24 @@ MUTANTS = (
     ),
 )
 TESTED = (
+    caught_by_tests(
+        "S30",
+        "unknown-hardware-is-replaced",
+        "A machine gets the address of hardware that the host which has added it did not know.",
+        Edit(SharedDocuments.mac_for, "is_unknown or ", ""),
+    ),
+    caught_by_tests(
+        "S30",
+        "lease-overtakes-its-machine",
+        "Hosts hear that a lease has other hardware before they hear that of its machine.",
+        Edit(SharedDocuments.of_machine, "if name else", "if False else"),
+    ),
+    caught_by_tests(
+        "S30",
+        "undoing-replaces-all-changes",
+        "A failed change of hardware also undoes one that another host has made.",
+        Edit(SharedDocuments.take_back, "._replace(seen=_seen(versions))", ""),
+    ),
     caught_by_tests(
         "S38",
         "rest-ends-with-its-ring",

@@ -60,9 +60,10 @@ def test_nor_does_the_owner_of_the_address(world: World) -> None:
     assert leased(answer(world, "h1", ADDRESS)).mac == OTHER
 
 
-@pytest.mark.parametrize(("mac", "later_ms"), [(OTHER, 3_000), (OTHER, 9_000), (THIRD, 0)])
+@pytest.mark.parametrize("description", [None, "in the cellar"])
+@pytest.mark.parametrize(("mac", "later_ms"), [(OTHER, 3_000), (OTHER, 9_000), (THIRD, 0), (THIRD, 200)])
 def test_changes_that_meet_while_the_owner_is_down_leave_the_machine_as_it_was(
-    world: World, mac: str, later_ms: int
+    world: World, mac: str, later_ms: int, description: str | None
 ) -> None:
     leased(answer(world, "h2", ADDRESS))
     world.run_for(3_000)
@@ -70,7 +71,7 @@ def test_changes_that_meet_while_the_owner_is_down_leave_the_machine_as_it_was(
     world.run_for(15_000)
     first = world.ask("h3", PutMachine("m1", OTHER))
     world.run_for(later_ms)
-    second = world.ask("h1", PutMachine("m1", mac))
+    second = world.ask("h1", PutMachine("m1", mac, description))
     world.run_until(lambda: not first.open, 30_000)
     world.run_for(500)
     world.restart("h2")
@@ -117,9 +118,10 @@ def test_status_names_a_machine_that_came_from_another_ring_with_its_old_hardwar
     give_up(world, ["h4", "h5"])
     assert f"as {MAC}, and this host knew it as {OTHER}" in str(answer(world, "h4", ShowStatus())["warnings"])
 
-    for mac in MAC, OTHER:
-        assert answer(world, "h1", PutMachine("m1", mac)) is None
-        world.run_for(15_000)
+    assert answer(world, "h1", PutMachine("m1", MAC)) is None
+    assert "try again in 15 s" in str(answer(world, "h1", PutMachine("m1", OTHER)))
+    world.run_for(15_000)
+    assert answer(world, "h1", PutMachine("m1", OTHER)) is None
 
     assert "was brought" not in str(answer(world, "h4", ShowStatus())["warnings"])
     assert hardware(world) == [OTHER]
@@ -180,4 +182,21 @@ def test_a_document_of_an_earlier_release_replaces_any_hardware(world: World) ->
     world.hosts["h3"].peer.state.shared.change({"machine/m1": f'{{"mac":"{OTHER}"}}'})
 
     world.run_for(40_000)
+    assert hardware(world) == [OTHER]
+
+
+def test_a_failed_change_on_an_old_disk_does_not_undo_the_one_that_it_has_forgotten(world: World) -> None:
+    leased(answer(world, "h2", ADDRESS))
+    world.run_for(5_000)
+    earlier = world.hosts["h3"].disk.read()
+    assert answer(world, "h3", PutMachine("m1", OTHER)) is None
+    world.crash("h3")
+    world.network.cut_between(["h3"], ["h1", "h2", "h4"])
+    world.went_back(world.hosts["h3"], earlier, "its disk was put back")
+    world.restart("h3")
+
+    assert "not confirmed" in str(answer(world, "h3", PutMachine("m1", OTHER)))
+
+    world.network.mend_all()
+    world.run_for(60_000)
     assert hardware(world) == [OTHER]
