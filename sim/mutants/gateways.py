@@ -45,6 +45,12 @@ MUTANTS = (
         "A host takes an address that a silent member has by routes.",
         Edit(Gateways.against_gateway, "verb.has_ticket", "False"),
     ),
+    one_user(
+        "gateway-by-a-former-owner",
+        350,
+        "A host that has missed a grant asks only the former owner.",
+        Edit(Explaining.asked, "self.effects.send(sender, page)", "pass"),
+    ),
 )
 TESTED = (
     caught_by_tests(
@@ -76,12 +82,6 @@ TESTED = (
         "gateway-by-an-old-disk",
         "An owner that may have forgotten a lease allows a gateway.",
         Edit(Explaining._check_gateway, "answer.may_have_forgotten", "False"),
-    ),
-    caught_by_tests(
-        "S37",
-        "gateway-by-a-former-owner",
-        "A host that has missed a grant asks only the former owner.",
-        Edit(Explaining.asked, "self.effects.send(sender, page)", "pass"),
     ),
     caught_by_tests(
         "S37",

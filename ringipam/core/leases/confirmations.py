@@ -377,8 +377,8 @@ class Confirmations(Part):
         self.shared.learn(message.machine, sender)
         due_ms = self.effects.now + FORWARDED_MS
         lease = replace(known.lease, lease=message.lease)
-        asker = sender, message.number
-        self._add(_Task(lease, message.release, due_ms, on_result, message.known, asker=asker, labels=message.labels))
+        asker, labels = (sender, message.number), self._servers.labels_for(known.lease, message)
+        self._add(_Task(lease, message.release, due_ms, on_result, message.known, asker=asker, labels=labels))
 
     def _answer(self, asker: str, number: int, address: int, reason: str) -> None:
         known = self.register.changes.get(address)

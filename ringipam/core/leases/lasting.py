@@ -91,8 +91,8 @@ class Lasting(Part):
 
         def label(error: RingIpamError | None = None) -> None:
             if error is None:
-                # The owner may have answered the first step with a newer document than this host had (S30).
-                latest = self.shared.mac_for(current)
+                # The owner may have answered the first step with a newer lease or document than this host had (S30).
+                latest = self.shared.mac_for(self.register.at(lease.at) or current)
                 labels = {MAC_LABEL: latest, WITHHELD: ""} if latest else users.first_labels(current)
                 self._confirmations.label(current, {ENDING: "", **labels, **notes}, due_ms, partial(settle, labels))
             else:
@@ -139,7 +139,8 @@ class Lasting(Part):
     def as_here(self, lease: Lease) -> Lease:
         """Return what a lease from another ring becomes. Machines of several rings can have one name (S36)."""
         namesakes = self.register.of_all(machine_of(lease.id), held=True) if lease.first_mac else ()
-        return self.shared.as_here(lease, next((one.first_mac for one in namesakes if one.first_mac), ""))
+        macs = (one.first_mac or (one.mac if one.id == machine_of(one.id) else "") for one in namesakes)
+        return self.shared.as_here(lease, next(filter(None, macs), ""))
 
     # ── release ──────────────────────────────────────────────────────────────────────────────────
 

@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
+
 from ringipam.core.part import Part
+from ringipam.core.wire.leases import ChangeLasting
 from ringipam.errors import InUseError, RequestError
-from ringipam.model.lease import Lease, machine_id, machine_of
+from ringipam.model.lease import MAC_LABEL, Lease, machine_id, machine_of
 from ringipam.model.mac import MAC
 
 
@@ -36,6 +39,15 @@ class Servers(Part):
             owners.add(machine_id(name))
         if others := owners - {machine}:
             raise InUseError(f"{mac} belongs to the machine {min(others).partition(':')[2]}")
+
+    def labels_for(self, lease: Lease, wanted: ChangeLasting) -> Mapping[str, str]:
+        """Return the labels that another host wants, with the MAC address that the owner knows to be right (S30).
+
+        Only the owner has the latest lease. A host of release 65d34e1 sends no document, so its word has to count.
+        """
+        mac = self.shared.mac_for(lease) or lease.mac or lease.mac_withheld
+        is_checked = mac and wanted.machine and wanted.labels.get(MAC_LABEL)
+        return {**wanted.labels, MAC_LABEL: mac} if is_checked else wanted.labels
 
     def hardware(self, name: str) -> set[str]:
         """The MAC address of a machine, or several if operators who did not know of each other gave them its name."""

@@ -217,8 +217,8 @@ class Rejoins(Part):
     def _with_machine(self, lease: Lease) -> Lease:
         """Note which machine has a lease, as the other ring may have another one of that name."""
         mac = self.shared.mac_of(machine_of(lease.id)) if machine_of(lease.id) and not lease.first_mac else ""
-        if mac and lease.id == machine_of(lease.id):
-            mac = self.shared.mac_for(lease)  # two machines can have that name here, too
+        if lease.id == machine_of(lease.id) and not lease.first_mac:  # the name can have two documents here, or none
+            mac = self.shared.mac_for(lease) or lease.mac or lease.mac_withheld
         return lease.changed({FIRST_MAC: mac}) if mac else lease
 
     def _offered(self) -> list[int]:

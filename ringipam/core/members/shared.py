@@ -269,7 +269,7 @@ class SharedDocuments:
         """Return what the lease of a machine from another ring becomes, once a machine has its name in this ring.
 
         If that is other hardware, the brought one becomes a device: it keeps the address, without DHCP (S36).
-        `brought` is the MAC address of the first machine that was brought with this name.
+        `brought` is the MAC address of the first machine that has a lease with this name, as it may have no document.
         """
         first = lease.first_mac
         if not first or (not (here := self.mac_of(machine_of(lease.id))) and brought in ("", first)):

@@ -113,7 +113,7 @@ class Machines(Part):
         before = None
         if leases and former is not None and former.mac != verb.mac and not is_choice:
             # The document can be that of another request, which fails too.
-            before = replace(former, mac=min(had) if len(had) == 1 else former.mac, old_macs=(verb.mac,))
+            before = replace(former, mac=min(had) if len(had) == 1 else former.mac, old_macs=())
             _check_size(verb.name, before)
         if is_choice or not (leases and machine == former):
             self._store(verb.name, machine)
@@ -121,8 +121,8 @@ class Machines(Part):
 
         def done(error: RingIpamError | None) -> None:
             self._changing.discard(verb.name)
-            if leases and self._is_overtaken(verb):
-                error = error or NotReadyError(f"the machine {verb.name} was changed by another request: repeat yours")
+            if error is None and leases and self._is_overtaken(verb):
+                error = NotReadyError(f"the machine {verb.name} was changed by another request: repeat yours")
             elif error is not None and before is not None:
                 self._undo(verb, version, before)
                 for lease in leases:
@@ -155,21 +155,19 @@ class Machines(Part):
     def _undo(self, verb: PutMachine, own: DocumentVersion, before: Machine) -> None:
         """Take back a change of hardware, also in later versions of the document that have kept it (S30).
 
-        The new hardware loses only addresses that it is known to have got. A change that an old disk has forgotten
-        may have given it others.
+        That takes no address from the new hardware, which may be running: another request can have been confirmed.
         """
         later = (one for one in self.shared.documents[own.name] if one == own or one.replaces(own))
         kept = {one: machine for one in later if (machine := read_machine(one.content)) and machine.mac == verb.mac}
-        if kept:
+        if kept and verb.mac not in _macs(self.register.of(machine_id(verb.name))):
             latest = before if own in kept else next(iter(kept.values()))
-            got = _macs(self.register.of(machine_id(verb.name))) & {verb.mac}
-            content = replace(latest, mac=before.mac, old_macs=tuple(got)).document()
+            content = replace(latest, mac=before.mac, old_macs=()).document()
             self.shared.take_back(list(kept), content if len(content) <= DOCUMENT_LENGTH_MAX else before.document())
 
     def _is_overtaken(self, verb: PutMachine) -> bool:
-        """Whether another change has replaced this one, or has got the leases."""
-        macs, leases = self.shared.macs_of(verb.name), self._lasting.of(machine_id(verb.name))
-        return verb.mac not in macs or not _macs(leases).isdisjoint(macs - {verb.mac})
+        """Whether another change has replaced this one, or other hardware keeps a lease."""
+        macs = set(map(self.shared.mac_for, self._lasting.of(machine_id(verb.name))))
+        return verb.mac not in self.shared.macs_of(verb.name) or bool(macs - {verb.mac})
 
     def _address(self, request: int, verb: AddressMachine) -> None:
         """Allocate the address of the first interface, or of another one. Repeated, it is the same."""

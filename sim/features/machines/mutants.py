@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from ringipam.core.leases.confirmations import Confirmations
 from ringipam.core.leases.lasting import Lasting
+from ringipam.core.leases.servers import Servers
 from ringipam.core.members.outcomes import Outcomes
 from ringipam.core.members.rejoin import Rejoins
 from ringipam.core.members.shared import SharedDocuments
@@ -26,6 +27,12 @@ MUTANTS = (
     ),
 )
 TESTED = (
+    caught_by_tests(
+        "S30",
+        "asker-chooses-the-hardware",
+        "The owner of an address takes the MAC address from a host that has an outdated lease.",
+        Edit(Servers.labels_for, "if is_checked else", "if False else"),
+    ),
     caught_by_tests(
         "S30",
         "unknown-hardware-is-replaced",

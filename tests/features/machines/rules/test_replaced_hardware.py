@@ -3,16 +3,17 @@
 from __future__ import annotations
 
 import pytest
-from holders import answer, leased
+from holders import answer, in_doubt, leased
 from test_holder_former_machines import with_a_machine
-from test_holder_rings import MAC, OTHER, give_up
+from test_holder_rings import FAR, MAC, OTHER, give_up, two_rings
 
 from ringipam.api.cluster import AddRange, Apply, Prime
+from ringipam.api.leases import ClaimAddress
 from ringipam.api.views import ShowStatus
 from ringipam.core.wire.gossip import Members, Rumour
 from ringipam.errors import NotReadyError
 from ringipam.features.machines.requests import AddressMachine, PutMachine, RemoveMachine
-from ringipam.model.address import parse_cidr
+from ringipam.model.address import address_text, parse_cidr
 from ringipam.model.plan import Plan, Pool
 from sim.cluster import World
 from sim.features.machines.daemon import Servers
@@ -200,3 +201,60 @@ def test_a_failed_change_on_an_old_disk_does_not_undo_the_one_that_it_has_forgot
     world.network.mend_all()
     world.run_for(60_000)
     assert hardware(world) == [OTHER]
+
+
+@pytest.mark.parametrize(
+    "verb", [PutMachine("m1", OTHER), PutMachine("m1", THIRD), ADDRESS], ids=["again", "another", "address"]
+)
+@pytest.mark.parametrize("has_dhcp", [True, False])
+def test_no_request_with_an_outdated_lease_takes_the_address_from_the_new_hardware(
+    world: World, verb: PutMachine | AddressMachine, has_dhcp: bool
+) -> None:
+    leased(answer(world, "h1", ADDRESS))
+    if not has_dhcp:
+        answer(world, "h1", Apply(Plan(pool={"metal": Pool(str(NET))})))
+    world.run_for(20_000)
+    world.crash("h3")
+    world.run_for(15_000)
+    for description in None, "in the cellar":
+        assert answer(world, "h1", PutMachine("m1", OTHER, description)) is None
+    world.restart("h3")
+
+    answer(world, "h3", verb)
+
+    world.run_for(40_000)
+    assert hardware(world) == [OTHER]
+
+
+def test_a_failed_repetition_does_not_undo_the_change_that_was_confirmed(world: World) -> None:
+    leased(answer(world, "h2", ADDRESS))
+    world.run_for(5_000)
+    world.crash("h3")
+    world.run_for(15_000)
+    assert answer(world, "h2", PutMachine("m1", OTHER)) is None
+    world.crash("h2")
+    world.restart("h3")
+    late = world.ask("h3", PutMachine("m1", OTHER))
+    world.run_for(7_000)
+    assert answer(world, "h1", PutMachine("m1", OTHER)) is None
+    world.run_for(20_000)
+    world.restart("h2")
+    world.run_for(40_000)
+
+    assert isinstance(late.answer, NotReadyError)
+    assert leased(answer(world, "h1", ADDRESS)).mac == OTHER
+
+
+@pytest.mark.parametrize("removed_on", ["h1", "h4"])
+def test_machines_of_two_rings_stay_two_if_only_the_lease_of_one_is_left(removed_on: str) -> None:
+    """A host that did not know the lease has removed that machine."""
+    (world, _), address = two_rings(), FAR[0]
+    for host, mac in ("h1", MAC), ("h4", OTHER):
+        answer(world, host, PutMachine("m1", mac))
+        leased(answer(world, host, ClaimAddress("machine:m1", address, 27, 10_000)))
+    world.hosts[removed_on].peer.state.shared.change({"machine/m1": ""})
+    world.run_for(10_000)
+
+    give_up(world)
+
+    assert address_text(address) in in_doubt(world, "h4")
