@@ -7,7 +7,7 @@ document again and so has seen them.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
 
 from msgspec.structs import replace
@@ -99,10 +99,6 @@ class SharedDocuments:
             raise RequestError("too many names have been used, some for deleted ones: reuse one of them")
         self.learn([self._next(name, content) for name, content in contents.items()], self._me)
 
-    def take_back(self, versions: Sequence[DocumentVersion], content: str) -> None:
-        """Replace only these versions of a document, and none that others have made at the same time."""
-        self.learn([self._next(versions[0].name, content)._replace(seen=_seen(versions))], self._me)
-
     def tell_addresses(self, kind: str, content: str, *, is_on_hold: bool) -> bool:
         """Change this host's document of the kind `NEEDS` or `TWICE`. Returns whether there was something to tell.
 
@@ -132,7 +128,11 @@ class SharedDocuments:
 
     def seen(self, name: str) -> tuple[Seen, ...]:
         """Return what the next version of a document replaces."""
-        return _seen(self.documents.get(name, ()))
+        seen: dict[str, int] = {}
+        for version in self.documents.get(name, ()):
+            for writer, number in (*version.seen, (version.writer, version.number)):
+                seen[writer] = max(number, seen.get(writer, 0))
+        return tuple(sorted((Seen(*one) for one in seen.items()), key=lambda one: one.number)[-REPLACED_MAX:])
 
     def within(self, spans: Iterable[Range]) -> tuple[DocumentVersion, ...]:
         """All versions of the documents in these ranges of positions."""
@@ -334,11 +334,3 @@ class SharedDocuments:
 
 def _rank(version: DocumentVersion) -> tuple[int, str, str]:
     return version.number, version.writer, version.content
-
-
-def _seen(versions: Iterable[DocumentVersion]) -> tuple[Seen, ...]:
-    seen: dict[str, int] = {}
-    for version in versions:
-        for writer, number in (*version.seen, (version.writer, version.number)):
-            seen[writer] = max(number, seen.get(writer, 0))
-    return tuple(sorted((Seen(*one) for one in seen.items()), key=lambda one: one.number)[-REPLACED_MAX:])

@@ -24,7 +24,6 @@ from ringipam.core.peer import Peer
 from ringipam.core.settings import name_of
 from ringipam.core.state import State
 from ringipam.core.waiting import Waiting
-from ringipam.core.wire.gossip import DocumentVersion
 from ringipam.errors import InUseError, NotFoundError, NotReadyError, RequestError, RingIpamError
 from ringipam.features.machines.dhcp import Dhcp
 from ringipam.features.machines.notice import Notice
@@ -42,7 +41,7 @@ from ringipam.features.machines.requests import (
 )
 from ringipam.model.address import address_text
 from ringipam.model.lease import ENDING, LAST_USE, USED_BY, Lease, lasting_class, machine_id
-from ringipam.model.machine import MACHINE, Machine, read_machine
+from ringipam.model.machine import MACHINE, Machine
 from ringipam.model.plan import DOCUMENT_LENGTH_MAX
 
 LOOKED_MAX = 256
@@ -117,14 +116,13 @@ class Machines(Part):
             _check_size(verb.name, before)
         if is_choice or not (leases and machine == former):
             self._store(verb.name, machine)
-        version = self.shared.documents[f"{MACHINE}{verb.name}"][0]
 
         def done(error: RingIpamError | None) -> None:
             self._changing.discard(verb.name)
             if error is None and leases and self._is_overtaken(verb):
                 error = NotReadyError(f"the machine {verb.name} was changed by another request: repeat yours")
             elif error is not None and before is not None:
-                self._undo(verb, version, before)
+                self._undo(verb.name, machine, before)
                 for lease in leases:
                     self._lasting.confirm(lease, self.effects.now + CHANGE_MS)
             self.effects.reply(request, error)
@@ -152,17 +150,15 @@ class Machines(Part):
                     " see `ringipam conflicts`"
                 )
 
-    def _undo(self, verb: PutMachine, own: DocumentVersion, before: Machine) -> None:
-        """Take back a change of hardware, also in later versions of the document that have kept it (S30).
+    def _undo(self, name: str, wanted: Machine, before: Machine) -> None:
+        """Take back a change of hardware, if the old one still has all addresses. Later attachments and notes stay.
 
-        That takes no address from the new hardware, which may be running: another request can have been confirmed.
+        That takes no address from the new hardware, which may be running: another request may have succeeded (S30).
         """
-        later = (one for one in self.shared.documents[own.name] if one == own or one.replaces(own))
-        kept = {one: machine for one in later if (machine := read_machine(one.content)) and machine.mac == verb.mac}
-        if kept and verb.mac not in _macs(self.register.of(machine_id(verb.name))):
-            latest = before if own in kept else next(iter(kept.values()))
-            content = replace(latest, mac=before.mac, old_macs=()).document()
-            self.shared.take_back(list(kept), content if len(content) <= DOCUMENT_LENGTH_MAX else before.document())
+        now, holders = self.shared.machines.get(name), _macs(self.register.of(machine_id(name)))
+        if now is not None and wanted.mac in self.shared.macs_of(name) and holders == {before.mac}:
+            later = replace(now, mac=before.mac, old_macs=())
+            self._store(name, before if now == wanted or len(later.document()) > DOCUMENT_LENGTH_MAX else later)
 
     def _is_overtaken(self, verb: PutMachine) -> bool:
         """Whether another change has replaced this one, or other hardware keeps a lease."""

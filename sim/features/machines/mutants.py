@@ -13,6 +13,7 @@ from ringipam.core.space.possession import Possession
 from ringipam.core.space.use import Use
 from ringipam.features.machines.dhcp import Dhcp
 from ringipam.features.machines.notice import Notice
+from ringipam.features.machines.rules import Machines
 from sim.mutants.mutant import Edit, Mutant, Shown, caught_by_tests
 
 MUTANTS = (
@@ -47,9 +48,9 @@ TESTED = (
     ),
     caught_by_tests(
         "S30",
-        "undoing-replaces-all-changes",
+        "undoing-ignores-the-leases",
         "A failed change of hardware also undoes one that another host has made.",
-        Edit(SharedDocuments.take_back, "._replace(seen=_seen(versions))", ""),
+        Edit(Machines._undo, " and holders == {before.mac}", ""),
     ),
     caught_by_tests(
         "S38",
