@@ -31,9 +31,9 @@ def look(world: World, *own: int) -> None:
     world.run_for(7_000)
 
 
-def had(world: World, host: str, gateway: int) -> None:
+def had(world: World, host: str, gateway: int, use: str = OWN) -> None:
     """A host has a gateway of `ptp` for some minutes, until its last container ends."""
-    for own in {gateway: OWN}, {gateway: OWN}, {}:
+    for own in {gateway: use}, {gateway: use}, {}:
         world.ask(host, LookAround((), (), own, {}))
         world.run_for(61_000 if own else 7_000)
 
@@ -626,3 +626,24 @@ def test_a_user_also_waits_on_a_host_that_has_the_gateway_which_another_one_is_t
     look(world, address)
 
     assert isinstance(claim.answer, InUseError)
+
+
+def test_an_address_without_its_lease_is_no_gateway_of_docker_nor_of_cni_while_its_host_is_silent() -> None:
+    (world, _), address = with_bridge(), parse_address("10.0.0.2")
+    world.ask("h3", LookAround((), (), {address: OWN}, {}, spare=frozenset([address])))
+    world.run_for(7_000)
+    world.crash("h3")
+    of_docker = ClaimAddress(gateway_id(world.address_range), address, 28, 5_000, labels={VIA: "docker"})
+
+    assert "in use without a lease" in str(answer(world, "h1", of_docker))
+    assert "may be in use" in str(answer(world, "h1", CheckGateway(address)))
+
+
+@pytest.mark.parametrize("taker", ["h2", "h3"])
+def test_a_former_next_hop_is_no_gateway_that_a_host_can_take_back(taker: str) -> None:
+    world, _ = with_bridge()
+    vpn = leased(answer(world, "h1", Allocate("vpn", None, 5_000)))
+    had(world, "h2", vpn.at, "its next hop")
+    world.crash("h1")
+
+    assert "h1 owns the gateway" in str(answer(world, taker, CheckGateway(vpn.at)))

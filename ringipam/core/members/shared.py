@@ -16,7 +16,7 @@ from ringipam.core.durable import PutDocument, Stored
 from ringipam.core.effects import Effects
 from ringipam.core.members.members import Members
 from ringipam.core.settings import Settings, name_of
-from ringipam.core.space.needs import NEEDS, OWN, read_needs, write_needs
+from ringipam.core.space.needs import LOST, NEEDS, OWN, read_needs, write_needs
 from ringipam.core.space.pools import Pools
 from ringipam.core.wire.gossip import DocumentVersion, Rumour, Seen
 from ringipam.core.wire.limits import COUNTER_MAX, REPLACED_MAX
@@ -43,6 +43,8 @@ TWICE = "twice/"
 """The documents in which each peer names the addresses of machines that somebody else has on its host."""
 MANY = MACHINE, NEEDS, KEPT, FORMER, TWICE
 """The kinds of documents of which there can be `MACHINES_MAX`."""
+HERE = OWN, LOST
+"""The uses of an address that is on a host now."""
 DOCUMENTS_MAX, MACHINES_MAX = 5_000, 100_000
 """Including deleted ones, which stay so that no late message brings them back."""
 TOGETHER_MAX = 64
@@ -78,6 +80,8 @@ class SharedDocuments:
         self.needs: dict[str, dict[int, str]] = {}
         """Each peer → the addresses that it needs itself, and what for."""
         self.needs_changes = 0
+        self.lost: dict[str, frozenset[int]] = {}
+        """Each peer → those of its own addresses whose leases it has lost."""
         self.twice: dict[str, dict[int, str]] = {}
         """Each peer on whose host somebody else has the address of a machine → these addresses."""
         self.named: frozenset[tuple[Cidr, str]] = frozenset()
@@ -109,7 +113,11 @@ class SharedDocuments:
         wanted = {name: content, further: ""}
         if is_on_hold:
             told = read_needs(self.contents.get(name, ""))
-            new = {at: use for at, use in read_needs(content).items() if at not in told or use == OWN != told[at]}
+            new = {
+                at: use
+                for at, use in read_needs(content).items()
+                if at not in told or (use in HERE and use != told[at])
+            }
             wanted = {further: write_needs([new])} if self.compared else {}
         changes = {one: text for one, text in wanted.items() if self.contents.get(one, "") != text}
         with suppress(RequestError):  # there are too many names
@@ -120,7 +128,7 @@ class SharedDocuments:
         """The addresses in both documents of `tell_addresses`, by the name of either."""
         name = name.removesuffix(FURTHER)
         told, further = (read_needs(self.contents.get(one, "")) for one in (name, f"{name}{FURTHER}"))
-        return told | {at: use for at, use in further.items() if told.get(at) != OWN}
+        return told | {at: use for at, use in further.items() if told.get(at) not in HERE}
 
     def _next(self, name: str, content: str) -> DocumentVersion:
         known = self.documents.get(name, ())
@@ -206,7 +214,9 @@ class SharedDocuments:
         elif kind == ADDING[:-1]:
             self._adding[own] = read_subnets(versions[0].content)
         elif kind == NEEDS[:-1]:
-            self.needs[own.removesuffix(FURTHER)] = self._addresses_in(name)
+            peer, needs = own.removesuffix(FURTHER), self._addresses_in(name)
+            self.lost[peer] = frozenset(at for at, use in needs.items() if use == LOST)
+            self.needs[peer] = needs | dict.fromkeys(self.lost[peer], OWN)
             self.needs_changes += 1
         elif kind == TWICE[:-1]:
             self.twice[own.removesuffix(FURTHER)] = self._addresses_in(name)

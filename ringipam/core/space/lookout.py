@@ -2,12 +2,25 @@
 
 from __future__ import annotations
 
-from collections.abc import Container, Iterable
+from collections.abc import Container, Mapping
 
 from ringipam.api.host import LookAround, ToSearch
 from ringipam.core.durable import DropMeta, Stored
 from ringipam.core.part import Part, Verbs
-from ringipam.core.space.needs import BRIDGE, FOUND, HAD, HAD_MS, LEFT_MACHINES, NEEDS, OFFERED, OWN, TALKS, write_needs
+from ringipam.core.space.needs import (
+    BRIDGE,
+    FOUND,
+    HAD,
+    HAD_MS,
+    LEFT_MACHINES,
+    LOST,
+    NEEDS,
+    OFFERED,
+    OWN,
+    TALKS,
+    USED,
+    write_needs,
+)
 from ringipam.core.state import State
 from ringipam.core.waiting import Waiting
 from ringipam.model.address import parse_address, to_address
@@ -30,6 +43,8 @@ class Lookout(Part):
         known = self.shared.needs.get(self.me, {}).items()
         self._had_ms = {address: self.effects.now for address, use in known if use not in (FOUND, BRIDGE, OFFERED)}
         """The addresses that this host has or had by itself → when they were last there."""
+        self._was_own = {address for address, use in known if use in (OWN, HAD)} - self.shared.lost.get(self.me, set())
+        """Those of them that were on an interface, and not for a holder without a lease."""
         self._found_ms = {address: self.effects.now for address, use in known if use == FOUND}
         """Devices without a lease → when they answered last."""
         self._since_ms: dict[int, int] = {}
@@ -56,9 +71,11 @@ class Lookout(Part):
         in_blocks = frozenset(filter(self._is_in_block, self.strangers.leased_own))
         if in_blocks != self.strangers.own_in_blocks:
             self.strangers.own_in_blocks = in_blocks
+        needs, kept = self._with_lost(needs), self._with_lost(kept)
         self._note_own(needs, kept)
         self._note_found()
-        had = {at: HAD for at in self._had_ms if at not in told and not self._is_ours(at)}
+        gone = (at for at in self._had_ms if at not in told and not self._is_ours(at))
+        had = {at: HAD if at in self._was_own else USED for at in gone}
         found = {at: FOUND for at in self._found_ms if at not in needs}
         bridges = {at: BRIDGE for at in self.strangers.leased_own if self._is_gateway(at)}
         offered = {at: OFFERED for at in self._offered if at not in told and at not in kept}
@@ -105,7 +122,7 @@ class Lookout(Part):
         inside = {address: use for address, use in needs.items() if self.ranges.of(address) is not None}
         return inside, {at: use for at, use in needs.items() if at not in inside and not to_address(at).is_link_local}
 
-    def _note_own(self, there: Iterable[int], kept: Container[int]) -> None:
+    def _note_own(self, there: Mapping[int, str], kept: Container[int]) -> None:
         """Remember the host's own addresses, and its next hops, as others must not get them while they are away.
 
         An address that was there for a moment only belonged to something else, such as a network of containers.
@@ -116,6 +133,10 @@ class Lookout(Part):
         lasting = [address for address, since_ms in self._since_ms.items() if now >= since_ms + LASTING_MS]
         self._had_ms |= dict.fromkeys(lasting, now)
         self._had_ms = {at: ms for at, ms in self._had_ms.items() if now < ms + HAD_MS and at not in kept}
+        self._was_own = self._was_own.union(at for at in lasting if there[at] == OWN).intersection(self._had_ms)
+
+    def _with_lost(self, needs: dict[int, str]) -> dict[int, str]:
+        return {at: LOST if at in self.strangers.lost_leases else use for at, use in needs.items()}
 
     def _is_held(self, address: int) -> bool:
         """Whether an address has a holder, here or perhaps on another host."""

@@ -30,7 +30,7 @@ from ringipam.core.members.shared import SharedDocuments
 from ringipam.core.ring.intervals import difference, merged, to_ranges
 from ringipam.core.ring.space import Space
 from ringipam.core.settings import Settings, name_of
-from ringipam.core.space.needs import BRIDGE, FOUND, HAD, HAD_MS, OWN
+from ringipam.core.space.needs import BRIDGE, FOUND, HAD, HAD_MS, OWN, USED
 from ringipam.core.space.ranges import Ranges
 from ringipam.core.wire.members import Standing
 from ringipam.errors import RequestError
@@ -163,7 +163,7 @@ class Strangers:
                 address: Need(name_of(peer), use if peer in present else HAD)
                 for peer, needs in sorted(self._shared.needs.items(), key=lambda one: (one[0] in present, one[0]))
                 for address, use in needs.items()
-                if (peer in present or (use in {OWN, HAD, BRIDGE} and self._is_missed(peer)))
+                if (peer in present or (use in {OWN, HAD, USED, BRIDGE} and self._is_missed(peer)))
                 and not (use == BRIDGE and members.standing(peer) is Standing.MEMBER)
                 and not (peer == self._me and use == FOUND and any(address in one.range for one in near))
             }
@@ -201,7 +201,14 @@ class Strangers:
         What a departed host has told stays for ever, and each host counts the days by itself.
         """
         peers = (peer for peer, needs in self._shared.needs.items() if needs.get(address) in (OWN, HAD))
-        return {peer for peer in peers if peer == self._me or not self._members.gone(peer)}
+        present = {peer for peer in peers if peer == self._me or not self._members.gone(peer)}
+        return {peer for peer in present if address not in self._shared.lost[peer]}
+
+    def peers_without_lease(self, address: int) -> list[str]:
+        """The members on which somebody has an address whose lease is lost. A former peer's word is out of date."""
+        others = (peer for peer in self._members.others() if address in self._shared.lost.get(peer, ()))
+        here = [self._me] if address in self.lost_leases else []
+        return [*here, *(peer for peer in others if not self._shared.successor_of(peer))]
 
     def hosts_with(self, address: int) -> list[str]:
         """The names of the members that have an address on an interface by themselves now."""

@@ -164,8 +164,8 @@ class Use(Gateways):
             raise InUseError(f"{shown} is used by {user}, which has no lease: see `ringipam conflicts`")
         if lasting_class(verb.id) and (ended := self.offered_to_another(address, verb.id)):
             raise may_still_use(ended.lease)
-        if verb.id.startswith(GATEWAY) and (ended := self.offered_against_gateway(address)):
-            raise may_still_use(ended.lease)
+        if verb.id.startswith(GATEWAY):
+            self.check_leased_gateway(address)
         if lasting_class(verb.id) and self.awaits_gateway(address):
             return False
         # What runs already is recorded during a rest, unless this host is about to hear whose own address it is.
