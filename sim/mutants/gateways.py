@@ -41,7 +41,7 @@ MUTANTS = (
     ),
     one_user(
         "gateway-over-a-ticket",
-        52,
+        215,
         "A host takes an address that a silent member has by routes.",
         Edit(Gateways.against_gateway, "verb.has_ticket", "False"),
     ),

@@ -48,6 +48,7 @@ LOOKED_MAX = 256
 """How many addresses a host looks for on its networks at a time."""
 NOTE_MS = 3_000
 """How long this host tries to note the last use of an address."""
+CHECK_MS = 100
 CHANGE_MS = 10_000
 """How long DHCP servers may take to learn of another MAC address."""
 
@@ -96,31 +97,32 @@ class Machines(Part):
 
     def _put(self, request: int, verb: PutMachine) -> None:
         """Add a machine, or change the MAC address of its first interface, which keeps its addresses."""
-        former, hardware = self.shared.machines.get(verb.name), self._servers.hardware(verb.name)
+        former = self.shared.machines.get(verb.name)
         self._check_put(verb, former)
-        # A repetition must not succeed while the first request, which can still be undone, has not changed the leases.
+        is_choice = len(self._servers.hardware(verb.name)) > 1  # to undo it would choose the hardware that is off (S30)
+        is_change = former is not None and former.mac != verb.mac
         held = self.register.of(machine_id(verb.name))
-        leases = [one for one in held if former and {former.mac, one.mac} != {verb.mac}]
+        leases = [one for one in held if is_change or (is_choice and one.mac != verb.mac)]
         self._lasting.check_servers(leases)
-        had = _macs(leases)
-        old_macs = tuple(sorted((hardware | had) - {verb.mac}))
-        machine = replace(former or Machine(verb.mac), mac=verb.mac, old_macs=old_macs)
+        had = _macs(held)
+        machine = replace(former or Machine(verb.mac), mac=verb.mac, old_macs=tuple(sorted(had - {verb.mac})))
         if verb.description is not None:
             machine = replace(machine, description=verb.description)
         _check_size(verb.name, machine)
-        is_choice = len(hardware) > 1  # to undo it would choose the hardware that is off (S30)
         before = None
-        if leases and former is not None and former.mac != verb.mac and not is_choice:
-            # The document can be that of another request, which fails too.
-            before = replace(former, mac=min(had) if len(had) == 1 else former.mac, old_macs=())
+        if leases and former is not None and len(had) == 1 and not is_choice:
+            before = replace(former, mac=min(had), old_macs=())  # the document can be that of a request that fails too
             _check_size(verb.name, before)
-        if is_choice or not (leases and machine == former):
+        if is_choice or not (machine.old_macs and machine == former):
             self._store(verb.name, machine)
+        if not leases:
+            self._await_leases(request, verb, self.effects.now + CHANGE_MS)
+            return
 
         def done(error: RingIpamError | None) -> None:
             self._changing.discard(verb.name)
-            if error is None and leases and self._is_overtaken(verb):
-                error = NotReadyError(f"the machine {verb.name} was changed by another request: repeat yours")
+            if error is None and self._is_overtaken(verb):
+                error = _overtaken(verb)
             elif error is not None and before is not None:
                 self._undo(verb.name, machine, before)
                 for lease in leases:
@@ -132,13 +134,22 @@ class Machines(Part):
         for lease in leases:
             self._lasting.confirm(lease, self.effects.now + CHANGE_MS, after)
 
+    def _await_leases(self, request: int, verb: PutMachine, due_ms: int) -> None:
+        """A repetition succeeds only once the first request, which can still be undone, has changed the leases."""
+        if _macs(self._lasting.of(machine_id(verb.name))) <= {verb.mac}:
+            self.effects.reply(request, None)
+        elif self.effects.now >= due_ms or self._is_overtaken(verb):
+            self.effects.reply(request, _overtaken(verb))
+        else:
+            self.timers.new(partial(self._await_leases, request, verb, due_ms)).after(CHECK_MS)
+
     def _check_put(self, verb: PutMachine, former: Machine | None) -> None:
         holder = machine_id(verb.name)
         self._servers.check_mac(holder, verb.mac)
         if any(lease.id != holder for lease in self.register.of_mac(verb.mac)):
             raise InUseError(f"{verb.mac} is another interface of {verb.name}: release its address first")
         if verb.name in self._changing:
-            raise NotReadyError(f"the machine {verb.name} is being changed by another request: repeat yours")
+            raise _overtaken(verb)
         for lease in (*self.register.of(holder), *self.leases.of(holder)):  # they can be from another ring
             if former is None and lease.mac not in ("", verb.mac):
                 raise InUseError(
@@ -297,6 +308,10 @@ class Machines(Part):
                     both = " and ".join(f"{one.address} ({one.id})" for one in same)
                     found.append(f"one interface has {both}: find out which one it uses, and release the other one")
         return found
+
+
+def _overtaken(verb: PutMachine) -> NotReadyError:
+    return NotReadyError(f"the machine {verb.name} is being changed by another request: repeat yours")
 
 
 def _macs(leases: Iterable[Lease]) -> set[str]:

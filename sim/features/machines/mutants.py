@@ -23,7 +23,7 @@ MUTANTS = (
         "A server begins to offer an address that a container on another host has.",
         ("DhcpServers",),
         (Edit(Holders.against_offer, "if address in addresses", "if False and address in addresses"),),
-        shown=Shown(82, seconds=80),
+        shown=Shown(117, seconds=80),
         features=True,
     ),
 )

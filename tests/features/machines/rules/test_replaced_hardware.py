@@ -165,11 +165,14 @@ def test_an_old_disk_does_not_replace_hardware_that_it_has_forgotten(world: Worl
     assert hardware(world, "m2") == [THIRD]
 
 
-def test_nor_does_a_host_that_removes_a_machine_without_knowing_its_address(world: World) -> None:
+@pytest.mark.parametrize("first", [(), (RemoveMachine("m1"),)], ids=["replaces", "removes"])
+def test_nor_does_a_host_that_does_not_know_the_address_of_a_machine(
+    world: World, first: tuple[RemoveMachine, ...]
+) -> None:
     world.network.cut_between(["h3"], ["h1", "h2", "h4"])
     world.run_for(15_000)
     leased(answer(world, "h1", ADDRESS))
-    for verb in RemoveMachine("m1"), PutMachine("m1", OTHER):
+    for verb in *first, PutMachine("m1", OTHER):
         assert answer(world, "h3", verb) is None
     world.network.mend_all()
     world.run_for(60_000)
@@ -258,3 +261,17 @@ def test_machines_of_two_rings_stay_two_if_only_the_lease_of_one_is_left(removed
     give_up(world)
 
     assert address_text(address) in in_doubt(world, "h4")
+
+
+@pytest.mark.parametrize("apart_ms", [30, 100])
+def test_the_same_change_on_several_hosts_succeeds_on_all(world: World, apart_ms: int) -> None:
+    leased(answer(world, "h1", ADDRESS))
+    world.run_for(5_000)
+    requests = []
+    for host in "h1", "h2", "h3":
+        requests.append(world.ask(host, PutMachine("m1", OTHER)))
+        world.run_for(apart_ms)
+    world.run_for(5_000)
+
+    assert [(one.open, one.answer) for one in requests] == [(False, None)] * 3
+    assert hardware(world) == [OTHER]
