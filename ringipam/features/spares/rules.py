@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping
 from datetime import UTC, datetime
+from itertools import chain
 
 from msgspec.structs import replace
 
@@ -69,8 +70,8 @@ class Spares(Part):
         super().__init__(state)
         self._allocator = allocator
         self._releases = releases
-        self._ids = {lease.id for lease in self.leases if spare_pool(lease.id)}
-        """The holders of spare addresses, and those that the daemon was asked to create."""
+        self._ids = {lease.id for lease in chain(self.leases, self.history.rivals) if spare_pool(lease.id)}
+        """The holders of spare addresses, also without a lease, and those that the daemon was asked to create."""
         self._restores = self.history.restores
         self._ending: set[str] = set()
         """Leases that are given up as soon as their addresses are no longer configured."""
@@ -90,7 +91,7 @@ class Spares(Part):
     def _all(self) -> list[Lease]:
         if self._restores != self.history.restores:
             self._restores = self.history.restores
-            self._ids |= {lease.id for lease in self.leases if spare_pool(lease.id)}
+            self._ids |= {lease.id for lease in chain(self.leases, self.history.rivals) if spare_pool(lease.id)}
         return [lease for holder in sorted(self._ids) for lease in self.leases.of(holder) if lease.state]
 
     def conflicts(self) -> Iterator[ConflictReport]:
@@ -220,9 +221,9 @@ class Spares(Part):
             taken, number = {lease.id for lease in leases}, 0
             while ready < pool.standby:
                 number += 1
-                if (holder := spare_id(name, number)) not in taken and not self.history.rivals.of(holder):
+                self._ids.add(holder := spare_id(name, number))
+                if holder not in taken and not self.history.rivals.of(holder):
                     ready += 1
-                    self._ids.add(holder)
                     found.append((holder, name, pool.block))
         return found
 

@@ -364,3 +364,6 @@ def test_a_spare_address_without_its_lease_stays_named_when_its_host_gets_the_ne
 
     (conflict,) = answer(world, "h1", ShowConflicts())["conflicts"]
     assert [one["lease"] for one in conflict["lost_leases"]] == [spare.lease]
+
+    answer(world, "h1", Release("c1"))
+    assert spare.at in [first for first, *_ in answer(world, "h1", KeepSpares(frozenset([spare.at]))).places]
