@@ -73,7 +73,7 @@ class Machines(Part):
 
     def verbs(self) -> Verbs:
         return {
-            PutMachine: partial(self._named, self._put),
+            PutMachine: partial(self._named, self._confirm_and_put),
             AddressMachine: partial(self._named, self._address),
             AssociateMachine: partial(self._named, self._associate),
             RemoveMachine: partial(self._named, self._remove),
@@ -94,6 +94,25 @@ class Machines(Part):
 
     def _store(self, name: str, machine: Machine | None) -> None:
         self.shared.change({f"{MACHINE}{name}": machine.document() if machine else ""})
+
+    def _confirm_and_put(self, request: int, verb: PutMachine) -> None:
+        """If this repeats a change of hardware, first confirm the leases that only this host may have stored (S29)."""
+        known = self.shared.machines.get(verb.name)
+        held = self.register.of(machine_id(verb.name)) if known and known.mac == verb.mac and known.old_macs else ()
+        own = [one for one in held if one.mac == verb.mac and self.possession.ring.at(one.at).owner == self.me]
+
+        def confirmed(error: RingIpamError | None) -> None:
+            try:
+                if error is not None or (own and self._is_overtaken(verb)):
+                    self.effects.reply(request, error or _overtaken(verb))
+                else:
+                    self._put(request, verb)
+            except RingIpamError as refusal:
+                self.effects.reply(request, refusal)
+
+        after = after_all(len(own), confirmed)
+        for lease in own:
+            self._lasting.confirm(lease, self.effects.now + CHANGE_MS, after)
 
     def _put(self, request: int, verb: PutMachine) -> None:
         """Add a machine, or change the MAC address of its first interface, which keeps its addresses."""
@@ -225,6 +244,10 @@ class Machines(Part):
         self._lasting.check_servers(leases)
 
         def done(error: RingIpamError | None) -> None:
+            ended = {lease.lease for lease in leases}
+            later = [one for one in self._lasting.of_all(machine_id(verb.name)) if one.lease not in ended]
+            if error is None and later:
+                error = NotReadyError(f"{verb.name} has got {later[0].address} meanwhile: see `ringipam machine list`")
             if error is None:
                 self._store(verb.name, None)
             self._removals.answer(request, error)

@@ -275,3 +275,26 @@ def test_the_same_change_on_several_hosts_succeeds_on_all(world: World, apart_ms
 
     assert [(one.open, one.answer) for one in requests] == [(False, None)] * 3
     assert hardware(world) == [OTHER]
+
+
+def test_the_repetition_of_a_change_that_only_its_host_knows_does_not_succeed(world: World) -> None:
+    answer(world, "h1", Apply(Plan(pool={"metal": Pool(str(NET))})))
+    world.run_for(20_000)
+    leased(answer(world, "h1", ADDRESS))
+    world.network.cut_between(["h1"], ["h2", "h3", "h4"])
+
+    for _ in range(3):
+        assert isinstance(answer(world, "h1", PutMachine("m1", OTHER)), NotReadyError)
+
+
+def test_a_removal_does_not_forget_a_machine_whose_new_address_it_learns_of_meanwhile(world: World) -> None:
+    leased(answer(world, "h1", ADDRESS))
+    answer(world, "h1", Apply(Plan(pool={"metal": Pool(str(NET))})))
+    world.run_for(20_000)
+    world.crash("h3")
+    world.run_for(15_000)
+    for verb in RemoveMachine("m1"), PutMachine("m1", OTHER), ADDRESS:
+        answer(world, "h1", verb)
+    world.restart("h3")
+
+    assert "see `ringipam machine list`" in str(answer(world, "h3", RemoveMachine("m1")))
