@@ -224,7 +224,7 @@ class NamedGateways(Checker):
         if GATEWAY not in (new.kind, old.kind):
             return ""
         gateway, other = (new, old) if new.kind == GATEWAY else (old, new)
-        in_block = self._uses.users(gateway.span) if other.span.size > 1 else ()
+        in_block = self._uses.users(gateway.span) if other.span.size > 1 and other.host == gateway.host else ()
         if _is_claim(other) or any(map(_is_claim, in_block)):
             return "a claim can be meant for a gateway"
         return max((add.excuses.get(_id(other), "") for add in self._up if add.use == gateway), default="")

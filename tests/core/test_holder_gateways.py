@@ -647,3 +647,23 @@ def test_a_former_next_hop_is_no_gateway_that_a_host_can_take_back(taker: str) -
     world.crash("h1")
 
     assert "h1 owns the gateway" in str(answer(world, taker, CheckGateway(vpn.at)))
+
+
+def test_a_claim_inside_a_block_keeps_a_gateway_only_for_the_host_of_the_block() -> None:
+    world = World(address_range="10.0.0.0/26", checked=False)
+    address = leased(answer(world, "h3", AllocateBlock("net", 29, None, 20_000))).at + 1
+    leased(answer(world, "h3", ClaimAddress("bridge", address, 29, 2_000)))
+    world.run_for(5_000)
+
+    assert isinstance(answer(world, "h3", CheckGateway(address)), GatewayAllowed)
+    assert "net on h3 has it" in str(answer(world, "h1", CheckGateway(address)))
+
+
+def test_the_word_of_a_former_peer_does_not_turn_a_lost_spare_address_into_a_gateway() -> None:
+    (world, _), address = with_bridge(), parse_address("10.0.0.2")
+    look(world, address)
+    lose_disk(world, "h3")
+    world.ask("h3", LookAround((), (), {address: OWN}, {}, spare=frozenset([address])))
+    world.run_for(7_000)
+
+    assert "may be in use" in str(answer(world, "h1", CheckGateway(address)))

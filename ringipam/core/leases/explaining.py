@@ -142,6 +142,8 @@ class Explaining(Part):
         if query is None:
             return
         leases = self._leases_at(query.address)
+        if query.is_gateway and (block := self.leases.block_over(query.address)) is not None:
+            leases.append(block)  # a claim in it keeps an address only for the gateway of this host (S33)
         is_owner = self.possession.ring.at(query.address).owner == self.me
         if query.is_wanted and is_owner and (ended := self.use.offered_against_gateway(query.address)):
             leases.append(ended.lease)  # the asker may not know that the machine had it by DHCP (S38)

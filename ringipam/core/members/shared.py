@@ -128,7 +128,7 @@ class SharedDocuments:
         """The addresses in both documents of `tell_addresses`, by the name of either."""
         name = name.removesuffix(FURTHER)
         told, further = (read_needs(self.contents.get(one, "")) for one in (name, f"{name}{FURTHER}"))
-        return told | {at: use for at, use in further.items() if told.get(at) not in HERE}
+        return told | {at: use for at, use in further.items() if use == LOST or told.get(at) not in HERE}
 
     def _next(self, name: str, content: str) -> DocumentVersion:
         known = self.documents.get(name, ())

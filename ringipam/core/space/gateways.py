@@ -50,7 +50,7 @@ class Gateways(Holders):
         doubters = [self._me] if self.doubts_gateway(address) else []
         doubters += sorted(peer for peer, answer in answers.items() if answer.is_in_doubt)
         doubters += (peer for peer in self._strangers.peers_without_lease(address) if peer in silent)
-        if doubters and not self.is_gateway_already(address, *doubters):
+        if doubters and not self._is_gateway_beside(address, doubters):
             return NotReadyError(f"the gateway {shown} may be in use: see `ringipam status` on {name_of(doubters[0])}")
         is_new = not (self.is_gateway_already(address) or leases or address in self._strangers.own)
         if is_new and self._history.fenced and not self._members.gone(self._me):  # it tells nobody of its addresses
@@ -137,12 +137,16 @@ class Gateways(Holders):
         """
         return bool(self._strangers.peers_with(address).difference(apart_from))
 
+    def _is_gateway_beside(self, address: int, peers: Iterable[str]) -> bool:
+        """Like `is_gateway_already`, but what former peers of these hosts have told does not count either."""
+        return not set(map(name_of, self._strangers.peers_with(address))) <= set(map(name_of, peers))
+
     def check_leased_gateway(self, address: int) -> None:
         """Raise an error if a gateway with a lease, as Docker's, is to get an address that is in use without one."""
         if (ended := self.offered_against_gateway(address)) is not None:
             raise may_still_use(ended.lease)
         peers = self._strangers.peers_without_lease(address)
-        if peers and not self.is_gateway_already(address):
+        if peers and not self._is_gateway_beside(address, peers):
             shown = address_text(address)
             raise InUseError(f"{shown} is in use without a lease: see `ringipam status` on {name_of(peers[0])}")
 
