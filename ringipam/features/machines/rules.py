@@ -15,7 +15,7 @@ from msgspec.structs import replace
 from ringipam.api.leases import Allocate
 from ringipam.core.durable import Stored
 from ringipam.core.leases.allocator import Allocator
-from ringipam.core.leases.confirmations import OnResult
+from ringipam.core.leases.confirmations import NOT_COMPARED, OnResult
 from ringipam.core.leases.lasting import Lasting, after_all
 from ringipam.core.leases.servers import Servers
 from ringipam.core.leases.wording import holder_meant, holder_to_end
@@ -49,6 +49,7 @@ LOOKED_MAX = 256
 NOTE_MS = 3_000
 """How long this host tries to note the last use of an address."""
 CHECK_MS = 100
+"""How often a repeated change of hardware looks whether the first one has ended."""
 CHANGE_MS = 10_000
 """How long DHCP servers may take to learn of another MAC address."""
 
@@ -104,7 +105,7 @@ class Machines(Part):
         def confirmed(error: RingIpamError | None) -> None:
             try:
                 if error is not None or (own and self._is_overtaken(verb)):
-                    self.effects.reply(request, error or _overtaken(verb))
+                    self.effects.reply(request, _unconfirmed(verb) if error else _overtaken(verb))
                 else:
                     self._put(request, verb)
             except RingIpamError as refusal:
@@ -123,6 +124,8 @@ class Machines(Part):
         held = self.register.of(machine_id(verb.name))
         leases = [one for one in held if is_change or (is_choice and one.mac != verb.mac)]
         self._lasting.check_servers(leases)
+        if is_change and not held and self._lasting.obstacle() == NOT_COMPARED:  # unknown leases would not change
+            raise NotReadyError(NOT_COMPARED)
         had = _macs(held)
         machine = replace(former or Machine(verb.mac), mac=verb.mac, old_macs=tuple(sorted(had - {verb.mac})))
         if verb.description is not None:
@@ -157,8 +160,10 @@ class Machines(Part):
         """A repetition succeeds only once the first request, which can still be undone, has changed the leases."""
         if _macs(self._lasting.of(machine_id(verb.name))) <= {verb.mac}:
             self.effects.reply(request, None)
-        elif self.effects.now >= due_ms or self._is_overtaken(verb):
+        elif self._is_overtaken(verb):
             self.effects.reply(request, _overtaken(verb))
+        elif self.effects.now >= due_ms:
+            self.effects.reply(request, _unconfirmed(verb))
         else:
             self.timers.new(partial(self._await_leases, request, verb, due_ms)).after(CHECK_MS)
 
@@ -335,6 +340,13 @@ class Machines(Part):
 
 def _overtaken(verb: PutMachine) -> NotReadyError:
     return NotReadyError(f"the machine {verb.name} is being changed by another request: repeat yours")
+
+
+def _unconfirmed(verb: PutMachine) -> NotReadyError:
+    return NotReadyError(
+        f"other hosts have not confirmed {verb.mac} for {verb.name}: repeat the request when `ringipam peers` shows all"
+        " as alive"
+    )
 
 
 def _macs(leases: Iterable[Lease]) -> set[str]:

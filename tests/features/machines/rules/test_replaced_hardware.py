@@ -298,3 +298,15 @@ def test_a_removal_does_not_forget_a_machine_whose_new_address_it_learns_of_mean
     world.restart("h3")
 
     assert "see `ringipam machine list`" in str(answer(world, "h3", RemoveMachine("m1")))
+
+
+def test_a_host_that_has_just_started_does_not_replace_hardware_without_its_address(world: World) -> None:
+    world.crash("h3")
+    world.run_for(15_000)
+    leased(answer(world, "h1", ADDRESS))
+    world.restart("h3")
+    assert isinstance(answer(world, "h3", PutMachine("m1", OTHER)), NotReadyError)
+    world.run_for(5_000)
+
+    assert answer(world, "h3", PutMachine("m1", OTHER)) is None
+    assert hardware(world) == [OTHER]
