@@ -70,6 +70,8 @@ class Machines(Part):
         self._lasting = lasting
         self._changing: set[str] = set()
         """Machines whose addresses are about to get another MAC address."""
+        self._failed: set[str] = set()
+        """Those for which that has failed here. Once it is undone, their documents no longer tell of a change."""
         self._removals: Waiting[RemoveMachine] = Waiting(state)
 
     def verbs(self) -> Verbs:
@@ -99,14 +101,16 @@ class Machines(Part):
     def _confirm_and_put(self, request: int, verb: PutMachine) -> None:
         """If this repeats a change of hardware, first confirm the leases that only this host may have stored (S29)."""
         known = self.shared.machines.get(verb.name)
-        held = self.register.of(machine_id(verb.name)) if known and known.mac == verb.mac and known.old_macs else ()
-        own = [one for one in held if one.mac == verb.mac and self.possession.ring.at(one.at).owner == self.me]
+        is_repeated = known and known.mac == verb.mac and (known.old_macs or verb.name in self._failed)
+        held = self.register.of(machine_id(verb.name)) if is_repeated else ()
+        own = [one for one in held if _macs([one]) == {verb.mac} and self.possession.ring.at(one.at).owner == self.me]
 
         def confirmed(error: RingIpamError | None) -> None:
             try:
                 if error is not None or (own and self._is_overtaken(verb)):
                     self.effects.reply(request, _unconfirmed(verb) if error else _overtaken(verb))
                 else:
+                    self._failed.difference_update([verb.name] if own else ())
                     self._put(request, verb)
             except RingIpamError as refusal:
                 self.effects.reply(request, refusal)
@@ -146,6 +150,7 @@ class Machines(Part):
             if error is None and self._is_overtaken(verb):
                 error = _overtaken(verb)
             elif error is not None and before is not None:
+                self._failed.add(verb.name)
                 self._undo(verb.name, machine, before)
                 for lease in leases:
                     self._lasting.confirm(lease, self.effects.now + CHANGE_MS)
@@ -304,7 +309,7 @@ class Machines(Part):
         leases = self.register.of_all(machine_id(name), held=True)
         by_mac: dict[str, list[str]] = {machine.mac: []}
         for lease in leases:
-            by_mac.setdefault(self.shared.mac_for(lease), []).append(str(lease.address))
+            by_mac.setdefault(lease.mac or self.shared.mac_for(lease), []).append(str(lease.address))
         return MachineReport(
             machine=name,
             mac=machine.mac,

@@ -283,8 +283,8 @@ def test_the_repetition_of_a_change_that_only_its_host_knows_does_not_succeed(wo
     leased(answer(world, "h1", ADDRESS))
     world.network.cut_between(["h1"], ["h2", "h3", "h4"])
 
-    for _ in range(3):
-        assert isinstance(answer(world, "h1", PutMachine("m1", OTHER)), NotReadyError)
+    for mac in OTHER, OTHER, MAC, OTHER, OTHER:
+        assert isinstance(answer(world, "h1", PutMachine("m1", mac)), NotReadyError)
 
 
 def test_a_removal_does_not_forget_a_machine_whose_new_address_it_learns_of_meanwhile(world: World) -> None:
