@@ -667,3 +667,11 @@ def test_the_word_of_a_former_peer_does_not_turn_a_lost_spare_address_into_a_gat
     world.run_for(7_000)
 
     assert "may be in use" in str(answer(world, "h1", CheckGateway(address)))
+
+
+def test_a_host_does_not_leave_while_a_holder_there_has_lost_its_lease() -> None:
+    world, _ = with_bridge()
+    world.ask("h3", LookAround((), (), {}, {}, kept=frozenset([parse_address("10.0.0.2")])))
+
+    assert "10.0.0.2 is in use here without a lease" in str(answer(world, "h3", Leave(20_000)))
+    assert isinstance(answer(world, "h3", Leave(20_000, drop_leases=True)), dict)

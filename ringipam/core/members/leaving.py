@@ -28,7 +28,7 @@ from ringipam.core.wire.claims import Segment
 from ringipam.core.wire.members import Standing
 from ringipam.core.wire.rounds import LeaveConfirmed, LeaveNotice
 from ringipam.errors import FencedError, NotReadyError, PeerError, RequestError, RequestTimeoutError
-from ringipam.model.address import Range
+from ringipam.model.address import Range, address_text
 from ringipam.model.lease import ACTIVE, Lease, is_configured_spare, is_gateway_id, spare_pool
 
 SEGMENTS_MAX = 10_000
@@ -133,10 +133,15 @@ class Leaving(Part):
             )
 
     def _check_recovered(self) -> None:
-        """Raise an error if leases may still come back (S27). Their addresses would go to heirs."""
+        """Raise an error if leases are lost, or may still come back (S27). Their addresses would go to heirs."""
         if silent := self.history.unanswered(list(self.history.sought)):
             raise NotReadyError(
                 f"this host {still_asks(silent)}: bring that back, or --drop-leases if nothing runs here any more"
+            )
+        if lost := self.strangers.lost_leases:
+            raise RequestError(
+                f"{address_text(min(lost))} is in use here without a lease: stop what uses it (see `ringipam status`),"
+                " or --drop-leases if that is gone already"
             )
 
     def _check_lasting(self, verb: Leave) -> None:
