@@ -45,14 +45,14 @@ MUTANTS = (
         "A host takes an address that a silent member has by routes.",
         Edit(Gateways.against_gateway, "verb.has_ticket", "False"),
     ),
-    one_user(
+)
+TESTED = (
+    caught_by_tests(
+        "S37",
         "gateway-by-a-former-owner",
-        350,
         "A host that has missed a grant asks only the former owner.",
         Edit(Explaining.asked, "self.effects.send(sender, page)", "pass"),
     ),
-)
-TESTED = (
     caught_by_tests(
         "S37",
         "gateway-in-conflict",
