@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from ringipam.core.state import State
 
 TOLD_MS = CHECKED_MS + 7_000
-"""So long after its question, a host has told the others of its new gateway, unless it is cut off."""
+"""The longest time between asking for a gateway and telling the others of it, for a host that is not cut off."""
 
 
 class Heard(NamedTuple):
@@ -142,7 +142,7 @@ class Gateways(Holders):
         return not set(map(name_of, self._strangers.peers_with(address))) <= set(map(name_of, peers))
 
     def check_leased_gateway(self, address: int) -> None:
-        """Raise an error if a gateway with a lease, as Docker's, is to get an address that is in use without one."""
+        """Raise an error if a gateway with a lease, like Docker's, is to get an address that is in use without one."""
         if (ended := self.offered_against_gateway(address)) is not None:
             raise may_still_use(ended.lease)
         peers = self._strangers.peers_without_lease(address)

@@ -71,7 +71,7 @@ class Machines(Part):
         self._changing: set[str] = set()
         """Machines whose addresses are about to get another MAC address."""
         self._failed: set[str] = set()
-        """Those for which that has failed here. Once it is undone, their documents no longer tell of a change."""
+        """Machines whose change of hardware has failed on this host. Undoing it empties their `old_macs`."""
         self._removals: Waiting[RemoveMachine] = Waiting(state)
 
     def verbs(self) -> Verbs:

@@ -70,7 +70,7 @@ class Spares(Part):
         super().__init__(state)
         self._allocator = allocator
         self._releases = releases
-        self._ids = {lease.id for lease in chain(self.leases, self.history.rivals) if spare_pool(lease.id)}
+        self._ids = self._stored_ids()
         """The holders of spare addresses, also without a lease, and those that the daemon was asked to create."""
         self._restores = self.history.restores
         self._ending: set[str] = set()
@@ -91,8 +91,11 @@ class Spares(Part):
     def _all(self) -> list[Lease]:
         if self._restores != self.history.restores:
             self._restores = self.history.restores
-            self._ids |= {lease.id for lease in chain(self.leases, self.history.rivals) if spare_pool(lease.id)}
+            self._ids |= self._stored_ids()
         return [lease for holder in sorted(self._ids) for lease in self.leases.of(holder) if lease.state]
+
+    def _stored_ids(self) -> set[str]:
+        return {lease.id for lease in chain(self.leases, self.history.rivals) if spare_pool(lease.id)}
 
     def conflicts(self) -> Iterator[ConflictReport]:
         """The addresses that another host on the network uses."""
