@@ -91,7 +91,7 @@ def test_a_container_that_goes_while_the_daemon_is_away_leaves_nothing(program: 
 
     with daemon.start() as client:
         for _ in range(1_000):
-            if not program.tombstones():
+            if not any(program.cni_dir.iterdir()):  # not read, as the daemon is deleting them
                 break
             time.sleep(0.02)
         assert program.tombstones() == []

@@ -9,7 +9,7 @@ import shutil
 import signal
 import subprocess
 from collections.abc import Iterator, Sequence
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
@@ -228,7 +228,12 @@ def test_damaged_files_of_a_server_are_written_anew(site: Lab) -> None:
     (host.data / "dhcp-hostsdir").write_text("")
     host.launch("--dhcp", "own", *site.peers_of(host))
 
-    until("it serves again", lambda: any(address in file.read_text() for file in files.glob("ringipam-*")))
+    def is_written() -> bool:
+        with suppress(FileNotFoundError):  # the daemon is replacing them
+            return any(address in file.read_text() for file in files.glob("ringipam-*"))
+        return False
+
+    until("it serves again", is_written)
     assert nic.boot() == address
 
 
