@@ -137,6 +137,11 @@ class Lease(Struct, frozen=True, gc=False):
     """Another group had the address before, and may still be up somewhere."""
 
     @property
+    def hardware(self) -> str:
+        """The MAC address that has the address of a machine, also while no DHCP server offers it."""
+        return self.mac or self.mac_withheld
+
+    @property
     def state_since(self) -> datetime:
         """When a spare address came into its state."""
         return parse_time(self.labels[SINCE]) if SINCE in self.labels else self.since

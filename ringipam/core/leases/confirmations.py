@@ -233,6 +233,8 @@ class Confirmations(Part):
             return
         if task.change is None and task.wanted and current and known.held:
             withheld = {WITHHELD: known.lease.mac} if task.withdraws and known.lease.mac else {}
+            if task.wanted.get(MAC_LABEL, "") not in ("", known.lease.hardware) and self._members():
+                self.register.note_only_here(address)
             known = known._replace(lease=known.lease.changed({**task.wanted, **withheld}))
         # A repeated confirmation is a new change, so that no earlier request can release the lease any more.
         again = task.change is None and not task.release and all(other.change != known for other in self._tasks)

@@ -14,7 +14,7 @@ from msgspec.structs import replace
 from ringipam.api.leases import ClaimAddress, LeaseList, Release
 from ringipam.core.leases.book import matches, no_such_lease
 from ringipam.core.leases.confirmations import NOT_COMPARED, Confirmations, OnResult
-from ringipam.core.leases.servers import Servers
+from ringipam.core.leases.servers import FOR_OTHER_HARDWARE, Servers
 from ringipam.core.leases.silence import GONE_OR_BACK
 from ringipam.core.part import Part
 from ringipam.core.settings import name_of
@@ -115,7 +115,7 @@ class Lasting(Part):
         # Some server may still offer it to the former interface.
         known = current.mac, current.mac_withheld
         if mac and mac not in known and self._servers.of(lease):
-            self._confirmations.label(current, {MAC_LABEL: ""}, due_ms, label)
+            self._confirmations.label(current, FOR_OTHER_HARDWARE, due_ms, label)
         else:
             label()
 

@@ -39,7 +39,7 @@ class Register:
         self.compared = False
         """Whether it was compared with another member's since the start or the last cut, and has what that one knew."""
         self.only_here = {int(key.removeprefix(ONLY_HERE)) for key in stored.meta if key.startswith(ONLY_HERE)}
-        """Addresses of new leases that may end with this host, so its DHCP server does not offer them yet (S30)."""
+        """Addresses whose new lease or hardware may end with this host. Its DHCP server does not offer them (S30)."""
         for change in self.changes.values():
             self._index(change)
 

@@ -7,8 +7,11 @@ from collections.abc import Mapping
 from ringipam.core.part import Part
 from ringipam.core.wire.leases import ChangeLasting
 from ringipam.errors import InUseError, RequestError
-from ringipam.model.lease import MAC_LABEL, Lease, machine_id, machine_of
+from ringipam.model.lease import ENDING, MAC_LABEL, Lease, machine_id, machine_of
 from ringipam.model.mac import MAC
+
+FOR_OTHER_HARDWARE = {MAC_LABEL: "", ENDING: ""}
+"""The first step of a change of hardware: all servers stop. Unlike that of a release, it says that the lease stays."""
 
 
 class Servers(Part):
@@ -45,8 +48,9 @@ class Servers(Part):
 
         Only the owner has the latest lease. A host of release 65d34e1 sends no document, so its word has to count.
         """
-        mac = self.shared.mac_for(lease) or lease.mac or lease.mac_withheld
-        is_checked = mac and wanted.machine and wanted.labels.get(MAC_LABEL)
+        mac = self.shared.mac_for(lease) or lease.hardware
+        is_late = wanted.labels == FOR_OTHER_HARDWARE and lease.mac == mac  # servers would refuse the running machine
+        is_checked = mac and wanted.machine and (is_late or wanted.labels.get(MAC_LABEL))
         return {**wanted.labels, MAC_LABEL: mac} if is_checked else wanted.labels
 
     def hardware(self, name: str) -> set[str]:

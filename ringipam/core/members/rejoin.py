@@ -218,7 +218,7 @@ class Rejoins(Part):
         """Note which machine has a lease, as the other ring may have another one of that name."""
         mac = self.shared.mac_of(machine_of(lease.id)) if machine_of(lease.id) and not lease.first_mac else ""
         if lease.id == machine_of(lease.id) and not lease.first_mac:  # the name can have two documents here, or none
-            mac = self.shared.mac_for(lease) or lease.mac or lease.mac_withheld
+            mac = self.shared.mac_for(lease) or lease.hardware
         return lease.changed({FIRST_MAC: mac}) if mac else lease
 
     def _offered(self) -> list[int]:

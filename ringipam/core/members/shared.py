@@ -259,7 +259,7 @@ class SharedDocuments:
 
     def mac_for(self, lease: Lease) -> str:
         """Like `mac_of`. But hardware keeps its address until an operator who knows of it has replaced it (S30)."""
-        mac, name = lease.mac or lease.mac_withheld, lease.id.removeprefix("machine:")
+        mac, name = lease.hardware, lease.id.removeprefix("machine:")
         replaced = self.machines[name].old_macs if name in self.machines else None
         is_unknown = bool(mac) and replaced is not None and mac not in replaced
         keeps = is_unknown or mac in self.macs_of(name) or self.as_here(lease).id != lease.id

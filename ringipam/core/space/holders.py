@@ -110,7 +110,7 @@ class Holders:
         ended = self._register.changes.get(address)
         if ended is None or self._offered.get(address, 0) <= self._effects.now:
             return None
-        had = ended.lease.mac or ended.lease.mac_withheld
+        had = ended.lease.hardware
         return None if ended.lease.id == holder and had in ("", self._shared.mac_of(holder)) else ended
 
     def still_offered(self, span: Range) -> list[Registration]:

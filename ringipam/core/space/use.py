@@ -471,5 +471,5 @@ def _stands_for(lasting: Lease, own: Lease) -> bool:
 
     Two machines can have one name, but not one MAC address.
     """
-    is_for = lasting.id == own.id and len({lasting.mac or lasting.mac_withheld, own.mac} - {""}) < 2
+    is_for = lasting.id == own.id and len({lasting.hardware, own.mac} - {""}) < 2
     return lasting.lease == own.lease or (own.class_ in LASTING and is_for)

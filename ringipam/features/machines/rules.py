@@ -40,7 +40,7 @@ from ringipam.features.machines.requests import (
     Unseen,
 )
 from ringipam.model.address import address_text
-from ringipam.model.lease import ENDING, LAST_USE, USED_BY, Lease, lasting_class, machine_id
+from ringipam.model.lease import ENDING, LAST_USE, NO_LABELS, USED_BY, Lease, lasting_class, machine_id
 from ringipam.model.machine import MACHINE, Machine
 from ringipam.model.plan import DOCUMENT_LENGTH_MAX
 
@@ -70,13 +70,11 @@ class Machines(Part):
         self._lasting = lasting
         self._changing: set[str] = set()
         """Machines whose addresses are about to get another MAC address."""
-        self._failed: set[str] = set()
-        """Machines whose change of hardware has failed on this host. Undoing it empties their `old_macs`."""
         self._removals: Waiting[RemoveMachine] = Waiting(state)
 
     def verbs(self) -> Verbs:
         return {
-            PutMachine: partial(self._named, self._confirm_and_put),
+            PutMachine: partial(self._named, self._put),
             AddressMachine: partial(self._named, self._address),
             AssociateMachine: partial(self._named, self._associate),
             RemoveMachine: partial(self._named, self._remove),
@@ -97,27 +95,6 @@ class Machines(Part):
 
     def _store(self, name: str, machine: Machine | None) -> None:
         self.shared.change({f"{MACHINE}{name}": machine.document() if machine else ""})
-
-    def _confirm_and_put(self, request: int, verb: PutMachine) -> None:
-        """If this repeats a change of hardware, first confirm the leases that only this host may have stored (S29)."""
-        known = self.shared.machines.get(verb.name)
-        is_repeated = known and known.mac == verb.mac and (known.old_macs or verb.name in self._failed)
-        held = self.register.of(machine_id(verb.name)) if is_repeated else ()
-        own = [one for one in held if _macs([one]) == {verb.mac} and self.possession.ring.at(one.at).owner == self.me]
-
-        def confirmed(error: RingIpamError | None) -> None:
-            try:
-                if error is not None or (own and self._is_overtaken(verb)):
-                    self.effects.reply(request, _unconfirmed(verb) if error else _overtaken(verb))
-                else:
-                    self._failed.difference_update([verb.name] if own else ())
-                    self._put(request, verb)
-            except RingIpamError as refusal:
-                self.effects.reply(request, refusal)
-
-        after = after_all(len(own), confirmed)
-        for lease in own:
-            self._lasting.confirm(lease, self.effects.now + CHANGE_MS, after)
 
     def _put(self, request: int, verb: PutMachine) -> None:
         """Add a machine, or change the MAC address of its first interface, which keeps its addresses."""
@@ -142,6 +119,8 @@ class Machines(Part):
         if is_choice or not (machine.old_macs and machine == former):
             self._store(verb.name, machine)
         if not leases:
+            for lease in (one for one in held if one.at in self.register.only_here):
+                self._lasting.note(lease, NO_LABELS, self.effects.now + CHANGE_MS, lambda _: None)
             self._await_leases(request, verb, self.effects.now + CHANGE_MS)
             return
 
@@ -150,7 +129,6 @@ class Machines(Part):
             if error is None and self._is_overtaken(verb):
                 error = _overtaken(verb)
             elif error is not None and before is not None:
-                self._failed.add(verb.name)
                 self._undo(verb.name, machine, before)
                 for lease in leases:
                     self._lasting.confirm(lease, self.effects.now + CHANGE_MS)
@@ -162,8 +140,12 @@ class Machines(Part):
             self._lasting.confirm(lease, self.effects.now + CHANGE_MS, after)
 
     def _await_leases(self, request: int, verb: PutMachine, due_ms: int) -> None:
-        """A repetition succeeds only once the first request, which can still be undone, has changed the leases."""
-        if _macs(self._lasting.of(machine_id(verb.name))) <= {verb.mac}:
+        """A repetition succeeds only once the first request, which can still be undone, has changed the leases.
+
+        Other members must have stored that, or it could end with this host (S29).
+        """
+        leases = self._lasting.of(machine_id(verb.name))
+        if _macs(leases) <= {verb.mac} and self.register.only_here.isdisjoint(one.at for one in leases):
             self.effects.reply(request, None)
         elif self._is_overtaken(verb):
             self.effects.reply(request, _overtaken(verb))
@@ -355,8 +337,7 @@ def _unconfirmed(verb: PutMachine) -> NotReadyError:
 
 
 def _macs(leases: Iterable[Lease]) -> set[str]:
-    """The hardware that has these addresses, or had them before the servers stopped to offer them."""
-    return {lease.mac or lease.mac_withheld for lease in leases} - {""}
+    return {lease.hardware for lease in leases} - {""}
 
 
 def _check_size(name: str, machine: Machine) -> None:

@@ -263,7 +263,7 @@ def test_machines_of_two_rings_stay_two_if_only_the_lease_of_one_is_left(removed
     assert address_text(address) in in_doubt(world, "h4")
 
 
-@pytest.mark.parametrize("apart_ms", [30, 100])
+@pytest.mark.parametrize("apart_ms", [0, 30, 100, 200])
 def test_the_same_change_on_several_hosts_succeeds_on_all(world: World, apart_ms: int) -> None:
     leased(answer(world, "h1", ADDRESS))
     world.run_for(5_000)
@@ -277,7 +277,8 @@ def test_the_same_change_on_several_hosts_succeeds_on_all(world: World, apart_ms
     assert hardware(world) == [OTHER]
 
 
-def test_the_repetition_of_a_change_that_only_its_host_knows_does_not_succeed(world: World) -> None:
+@pytest.mark.parametrize("restarts", [False, True])
+def test_the_repetition_of_a_change_that_only_its_host_knows_does_not_succeed(world: World, restarts: bool) -> None:
     answer(world, "h1", Apply(Plan(pool={"metal": Pool(str(NET))})))
     world.run_for(20_000)
     leased(answer(world, "h1", ADDRESS))
@@ -285,6 +286,35 @@ def test_the_repetition_of_a_change_that_only_its_host_knows_does_not_succeed(wo
 
     for mac in OTHER, OTHER, MAC, OTHER, OTHER:
         assert isinstance(answer(world, "h1", PutMachine("m1", mac)), NotReadyError)
+        if restarts:
+            world.crash("h1")
+            world.restart("h1")
+
+    world.network.mend_all()
+    world.run_for(15_000)
+    assert answer(world, "h1", PutMachine("m1", OTHER)) is None
+
+
+def test_a_confirmed_change_is_repeated_without_other_members(world: World) -> None:
+    leased(answer(world, "h1", ADDRESS))
+    assert answer(world, "h1", PutMachine("m1", OTHER)) is None
+    world.network.cut_between(["h1"], ["h2", "h3", "h4"])
+
+    assert answer(world, "h1", PutMachine("m1", OTHER, "in the cellar")) is None
+
+
+def test_a_host_that_has_missed_the_change_does_not_interrupt_the_offer(world: World) -> None:
+    leased(answer(world, "h1", ADDRESS))
+    world.run_for(5_000)
+    world.crash("h3")
+    world.run_for(15_000)
+    assert answer(world, "h1", PutMachine("m1", OTHER)) is None
+    world.restart("h3")
+
+    late = world.ask("h3", PutMachine("m1", OTHER))
+
+    assert not world.run_until(lambda: hardware(world) != [OTHER], 15_000)
+    assert (late.open, late.answer) == (False, None)
 
 
 def test_a_removal_does_not_forget_a_machine_whose_new_address_it_learns_of_meanwhile(world: World) -> None:
