@@ -20,7 +20,7 @@ from ringipam.api.request import Verb
 from ringipam.core.durable import Change, PutLease, PutRegistration
 from ringipam.core.events import Effect, Event, Received
 from ringipam.core.peer import Peer
-from ringipam.core.space.needs import OWN
+from ringipam.core.space.needs import LENT, OWN
 from ringipam.core.wire.leases import AddressQuery
 from ringipam.core.wire.links import Envelope
 from ringipam.model.address import Range
@@ -216,7 +216,7 @@ class NamedGateways(Checker):
             return ""
         if any(lapse.why == WRONG_OFF and lapse.peer == taker.settings.peer for lapse in self._uses.lapses):
             return WRONG_OFF
-        is_told = host.peer.state.shared.needs.get(taker.settings.peer, {}).get(add.address) == OWN
+        is_told = host.peer.state.shared.needs.get(taker.settings.peer, {}).get(add.address) in (OWN, LENT)
         could_tell = not taker.fenced and self._uses.heard(add.up_ms, add.host, host.name)
         return "" if is_told or could_tell else "its host was not heard"
 

@@ -332,3 +332,25 @@ def test_a_host_does_not_leave_while_a_holder_there_has_lost_its_lease() -> None
 
     assert "10.0.0.2 is in use here without a lease" in str(answer(world, "h3", Leave(20_000)))
     assert isinstance(answer(world, "h3", Leave(20_000, drop_leases=True)), dict)
+
+
+@pytest.mark.parametrize("is_cut_off", [False, True])
+def test_an_address_that_stays_on_a_host_is_its_own_as_soon_as_its_user_is_released(is_cut_off: bool) -> None:
+    world = World(address_range="10.0.0.0/28", copies=2, checked=False)
+    lease = leased(answer(world, "h1", Allocate("user:ann", None, 20_000)))
+    look(world, lease.at)
+    assert answer(world, "h2", ClaimAddress("user:ann", lease.at, 28, 5_000)).lease.lease == lease.lease
+    assert not in_doubt(world, "h1")
+    if is_cut_off:
+        world.network.cut_between(["h3"], ["h1", "h2"])
+        world.run_for(15_000)
+    answer(world, "h1", Release("user:ann"))
+    claim = ClaimAddress("user:bob", lease.at, 28, 5_000)
+
+    for verb in claim, Apply(Plan(group={"db": Group((f"{lease.address}/28",))})):
+        assert "is used by h3" in str(answer(world, "h1", verb))
+
+    world.network.mend_all()
+    look(world)
+    world.run_for(15_000)
+    leased(answer(world, "h1", claim))

@@ -144,7 +144,11 @@ class Holders:
 
     def stranger(self, address: int) -> str:
         """Return what uses an address without a lease, as far as this host knows, or ""."""
-        return self._strangers.user(address)
+        return self._strangers.user(address) or self._left_on(address, self._strangers.lent_to(address))
+
+    def _left_on(self, address: int, peers: list[str]) -> str:
+        """Name one of these hosts if the lease has ended for which they have an address. It is their own then (S37)."""
+        return str(Need(name_of(peers[0]), OWN)) if peers and self._register.at(address) is None else ""
 
     def check_not_of_another(self, start: int, end: int) -> None:
         """Raise an error if another host has one of these addresses by itself. Nobody can claim that here (S37)."""
@@ -162,8 +166,11 @@ class Holders:
     def own_of_another(self, address: int) -> str | None:
         """Return a description of the other host that has an address by itself, or None."""
         need = self._strangers.needed.get(address)
-        if need is None or need.use != OWN or address in self._strangers.own:
+        if need is None or address in self._strangers.own:
             return None
+        if need.use != OWN:
+            peers = self._strangers.lent_to(address)
+            return None if self._me in peers else self._left_on(address, peers) or None
         if not self._is_only_name(need.host):
             return str(need)
         # What this host has told is withdrawn only seconds after a shared gateway has gone from here.

@@ -13,6 +13,7 @@ from ringipam.core.space.needs import (
     HAD,
     HAD_MS,
     LEFT_MACHINES,
+    LENT,
     LOST,
     NEEDS,
     OFFERED,
@@ -41,7 +42,7 @@ class Lookout(Part):
         self._tell_ms = 0
         self._talked_to = self.strangers.talked_to
         known = self.shared.needs.get(self.me, {}).items()
-        self._had_ms = {address: self.effects.now for address, use in known if use not in (FOUND, BRIDGE, OFFERED)}
+        self._had_ms = {at: self.effects.now for at, use in known if use not in (FOUND, BRIDGE, LENT, OFFERED)}
         """The addresses that this host has or had by itself → when they were last there."""
         self._was_own = {address for address, use in known if use in (OWN, HAD)} - self.shared.lost.get(self.me, set())
         """Those of them that were on an interface, and not for a holder without a lease."""
@@ -79,7 +80,8 @@ class Lookout(Part):
         found = {at: FOUND for at in self._found_ms if at not in needs}
         bridges = {at: BRIDGE for at in self.strangers.leased_own if self._is_gateway(at)}
         offered = {at: OFFERED for at in self._offered if at not in told and at not in kept}
-        parts = *self._parted(needs), *self._parted(had), found, bridges, *self._parted(kept), offered
+        lent = {at: LENT for at in self.strangers.leased_own if self.register.at(at) is not None}
+        parts = *self._parted(needs), *self._parted(had), found, bridges, *self._parted(kept), offered, lent
         self._needs = write_needs(parts)
         self.use.look_ahead()
         for earlier, _ in self._parked.items():

@@ -30,7 +30,7 @@ from ringipam.core.members.shared import SharedDocuments
 from ringipam.core.ring.intervals import difference, merged, to_ranges
 from ringipam.core.ring.space import Space
 from ringipam.core.settings import Settings, name_of
-from ringipam.core.space.needs import BRIDGE, FOUND, HAD, HAD_MS, OWN, USED
+from ringipam.core.space.needs import BRIDGE, FOUND, HAD, HAD_MS, LENT, OWN, USED
 from ringipam.core.space.ranges import Ranges
 from ringipam.core.wire.members import Standing
 from ringipam.errors import RequestError
@@ -209,6 +209,14 @@ class Strangers:
         others = (peer for peer in self._members.others() if address in self._shared.lost.get(peer, ()))
         here = [self._me] if address in self.lost_leases else []
         return [*here, *(peer for peer in others if not self._shared.successor_of(peer))]
+
+    def lent_to(self, address: int) -> list[str]:
+        """The members that had an address on an interface for a user, machine or device when they were last heard."""
+        if address not in self.needed:
+            return []
+        others = (peer for peer in self._members.others() if not self._shared.successor_of(peer))
+        peers = (self._me, *others) if address in self.leased_own else others
+        return [peer for peer in peers if self._shared.needs.get(peer, {}).get(address) == LENT]
 
     def hosts_with(self, address: int) -> list[str]:
         """The names of the members that have an address on an interface by themselves now."""
