@@ -474,7 +474,7 @@ TESTED = (
         "S38",
         "owner-does-not-name-the-removed-machine",
         "A host that does not know that a pool had DHCP takes the address of a removed machine as its gateway.",
-        Edit(Explaining.past_read, "if query.is_wanted and", "if False and"),
+        Edit(Gateways.further_holders, "if query.is_wanted and", "if False and"),
     ),
     caught_by_tests(
         "S37",

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import ast
+from collections import Counter
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -49,3 +50,28 @@ def test_such_decisions_are_found() -> None:
         assert any(f"{owner}.{method}" in found for method in methods)
     for record in RECORDS:
         assert record in found
+
+
+REFUSE = {f"core/space/{name}.py" for name in ("holders", "planned", "gateways", "use")}
+REFUSE_TOO = {
+    "core/leases/finder.py": (3, "names the holder that the one place has found, here or on the owner"),
+    "core/leases/servers.py": (1, "is about MAC addresses"),
+    "features/machines/rules.py": (2, "is about MAC addresses and names"),
+    "features/by_routes/rules.py": (2, "names the holder that the one place has found, or that a member reports"),
+    "features/by_routes/host.py": (3, "reads routes, which the core does not know"),
+    "features/by_routes/holdings.py": (3, "reads routes, which the core does not know"),
+    "runtimes/docker/driver.py": (3, "rewords refusals, and refuses a whole pool inside a block"),
+}
+"""File → how many refusals it has, and why they are not in the one place."""
+
+
+def test_no_further_place_refuses_an_address_as_in_use() -> None:
+    found = Counter(
+        str(path.relative_to(ROOT))
+        for path in ROOT.rglob("*.py")
+        for node in ast.walk(ast.parse(path.read_text()))
+        if isinstance(node, ast.Call) and getattr(node.func, "id", "") in ("InUseError", "in_use")
+    )
+
+    assert found.keys() >= REFUSE
+    assert {name: found[name] for name in found.keys() - REFUSE} == {name: one[0] for name, one in REFUSE_TOO.items()}

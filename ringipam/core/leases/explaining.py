@@ -141,19 +141,13 @@ class Explaining(Part):
         past = tuple(one._replace(id=one.id.replace(" ", "")) for one in past)  # messages allow none in ids
         if query is None:
             return
-        leases = self._leases_at(query.address)
-        if query.is_gateway and (block := self.leases.block_over(query.address)) is not None:
-            leases.append(block)  # a claim in it keeps an address only for the gateway of this host (S33)
+        leases = *self._leases_at(query.address), *self.use.further_holders(query)
         is_owner = self.possession.ring.at(query.address).owner == self.me
-        if query.is_wanted and is_owner and (ended := self.use.offered_against_gateway(query.address)):
-            leases.append(ended.lease)  # the asker may not know that the machine had it by DHCP (S38)
         unready = self._confirmations.unready.get(query.address, set()) if is_owner else set()
         is_in_doubt = query.is_gateway and self.use.doubts_gateway(query.address)
         is_of_group = query.address in self.shared.group_at
         is_unsure = bool(self.history.fenced) or (self.history.unconfirmed and self.history.trusts_from_ms is None)
-        found = AddressFound(
-            query.number, tuple(leases), past, tuple(sorted(unready)), is_in_doubt, is_of_group, is_unsure
-        )
+        found = AddressFound(query.number, leases, past, tuple(sorted(unready)), is_in_doubt, is_of_group, is_unsure)
         if asker == self.me:
             self._inquiries.answered(asker, found)
         else:

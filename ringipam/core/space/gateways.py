@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from typing import TYPE_CHECKING, NamedTuple
 
 from ringipam.api.host import CHECKED_MS, CheckGateway
 from ringipam.core.settings import name_of
-from ringipam.core.space.holders import Holder, Holders, may_still_use
-from ringipam.core.wire.leases import AddressFound, Registration
+from ringipam.core.space.holders import Holder, may_still_use
+from ringipam.core.space.planned import Planned
+from ringipam.core.wire.leases import AddressFound, AddressQuery, Registration
 from ringipam.errors import InUseError, NotReadyError, RingIpamError
 from ringipam.model.address import address_text, parse_address
 from ringipam.model.lease import STATIC, Lease, as_claimed, is_gateway_id, is_own_gateway
@@ -29,7 +30,7 @@ class Heard(NamedTuple):
     """The peers that have not answered, or may have forgotten a lease."""
 
 
-class Gateways(Holders):
+class Gateways(Planned):
     def __init__(self, state: State) -> None:
         super().__init__(state)
         self._asked_ms: dict[int, int] = {}
@@ -77,6 +78,15 @@ class Gateways(Holders):
             if is_own_gateway(lease) and not (is_here or is_mine):
                 return Holder(lease.id, lease.host, lease)
         return self._group_with(address)
+
+    def further_holders(self, query: AddressQuery) -> Iterator[Lease]:
+        """The leases that count against a new gateway or group, apart from that of the address itself."""
+        address = query.address
+        if query.is_gateway and (block := self._leases.block_over(address)) is not None:
+            yield block  # a claim in it keeps an address only for the gateway of this host (S33)
+        is_owner = self._possession.ring.at(address).owner == self._me
+        if query.is_wanted and is_owner and (ended := self.offered_against_gateway(address)):
+            yield ended.lease  # the asker may not know that the machine had it by DHCP (S38)
 
     def doubts_gateway(self, address: int) -> bool:
         """Whether this host has lost the lease of an address, or has a conflict there and has not had it itself."""

@@ -156,12 +156,16 @@ class Holders:
             if (need := self.own_of_another(address)) is not None:
                 raise InUseError(f"{address_text(address)} is used by {need}: claim it on that host")
 
-    def stranger_against(self, address: int, *, is_named: bool, is_new: bool) -> str:
-        """Return what keeps a holder from getting an address that it has chosen outside the ranges, or "" (S37)."""
-        if not is_new:
-            return self.own_of_another(address) or ""
+    def check_no_stranger(self, address: int, *, is_named: bool, is_new: bool) -> None:
+        """Raise an error if something without a lease has an address that a holder chose outside the ranges (S37)."""
         need = None if is_named else self._strangers.needed.get(address)
-        return self.stranger(address) or str(need or "")
+        if user := (self.stranger(address) or need) if is_new else self.own_of_another(address):
+            raise InUseError(f"{address_text(address)} is used by {user}, which has no lease")
+
+    def check_undisputed(self, lease: Lease, address: int) -> None:
+        """Raise an error if a service is to begin to use a spare address whose lease is in conflict (S34)."""
+        if self._possession.in_conflict.first(*lease.span) is not None:
+            raise InUseError(f"another host may use {address_text(address)}: see `ringipam conflicts`")
 
     def own_of_another(self, address: int) -> str | None:
         """Return a description of the other host that has an address by itself, or None."""

@@ -17,11 +17,12 @@ from ringipam.core.leases.wording import may_lack_pool
 from ringipam.core.members.naming import host_meant
 from ringipam.core.part import Part, Verbs
 from ringipam.core.settings import name_of
+from ringipam.core.space.planned import against_plan
 from ringipam.core.state import State
 from ringipam.core.waiting import Waiting
 from ringipam.errors import FencedError, InUseError, NotReadyError, OutOfRangeError, RequestError, RingIpamError
-from ringipam.model.address import address_text, enclosing, parse_address
-from ringipam.model.lease import Lease, lasting_class
+from ringipam.model.address import parse_address
+from ringipam.model.lease import Lease
 from ringipam.model.plan import (
     ABOUT,
     GROUP_PREFIX,
@@ -125,7 +126,7 @@ class Planner(Part):
             self.timers.new(partial(self._search, request, plan, due_ms)).after(CHECK_MS)
             return
         try:
-            self._check_strangers(plan)
+            self.use.check_new_virtual(plan)
         except InUseError as error:
             self._requests.answer(request, error)
         else:
@@ -135,7 +136,7 @@ class Planner(Part):
         if (verb := self._requests.open.get(request)) is None:
             return  # it was refused, or its caller has gone
         try:
-            self._check_routed(verb)  # after the hosts were asked, as they can name the container
+            self.use.check_not_routed(verb.routed)  # after the hosts were asked, as they can name the container
             for address in self._new_virtual(plan):
                 self.use.check_no_new_gateway(address)
             self._requests.answer(request, self._store(verb, plan, silent))
@@ -175,16 +176,8 @@ class Planner(Part):
         def found(address: int, leases: list[Lease], missing: set[str]) -> None:
             use = left.pop(address)
             silent.update(missing if address in virtual else ())
-            # A device that was claimed by hand can be the router.
-            users = (
-                lease
-                for lease in leases
-                if address in virtual or lease.class_ in ("container", "spare") or lasting_class(lease.id)
-            )
-            holder = next((lease for lease in users if lease.class_ != "group"), None)
-            if holder is not None:
-                text = f"{holder.address} cannot be {use}: {holder.id} on {holder.host} has it"
-                self._requests.answer(request, InUseError(text, holder={"id": holder.id, "host": holder.host}))
+            if refusal := against_plan(leases, use, is_virtual=address in virtual):
+                self._requests.answer(request, refusal)
             elif not left and is_last:
                 self._finish(request, plan, silent)
             elif not left:
@@ -214,23 +207,6 @@ class Planner(Part):
                 " read `ringipam status` there as soon as you can"
             )
         return ChangesReport(shown, notes, self._version())
-
-    def _check_strangers(self, plan: Plan) -> None:
-        """Refuse new virtual addresses that somebody else is known to use."""
-        for name, group in plan.group.items():
-            for address, length, _ in (place for place in group.placed if place[0] not in self.shared.group_at):
-                network = enclosing(address, length)
-                is_end = network.family == 4 and network.size > 2 and address not in network.issuable
-                if user := f"the network {network} itself" if is_end else self.use.stranger(address):
-                    raise InUseError(f"group {name}: {address_text(address)} is used by {user}")
-
-    def _check_routed(self, verb: Apply) -> None:
-        """Refuse new virtual addresses that a container has by its routes, also if its host does not answer."""
-        if new := [at for at in verb.routed if at not in self.shared.group_at and self.ranges.of(at) is None]:
-            raise InUseError(
-                f"{address_text(min(new))} cannot be an address of a group: a route leads to it. "
-                "If no container has it, withdraw that route first"
-            )
 
     def show(self) -> PlanReport:
         """The plan, as in the file of `ringipam apply`. It is the same object until something changes."""

@@ -14,7 +14,7 @@ from ringipam.core.part import Part, Verbs
 from ringipam.core.peer import Peer
 from ringipam.core.state import State
 from ringipam.core.waiting import Waiting
-from ringipam.errors import InUseError, NotFoundError, NotReadyError, OutOfRangeError, RequestError
+from ringipam.errors import NotFoundError, NotReadyError, OutOfRangeError, RequestError
 from ringipam.features.by_routes.requests import ContestedError, LeaseChecked, RecordLease, is_on_container
 from ringipam.model.address import enclosing, to_address
 from ringipam.model.lease import ALSO_ON, STATIC, Lease, lasting_class
@@ -78,9 +78,8 @@ class Records(Part):
             is_searching = verb.dry_run
         if not is_on_container(verb):
             self.use.check_not_expected(verb.address, is_named=verb.is_named)
-        user = self.use.stranger_against(verb.address, is_named=verb.is_named, is_new=verb.is_new)
-        if user and not is_searching:
-            raise InUseError(f"{to_address(verb.address)} is used by {user}, which has no lease")
+        if not is_searching:
+            self.use.check_no_stranger(verb.address, is_named=verb.is_named, is_new=verb.is_new)
         if verb.dry_run:
             self._check(request, verb, is_searching=is_searching)
             return

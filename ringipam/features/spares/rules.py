@@ -19,7 +19,7 @@ from ringipam.core.part import Part, Verbs
 from ringipam.core.peer import Peer
 from ringipam.core.state import State
 from ringipam.core.wire.members import Standing
-from ringipam.errors import InUseError, NotFoundError, RequestError
+from ringipam.errors import NotFoundError, RequestError
 from ringipam.features.spares.requests import KeepSpares, SparesToKeep, UseSpare
 from ringipam.model.address import Range, address_text
 from ringipam.model.lease import (
@@ -281,8 +281,8 @@ class Spares(Part):
             )
         if verb.on and self.members.me.standing is Standing.LEAVING:
             raise RequestError(f"this host is leaving the ring, and gives up {address_text(verb.address)}")
-        if verb.on and lease.state != ACTIVE and self.possession.in_conflict.first(*lease.span) is not None:
-            raise InUseError(f"another host may use {address_text(verb.address)}: see `ringipam conflicts`")
+        if verb.on and lease.state != ACTIVE:
+            self.use.check_undisputed(lease, verb.address)
         bits, bit = bits_of(lease.marked), FIRST << (verb.address - lease.at) if lease.class_ == BLOCK else WHOLE
         if not verb.on and bits and not bits & bit:
             if not bits & WHOLE:
