@@ -91,4 +91,15 @@ MUTANTS = (
         "The release of a former lease, repeated late, ends the lease that has the address now.",
         Edit(Confirmations.asked, "replace(known.lease, lease=message.lease)", "known.lease"),
     ),
+    _mutant(
+        "old-answer-confirms",
+        "A user is told of a lease that has ended, as the owner repeats an earlier answer.",
+        Edit(Confirmations.answered, ", task.against_done(self.register.at(task.lease.at))", ""),
+    ),
+    _mutant(
+        "answer-to-another-question",
+        "A host with an old disk is given the answer to a question that it has forgotten.",
+        Edit(Confirmations.asked, ", message.lease, message.known, message.release, *message.labels.items()", ""),
+        Edit(Confirmations._ask, "= self._counter", "= self._plain = getattr(self, '_plain', 0) + 1"),
+    ),
 )

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 from collections import OrderedDict
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass, field
 from functools import partial
 
 from msgspec.structs import replace
@@ -16,6 +15,7 @@ from msgspec.structs import replace
 from ringipam.core.gossip.antientropy import compare_register
 from ringipam.core.leases.servers import Servers
 from ringipam.core.leases.silence import GONE_OR_BACK, who_knows_of_removal, why_owner_is_silent
+from ringipam.core.leases.task import OnResult, Task
 from ringipam.core.leases.users import Users
 from ringipam.core.members.identity import hash_of
 from ringipam.core.part import Messages, Part
@@ -25,7 +25,7 @@ from ringipam.core.state import State
 from ringipam.core.wire.leases import ChangeLasting, LastingAnswer, Registration, StoreLasting
 from ringipam.core.wire.members import Standing
 from ringipam.errors import NotReadyError, PeerError, RingIpamError
-from ringipam.model.lease import ENDING, MAC_LABEL, NO_LABELS, USED_BY_MAX, WITHHELD, Lease
+from ringipam.model.lease import MAC_LABEL, USED_BY_MAX, WITHHELD, Lease
 
 RETRY_MS = 500
 COMPARE_MS = 1_000
@@ -38,55 +38,6 @@ NO_COPIES = "this host was launched with --copies 0, so an address cannot outliv
 NOT_COMPARED = "this host has just started, and has not yet learned all leases of users and machines: try again"
 FENCED = "is fenced: see `ringipam status` there"
 
-OnResult = Callable[[RingIpamError | None], None]
-
-
-@dataclass(slots=True, eq=False)
-class _Task:
-    """A lease to be confirmed or released. Its holder gets the answer once other members have stored that."""
-
-    lease: Lease
-    release: bool
-    due_ms: int
-    on_result: OnResult
-    known: int
-    """The number of the latest change when it was asked for. A release must not end a lease that was confirmed
-    since."""
-    request: int = 0
-    """The user's request, for a release."""
-    labels: Mapping[str, str] = field(default_factory=lambda: NO_LABELS)
-    """Labels that the lease gets. An empty value deletes one."""
-    asker: tuple[str, int] | None = None
-    """The host that forwarded it, and its number there."""
-    number: int = 0
-    """The number of the question to other hosts, which is the same when it is repeated."""
-    ask_ms: int = 0
-    refusal: str = ""
-    """Why the owner has refused the last attempt."""
-    change: Registration | None = None
-    """What other members have to store, once this host has decided."""
-    confirmed: set[str] = field(default_factory=set)
-    refused: dict[str, str] = field(default_factory=dict)
-    """Host → why it did not confirm."""
-    fenced: set[str] = field(default_factory=set)
-    """Those among them that have no objection but that they are fenced. They count as if they could not be reached."""
-
-    @property
-    def withdraws(self) -> bool:
-        """Whether an interface loses the address. Then all DHCP servers must have stopped offering it (S30)."""
-        return self.labels.get(MAC_LABEL) == ""
-
-    @property
-    def wanted(self) -> Mapping[str, str]:
-        """The labels that the others have to store. A lease is marked before it ends."""
-        return {ENDING: "1"} if self.release else self.labels
-
-    @property
-    def title(self) -> str:
-        if self.release or self.withdraws:
-            return f"the release of {self.lease.address} by {self.lease.id} is not confirmed"
-        return f"{self.lease.address} for {self.lease.id} is not confirmed, so it must not be used yet"
-
 
 class Confirmations(Part):
     def __init__(self, state: State, donor: Donor) -> None:
@@ -96,8 +47,9 @@ class Confirmations(Part):
         self.users: dict[str, Users] = {}
         """Class of lasting leases → the part of the feature that uses them."""
         self._nobody = Users(state)
-        self._counter = self.history.boot << 32
-        self._tasks: list[_Task] = []
+        self._counter = int.from_bytes(hash_of([self.history.commits.nonce])[:5])
+        """Not from the number of starts, which an old disk or a clone repeats: it would get the answers of another."""
+        self._tasks: list[Task] = []
         self._stopped: dict[int, int] = {}
         """Address → the number of the change with which all DHCP servers, or all hosts of a group, have stopped.
 
@@ -107,7 +59,7 @@ class Confirmations(Part):
         """Address → its lease, if a request for that has succeeded here since the start."""
         self.unready: dict[int, set[str]] = {}
         """Address → the members that had to confirm its latest change, and did not."""
-        self._answered: OrderedDict[tuple[str, int], str] = OrderedDict()
+        self._answered: OrderedDict[tuple[object, ...], str] = OrderedDict()
         """The latest requests of other hosts that were answered, with the reason for a refusal or ""."""
         self._timer = self.timers.new(self._go_on)
         self._comparing = self.timers.new(self._compare, COMPARE_MS)
@@ -138,11 +90,11 @@ class Confirmations(Part):
 
         An empty value deletes a label.
         """
-        self._add(_Task(lease, False, due_ms, on_result, self.register.changes[lease.at].number, labels=labels))
+        self._add(Task(lease, False, due_ms, on_result, self.register.changes[lease.at].number, labels=labels))
 
     def end(self, lease: Lease, due_ms: int, on_result: OnResult, request: int) -> None:
         """End a lease for the user's `request`, or for 0. If it has ended already, that is confirmed again."""
-        self._add(_Task(lease, True, due_ms, on_result, self.register.changes[lease.at].number, request))
+        self._add(Task(lease, True, due_ms, on_result, self.register.changes[lease.at].number, request))
 
     def users_of(self, lease: Lease) -> Users:
         return self.users.get(lease.class_, self._nobody)
@@ -155,11 +107,11 @@ class Confirmations(Part):
         """A release whose caller has gone must not take effect later, when the holder has asked for the lease again."""
         self._tasks = [task for task in self._tasks if task.request != request]
 
-    def _add(self, task: _Task) -> None:
+    def _add(self, task: Task) -> None:
         self._tasks.append(task)
         self._advance(task)
 
-    def _finish(self, task: _Task, error: RingIpamError | None = None) -> None:
+    def _finish(self, task: Task, error: RingIpamError | None = None) -> None:
         self._tasks.remove(task)
         self.unready.pop(task.lease.at, None)
         if task.change is not None and (unready := {*self._must_stop([task.change])} - task.confirmed):
@@ -177,12 +129,12 @@ class Confirmations(Part):
     def _reachable(self) -> list[str]:
         return list(filter(self.members.reachable, self._members()))
 
-    def _needed(self, task: _Task) -> int:
+    def _needed(self, task: Task) -> int:
         """How many other hosts must have stored a change: all `--copies` that can be reached, but never none (S29)."""
         able = len({*self._reachable()} - (task.fenced - task.confirmed))
         return min(self.settings.copies, len(self._members()), max(1, able))
 
-    def _advance(self, task: _Task) -> None:
+    def _advance(self, task: Task) -> None:
         """Take the next step: decide if this host owns the address, else ask the owner."""
         address = task.lease.at
         owner = self.possession.ring.at(address).owner
@@ -203,7 +155,7 @@ class Confirmations(Part):
             task.ask_ms = self.effects.now + RETRY_MS
         self._timer.within(min(task.ask_ms, task.due_ms) - self.effects.now)
 
-    def _ask(self, task: _Task, peers: Sequence[str], question: Callable[[int], ChangeLasting | StoreLasting]) -> None:
+    def _ask(self, task: Task, peers: Sequence[str], question: Callable[[int], ChangeLasting | StoreLasting]) -> None:
         if not task.number:
             self._counter += 1
             task.number = self._counter
@@ -211,7 +163,7 @@ class Confirmations(Part):
         for peer in peers:
             self.effects.send(peer, question(task.number))
 
-    def _decide(self, task: _Task) -> None:
+    def _decide(self, task: Task) -> None:
         """Store the change, unless there is a reason against it."""
         address = task.lease.at
         known, claim = self.register.changes[address], self.possession.ring.at(address)
@@ -226,10 +178,10 @@ class Confirmations(Part):
             if self.obstacle() and not returned:
                 return  # nothing was sent yet, so the request can still be refused
         elif not task.release and not (current and known.held):
-            self._finish(task, _released_meanwhile(task))
+            self._finish(task, task.released_meanwhile())
             return
         elif current and known.held and any(known.lease.labels.get(key, "") != one for key, one in task.wanted.items()):
-            self._finish(task, _changed_meanwhile(task))
+            self._finish(task, task.changed_meanwhile())
             return
         if task.change is None and task.wanted and current and known.held:
             withheld = {WITHHELD: known.lease.mac} if task.withdraws and known.lease.mac else {}
@@ -250,7 +202,7 @@ class Confirmations(Part):
             task.fenced.clear()
         self._collect(task, known)
 
-    def _collect(self, task: _Task, change: Registration) -> None:
+    def _collect(self, task: Task, change: Registration) -> None:
         """Finish the task if enough other members have stored its change, else ask them.
 
         A member without a witness does not count, as a removal might not ask it for its copy (S4). DHCP servers also
@@ -315,12 +267,12 @@ class Confirmations(Part):
         later = partial(self._when_done_here, [one for one in changes if one.lease.class_ != first.class_], on_result)
         self.users_of(first).when_done([one.lease for one in changes if one.lease.class_ == first.class_], later)
 
-    def _done_here(self, task: _Task, change: Registration, problem: str) -> None:
+    def _done_here(self, task: Task, change: Registration, problem: str) -> None:
         """This host uses or offers the address as a change says, or does not."""
         if task in self._tasks and task.change == change:
             self._note_answer(task, self.me, problem)
 
-    def _note_answer(self, task: _Task, peer: str, problem: str) -> None:
+    def _note_answer(self, task: Task, peer: str, problem: str) -> None:
         if problem:
             task.refused[peer] = problem
         else:
@@ -328,11 +280,11 @@ class Confirmations(Part):
             task.refused.pop(peer, None)
         self._advance(task)
 
-    def _objection_to(self, task: _Task, known: Registration) -> RingIpamError | None:
+    def _objection_to(self, task: Task, known: Registration) -> RingIpamError | None:
         """Why a request is refused before anything is changed."""
         current = known.lease.lease == task.lease.lease
         if not task.release and not (current and known.held):
-            return _released_meanwhile(task)
+            return task.released_meanwhile()
         ends = task.release and current and known.held
         if ends and known.number > task.known:
             return NotReadyError(f"{task.lease.id} has asked for {task.lease.address} again: repeat the release")
@@ -347,11 +299,11 @@ class Confirmations(Part):
             # The request is late, or its host has just joined and did not know that a server has to stop first (S30).
             return NotReadyError(f"{known.lease.address} may still be offered by DHCP: repeat the release")
         if not have_stopped and self.users_of(known.lease).is_second_step(known.lease, task.labels):
-            return _changed_meanwhile(task)
+            return task.changed_meanwhile()
         mac = task.labels.get(MAC_LABEL)
         if mac and mac != known.lease.mac and self._servers.of(known.lease):
             # Only an address that no server offers to anybody else may get another MAC address (S30).
-            return None if have_stopped or known.lease.mac_withheld == mac else _changed_meanwhile(task)
+            return None if have_stopped or known.lease.mac_withheld == mac else task.changed_meanwhile()
         return None
 
     # ── other hosts ──────────────────────────────────────────────────────────────────────────────
@@ -361,7 +313,9 @@ class Confirmations(Part):
         known = self.register.changes.get(message.address)
         if any(task.asker == (sender, message.number) for task in self._tasks):
             return
-        if (reason := self._answered.get((sender, message.number))) is not None:  # that answer was lost, or is late
+        # A machine that goes back to a snapshot of its memory uses numbers again.
+        question = sender, message.number, message.lease, message.known, message.release, *message.labels.items()
+        if (reason := self._answered.get(question)) is not None:  # that answer was lost, or is late
             self._answer(sender, message.number, message.address, reason)
             return
         if sender not in self.members or len(self._tasks) >= TASKS_MAX:
@@ -371,7 +325,7 @@ class Confirmations(Part):
             return
 
         def on_result(error: RingIpamError | None) -> None:
-            reason = self._answered[sender, message.number] = error.message if error else ""
+            reason = self._answered[question] = error.message if error else ""
             if len(self._answered) > ANSWERED_MAX:
                 self._answered.popitem(last=False)
             self._answer(sender, message.number, message.address, reason)
@@ -380,7 +334,7 @@ class Confirmations(Part):
         due_ms = self.effects.now + FORWARDED_MS
         lease = replace(known.lease, lease=message.lease)
         asker, labels = (sender, message.number), self._servers.labels_for(known.lease, message)
-        self._add(_Task(lease, message.release, due_ms, on_result, message.known, asker=asker, labels=labels))
+        self._add(Task(lease, message.release, due_ms, on_result, message.known, asker=asker, labels=labels))
 
     def _answer(self, asker: str, number: int, address: int, reason: str) -> None:
         known = self.register.changes.get(address)
@@ -431,7 +385,7 @@ class Confirmations(Part):
                 self._note_answer(task, sender, "" if answer.done else answer.reason)
             elif sender == self.possession.ring.at(task.lease.at).owner:
                 if answer.done:
-                    self._finish(task)
+                    self._finish(task, task.against_done(self.register.at(task.lease.at)))
                 elif not task.release and (number := self.register.changes[task.lease.at].number) > task.known:
                     # The owner knew more: ask again. Each attempt is a change itself, so later ones pause.
                     task.ask_ms = self.effects.now + (RETRY_MS if task.refusal else 0)
@@ -465,7 +419,7 @@ class Confirmations(Part):
             else:
                 self._advance(task)
 
-    def _too_late(self, task: _Task) -> NotReadyError:
+    def _too_late(self, task: Task) -> NotReadyError:
         """Say who did not answer, and what to do."""
         owner = self.possession.ring.at(task.lease.at).owner
         if owner != self.me:
@@ -487,11 +441,3 @@ class Confirmations(Part):
 
 def _hash(peers: Sequence[str]) -> bytes:
     return hash_of(peers) if peers else b""
-
-
-def _changed_meanwhile(task: _Task) -> NotReadyError:
-    return NotReadyError(f"{task.lease.id} was changed by another request: repeat yours")
-
-
-def _released_meanwhile(task: _Task) -> NotReadyError:
-    return NotReadyError(f"{task.lease.address} of {task.lease.id} was released meanwhile: repeat the request")

@@ -13,9 +13,10 @@ from msgspec.structs import replace
 
 from ringipam.api.leases import ClaimAddress, LeaseList, Release
 from ringipam.core.leases.book import matches, no_such_lease
-from ringipam.core.leases.confirmations import NOT_COMPARED, Confirmations, OnResult
+from ringipam.core.leases.confirmations import NOT_COMPARED, Confirmations
 from ringipam.core.leases.servers import FOR_OTHER_HARDWARE, Servers
 from ringipam.core.leases.silence import GONE_OR_BACK
+from ringipam.core.leases.task import OnResult
 from ringipam.core.part import Part
 from ringipam.core.settings import name_of
 from ringipam.core.state import State

@@ -15,9 +15,10 @@ from msgspec.structs import replace
 from ringipam.api.leases import Allocate
 from ringipam.core.durable import Stored
 from ringipam.core.leases.allocator import Allocator
-from ringipam.core.leases.confirmations import NOT_COMPARED, OnResult
+from ringipam.core.leases.confirmations import NOT_COMPARED
 from ringipam.core.leases.lasting import Lasting, after_all
 from ringipam.core.leases.servers import Servers
+from ringipam.core.leases.task import OnResult
 from ringipam.core.leases.wording import holder_meant, holder_to_end
 from ringipam.core.part import Part, Verbs
 from ringipam.core.peer import Peer

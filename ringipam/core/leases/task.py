@@ -1,0 +1,72 @@
+"""A change of a lasting lease that waits for other hosts (confirmations.py)."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, field
+
+from ringipam.core.wire.leases import Registration
+from ringipam.errors import NotReadyError, RingIpamError
+from ringipam.model.lease import ENDING, MAC_LABEL, NO_LABELS, Lease
+
+OnResult = Callable[[RingIpamError | None], None]
+
+
+@dataclass(slots=True, eq=False)
+class Task:
+    """A lease to be confirmed or released. Its holder gets the answer once other members have stored that."""
+
+    lease: Lease
+    release: bool
+    due_ms: int
+    on_result: OnResult
+    known: int
+    """The number of the latest change when it was asked for. A release must not end a lease that was confirmed
+    since."""
+    request: int = 0
+    """The user's request, for a release."""
+    labels: Mapping[str, str] = field(default_factory=lambda: NO_LABELS)
+    """Labels that the lease gets. An empty value deletes one."""
+    asker: tuple[str, int] | None = None
+    """The host that forwarded it, and its number there."""
+    number: int = 0
+    """The number of the question to other hosts, which is the same when it is repeated."""
+    ask_ms: int = 0
+    refusal: str = ""
+    """Why the owner has refused the last attempt."""
+    change: Registration | None = None
+    """What other members have to store, once this host has decided."""
+    confirmed: set[str] = field(default_factory=set)
+    refused: dict[str, str] = field(default_factory=dict)
+    """Host → why it did not confirm."""
+    fenced: set[str] = field(default_factory=set)
+    """Those among them that have no objection but that they are fenced. They count as if they could not be reached."""
+
+    @property
+    def withdraws(self) -> bool:
+        """Whether an interface loses the address. Then all DHCP servers must have stopped offering it (S30)."""
+        return self.labels.get(MAC_LABEL) == ""
+
+    @property
+    def wanted(self) -> Mapping[str, str]:
+        """The labels that the others have to store. A lease is marked before it ends."""
+        return {ENDING: "1"} if self.release else self.labels
+
+    @property
+    def title(self) -> str:
+        if self.release or self.withdraws:
+            return f"the release of {self.lease.address} by {self.lease.id} is not confirmed"
+        return f"{self.lease.address} for {self.lease.id} is not confirmed, so it must not be used yet"
+
+    def against_done(self, latest: Lease | None) -> NotReadyError | None:
+        """Why the owner's "done" does not count, as the address has this lease now. That can be an old answer (S29)."""
+        is_held = latest is not None and latest.lease == self.lease.lease
+        if self.release:
+            return self.changed_meanwhile() if is_held else None
+        return None if is_held else self.released_meanwhile()
+
+    def changed_meanwhile(self) -> NotReadyError:
+        return NotReadyError(f"{self.lease.id} was changed by another request: repeat yours")
+
+    def released_meanwhile(self) -> NotReadyError:
+        return NotReadyError(f"{self.lease.address} of {self.lease.id} was released meanwhile: repeat the request")
