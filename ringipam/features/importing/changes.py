@@ -379,6 +379,8 @@ class _Decision:
         if lease.id != holder or is_elsewhere:
             self._collides |= is_elsewhere and entry.is_local and lease.class_ == "container"
             raise RequestError(f"{lease.address} of {holder} is in use by {lease.id} on {lease.host}")
+        if entry.mac and lease.hardware not in ("", entry.mac):
+            raise RequestError(f"{lease.address} of {holder} is in use by {lease.hardware}, and not by {entry.mac}")
         if doubt := self._cluster.doubts.get(lease.lease):
             raise RequestError(f"{lease.address} of {holder} {doubt}")
         if entry.class_ == BLOCK and not lease.span.covers(enclosing(entry.address, entry.prefix_len or 0).range):
@@ -461,7 +463,7 @@ class _Decision:
                 if is_ours and not self._is_unmanaged(cidr):
                     text = f"ringipam issues addresses of {cidr}, and does not learn which ones {other} issues"
                     notes.append(Remark("", f"{text}: stop {other}, or exclude its addresses in a pool"))
-        are_moved = any(one.claimed_on not in ("", self._cluster.host) for one in self._found.entries)
+        are_moved = any(one.claimed_on for one in self._found.entries)  # a list does not say which were devices
         if kinds[STATIC] and (self._found.wants_pools or are_moved):
             text = f"static addresses end when {self._cluster.host} is removed"
             notes.append(Remark("", f"{text}. In a pool with `managed = false` they outlive it"))

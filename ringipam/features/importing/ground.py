@@ -16,6 +16,7 @@ class ObstaclesReport(Report):
     devices: Annotated[list[str], about("The addresses of the devices that the host `devices_of` has claimed.")]
     withheld: Annotated[list[list[str]], about("First and last address of each span that the host keeps unleased.")]
     now: Annotated[int, about("The time with which this host dates a lease now, in seconds since 1970.")]
+    offered: Annotated[list[str], about("The addresses that removed machines may still have by DHCP.")]
 
 
 @served("GET /v1/import/obstacles", "import_obstacles", "read")

@@ -52,13 +52,13 @@ class Ground(Part):
         devices = [str(one.address) for one in held if is_device(one) and one.host == verb.devices_of]
         obstacle = self._lasting.obstacle()
         now = int(self.effects.date().timestamp())
-        report = ObstaclesReport(own, pools, obstacle, copies, others, recovering, devices, self._withheld(), now)
+        withheld, offered = self._withheld(), [str(one.lease.address) for one in self.use.still_offered(ALL_ADDRESSES)]
+        report = ObstaclesReport(own, pools, obstacle, copies, others, recovering, devices, withheld, now, offered)
         self.effects.reply(request, report)
 
     def _withheld(self) -> list[list[str]]:
         used = difference([ALL_ADDRESSES], self.strangers.without([ALL_ADDRESSES]))
-        removed = (ended.lease.span for ended in self.use.still_offered(ALL_ADDRESSES))
-        spans = (*self.ranges.excluded, *self.possession.in_conflict, *used, *removed)
+        spans = (*self.ranges.excluded, *self.possession.in_conflict, *used)
         return [[address_text(start), address_text(end - 1)] for start, end in spans]
 
     def _gather(self, request: int, verb: Gather) -> None:

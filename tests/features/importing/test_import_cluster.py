@@ -23,7 +23,7 @@ from running import Run
 
 from ringipam import Client, Lease
 from ringipam.api.leases import Copied, LeaseList
-from ringipam.features.importing.changes import decide
+from ringipam.features.importing.changes import Changes, decide
 from ringipam.features.importing.formats import read
 from ringipam.features.importing.found import Choices
 from ringipam.features.importing.transfer import look_at
@@ -543,3 +543,44 @@ def test_two_machines_with_one_id_do_not_become_one(launch: Launch, run: Run, tm
     rows = (("machine:m1", f"10.44.0.{n}/24", "machine", {"mac": f"02:00:5e:10:00:0{n}"}) for n in (1, 2))
 
     assert "would both be the machine m1" in run("import", listed(tmp_path / "file", *rows), "--dry-run").out
+
+
+def decided(file: Path, text: str, *leases: Lease) -> Changes:
+    """What an import on h1 would do in a cluster with these leases."""
+    file.write_text(text)
+    daemon, choices, ranges = MagicMock(name="the daemon of h1"), Choices(MagicMock()), [{"range": "10.32.0.0/12"}]
+    daemon.status.return_value = {"peer": {"name": "h1"}, "peers": {"alive": 0}, "ranges": ranges, "subnet": ""}
+    daemon.plan.return_value = {"plan": {}, "version": ""}
+    daemon.perform.return_value = LeaseList(leases)
+    return decide(read(str(file), None, choices), look_at(daemon, []), choices)
+
+
+def test_a_move_says_that_static_addresses_end_with_a_host_of_the_same_name_too(tmp_path: Path) -> None:
+    changes = decided(tmp_path / "file", "id,address,prefix_len,class,host,labels\nprinter,10.35.0.1,24,static,h1,")
+
+    assert "static addresses end when h1 is removed" in changes.notes[-1].text
+
+
+def test_a_machine_is_not_there_already_if_other_hardware_has_its_lease(tmp_path: Path) -> None:
+    address, subnet, labels = ip_address("10.32.0.1"), ip_network("10.32.0.0/12"), {"mac": "02:00:5e:10:00:01"}
+    lease = Lease("1", "machine:m1", address, 12, subnet, "machine", "h1", datetime.now(UTC), labels)
+
+    changes = decided(tmp_path / "file", "name,address,mac\nm1,10.32.0.1/12,02:00:5e:10:00:02", lease)
+
+    assert "is in use by 02:00:5e:10:00:01" in changes.problems[0].text
+
+
+@pytest.mark.parametrize(
+    ("more", "gateway"),
+    [
+        ({}, "10.35.0.1"),
+        ({"IPRange": "10.35.0.64/26"}, "10.35.0.64"),
+        ({"AuxiliaryAddresses": {"r": "10.35.0.1"}}, None),
+    ],
+)
+def test_a_gateway_that_docker_does_not_show_is_kept(tmp_path: Path, more: dict, gateway: str | None) -> None:
+    network = {"Name": "shop", "IPAM": {"Driver": "default", "Config": [{"Subnet": "10.35.0.0/24", **more}]}}
+
+    [pool] = decided(tmp_path / "file", json.dumps([network])).pools.values()
+
+    assert pool.get("gateway") == gateway

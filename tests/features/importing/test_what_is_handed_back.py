@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from types import SimpleNamespace
+from unittest.mock import MagicMock
 
 import pytest
 from holders import answer, leased
@@ -10,11 +11,12 @@ from test_holder_former_machines import with_a_machine
 from test_holder_rings import give_up, two_rings, user_outside
 
 from ringipam.api.leases import Allocate, LeaseList, Leases
+from ringipam.api.views import ShowStatus
 from ringipam.errors import NotReadyError
 from ringipam.features.importing import handback
 from ringipam.features.importing.ground import ShowObstacles
 from ringipam.features.machines.requests import RemoveMachine
-from ringipam.model.address import address_text
+from ringipam.model.address import address_text, enclosing
 from sim.cluster import World
 
 
@@ -23,7 +25,14 @@ def test_a_removed_machine_may_still_have_its_address() -> None:
     assert answer(world, "h4", RemoveMachine("m1")) is None
     world.run_for(1_000)
 
-    assert [address_text(address)] * 2 in answer(world, "h5", ShowObstacles())["withheld"]
+    daemon, warnings, subnet = MagicMock(name="the daemon of h5"), [], enclosing(address, 29)
+    daemon.import_obstacles.return_value = answer(world, "h5", ShowObstacles())
+    daemon.status.return_value = answer(world, "h5", ShowStatus())
+    daemon.plan.return_value = {"plan": {}}
+    daemon.perform.return_value = answer(world, "h5", Leases(cluster=True))
+
+    assert handback.addresses(daemon, [("web", subnet)], warnings.append) == {"web": {address: None}}
+    assert f"host-local takes {address_text(address)}, which is in use" in warnings[0]
 
 
 def test_a_user_from_another_ring_is_listed_before_its_range_is_added() -> None:

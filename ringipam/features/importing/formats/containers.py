@@ -6,7 +6,7 @@ from msgspec import Struct, field
 
 from ringipam.features.importing.formats.running import Running
 from ringipam.features.importing.found import Choices, Entry, Found, Subnet, parse_json
-from ringipam.model.address import address_text, parse_cidr, parse_interface
+from ringipam.model.address import Cidr, address_text, parse_cidr, parse_interface
 from ringipam.model.lease import CONTAINER_ID_LENGTH, EXPOSED, SHORT_ID_LENGTH, STATIC
 
 OWNED = "`curl http://127.0.0.1:6784/ip`"
@@ -96,11 +96,22 @@ def read_docker(text: str, name: str, found: Found, _: Choices) -> None:
             found.note(place, "Docker goes on issuing its addresses until you create it anew with ringipam's driver")
 
 
+def _unnamed_gateway(subnet: Cidr, config: _Range, network: _Network) -> str:
+    """Docker takes the first address that it can issue, and may not show that. If that has a holder, there is none."""
+    first = max(subnet.start + 1, parse_cidr(config.part).start if config.part else 0)
+    held = [f"{text}/{subnet.prefix_len}" for text in (config.auxiliary_addresses or {}).values()]
+    held += (text for one in (network.containers or {}).values() for text in (one.ipv4, one.ipv6) if text)
+    is_free = first in subnet.issuable and all(parse_interface(text)[0] != first for text in held)
+    return address_text(first) if is_free else ""
+
+
 def _read_network(place: str, network: _Network, found: Found) -> None:
     for one in network.ipam.config or ():
         subnet = parse_cidr(one.subnet)
         gateway = one.gateway.partition("/")[0]
         gateway = gateway and address_text(parse_interface(f"{gateway}/{subnet.prefix_len}")[0])
+        if not gateway and network.ipam.driver in ("", "default"):
+            gateway = _unnamed_gateway(subnet, one, network)
         found.subnets.append(Subnet(place, subnet, f"Docker's network {network.name}", gateway))
         if one.part:
             found.note(place, f"Docker issues only from {one.part}: exclude the rest from the pool before you use that")
