@@ -39,6 +39,8 @@ class Feature:
     """How many more it has in the first seconds of the faults."""
     extend_plan: Callable[[Rng, World, Plan], Plan] | None = None
     """Draws its part of an address plan."""
+    users: Callable[[World, int, int, int], None] = lambda *_: None
+    """Starts users of its own. It gets the seed, and when they begin and end."""
     short: tuple[tuple[ModuleType, str, int], ...] = ()
     """Shorter times for its rules, so that a run reaches them. Safety must not depend on any of them."""
 

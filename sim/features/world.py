@@ -49,8 +49,11 @@ class Features:
         """The daemons of each feature, by the kind of fault that concerns them."""
         self.devices = NobodyGetsTheAddressOfADevice(world, self.uses)
         UnluckyUser(world, self.uses)
+        until_ms = world.loop.now + plan.quiet_ms + plan.seconds * 900
+        for feature in mixed():
+            feature.users(world, plan.seed, world.loop.now + USER_AT_MS, until_ms)
         if Rng(plan.seed ^ GATEWAYS_STREAM).chance(GATEWAYS):
-            NamedGateways(world, self.uses, self.devices.notice, world.loop.now + plan.quiet_ms + plan.seconds * 900)
+            NamedGateways(world, self.uses, self.devices.notice, until_ms)
         for name in apart:
             world.loop.after(USER_AT_MS, world.ask, name, Allocate(f"user:of-{name}", None, TIMEOUT_MS))
         world.features = self

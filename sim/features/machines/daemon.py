@@ -14,6 +14,7 @@ from ringipam.model.lease import MAC_LABEL
 from ringipam.model.plan import Plan, Pool
 from sim.checkers import Checker, Violation
 from sim.cluster import Request, World
+from sim.features.machines.hardware import RunningHardwareKeepsItsAddress, mac_of
 
 POOL = "metal"
 SPAN = parse_cidr("10.0.0.0/29")
@@ -43,6 +44,7 @@ class Servers(Checker):
         self._begun_ms: dict[str, int] = {}
         """Since when each server serves the pool."""
         self._lives: dict[str, int] = {}
+        self.hardware = RunningHardwareKeepsItsAddress(world, self.offers)
         world.watch(self)
         for name in names:
             world.loop.after(1, self._serve, name)
@@ -86,7 +88,10 @@ class Servers(Checker):
             self._begun_ms.pop(name, None)
         before = self.offers[name]
         self.offers[name] = {address: mac for address, mac in offers.items() if mac}
-        self.offered(name, dict(self.offers[name].items() - before.items()))
+        new = dict(sorted(self.offers[name].items() - before.items()))
+        self.offered(name, new)
+        for address, mac in new.items():
+            self.hardware.offered(name, address, mac)
         self.world.ask(name, ServeDhcp(self.networks[name], answer.number))
 
     def is_restarted(self, name: str) -> bool:
@@ -160,7 +165,7 @@ def _strike(world: World, servers: Servers, rng: Rng) -> None:
     name, machine = rng.pick(list(world.hosts)), f"m{rng.below(MACHINES)}"
     kind = rng.below(11)
     if kind <= 2:
-        world.ask(name, PutMachine(machine, f"02:00:00:00:{rng.below(4):02}:{machine[1:]:0>2}"))
+        world.ask(name, PutMachine(machine, mac_of(int(machine[1:]), rng.below(4))))
     elif kind <= 5:
         world.ask(name, AddressMachine(machine, POOL, TIMEOUT_MS))
     elif kind <= 7:

@@ -7,11 +7,14 @@ from typing import TYPE_CHECKING
 
 from ringipam.api.cluster import Apply
 from ringipam.api.leases import Leased
+from ringipam.core.rng import Rng
 from ringipam.features.machines.requests import AddressMachine, AssociateMachine, PutMachine, RemoveMachine
 from ringipam.model.address import Range, address_text
 from sim.checkers.use import OFFER, EachAddressHasOneUser, Use
 from sim.features.feature import TIMEOUT_MS, Feature, in_turn
 from sim.features.machines.daemon import POOL, Servers
+from sim.features.machines.hardware import mac_of, machine_with
+from sim.features.machines.technicians import Technicians
 
 if TYPE_CHECKING:
     from sim.cluster import Request, World
@@ -19,6 +22,9 @@ if TYPE_CHECKING:
     from sim.host import Host
 
 MACHINES = 4
+TECHNICIANS = 300
+"""The share of seeds, in per mille, in which the hardware of two further machines is replaced again and again."""
+TECHNICIANS_STREAM = 1_375
 TOLD_MS = 4_000
 """By then, a host has told others of a conflict."""
 
@@ -39,6 +45,7 @@ class DhcpServers(Servers):
         """Server → the container because of which it was restarted."""
         uses.sources.append(self.users)
         uses.promises.append(self._promised)
+        self.hardware.is_excused = self._may_go_back
 
     def asked(self, request: Request) -> None:
         if isinstance(request.verb, Apply) and self._pool is not None:
@@ -55,6 +62,15 @@ class DhcpServers(Servers):
             for address, use in self._clients.items()
             if address in self._pool and self.uses.ring_of(use) == ring
         }
+
+    def _may_go_back(self, server: str, address: int) -> bool:
+        """Whether a server, or the owner of an address, can have forgotten a change of hardware."""
+        doubts = self.world.doubts
+        is_of_twins = server in doubts.copies or (bool(doubts.copies) and doubts.excuses_lease(address))
+        return is_of_twins or any(
+            address in lapse.addresses or (server in lapse.hosts and not self.uses.heard(lapse.noticed_ms, server))
+            for lapse in self.uses.lapses
+        )
 
     def told(self, answer: Leased) -> None:
         """While plans change, a server can have stopped to serve the pool."""
@@ -91,7 +107,7 @@ class DhcpServers(Servers):
             self.uses.begins(self._clients[address])
 
     def _use(self, name: str, address: int, mac: str) -> Use:
-        return Use(OFFER, f"machine:m{int(mac[-2:])}@{mac}", name, Range(address, address + 1))
+        return Use(OFFER, f"machine:{machine_with(mac)}@{mac}", name, Range(address, address + 1))
 
     def users(self, address: int) -> Iterator[Use]:
         return (self._use(name, address, on[address]) for name, on in self.offers.items() if address in on)
@@ -109,8 +125,13 @@ def _machine(world: World, fault: Fault, servers: DhcpServers) -> None:
             world.ask(name, AssociateMachine(machine, held[0].span.start, on=fault.for_ms % 3 > 0))
     else:
         address = AddressMachine(machine, "metal", TIMEOUT_MS)
-        in_turn(world, name, PutMachine(machine, f"02:00:00:00:{fault.strength % 2:02}:{number:02}"), address)
+        in_turn(world, name, PutMachine(machine, mac_of(number, fault.strength % 2)), address)
         world.loop.after(1_000, world.ask, fault.hosts[-1], address)
+
+
+def _technicians(world: World, seed: int, since_ms: int, until_ms: int) -> None:
+    if Rng(seed ^ TECHNICIANS_STREAM).chance(TECHNICIANS):
+        Technicians(world, range(MACHINES, MACHINES + 2), POOL, since_ms, until_ms)
 
 
 FEATURE = Feature(
@@ -121,4 +142,5 @@ FEATURE = Feature(
     faults_max=8,
     situations=("a DHCP server offers an address",),
     early_faults=2,
+    users=_technicians,
 )

@@ -16,18 +16,7 @@ from ringipam.features.machines.notice import Notice
 from ringipam.features.machines.rules import Machines
 from sim.mutants.mutant import Edit, Mutant, Shown, caught_by_tests
 
-MUTANTS = (
-    Mutant(
-        "offered-beside-a-container-elsewhere",
-        "S30",
-        "A server begins to offer an address that a container on another host has.",
-        ("DhcpServers",),
-        (Edit(Holders.against_offer, "if address in addresses", "if False and address in addresses"),),
-        shown=Shown(117, seconds=80),
-        features=True,
-    ),
-)
-TESTED = (
+_HARDWARE = (
     caught_by_tests(
         "S30",
         "asker-chooses-the-hardware",
@@ -51,6 +40,36 @@ TESTED = (
         "undoing-ignores-the-leases",
         "A failed change of hardware also undoes one that another host has made.",
         Edit(Machines._undo, " and holders == {before.mac}", ""),
+    ),
+)
+"""These rules back each other up, so a run breaks only without several of them."""
+MUTANTS = (
+    Mutant(
+        "offered-beside-a-container-elsewhere",
+        "S30",
+        "A server begins to offer an address that a container on another host has.",
+        ("DhcpServers",),
+        (Edit(Holders.against_offer, "if address in addresses", "if False and address in addresses"),),
+        shown=Shown(117, seconds=80),
+        features=True,
+    ),
+    Mutant(
+        "replaced-hardware-comes-back",
+        "S30",
+        "A host that has missed a change of hardware gives the address back to the old one.",
+        ("RunningHardwareKeepsItsAddress",),
+        tuple(edit for one in _HARDWARE for edit in one.edits),
+        shown=Shown(90, seconds=80),
+        features=True,
+    ),
+)
+TESTED = (
+    *_HARDWARE,
+    caught_by_tests(
+        "S30",
+        "new-hardware-counts-as-stored",
+        "A repeated change of hardware succeeds although only its host has stored it.",
+        Edit(Confirmations._decide, "self.register.note_only_here(address)", "pass"),
     ),
     caught_by_tests(
         "S38",

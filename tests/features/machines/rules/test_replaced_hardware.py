@@ -340,3 +340,19 @@ def test_a_host_that_has_just_started_does_not_replace_hardware_without_its_addr
 
     assert answer(world, "h3", PutMachine("m1", OTHER)) is None
     assert hardware(world) == [OTHER]
+
+
+def test_the_old_hardware_stays_after_an_unconfirmed_change_once_its_address_is_confirmed(world: World) -> None:
+    leased(answer(world, "h2", ADDRESS))
+    world.run_for(3_000)
+    world.network.cut_between(["h3"], ["h1", "h2", "h4"])
+    world.ask("h3", PutMachine("m1", OTHER))
+    world.run_for(1_000)
+    world.crash("h3")
+
+    assert answer(world, "h4", PutMachine("m1", MAC)) is None
+    assert leased(answer(world, "h4", ADDRESS)).mac == MAC
+
+    world.network.mend_all()
+    world.restart("h3")
+    assert not world.run_until(lambda: hardware(world) != [MAC], 40_000)

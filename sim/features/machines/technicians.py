@@ -1,0 +1,96 @@
+"""Technicians who keep replacing hardware, and scripts that repeat their commands on the hosts that know least."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import TYPE_CHECKING
+
+from ringipam.features.machines.requests import AddressMachine, PutMachine, RemoveMachine
+from ringipam.model.lease import machine_id
+from ringipam.model.machine import MACHINE
+from sim.checkers.base import Checker
+from sim.faults.fault import crash_for
+from sim.features.feature import TIMEOUT_MS, in_turn
+from sim.features.machines.hardware import mac_of, machine_with
+
+if TYPE_CHECKING:
+    from sim.cluster import Request, World
+    from sim.host import Host
+
+PAUSE_MS = 1_200
+AWAY_MS = 5_000
+"""A daemon can be down for so long during a change, and miss it."""
+SPARE_COMPUTERS = 3
+"""So few that replaced hardware is also put back."""
+
+
+class Technicians(Checker):
+    def __init__(self, world: World, numbers: Iterable[int], pool: str, since_ms: int, until_ms: int) -> None:
+        super().__init__(world)
+        self._rng = world.stream("technicians")
+        self._pool = pool
+        self._time = range(since_ms, until_ms)
+        self._macs = {number: mac_of(number, 0) for number in numbers}
+        """The hardware that each machine should have."""
+        self._added: set[str] = set()
+        """The MAC addresses among them for which `machine add` has succeeded."""
+        world.watch(self)
+        world.loop.after(since_ms - world.loop.now, self._go_on)
+
+    def _go_on(self) -> None:
+        world, rng = self.world, self._rng
+        if world.loop.now not in self._time:
+            return
+        world.loop.after(1 + rng.below(2 * PAUSE_MS), self._go_on)
+        if hosts := self._hosts():
+            name, number = rng.pick(hosts), rng.pick(list(self._macs))
+            if rng.chance(350 if self._macs[number] in self._added else 100):
+                self._replace(name, number)
+            else:
+                self._repeat(name, self._macs[number])
+
+    def _hosts(self) -> list[str]:
+        return [host.name for host in self.world.hosts.values() if host.up and not host.stranger]
+
+    def _replace(self, host: str, number: int) -> None:
+        old = self._macs[number]
+        self._added.discard(old)
+        spares = (mac_of(number, hardware) for hardware in range(SPARE_COMPUTERS))
+        mac = self._macs[number] = self._rng.pick([one for one in spares if one != old])
+        if self._rng.chance(400) and (other := self._rng.pick(self._hosts())) != host:
+            crash_for(self.world, other, self._rng.below(AWAY_MS))
+        if self._rng.chance(80):
+            self.world.ask(host, RemoveMachine(machine_with(mac)))
+        else:
+            self.world.ask(host, PutMachine(machine_with(mac), mac))
+
+    def _repeat(self, host: str, mac: str) -> None:
+        if self.world.loop.now not in self._time or mac not in self._macs.values():
+            return
+        address = AddressMachine(machine_with(mac), self._pool, TIMEOUT_MS)
+        if mac in self._added and self._rng.chance(600):
+            self.world.ask(host, address)
+        else:
+            note = f"checked at {self.world.elapsed_ms}" if self._rng.chance(300) else None
+            in_turn(self.world, host, PutMachine(machine_with(mac), mac, note), address)
+
+    def answered(self, request: Request) -> None:
+        verb = request.verb
+        if isinstance(verb, PutMachine) and request.answer is None and verb.mac in {*self._macs.values()} - self._added:
+            self._added.add(verb.mac)
+            for host in self.world.hosts.values():
+                if host.up and _lags(host, verb.mac):
+                    self.world.loop.after(self._rng.below(PAUSE_MS), self._repeat, host.name, verb.mac)
+
+    def restarted(self, host: Host) -> None:
+        for mac in self._macs.values():
+            if _lags(host, mac):
+                self.world.loop.after(1, self._repeat, host.name, mac)
+
+
+def _lags(host: Host, mac: str) -> bool:
+    """Whether a host has stored other hardware for a machine."""
+    name, stored = machine_with(mac), host.disk.durable
+    leases = (one.lease for one in stored.register.values() if one.held and one.lease.id == machine_id(name))
+    versions = stored.documents.get(f"{MACHINE}{name}", ())
+    return any(lease.mac != mac for lease in leases) or any(mac not in version.content for version in versions)
