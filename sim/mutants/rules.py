@@ -381,6 +381,12 @@ MUTANTS = (
     ),
     _mutant(
         "S20",
+        "strict-rest-lost-with-its-grant",
+        "An address that a host has asked for by name is issued at once if it arrives by gossip.",
+        Edit(Possession.note_asked, "self._asked_for.add(*wanted)", "pass"),
+    ),
+    _mutant(
+        "S20",
         "restart-forgets-strict-rests",
         "After a restart every quarantine may be cut short.",
         Edit(Use._fill, "until, strict=strict)", "until)"),

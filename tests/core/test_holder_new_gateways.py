@@ -16,6 +16,7 @@ from ringipam.api.leases import Allocate, AllocateBlock, ClaimAddress, Leased, R
 from ringipam.api.views import Why
 from ringipam.core.space.needs import OWN
 from ringipam.core.wire.gossip import Rumour
+from ringipam.core.wire.space import Grant
 from ringipam.errors import InUseError, NotReadyError
 from ringipam.model.address import parse_address
 from ringipam.model.lease import VIA, gateway_id
@@ -354,3 +355,20 @@ def test_an_address_that_stays_on_a_host_is_its_own_as_soon_as_its_user_is_relea
     look(world)
     world.run_for(15_000)
     leased(answer(world, "h1", claim))
+
+
+def test_the_rest_of_a_new_gateway_is_not_lost_with_its_grant() -> None:
+    world, address = World(address_range="10.0.0.0/28", checked=False), parse_address("10.0.0.2")
+    leased(answer(world, "h1", Allocate("first", None, 20_000)))
+    world.run_for(5_000)
+    world.crash("h3")
+    assert isinstance(answer(world, "h1", CheckGateway(address)), GatewayAllowed)
+    world.restart("h3")
+    world.run_for(5_000)
+    world.drop_next(Grant)
+    claim = ClaimAddress("web", address, 28, 10_000, is_new=True)
+
+    assert not isinstance(answer(world, "h3", claim), Leased)
+
+    world.run_for(20_000)
+    leased(answer(world, "h3", claim))

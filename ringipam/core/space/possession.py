@@ -83,6 +83,8 @@ class Possession:
     ) -> None:
         self._me = settings.peer
         self._settings = settings
+        self._asked_for, self._asked_until_ms = Intervals(), 0
+        """The addresses of `note_asked`, and when the last of their rests can end."""
         self._ranges = ranges
         self._register = register
         self._members = members
@@ -249,8 +251,21 @@ class Possession:
                 # takeover (epoch above 0) may have included them.
                 taken = source == self._me or new.epoch > 0
                 rests = () if new.version == 1 else (self._full_rest(start, end, strict=taken),)
+                if rests and not taken and self._effects.now < self._asked_until_ms:
+                    rests += tuple(self._full_rest(*one, strict=True) for one in self._asked_for.within(start, end))
+            self._asked_for.discard(start, end)
             for piece in suspended if mine else [Range(start, end)]:
                 self.follower.gained(*piece, rests)
+
+    def note_asked(self, wanted: Range) -> None:
+        """This peer asks for just these addresses. Only the grant tells whether they are in a strict rest.
+
+        So they rest strictly if they arrive without it (S20).
+        """
+        if self._effects.now >= self._asked_until_ms:
+            self._asked_for = Intervals()
+        self._asked_for.add(*wanted)
+        self._asked_until_ms = self._effects.now + self._settings.donor_ms + self._settings.strict_rest_ms
 
     def _check_own_writes(self, changed: tuple[Changed, ...]) -> None:
         """Fence this peer if others know a claim that it wrote itself and has forgotten: its disk lost data (S12)."""

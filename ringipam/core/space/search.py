@@ -235,6 +235,8 @@ class Searches(Part):
     def _ask(self, search: _Search, donor: str) -> None:
         (start, end), exact, urgent, is_named, _ = search.key
         timeout_ms = self.settings.donor_ms
+        if exact:
+            self.possession.note_asked(search.key.wanted)
 
         def request(number: int) -> SpaceRequest:
             known = range_fingerprint(self.possession.ring, search.key.wanted, number)
