@@ -3,7 +3,8 @@
     asked ── an answer ──▶ asked ── nobody who can be reached is missing, or the time is over ──▶ done
 
 Each question has a number, which its answers repeat. Numbers rise, also over restarts, so that no late answer is taken
-for that to a later question (safety.md S16). Only the first answer of a peer that was asked counts.
+for that to a later question (safety.md S16). An old disk or a clone repeats numbers, so no peer may keep an answer to
+send it again. Only the first answer of a peer that was asked counts.
 """
 
 from __future__ import annotations

@@ -54,5 +54,5 @@ class State:
             self.history,
             self.effects,
         )
-        self.strangers = Strangers(settings, self.ranges, self.shared, self.members, self.effects)
+        self.strangers = Strangers(settings, self.ranges, self.shared, self.register, self.members, self.effects)
         self.use = Use(self, stored)

@@ -372,3 +372,27 @@ def test_the_rest_of_a_new_gateway_is_not_lost_with_its_grant() -> None:
 
     world.run_for(20_000)
     leased(answer(world, "h3", claim))
+
+
+def test_no_container_gets_the_address_of_a_released_user_that_a_departed_host_had() -> None:
+    world = World(address_range="10.0.0.0/28", copies=2, checked=False)
+    lease = leased(answer(world, "h1", Allocate("user:ann", None, 20_000)))
+    look(world, lease.at)
+    answer(world, "h3", Leave(20_000))
+    answer(world, "h1", Release("user:ann"))
+    world.run_for(40_000)
+
+    got = [answer(world, "h1", Allocate(f"c{number}", None, 3_000)) for number in range(14)]
+
+    assert {*range(*world.address_range.issuable)} - {one.lease.at for one in got[:-1]} == {lease.at}
+    assert not isinstance(got[-1], Leased)
+
+
+def test_no_user_gets_a_released_address_that_is_on_two_hosts() -> None:
+    world = World(address_range="10.0.0.0/28", copies=2, checked=False)
+    lease = leased(answer(world, "h1", Allocate("user:ann", None, 20_000)))
+    world.ask("h1", LookAround((), (), {lease.at: OWN}, {}))
+    look(world, lease.at)
+    answer(world, "h1", Release("user:ann"))
+
+    assert "used by h1 and h3" in str(answer(world, "h1", ClaimAddress("user:bob", lease.at, 28, 5_000)))

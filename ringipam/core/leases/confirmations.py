@@ -144,7 +144,7 @@ class Confirmations(Part):
             if able and self.members.me.standing is Standing.MEMBER:
                 self._decide(task)
         elif self.effects.now >= task.ask_ms and self.members.reachable(owner):
-            if task.asker is not None:  # it asks again, and may know the owner by then
+            if task.question:  # its sender asks again, and may know the owner by then
                 self._tasks.remove(task)
                 return
             if task.change is not None:
@@ -311,10 +311,10 @@ class Confirmations(Part):
     def asked(self, sender: str, message: ChangeLasting) -> None:
         """Another host forwards a request about an address that this host owns."""
         known = self.register.changes.get(message.address)
-        if any(task.asker == (sender, message.number) for task in self._tasks):
-            return
         # A machine that goes back to a snapshot of its memory uses numbers again.
         question = sender, message.number, message.lease, message.known, message.release, *message.labels.items()
+        if any(task.question == question for task in self._tasks):
+            return
         if (reason := self._answered.get(question)) is not None:  # that answer was lost, or is late
             self._answer(sender, message.number, message.address, reason)
             return
@@ -333,8 +333,8 @@ class Confirmations(Part):
         self.shared.learn(message.machine, sender)
         due_ms = self.effects.now + FORWARDED_MS
         lease = replace(known.lease, lease=message.lease)
-        asker, labels = (sender, message.number), self._servers.labels_for(known.lease, message)
-        self._add(Task(lease, message.release, due_ms, on_result, message.known, asker=asker, labels=labels))
+        labels = self._servers.labels_for(known.lease, message)
+        self._add(Task(lease, message.release, due_ms, on_result, message.known, question=question, labels=labels))
 
     def _answer(self, asker: str, number: int, address: int, reason: str) -> None:
         known = self.register.changes.get(address)

@@ -36,6 +36,8 @@ class Register:
         self._by_mac: dict[str, set[int]] = {}
         """MAC address → the addresses that it has."""
         self._whole: bytes | None = None
+        self.puts = 0
+        """Rises with each change."""
         self.compared = False
         """Whether it was compared with another member's since the start or the last cut, and has what that one knew."""
         self.only_here = {int(key.removeprefix(ONLY_HERE)) for key in stored.meta if key.startswith(ONLY_HERE)}
@@ -65,6 +67,7 @@ class Register:
         self.changes[change.address] = change
         self._index(change)
         self._whole = None
+        self.puts += 1
         self._effects.change(PutRegistration(change))
         self._effects.registered.add(change.address)
         return True

@@ -27,8 +27,8 @@ class Task:
     """The user's request, for a release."""
     labels: Mapping[str, str] = field(default_factory=lambda: NO_LABELS)
     """Labels that the lease gets. An empty value deletes one."""
-    asker: tuple[str, int] | None = None
-    """The host that forwarded it, and its number there."""
+    question: tuple[object, ...] = ()
+    """If another host has forwarded it: that host, and what it has asked."""
     number: int = 0
     """The number of the question to other hosts, which is the same when it is repeated."""
     ask_ms: int = 0

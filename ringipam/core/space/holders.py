@@ -144,17 +144,14 @@ class Holders:
 
     def stranger(self, address: int) -> str:
         """Return what uses an address without a lease, as far as this host knows, or ""."""
-        return self._strangers.user(address) or self._left_on(address, self._strangers.lent_to(address))
-
-    def _left_on(self, address: int, peers: list[str]) -> str:
-        """Name one of these hosts if the lease has ended for which they have an address. It is their own then (S37)."""
-        return str(Need(name_of(peers[0]), OWN)) if peers and self._register.at(address) is None else ""
+        return self._strangers.user(address)
 
     def check_not_of_another(self, start: int, end: int) -> None:
         """Raise an error if another host has one of these addresses by itself. Nobody can claim that here (S37)."""
         for address in among(self._strangers.needed, start, end):
             if (need := self.own_of_another(address)) is not None:
-                raise InUseError(f"{address_text(address)} is used by {need}: claim it on that host")
+                step = "claim it on that host, or remove that if it is off for good"
+                raise InUseError(f"{address_text(address)} is used by {need}: {step}")
 
     def check_no_stranger(self, address: int, *, is_named: bool, is_new: bool) -> None:
         """Raise an error if something without a lease has an address that a holder chose outside the ranges (S37)."""
@@ -170,11 +167,8 @@ class Holders:
     def own_of_another(self, address: int) -> str | None:
         """Return a description of the other host that has an address by itself, or None."""
         need = self._strangers.needed.get(address)
-        if need is None or address in self._strangers.own:
+        if need is None or need.use != OWN or address in self._strangers.own:
             return None
-        if need.use != OWN:
-            peers = self._strangers.lent_to(address)
-            return None if self._me in peers else self._left_on(address, peers) or None
         if not self._is_only_name(need.host):
             return str(need)
         # What this host has told is withdrawn only seconds after a shared gateway has gone from here.

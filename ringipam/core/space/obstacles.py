@@ -20,7 +20,7 @@ REFUSALS = {
     Denial.NO_WITNESS: "needs a second member to confirm this host: start one,"
     " or remove members that are switched off for good",
     Denial.NOT_YET: "is still learning what it owns",
-    Denial.RESTING: "none free until addresses have rested: 30 s after a takeover, 10 min after `machine remove`",
+    Denial.RESTING: "none free until addresses have rested: 30 s, or 10 min after `machine remove`",
     Denial.FENCED: "is fenced, or grants nothing to this host",
 }
 

@@ -25,6 +25,7 @@ from typing import NamedTuple
 from sortedcontainers import SortedDict
 
 from ringipam.core.effects import Effects
+from ringipam.core.leases.register import Register
 from ringipam.core.members.members import Members
 from ringipam.core.members.shared import SharedDocuments
 from ringipam.core.ring.intervals import difference, merged, to_ranges
@@ -99,11 +100,18 @@ def _inside(pieces: tuple[Range, ...], networks: tuple[Range, ...]) -> tuple[Ran
 
 class Strangers:
     def __init__(
-        self, settings: Settings, ranges: Ranges, shared: SharedDocuments, members: Members, effects: Effects
+        self,
+        settings: Settings,
+        ranges: Ranges,
+        shared: SharedDocuments,
+        register: Register,
+        members: Members,
+        effects: Effects,
     ) -> None:
         self._me = settings.peer
         self._ranges = ranges
         self._shared = shared
+        self._register = register
         self._members = members
         self._effects = effects
         self._told: tuple[tuple[Cidr, ...], tuple[tuple[Cidr, ...], ...]] = ((), ())
@@ -140,6 +148,9 @@ class Strangers:
         """Named gateways for which an ADD has asked no other host → until when they count as this host's own."""
         self.expected_ms: dict[int, int] = {}
         """Addresses outside the ranges that a member has asked about, for a gateway or group → until when they rest."""
+        self._lent: dict[int, bool] = {}
+        """Each address that a peer has told as `LENT` → whether `needed` took its lease for ended."""
+        self._lent_for = 0
         self._needed_for: object = None
         self._needed: dict[int, Need] = {}
         self._spans: tuple[Range, ...] = ()
@@ -156,26 +167,36 @@ class Strangers:
         near, members, ranges = self._networks().cidrs, self._members, self._ranges
         here = self.own, self.own_in_blocks
         key = self._shared.needs_changes, members.standings, self._effects.now // HOUR_MS, near, ranges.all, here
-        if key != self._needed_for:
+        if key != self._needed_for or (self._lent and self._has_lent_changed()):
             self._needed_for = key
+            lent = (at for needs in self._shared.needs.values() for at, use in needs.items() if use == LENT)
+            self._lent = {at: self._register.at(at) is None for at in lent}
             present = {self._me, *self._members.others()}
             self._needed = {
                 address: Need(name_of(peer), use if peer in present else HAD)
                 for peer, needs in sorted(self._shared.needs.items(), key=lambda one: (one[0] in present, one[0]))
                 for address, use in needs.items()
-                if (peer in present or (use in {OWN, HAD, USED, BRIDGE} and self._is_missed(peer)))
+                if (peer in present or (use in {OWN, HAD, USED, BRIDGE, LENT} and self._is_missed(peer)))
                 and not (use == BRIDGE and members.standing(peer) is Standing.MEMBER)
                 and not (peer == self._me and use == FOUND and any(address in one.range for one in near))
             }
             # This counts more than what others say of such an address. Of several that have it, this host is named.
             for peer in (*sorted(present - {self._me}), self._me):
-                own = {at for at, use in self._shared.needs.get(peer, {}).items() if use == OWN}
+                own = {at for at in self._shared.needs.get(peer, ()) if self.has_told_as_own(peer, at)}
                 if peer not in self._shared.needs and (address := self._address_of(peer)):
                     own.add(address)  # it has told nothing yet
                 if peer == self._me:
                     own.update(filter(ranges.of, self.own))
                 self._needed |= dict.fromkeys(own, Need(name_of(peer), OWN))
             self._spans = tuple(to_ranges(sorted({*self._needed, *self.own_in_blocks})))
+
+    def _has_lent_changed(self) -> bool:
+        is_news, self._lent_for = self._lent_for != self._register.puts, self._register.puts
+        return is_news and any(has_ended != (self._register.at(at) is None) for at, has_ended in self._lent.items())
+
+    def has_told_as_own(self, peer: str, address: int) -> bool:
+        use = self._shared.needs.get(peer, {}).get(address)
+        return use == OWN or (use == LENT and self._register.at(address) is None)
 
     def _is_missed(self, peer: str) -> bool:
         """Whether a host that has left or was removed may come back with its addresses, or still uses them."""
@@ -210,17 +231,9 @@ class Strangers:
         here = [self._me] if address in self.lost_leases else []
         return [*here, *(peer for peer in others if not self._shared.successor_of(peer))]
 
-    def lent_to(self, address: int) -> list[str]:
-        """The members that had an address on an interface for a user, machine or device when they were last heard."""
-        if address not in self.needed:
-            return []
-        others = (peer for peer in self._members.others() if not self._shared.successor_of(peer))
-        peers = (self._me, *others) if address in self.leased_own else others
-        return [peer for peer in peers if self._shared.needs.get(peer, {}).get(address) == LENT]
-
     def hosts_with(self, address: int) -> list[str]:
         """The names of the members that have an address on an interface by themselves now."""
-        others = (peer for peer in self._members.others() if self._shared.needs.get(peer, {}).get(address) == OWN)
+        others = (peer for peer in self._members.others() if self.has_told_as_own(peer, address))
         return sorted({*map(name_of, others), *([name_of(self._me)] if address in self.own else ())})
 
     def on_bridges(self) -> list[int]:

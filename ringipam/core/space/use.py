@@ -372,7 +372,7 @@ class Use(Gateways):
         """Let the addresses of other hosts rest before they are granted. The asker may not have heard of them (S37)."""
         needed = self._strangers.needed
         for address in among(needed, *span):
-            if needed[address].use == OWN and self._shared.needs.get(asker, {}).get(address) != OWN:
+            if needed[address].use == OWN and not self._strangers.has_told_as_own(asker, address):
                 self.await_host(address)
 
     def reserve(self, lease: Lease) -> None:
