@@ -24,6 +24,7 @@ from ringipam.terminal.arguments import (
 from ringipam.terminal.output import (
     count_text,
     labels_text,
+    of_both_families,
     print_answer,
     print_fields,
     print_rows,
@@ -93,7 +94,7 @@ def _resolve(options: Namespace) -> None:
 
 def _other_user(conflicts: View, address: str) -> str:
     """Return what uses an address without a lease, if nothing else is in doubt there."""
-    found = [shown for shown in conflicts["conflicts"] if shown["first"] == shown["last"] == address]
+    found = [one for one in of_both_families(conflicts, "conflicts") if one["first"] == one["last"] == address]
     return "" if len(found) != 1 or found[0]["leases"] else found[0].get("used_by", "")
 
 
@@ -109,7 +110,7 @@ def _status(status: View) -> None:
         ),
         *(() if status["subnet"] in ("", " ".join(ranges)) else [("subnet", f"{status['subnet']} by default")]),
         ("cluster", status["cluster"] or "none yet"),
-        ("leases", str(status["leases"])),
+        ("leases", str(of_both_families(status, "leases"))),
         ("copies", f"{len(copies['hosts'])} of {copies['wanted']}: {', '.join(copies['hosts']) or 'on no other host'}"),
         ("peers", f"{peers['alive']} alive, {peers['suspect']} suspect, {peers['dead']} dead"),
     ]
@@ -142,10 +143,10 @@ def _why(found: View) -> None:
 
 
 def _ring(ring: View) -> None:
-    if not ring["tokens"]:
+    if not (tokens := of_both_families(ring, "tokens")):
         print("no ring yet")
         return
-    print(f"{', '.join(ring['ranges'])}, cluster {ring['cluster']}, {count_text(len(ring['tokens']), 'token')}")
+    print(f"{', '.join(ring['ranges'])}, cluster {ring['cluster']}, {count_text(len(tokens), 'token')}")
     print_table(
         ("FIRST", "LAST", "SIZE", "OWNER", "EPOCH", "VERSION", "WRITER"),
         [
@@ -158,7 +159,7 @@ def _ring(ring: View) -> None:
                 token["version"],
                 token["writer"],
             )
-            for token in ring["tokens"]
+            for token in tokens
         ],
     )
 
@@ -187,6 +188,7 @@ def _by_range(peer: View, figure: str) -> str:
 
 
 def _conflicts(conflicts: View) -> None:
+    found = of_both_families(conflicts, "conflicts")
     print_rows(
         ("FIRST", "LAST", "PEERS", "LEASES", "SINCE"),
         [
@@ -198,9 +200,9 @@ def _conflicts(conflicts: View) -> None:
                 or conflict.get("used_by", "none here"),
                 conflict["since"],
             )
-            for conflict in conflicts["conflicts"]
+            for conflict in found
         ],
         "no conflicts",
     )
-    for advice in dict.fromkeys(conflict["advice"] for conflict in conflicts["conflicts"]):
+    for advice in dict.fromkeys(conflict["advice"] for conflict in found):
         print(advice)

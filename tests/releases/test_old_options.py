@@ -11,6 +11,9 @@ import pytest
 import trio
 
 from ringipam import Config, Node, OutOfRangeError, RequestError, open_dual_stack, open_node
+from ringipam.api.host import LookAround
+from ringipam.cli import views
+from ringipam.model.address import parse_cidr
 
 TWO = {"iprange": "10.32.0.0/16", "iprange6": "fd00:32::/48"}
 
@@ -88,3 +91,18 @@ async def test_a_program_can_open_a_node_for_each_family(tmp_path: Path) -> None
         with trio.fail_after(20):
             assert (await first.allocate("c1")).interface == "10.32.0.2/16"
             assert (await second.allocate("c1")).interface == "fd00:32::2/64"
+
+
+async def test_the_tables_of_commands_show_both_ranges(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    async with open_node(Config(**TWO, data_dir=tmp_path, listen="127.0.0.1:0")) as node:
+        lease = await node.allocate("c1", TWO["iprange6"])
+        await node.ask(LookAround((parse_cidr("fd00:32::/64"),), (), {}, {lease.at + 1: "02:00:5e:10:00:01 on eth0"}))
+
+        views._conflicts(await node.conflicts())
+        views._ring(await node.ring())
+        views._status(await node.status())
+
+    starts = [line.split()[:2] for line in capsys.readouterr().out.splitlines()]
+    assert ["fd00:32::2", "fd00:32::2"] in starts
+    assert ["fd00:32::", "fd00:32:0:ffff:ffff:ffff:ffff:ffff"] in starts
+    assert ["leases", "1"] in starts

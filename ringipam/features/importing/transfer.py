@@ -29,7 +29,7 @@ from ringipam.features.importing.found import Remark
 from ringipam.features.importing.requests import MadeLease
 from ringipam.model.address import parse_address, parse_cidr
 from ringipam.model.lease import ANONYMOUS, BLOCK, LASTING, Lease, is_nameless
-from ringipam.terminal.output import warn
+from ringipam.terminal.output import of_both_families, warn
 
 if TYPE_CHECKING:
     from ringipam import Client
@@ -76,7 +76,7 @@ def look_at(daemon: Client, notes: list[Remark]) -> Cluster:
 def _maybe_released(daemon: Client, listed: LeaseList) -> dict[str, str]:
     """Return the leases that a silent owner may have released. For that, another host has marked them (S29)."""
     silent = [*listed.unreachable, *(one.host for one in listed.copied)]
-    tokens = daemon.ring()["tokens"] if silent else []
+    tokens = of_both_families(daemon.ring(), "tokens") if silent else []
     owners = SortedDict((parse_address(one["first"]), one["owner"]) for one in tokens)
     found = {}
     for lease in listed.leases:
