@@ -4,14 +4,15 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager, suppress
-from pathlib import Path
 from typing import TypeVar
 
 import trio
 
 from ringipam.core.durable import Change, PutMeta, Stored
 from ringipam.errors import StoreError
+from ringipam.model.config import Config
 from ringipam.node.environment import Environment
+from ringipam.node.store.earlier import check_second
 from ringipam.node.store.store import Store
 from ringipam.node.store.writer import Writer
 
@@ -22,9 +23,14 @@ CHECK_INTERVAL_S = 0.5
 
 
 @asynccontextmanager
-async def open_disk(directory: Path, environment: Environment) -> AsyncIterator[Disk]:
+async def open_disk(config: Config, environment: Environment) -> AsyncIterator[Disk]:
     """Open the data directory during the `async with` block. Raises StoreError if it cannot be used."""
-    store = await environment.in_thread(environment.store_type.open, directory)
+
+    def opened() -> Store:
+        check_second(config)
+        return environment.store_type.open(config.data_dir)
+
+    store = await environment.in_thread(opened)
     writer = environment.writer_type(store)
     try:
         yield Disk(store, writer)

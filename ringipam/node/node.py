@@ -50,7 +50,7 @@ async def open_node(
     config: Config, environment: Environment = DEFAULT_ENVIRONMENT, log: Log = logger, features: Sequence[Feature] = ()
 ) -> AsyncIterator[Node]:
     """Run a node with these `features` during the `async with` block. `ringipam.open_node` has all of them."""
-    async with open_disk(config.data_dir, environment) as disk:
+    async with open_disk(config, environment) as disk:
         stored = await _identified(config, disk, environment)
         credentials = await environment.in_thread(Credentials, config, environment.wall_s)
         listeners = await open_listeners(config.listen_on)

@@ -17,6 +17,7 @@ from effort import times
 from release import Release
 from write_data import Host, ask, until
 
+from ringipam import Config, open_node
 from ringipam.core.durable import Stored
 from ringipam.core.wire.members import Standing
 from ringipam.errors import StoreError
@@ -120,6 +121,19 @@ def test_a_gateway_of_docker_stays_shared(release: Release, tmp_path: Path) -> N
     assert lease.id == "gateway:10.32.5.0/24"
     assert not is_own_gateway(lease)
     assert inspect(host.data).sound
+
+
+async def test_a_node_for_ipv4_alone_does_not_take_the_ring_of_ipv6(release: Release, data: Path) -> None:
+    ranges = {"iprange": "10.32.0.0/20", "iprange6": "fd00:32::/64"}
+    config = Config(**ranges, name="h1", data_dir=data / "h1", listen="127.0.0.1:0", insecure=True)
+    with pytest.raises(StoreError, match="open that of IPv6 first"):
+        async with open_node(config.of_family(4)):
+            pass
+
+    async with open_node(config.of_family(6)) as second, open_node(config.of_family(4)) as first:
+        found = [lease.lease for node in (first, second) for lease in await node.leases()]
+
+    assert sorted(found) == sorted(one["lease"] for one in release.expected["h1"]["leases"])
 
 
 # ── interruptions ────────────────────────────────────────────────────────────────────────────────

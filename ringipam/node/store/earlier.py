@@ -13,7 +13,7 @@ The change is one transaction. The earlier databases are kept as `before-upgrade
 from __future__ import annotations
 
 import os
-from contextlib import closing, nullcontext
+from contextlib import closing, nullcontext, suppress
 from dataclasses import replace
 from pathlib import Path
 
@@ -28,10 +28,10 @@ from ringipam.core.wire.election import Ballot
 from ringipam.core.wire.members import Standing
 from ringipam.errors import StoreError
 from ringipam.model.address import ALL_ADDRESSES, Cidr, parse_subnet
-from ringipam.model.config import DATABASE
+from ringipam.model.config import DATABASE, Config
 from ringipam.model.lease import ROLE, SHARED_GATEWAY, Lease, is_own_gateway
 from ringipam.node.store import schema
-from ringipam.node.store.connection import opened, pragma
+from ringipam.node.store.connection import ERRORS, opened, pragma
 from ringipam.node.store.directory import Directory, new_peer_advice
 from ringipam.node.store.files import sync_directory
 from ringipam.node.store.tables import TABLES, Reader
@@ -51,6 +51,22 @@ EARLIER = {
 """The tables of release a8de303. Of the election, only the promise is read."""
 
 
+def check_second(config: Config) -> None:
+    """Raise StoreError if `migrate` would take a ring of IPv6 that this configuration has not used.
+
+    Its data can be outdated, or those of another node, and then its addresses would have two owners.
+    """
+    first, second = config.data_dir / DATABASE, config.data_dir / SECOND / DATABASE
+    with suppress(OSError, *ERRORS):  # `migrate` reports it
+        is_unused = {one.family for one in config.ranges} == {4} and first.exists() and second.exists()
+        if is_unused and _is_earlier(first) and _is_earlier(second):
+            raise StoreError(
+                f"{second.parent} has IPv6 data of the first release, and no IPv6 range is configured. If this host"
+                " has used them until now, give --iprange6 as before, or in a program with a node for each family, open"
+                " that of IPv6 first. Otherwise move that directory away"
+            )
+
+
 def migrate(directory: Directory) -> None:
     """Bring the data of the earlier release up to date, if there is any. Raises StoreError, and then changes nothing.
 
@@ -58,13 +74,20 @@ def migrate(directory: Directory) -> None:
     """
     first, second = directory.database, directory.path / SECOND / DATABASE
     if _is_earlier(first):
-        with closing(Directory.acquire(second.parent, existing=True)) if second.exists() else nullcontext():
+        paths = (first, second) if second.exists() and not _is_of_another_node(second) else (first,)
+        with closing(Directory.acquire(second.parent, existing=True)) if second in paths else nullcontext():
             history: list[Recorded] = []
-            stored = _merged([_read(path, directory, history) for path in (first, second) if path.exists()])
+            stored = _merged([_read(path, directory, history) for path in paths])
             _keep_copy(first)
             _replace(first, stored, sorted(history, key=lambda line: line.at_ms))
     if second.exists() and _is_earlier(second):
         _retire(second)
+
+
+def _is_of_another_node(second: Path) -> bool:
+    """Whether a node for IPv6 alone has migrated it (`Config.of_family`)."""
+    with opened(second) as db:
+        return schema.is_ours(db)
 
 
 def _is_earlier(path: Path) -> bool:
