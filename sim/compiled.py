@@ -1,4 +1,4 @@
-"""Compiles a copy of the core and the simulator with mypyc: the same digests, about 1.7 times as fast.
+"""Compiles a copy of the core and the simulator with mypyc: it is faster, and has the same digests.
 
 It is for long campaigns, needs a C compiler and takes some minutes. No release contains compiled code.
 """
@@ -32,8 +32,8 @@ CORE = ("loop", "network", "host", "disk", "cluster", "trace", "marks", "workloa
 SIMULATOR = (*CORE, "features/world", "gateways", "strangers", "unlucky")
 """Classes of these modules are subclassed only within them, as mypyc demands."""
 OF_FEATURES = ("sim/features/*/daemon.py", "sim/features/*/mixed.py")
-DERIVED = re.compile(r"^class \w+\((Part|Users|GroupPlans|Survey)\b", re.MULTILINE)
-"""Finds the rules of features. They must be compiled too, as they derive from compiled classes of the core."""
+DERIVED = re.compile(r"^class \w+\((Part|Users|GroupPlans|Survey|Checker)\b", re.MULTILINE)
+"""Finds the rules and checkers of features. They must be compiled too, as they derive from compiled classes."""
 
 
 def build(directory: Path) -> None:
@@ -60,6 +60,6 @@ def _modules(directory: Path) -> list[str]:
     found = [*SINGLE, *(f"sim/{name}.py" for name in SIMULATOR)]
     for pattern in (*(f"{package}/*.py" for package in PACKAGES), *OF_FEATURES):
         found += [str(path.relative_to(directory)) for path in sorted(directory.glob(pattern))]
-    of_features = sorted(directory.glob("ringipam/features/*/*.py"))
+    of_features = sorted(directory.glob("*/features/*/*.py"))
     found += [str(path.relative_to(directory)) for path in of_features if DERIVED.search(path.read_text())]
-    return [path for path in found if not path.endswith("__init__.py")]
+    return [path for path in dict.fromkeys(found) if not path.endswith("__init__.py")]

@@ -72,6 +72,7 @@ OTHERS = {
     "NobodyGetsTheAddressOfADevice",
     "RecoverySparesTheLiving",
     "RecoveryKeepsWhatWasTold",
+    "RunningHardwareKeepsItsAddress",
 }
 """Checkers that only some runs have."""
 
