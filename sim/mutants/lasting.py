@@ -92,6 +92,11 @@ MUTANTS = (
         Edit(Confirmations.asked, "replace(known.lease, lease=message.lease)", "known.lease"),
     ),
     _mutant(
+        "confirmation-joins-an-earlier-one",
+        "A late release ends a lease that its holder has asked for again while another request was running.",
+        Edit(Confirmations._decide, "task.is_for_holder or ", ""),
+    ),
+    _mutant(
         "old-answer-confirms",
         "A user is told of a lease that has ended, as the owner repeats an earlier answer.",
         Edit(Confirmations.answered, ", task.against_done(self.register.at(task.lease.at))", ""),

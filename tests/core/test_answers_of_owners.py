@@ -65,3 +65,16 @@ def test_a_repeated_answer_does_not_confirm_an_address_that_was_released_since(w
     world.run_for(8_000)
 
     assert "was released meanwhile" in str(request.answer)
+
+
+def test_a_late_release_does_not_end_a_lease_that_was_asked_for_during_another_confirmation(world: World) -> None:
+    for host, late_ms in ("h2", 5_500), ("h3", 4_600), ("h4", 4_600):
+        world.network.clog(host, "h1", world.loop.now + late_ms)
+    world.ask("h1", ANN)
+    world.run_for(100)
+    assert "not confirmed" in str(answer(world, "h2", Release(ANN.id)))
+
+    lease = leased(answer(world, "h1", ANN))
+
+    world.run_for(15_000)
+    assert world.hosts["h1"].disk.durable.register[lease.at].held

@@ -189,7 +189,8 @@ class Confirmations(Part):
                 self.register.note_only_here(address)
             known = known._replace(lease=known.lease.changed({**task.wanted, **withheld}))
         # A repeated confirmation is a new change, so that no earlier request can release the lease any more.
-        again = task.change is None and not task.release and all(other.change != known for other in self._tasks)
+        is_new = task.change is None and not task.release
+        again = is_new and (task.is_for_holder or all(other.change != known for other in self._tasks))
         if again or known.claim != claim or known.lease != self.register.changes[address].lease:
             self.register.put(known._replace(claim=claim, number=known.number + 1))
             if self._stopped.pop(address, None) == known.number and task.release:

@@ -6,7 +6,7 @@ A machine's address is given to one interface at a time: before another one gets
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from functools import partial
 
 from msgspec.structs import replace
@@ -168,7 +168,7 @@ class Lasting(Part):
 
         self.check_servers(held)
         self._releases.add(request, verb)
-        self.end(held or released, done, request)
+        self.end(held or released, done, request, lambda: request in self._releases.open)
 
     def check_servers(self, leases: Iterable[Lease]) -> None:
         """Raise an error if a DHCP server may go on offering one of these addresses, as it cannot be reached."""
@@ -179,13 +179,18 @@ class Lasting(Part):
                     f" {GONE_OR_BACK}"
                 )
 
-    def end(self, leases: Sequence[Lease], done: OnResult, request: int = 0) -> None:
-        """Release leases for the user's `request`. Calls `done` once all are confirmed, with the first error if any."""
+    def end(
+        self, leases: Sequence[Lease], done: OnResult, request: int = 0, is_wanted: Callable[[], bool] = lambda: True
+    ) -> None:
+        """Release leases for the user's `request`. Calls `done` once all are confirmed, with the first error if any.
+
+        The last step begins only if it still `is_wanted`: the holder may ask again once the caller has gone (S29).
+        """
         after = after_all(len(leases), done)
         for lease in leases:
-            self._end(lease, after, request)
+            self._end(lease, after, request, is_wanted)
 
-    def _end(self, lease: Lease, on_result: OnResult, request: int) -> None:
+    def _end(self, lease: Lease, on_result: OnResult, request: int, is_wanted: Callable[[], bool]) -> None:
         """First, all DHCP servers stop offering the address (S30). If that fails, its holder keeps the address."""
         due_ms = self.effects.now + RELEASE_MS
         known = self.register.at(lease.at)
@@ -197,7 +202,7 @@ class Lasting(Part):
             on_result(error)
 
         def release(error: RingIpamError | None = None) -> None:
-            if error is None and (not request or request in self._releases.open):
+            if error is None and is_wanted():
                 self._confirmations.end(lease, due_ms, ended, request)
             else:
                 ended(error or NotReadyError("its caller has gone"))

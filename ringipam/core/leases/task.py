@@ -48,6 +48,11 @@ class Task:
         return self.labels.get(MAC_LABEL) == ""
 
     @property
+    def is_for_holder(self) -> bool:
+        """Whether a user, machine or device is told that the lease goes on. A group follows the lease by itself."""
+        return self.labels.get(ENDING) == "" and not self.withdraws and self.lease.class_ != "group"
+
+    @property
     def wanted(self) -> Mapping[str, str]:
         """The labels that the others have to store. A lease is marked before it ends."""
         return {ENDING: "1"} if self.release else self.labels

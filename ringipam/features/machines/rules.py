@@ -117,12 +117,12 @@ class Machines(Part):
         if leases and former is not None and len(had) == 1 and not is_choice:
             before = replace(former, mac=min(had), old_macs=())  # the document can be that of a request that fails too
             _check_size(verb.name, before)
-        if is_choice or not (machine.old_macs and machine == former):
+        if is_stored := is_choice or not (machine.old_macs and machine == former):
             self._store(verb.name, machine)
         if not leases:
             for lease in (one for one in held if one.at in self.register.only_here):
                 self._lasting.note(lease, NO_LABELS, self.effects.now + CHANGE_MS, lambda _: None)
-            self._await_leases(request, verb, self.effects.now + CHANGE_MS)
+            self._await_leases(request, verb, self.effects.now + CHANGE_MS, is_stored)
             return
 
         def done(error: RingIpamError | None) -> None:
@@ -140,20 +140,23 @@ class Machines(Part):
         for lease in leases:
             self._lasting.confirm(lease, self.effects.now + CHANGE_MS, after)
 
-    def _await_leases(self, request: int, verb: PutMachine, due_ms: int) -> None:
+    def _await_leases(self, request: int, verb: PutMachine, due_ms: int, is_stored: bool) -> None:
         """A repetition succeeds only once the first request, which can still be undone, has changed the leases.
 
         Other members must have stored that, or it could end with this host (S29).
         """
         leases = self._lasting.of(machine_id(verb.name))
-        if _macs(leases) <= {verb.mac} and self.register.only_here.isdisjoint(one.at for one in leases):
-            self.effects.reply(request, None)
-        elif self._is_overtaken(verb):
+        if self._is_overtaken(verb):
             self.effects.reply(request, _overtaken(verb))
+        elif _macs(leases) <= {verb.mac} and self.register.only_here.isdisjoint(one.at for one in leases):
+            if not is_stored and self.shared.mac_of(machine_id(verb.name)) == verb.mac:
+                # Without a version of its own, an earlier change that this host has not heard of would replace it.
+                self._store(verb.name, self._known(verb.name))
+            self.effects.reply(request, None)
         elif self.effects.now >= due_ms:
             self.effects.reply(request, _unconfirmed(verb))
         else:
-            self.timers.new(partial(self._await_leases, request, verb, due_ms)).after(CHECK_MS)
+            self.timers.new(partial(self._await_leases, request, verb, due_ms, is_stored)).after(CHECK_MS)
 
     def _check_put(self, verb: PutMachine, former: Machine | None) -> None:
         holder = machine_id(verb.name)
@@ -249,7 +252,7 @@ class Machines(Part):
 
         def unmarked(error: RingIpamError | None) -> None:
             if error is None and request in self._removals.open:
-                self._lasting.end(leases, done)
+                self._lasting.end(leases, done, is_wanted=lambda: request in self._removals.open)
             else:  # the machine may have been told its address again
                 done(error or NotReadyError("its caller has gone"))
 

@@ -356,3 +356,38 @@ def test_the_old_hardware_stays_after_an_unconfirmed_change_once_its_address_is_
     world.network.mend_all()
     world.restart("h3")
     assert not world.run_until(lambda: hardware(world) != [MAC], 40_000)
+
+
+def test_it_also_stays_if_that_is_asked_on_a_host_that_has_missed_half_of_the_change_before(world: World) -> None:
+    address = leased(answer(world, "h1", ADDRESS)).at
+    world.run_for(5_000)
+    world.ask("h1", PutMachine("m1", OTHER))
+    assert world.run_until(lambda: not world.hosts["h4"].disk.durable.register[address].lease.mac, 2_000)
+    world.crash("h4")
+    world.run_for(30_000)
+    world.network.cut_between(["h3", "h4"], ["h1", "h2"])
+    world.ask("h3", PutMachine("m1", THIRD))
+    world.run_for(1_000)
+    world.crash("h3")
+    world.restart("h4")
+    world.loop.after(1_000, world.network.mend_all)
+
+    assert answer(world, "h4", PutMachine("m1", OTHER)) is None
+    leased(answer(world, "h4", ADDRESS))
+
+    world.restart("h3")
+    assert not world.run_until(lambda: hardware(world) != [OTHER], 40_000)
+
+
+def test_an_interrupted_removal_does_not_end_an_address_that_was_confirmed_since(world: World) -> None:
+    leased(answer(world, "h1", ADDRESS))
+    world.run_for(5_000)
+    world.network.clog("h2", "h1", world.loop.now + 3_000)
+    removal = world.ask("h2", RemoveMachine("m1"))
+    world.run_for(1_000)
+    world.cancel(removal)
+
+    leased(answer(world, "h1", ADDRESS))
+
+    world.run_for(30_000)
+    assert hardware(world) == [MAC]
