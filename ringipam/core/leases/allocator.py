@@ -184,12 +184,16 @@ class Allocator(Part):
         if request not in self._unconfirmed.open:
             return
         lease = self.register.at(answer.lease.at) or answer.lease
-        if error is None:
+        if error is None and lease.class_ == "machine" and self._servers.is_contested(lease, answer.lease):
+            text = f"{lease.hardware} has got {lease.address} of {lease.id} meanwhile: see `ringipam machine list`"
+            self._unconfirmed.answer(request, NotReadyError(text))
+        elif error is None:
             unreached = tuple(map(name_of, self._servers.unreached(lease)))
             self._unconfirmed.answer(request, Leased(as_claimed(lease), answer.new, unreached))
         elif answer.new and self._servers.is_served(lease) and not self._lasting.was_told(lease):
             # The machine cannot get the address.
-            self._lasting.end([lease], partial(self._undone, request, lease, error))
+            undone = partial(self._undone, request, lease, error)
+            self._lasting.end([lease], undone, is_wanted=lambda: not self._lasting.was_told(lease))
         else:
             self._unconfirmed.answer(request, error)
 

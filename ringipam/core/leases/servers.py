@@ -58,6 +58,11 @@ class Servers(Part):
         leases = (one for one in self.register.of(machine_id(name)) if self.shared.as_here(one).id == one.id)
         return self.shared.macs_of(name).union(filter(None, map(self.shared.mac_for, leases)))
 
+    def is_contested(self, lease: Lease, before: Lease) -> bool:
+        """Whether a lease has got other hardware during a request whose caller may mean the former one (S30)."""
+        name = lease.id.removeprefix("machine:")
+        return lease.hardware != before.hardware and before.hardware in self.shared.macs_of(name)
+
     def check_unique(self, name: str) -> None:
         """Raise an error if two machines got one name at once. Nobody can tell which one a request means (S30)."""
         if len(macs := self.hardware(name)) > 1:

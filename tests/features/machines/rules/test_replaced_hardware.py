@@ -391,3 +391,33 @@ def test_an_interrupted_removal_does_not_end_an_address_that_was_confirmed_since
 
     world.run_for(30_000)
     assert hardware(world) == [MAC]
+
+
+def test_the_address_is_not_confirmed_for_the_old_hardware_if_the_new_one_turns_out_to_have_it(world: World) -> None:
+    leased(answer(world, "h1", ADDRESS))
+    world.run_for(5_000)
+    world.crash("h3")
+    world.run_for(15_000)
+    assert answer(world, "h1", PutMachine("m1", OTHER)) is None
+    world.restart("h3")
+
+    assert answer(world, "h3", PutMachine("m1", MAC)) is None
+
+    assert "see `ringipam machine list`" in str(answer(world, "h3", ADDRESS))
+
+
+def test_the_undoing_of_a_failed_request_spares_an_address_that_a_later_one_was_told(
+    world: World, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("sim.features.machines.daemon.SLOWEST_MS", 20)
+    world.network.cut_between(["h1"], ["h2", "h3", "h4"])
+    first = world.ask("h1", AddressMachine("m1", "metal", 10_000))
+    world.run_for(10_100)
+    world.network.mend_all()
+    assert world.run_until(lambda: not world.hosts["h1"].peer.lasting.obstacle(), 4_000)
+
+    leased(answer(world, "h1", ADDRESS))
+
+    world.run_for(20_000)
+    assert isinstance(first.answer, NotReadyError)
+    assert hardware(world) == [MAC]
