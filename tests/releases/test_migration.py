@@ -134,6 +134,9 @@ async def test_a_node_for_ipv4_alone_does_not_take_the_ring_of_ipv6(release: Rel
         found = [lease.lease for node in (first, second) for lease in await node.leases()]
 
     assert sorted(found) == sorted(one["lease"] for one in release.expected["h1"]["leases"])
+    with pytest.raises(StoreError, match="a node for each family"):
+        async with open_node(config):
+            pass
 
 
 # ── interruptions ────────────────────────────────────────────────────────────────────────────────

@@ -52,14 +52,16 @@ EARLIER = {
 
 
 def check_second(config: Config) -> None:
-    """Raise StoreError if `migrate` would take a ring of IPv6 that this configuration has not used.
+    """Raise StoreError if the data directory has a ring of IPv6 that this configuration has not used.
 
     Its data can be outdated, or those of another node, and then its addresses would have two owners.
     """
     first, second = config.data_dir / DATABASE, config.data_dir / SECOND / DATABASE
     with suppress(OSError, *ERRORS):  # `migrate` reports it
-        is_unused = {one.family for one in config.ranges} == {4} and first.exists() and second.exists()
-        if is_unused and _is_earlier(first) and _is_earlier(second):
+        families = {one.family for one in config.ranges} if first.exists() and second.exists() else set()
+        if 6 in families and _is_of_another_node(second):
+            raise StoreError(f"{second.parent} belongs to a node for IPv6 alone: go on with a node for each family")
+        if families == {4} and _is_earlier(first) and _is_earlier(second):
             raise StoreError(
                 f"{second.parent} has IPv6 data of the first release, and no IPv6 range is configured. If this host"
                 " has used them until now, give --iprange6 as before, or in a program with a node for each family, open"

@@ -574,7 +574,7 @@ def test_a_machine_is_not_there_already_if_other_hardware_has_its_lease(tmp_path
     ("more", "gateway"),
     [
         ({}, "10.35.0.1"),
-        ({"IPRange": "10.35.0.64/26"}, "10.35.0.64"),
+        ({"IPRange": "10.35.0.69/26"}, "10.35.0.64"),
         ({"AuxiliaryAddresses": {"r": "10.35.0.1"}}, None),
     ],
 )

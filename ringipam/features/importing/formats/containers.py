@@ -6,7 +6,7 @@ from msgspec import Struct, field
 
 from ringipam.features.importing.formats.running import Running
 from ringipam.features.importing.found import Choices, Entry, Found, Subnet, parse_json
-from ringipam.model.address import Cidr, address_text, parse_cidr, parse_interface
+from ringipam.model.address import Cidr, address_text, enclosing, parse_cidr, parse_interface
 from ringipam.model.lease import CONTAINER_ID_LENGTH, EXPOSED, SHORT_ID_LENGTH, STATIC
 
 OWNED = "`curl http://127.0.0.1:6784/ip`"
@@ -98,7 +98,7 @@ def read_docker(text: str, name: str, found: Found, _: Choices) -> None:
 
 def _unnamed_gateway(subnet: Cidr, config: _Range, network: _Network) -> str:
     """Docker takes the first address that it can issue, and may not show that. If that has a holder, there is none."""
-    first = max(subnet.start + 1, parse_cidr(config.part).start if config.part else 0)
+    first = max(subnet.start + 1, enclosing(*parse_interface(config.part)).start if config.part else 0)
     held = [f"{text}/{subnet.prefix_len}" for text in (config.auxiliary_addresses or {}).values()]
     held += (text for one in (network.containers or {}).values() for text in (one.ipv4, one.ipv6) if text)
     is_free = first in subnet.issuable and all(parse_interface(text)[0] != first for text in held)
