@@ -58,13 +58,13 @@ def check_second(config: Config) -> None:
     """
     first, second = config.data_dir / DATABASE, config.data_dir / SECOND / DATABASE
     with suppress(OSError, *ERRORS):  # `migrate` reports it
-        families = {one.family for one in config.ranges} if first.exists() and second.exists() else set()
+        families = {one.family for one in config.ranges} if second.exists() else set()
         if 6 in families and _is_of_another_node(second):
             raise StoreError(f"{second.parent} belongs to a node for IPv6 alone: go on with a node for each family")
-        if families == {4} and _is_earlier(first) and _is_earlier(second):
+        if families == {4} and first.exists() and _is_earlier(first) and _is_earlier(second):
             raise StoreError(
                 f"{second.parent} has IPv6 data of the first release, and no IPv6 range is configured. If this host"
-                " has used them until now, give --iprange6 as before, or in a program with a node for each family, open"
+                " has used them until now, give --iprange6 as before, or if all hosts have a node for each family, open"
                 " that of IPv6 first. Otherwise move that directory away"
             )
 
