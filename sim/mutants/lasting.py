@@ -5,6 +5,7 @@ from __future__ import annotations
 from functools import partial
 
 from ringipam.core.leases.confirmations import Confirmations
+from ringipam.core.leases.lasting import Lasting
 from ringipam.core.leases.register import Register
 from ringipam.core.members.leaving import Leaving
 from ringipam.core.members.pledges import Pledges
@@ -94,7 +95,12 @@ MUTANTS = (
     _mutant(
         "confirmation-joins-an-earlier-one",
         "A late release ends a lease that its holder has asked for again while another request was running.",
-        Edit(Confirmations._decide, "task.is_for_holder or ", ""),
+        Edit(Confirmations._decide, "and task.keeps_lease", "and False"),
+    ),
+    _mutant(
+        "release-outlives-its-caller",
+        "The removal of a machine goes on without its caller, and ends a lease that was confirmed since.",
+        Edit(Lasting._end, " and is_wanted()", ""),
     ),
     _mutant(
         "old-answer-confirms",

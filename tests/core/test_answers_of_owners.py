@@ -78,3 +78,15 @@ def test_a_late_release_does_not_end_a_lease_that_was_asked_for_during_another_c
 
     world.run_for(15_000)
     assert world.hosts["h1"].disk.durable.register[lease.at].held
+
+
+def test_requests_for_one_user_that_overlap_all_succeed(world: World) -> None:
+    for other in "h2", "h3", "h4":
+        world.network.slow("h1", other, 300)
+    requests = []
+    for _ in range(80):
+        requests.append(world.ask("h2", ANN))
+        world.run_for(150)
+    world.run_for(1_500)
+
+    assert all(isinstance(one.answer, Leased) for one in requests)

@@ -190,13 +190,14 @@ class Confirmations(Part):
             known = known._replace(lease=known.lease.changed({**task.wanted, **withheld}))
         # A repeated confirmation is a new change, so that no earlier request can release the lease any more.
         is_new = task.change is None and not task.release
-        again = is_new and (task.is_for_holder or all(other.change != known for other in self._tasks))
-        if again or known.claim != claim or known.lease != self.register.changes[address].lease:
+        again = is_new and all(other.change != known for other in self._tasks)
+        if is_changed := again or known.claim != claim or known.lease != self.register.changes[address].lease:
             self.register.put(known._replace(claim=claim, number=known.number + 1))
             if self._stopped.pop(address, None) == known.number and task.release:
                 self._stopped[address] = known.number + 1  # a second release may join this one
             known = self.register.changes[address]
         if task.change != known:
+            task.has_joined = is_new and not is_changed and task.keeps_lease
             task.change, task.number, task.ask_ms = known, 0, self.effects.now
             task.confirmed.clear()
             task.refused.clear()
@@ -225,7 +226,9 @@ class Confirmations(Part):
         begins = is_stored and self.register.note_copied(address)
         if change.held and not task.release and self._servers.lacks_server(change.lease):
             is_stored = False
-        if is_stored and not unready:
+        if is_stored and not unready and task.has_joined:
+            self._renew(change)
+        elif is_stored and not unready:
             if ends:
                 self._free(change)
             self._finish(task)
@@ -240,11 +243,20 @@ class Confirmations(Part):
             ]
             known, machine = _hash(self._must_stop([change])), self.shared.of_machine(change.lease)
             self._ask(task, missing, lambda number: StoreLasting(number, segments, (change,), known, machine))
-            for peer in members:
-                if peer not in witnessed:
-                    self._donor.request_witness(peer)
+            for peer in (one for one in members if one not in witnessed):
+                self._donor.request_witness(peer)
             if self.me in unready and address not in self.register.only_here:
                 self._when_done_here([change], partial(self._done_here, task, change))
+
+    def _renew(self, change: Registration) -> None:
+        """Confirm a lease once more for the requests that have joined this change, as a late release can name it (S29).
+
+        With a new change for each of them, requests that follow each other closely would never end.
+        """
+        self.register.put(change._replace(number=change.number + 1))
+        for task in [task for task in self._tasks if task.change == change]:
+            if task in self._tasks:
+                self._advance(task)
 
     def _must_stop(self, changes: Sequence[Registration]) -> tuple[str, ...]:
         """The members that have to confirm these changes, as far as this host knows them."""

@@ -36,6 +36,8 @@ class Task:
     """Why the owner has refused the last attempt."""
     change: Registration | None = None
     """What other members have to store, once this host has decided."""
+    has_joined: bool = False
+    """Whether it `keeps_lease`, and another task had made that change before this one came."""
     confirmed: set[str] = field(default_factory=set)
     refused: dict[str, str] = field(default_factory=dict)
     """Host → why it did not confirm."""
@@ -48,8 +50,8 @@ class Task:
         return self.labels.get(MAC_LABEL) == ""
 
     @property
-    def is_for_holder(self) -> bool:
-        """Whether a user, machine or device is told that the lease goes on. A group follows the lease by itself."""
+    def keeps_lease(self) -> bool:
+        """Whether no earlier release may end the lease afterwards. A group follows its lease by itself."""
         return self.labels.get(ENDING) == "" and not self.withdraws and self.lease.class_ != "group"
 
     @property

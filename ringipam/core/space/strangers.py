@@ -167,7 +167,7 @@ class Strangers:
         near, members, ranges = self._networks().cidrs, self._members, self._ranges
         here = self.own, self.own_in_blocks
         key = self._shared.needs_changes, members.standings, self._effects.now // HOUR_MS, near, ranges.all, here
-        if key != self._needed_for or (self._lent and self._has_lent_changed()):
+        if key != self._needed_for or (self._lent and self._compare_lent()):
             self._needed_for = key
             lent = (at for needs in self._shared.needs.values() for at, use in needs.items() if use == LENT)
             self._lent = {at: self._register.at(at) is None for at in lent}
@@ -190,7 +190,8 @@ class Strangers:
                 self._needed |= dict.fromkeys(own, Need(name_of(peer), OWN))
             self._spans = tuple(to_ranges(sorted({*self._needed, *self.own_in_blocks})))
 
-    def _has_lent_changed(self) -> bool:
+    def _compare_lent(self) -> bool:
+        """Compare `_lent` with the register, once for each of its changes. Returns whether they differ."""
         is_news, self._lent_for = self._lent_for != self._register.puts, self._register.puts
         return is_news and any(has_ended != (self._register.at(at) is None) for at, has_ended in self._lent.items())
 

@@ -10,6 +10,7 @@ from ringipam.core.members.rejoin import Rejoins
 from ringipam.core.members.shared import SharedDocuments
 from ringipam.core.space.holders import Holders
 from ringipam.core.space.possession import Possession
+from ringipam.core.space.strangers import Strangers
 from ringipam.core.space.use import Use
 from ringipam.features.machines.dhcp import Dhcp
 from ringipam.features.machines.notice import Notice
@@ -65,6 +66,24 @@ MUTANTS = (
 )
 TESTED = (
     *_HARDWARE,
+    caught_by_tests(
+        "S30",
+        "repetition-leaves-no-version",
+        "An unconfirmed change of hardware replaces what an operator has chosen later.",
+        Edit(Machines._await_leases, "if not is_stored and", "if False and"),
+    ),
+    caught_by_tests(
+        "S30",
+        "other-hardware-is-confirmed",
+        "An address is confirmed to an operator who means other hardware than has it.",
+        Edit(Servers.is_contested, "return lease", "return False and lease"),
+    ),
+    caught_by_tests(
+        "S37",
+        "released-while-it-is-on-a-host",
+        "The address of a released user or machine gets a new holder while it is still on a member.",
+        Edit(Strangers.has_told_as_own, "use == LENT", "False"),
+    ),
     caught_by_tests(
         "S30",
         "new-hardware-counts-as-stored",
