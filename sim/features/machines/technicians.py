@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import TYPE_CHECKING
 
+from ringipam.core.durable import Change, PutDocument, PutRegistration
 from ringipam.features.machines.requests import AddressMachine, PutMachine, RemoveMachine
 from ringipam.model.lease import machine_id
 from ringipam.model.machine import MACHINE
@@ -34,6 +35,8 @@ class Technicians(Checker):
         """The hardware that each machine should have."""
         self._added: set[str] = set()
         """The MAC addresses among them for which `machine add` has succeeded."""
+        self._hurried: set[tuple[str, str]] = set()
+        """The hosts and MAC addresses for which `committed` has repeated a command."""
         world.watch(self)
         world.loop.after(since_ms - world.loop.now, self._go_on)
 
@@ -55,6 +58,7 @@ class Technicians(Checker):
     def _replace(self, host: str, number: int) -> None:
         old = self._macs[number]
         self._added.discard(old)
+        self._hurried = {one for one in self._hurried if one[1] != old}
         spares = (mac_of(number, hardware) for hardware in range(SPARE_COMPUTERS))
         mac = self._macs[number] = self._rng.pick([one for one in spares if one != old])
         if self._rng.chance(400) and (other := self._rng.pick(self._hosts())) != host:
@@ -79,18 +83,26 @@ class Technicians(Checker):
         if isinstance(verb, PutMachine) and request.answer is None and verb.mac in {*self._macs.values()} - self._added:
             self._added.add(verb.mac)
             for host in self.world.hosts.values():
-                if host.up and _lags(host, verb.mac):
+                if host.up and any(_lags(host, verb.mac)):
                     self.world.loop.after(self._rng.below(PAUSE_MS), self._repeat, host.name, verb.mac)
+
+    def committed(self, host: Host, changes: tuple[Change, ...]) -> None:
+        """The worst moment: a host has heard of new hardware from the lease or from the machine, and not from both."""
+        if any(isinstance(one, PutRegistration | PutDocument) for one in changes):
+            for mac in sorted(self._added):
+                if (host.name, mac) not in self._hurried and sum(_lags(host, mac)) == 1:
+                    self._hurried.add((host.name, mac))
+                    self.world.loop.after(0, self._repeat, host.name, mac)
 
     def restarted(self, host: Host) -> None:
         for mac in self._macs.values():
-            if _lags(host, mac):
+            if any(_lags(host, mac)):
                 self.world.loop.after(1, self._repeat, host.name, mac)
 
 
-def _lags(host: Host, mac: str) -> bool:
-    """Whether a host has stored other hardware for a machine."""
+def _lags(host: Host, mac: str) -> tuple[bool, bool]:
+    """Whether a host has stored other hardware in the leases of a machine, and whether in its document."""
     name, stored = machine_with(mac), host.disk.durable
     leases = (one.lease for one in stored.register.values() if one.held and one.lease.id == machine_id(name))
     versions = stored.documents.get(f"{MACHINE}{name}", ())
-    return any(lease.mac != mac for lease in leases) or any(mac not in version.content for version in versions)
+    return any(lease.mac != mac for lease in leases), any(mac not in version.content for version in versions)
