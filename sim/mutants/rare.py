@@ -283,6 +283,12 @@ TESTED = (
         Edit(Scopes.contested, " or one in rough or other in rough", ""),
     ),
     caught_by_tests(
+        "S8",
+        "two-routed-leases-count-as-one",
+        "A new range gives an address that two hosts lease by routes to one of them, without a conflict.",
+        Edit(Scopes.contested, "routed.within(*both)", "()"),
+    ),
+    caught_by_tests(
         "S29",
         "rejoins-rely-on-each-other",
         "Three hosts that rejoin at once each rely on the next one, so all forget the ring.",

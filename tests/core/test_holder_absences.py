@@ -231,3 +231,19 @@ def test_nor_is_a_user_between_them_in_conflict_after_the_removal_of_its_former_
     world.run_for(30_000)
 
     assert in_doubt(world, "h1") == []
+
+
+@pytest.mark.parametrize(("stale", "running"), [("h2", "h3"), ("h3", "h2"), ("h1", "h2")])
+def test_an_address_that_two_hosts_lease_by_routes_is_in_conflict_in_a_new_range(stale: str, running: str) -> None:
+    """One of them is down before it can object."""
+    world, network = world_of(checked=False), parse_cidr("10.60.0.0/29")
+    for host in stale, running:
+        leased(world, host, RecordLease("", f"on-{host}", network.start + 2, 29, "container", {TICKET: host}))
+    assert isinstance(answer(world, "h1", AddRange(network, 9_000)), dict)
+    world.crash(running)
+
+    answer(world, stale, Release(f"on-{stale}"))
+
+    world.run_for(45_000)
+    answers = [answer(world, stale, Allocate(f"new-{number}", network, 5_000)) for number in range(network.size)]
+    assert {one.lease.at - network.start for one in answers if isinstance(one, Leased)} == {1, 3, 4, 5, 6}

@@ -176,7 +176,12 @@ class Pledges(Part):
             ask.asked_ms,
             tuple(changes),
             is_rough=len(leased) > RANGES_PER_MESSAGE_MAX,
+            routed=() if ask.targets else covering_ranges(self.routed(ask.start, ask.end), RANGES_PER_MESSAGE_MAX),
         )
+
+    def routed(self, start: int, end: int) -> list[Range]:
+        """The addresses there that this host has leased as unique by routes."""
+        return list(Intervals(one.span for one in self.use.leases_within(start, end) if one.ticket))
 
     def leased_not_possessed(self) -> Intervals:
         """The leased addresses that a takeover may include: those that others own, and suspended ones."""

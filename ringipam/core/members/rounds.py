@@ -267,7 +267,7 @@ class Rounds(Part):
         """Record a member's view, and learn of members and ranges that were unknown here."""
         current = self._current
         self.possession.check_segments(promise.segments)
-        for ranges in (promise.ranges, promise.possessed, promise.leased):
+        for ranges in (promise.ranges, promise.possessed, promise.leased, promise.routed):
             check_ranges(ranges, ALL_ADDRESSES)
         if current is not None and promise.epoch == current.epoch and promise.end <= current.start:
             raise PeerError(f"{member} sent a promise that covers no addresses")
@@ -290,7 +290,7 @@ class Rounds(Part):
             view.possessed.discard(start, end)
         for start, end in promise.possessed:
             view.possessed.add(start, end)
-        view.leased, view.is_rough = promise.leased, promise.is_rough
+        view.leased, view.is_rough, view.routed = promise.leased, promise.is_rough, promise.routed
         self.possession.join(promise.segments, member)
         self.use.learn_lasting(promise.lasting)
         if self._scopes.ranges_to_ask(current) != current.asked_ranges:

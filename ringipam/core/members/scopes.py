@@ -25,6 +25,7 @@ class MemberView:
     """Addresses that it leases and does not own, or that are suspended there."""
     is_rough: bool = False
     """`leased` also covers addresses between the leases."""
+    routed: tuple[Range, ...] = ()
 
 
 @dataclass(slots=True)
@@ -140,8 +141,9 @@ class Scopes(Part):
         """The parts of `pieces` that two hosts lease, with these. Each may be down before it can tell the other (S8).
 
         In a new range, several hosts report one holder: a group in mode `available`, or a user of a former ring. So
-        only a rough report counts there, as its host would get an address that it takes for free. In a removal, this
-        peer is the second host if it takes a lasting lease there: that can end before the member has objected.
+        only an address by routes counts there, and a rough report, as its host would get an address that it takes for
+        free. In a removal, this peer is the second host if it takes a lasting lease there: that can end before the
+        member has objected.
         """
         rough = {peer for peer, view in current.views.items() if view.is_rough}
         leased: dict[str, Iterable[Range]] = {peer: view.leased for peer, view in current.views.items()}
@@ -154,10 +156,13 @@ class Scopes(Part):
             for part in parts[peer]
             for lease in self.register.held_within(*part)
         ]
+        routed = Intervals(span for view in current.views.values() for span in view.routed)
+        for span in self.pledges.routed(*current.range.range) if current.range is not None else ():
+            routed.add(*span)
         return beside_lasting + [
-            (Range(*both), (one, other))
+            (Range(*twice), (one, other))
             for one, other in combinations([peer for peer in parts if parts[peer]], 2)
-            if current.range is None or one in rough or other in rough
             for part in parts[one]
             for both in parts[other].within(*part)
+            for twice in ([both] if current.range is None or one in rough or other in rough else routed.within(*both))
         ]

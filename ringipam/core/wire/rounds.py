@@ -64,6 +64,8 @@ class PromiseRemoval(Body):
     """The member's lasting leases in `ranges`. Empty if the coordinator knows the same."""
     is_rough: Added[bool] = False
     """`leased` also has addresses between the leased ones, as there were too many ranges for a message."""
+    routed: Added[Spans] = ()
+    """In a new range: the parts of `leased` that are unique by routes. Another host that reports one has a rival."""
 
 
 @message(32)
