@@ -10,7 +10,7 @@ from holders import answer, in_doubt, leased
 from test_holder_absences import lose_disk
 from test_holder_gateways import look, with_bridge
 
-from ringipam.api.cluster import Apply, Leave, RemovePeers
+from ringipam.api.cluster import AddRange, Apply, Leave, RemovePeers
 from ringipam.api.host import CheckGateway, GatewayAllowed, LookAround
 from ringipam.api.leases import Allocate, AllocateBlock, ClaimAddress, Leased, Release
 from ringipam.api.views import Why
@@ -18,7 +18,7 @@ from ringipam.core.space.needs import OWN
 from ringipam.core.wire.gossip import Rumour
 from ringipam.core.wire.space import Grant
 from ringipam.errors import InUseError, NotReadyError
-from ringipam.model.address import parse_address
+from ringipam.model.address import parse_address, parse_cidr
 from ringipam.model.lease import VIA, gateway_id
 from ringipam.model.plan import Group, Plan, Pool
 from sim.cluster import World
@@ -396,3 +396,13 @@ def test_no_user_gets_a_released_address_that_is_on_two_hosts() -> None:
     answer(world, "h1", Release("user:ann"))
 
     assert "used by h1 and h3" in str(answer(world, "h1", ClaimAddress("user:bob", lease.at, 28, 5_000)))
+
+
+def test_the_rest_of_a_new_gateway_goes_on_when_a_range_is_added_over_it() -> None:
+    (world, _), network = with_bridge(), parse_cidr("10.60.0.0/29")
+    assert isinstance(answer(world, "h3", CheckGateway(network.start + 1)), GatewayAllowed)
+
+    answer(world, "h1", AddRange(network, 9_000))
+
+    answers = [answer(world, "h1", Allocate(f"c{number}", network, 2_000)) for number in range(6)]
+    assert {one.lease.at - network.start for one in answers if isinstance(one, Leased)} == {2, 3, 4, 5, 6}

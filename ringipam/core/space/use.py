@@ -347,6 +347,8 @@ class Use(Gateways):
             if lo < hi and rest_ms:
                 rows(self.space.rest(lo, hi, now + rest_ms, strict=rest.strict))
         self._resume_rests(start, end)
+        for address in among(self._strangers.expected_ms, start, end):  # it was outside the ranges a moment ago (S37)
+            self._rest_strictly(address, address + 1, self._strangers.expected_ms[address])
         self._rest_offered([Range(start, end)])
         for lo, hi in (*self._ranges.excluded.within(start, end), *self._possession.in_conflict.within(start, end)):
             self._withhold(lo, hi)
