@@ -296,6 +296,17 @@ def test_the_host_of_a_deleted_group_is_not_remembered_as_a_stranger(is_heard_fi
 
 
 @pytest.mark.feature("virtual")
+def test_a_group_that_is_added_again_is_searched_for_although_it_was_deleted_before_its_start_was_heard() -> None:
+    network = Network(Solo(), near=())
+    network.solo.peer.shared.change({"searched/web": "majority 192.0.2.50"})
+    assert isinstance(network.answer(Apply(Plan(group={"web": Group(("192.0.2.50/24",))}))), dict)
+
+    network.look({ip("192.0.2.50"): PRINTER})
+
+    assert [one["used_by"] for one in network.answer(ShowConflicts())["conflicts"]] == [PRINTER]
+
+
+@pytest.mark.feature("virtual")
 def test_a_virtual_address_cannot_be_a_hosts_own() -> None:
     network = Network(Solo(), near=())
     network.look(needs={ip("192.0.2.1"): "its own address"})

@@ -73,10 +73,14 @@ class Modes(GroupPlans):
             )
 
     def _gone(self, plan: Plan) -> dict[str, str]:
-        """What to note of the groups that lose an address outside the ranges: others may get it."""
+        """What to note of the groups that lose an address outside the ranges: others may get it.
+
+        That is also noted when a group gets it again, as it may have lost it before its start was heard of.
+        """
         found = {}
-        for name in self.shared.plan.group:
-            stays = {address_text(at) for at, *_ in plan.group[name].placed} if name in plan.group else set()
+        for name in {**self.shared.plan.group, **plan.group}:
+            placed = plan.group[name].placed if name in plan.group else ()
+            stays = {address_text(at) for at, *_ in placed if self.shared.group_at.get(at) == name}
             mode, *had = self.strangers.searched(name) or [""]
             if lost := [address for address in had if address not in stays]:
                 left = [address for address in had if address in stays]
