@@ -14,6 +14,7 @@ from ringipam.core.part import Part, Verbs
 from ringipam.core.peer import Peer
 from ringipam.core.state import State
 from ringipam.core.waiting import Waiting
+from ringipam.core.wire.members import Standing
 from ringipam.errors import NotFoundError, NotReadyError, OutOfRangeError, RequestError
 from ringipam.features.by_routes.requests import ContestedError, LeaseChecked, RecordLease, is_on_container
 from ringipam.model.address import enclosing, to_address
@@ -71,6 +72,8 @@ class Records(Part):
 
     def _record_new(self, request: int, verb: RecordLease) -> None:
         """Store the lease of an address that has no holder here, unless something else uses it or is about to."""
+        if verb.is_new and self.members.me.standing is Standing.LEAVING:  # `leave` has found no holder here
+            raise NotReadyError("nothing was issued: this host is leaving the ring")
         is_searching = verb.dry_run and verb.is_new and self.use.must_search(verb.address, verb.address + 1)
         if verb.is_new and self.history.unconfirmed and not self.history.fenced:  # an old disk can lack a range
             if not (verb.dry_run or self.history.hold_passes):

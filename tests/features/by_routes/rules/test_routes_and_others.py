@@ -24,7 +24,7 @@ from test_holder_routes import (
 )
 from test_replicas import leases_on
 
-from ringipam.api.cluster import Apply
+from ringipam.api.cluster import Apply, Leave
 from ringipam.api.leases import Allocate, AllocateAll, ClaimAddress, LeaseList, Release
 from ringipam.api.request import Answer, Verb
 from ringipam.api.views import ShowStatus
@@ -535,3 +535,15 @@ def test_an_address_without_an_id_is_published_again_after_a_reboot() -> None:
             assert ADDRESS in asker.holdings.leased
 
     in_own_network(play)
+
+
+def test_a_host_that_is_leaving_gives_no_new_container_an_address() -> None:
+    world = World(checked=False)
+    leased(answer(world, "h1", Allocate("first", None, 20_000)))
+    world.run_for(5_000)
+    world.crash("h3")
+    assert "it goes on" in str(answer(world, "h2", Leave(1_000)))
+
+    refusal = answer(world, "h2", RecordLease("", "web", ADDRESS, 25, "container", {TICKET: "1"}, is_new=True))
+
+    assert "is leaving" in str(refusal)
