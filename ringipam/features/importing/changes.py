@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from collections import Counter
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
@@ -13,6 +13,7 @@ from sortedcontainers import SortedDict
 from ringipam.errors import RequestError
 from ringipam.features.importing.found import Choices, Entry, Found, FoundGroup, Remark, Subnet, as_name
 from ringipam.features.importing.requests import Claim, NewMachine
+from ringipam.features.importing.subnets import Subnets
 from ringipam.model.address import Cidr, address_text, enclosing, family_of, parse_address, parse_interface
 from ringipam.model.attachment import BOOT, NETNS_ID, NETWORK
 from ringipam.model.lease import (
@@ -84,20 +85,6 @@ class Changes:
 
     def __bool__(self) -> bool:
         return bool(self.pools or self.machines or self.steps or self.groups)
-
-
-class Subnets:
-    """Finds the subnets that contain an address, in a time that does not depend on their number."""
-
-    def __init__(self, subnets: Iterable[Cidr]) -> None:
-        self._all = set(subnets)
-        self._lens = sorted({(one.family, one.prefix_len) for one in self._all}, reverse=True)
-
-    def of(self, address: int) -> list[Cidr]:
-        """The smallest comes first."""
-        family = family_of(address)
-        around = (enclosing(address, length) for its_family, length in self._lens if its_family == family)
-        return [one for one in around if one in self._all]
 
 
 def with_entries(plan: Mapping[str, Any], pools: Mapping[str, Any], groups: Mapping[str, Any]) -> dict[str, Any]:

@@ -24,9 +24,10 @@ from tqdm import tqdm
 from ringipam.api.leases import LeaseList, Leases
 from ringipam.core.settings import name_of
 from ringipam.errors import DaemonUnreachableError, RequestError, RingIpamError
-from ringipam.features.importing.changes import Changes, Cluster, Subnets, with_entries
+from ringipam.features.importing.changes import Changes, Cluster, with_entries
 from ringipam.features.importing.found import Remark
 from ringipam.features.importing.requests import MadeLease
+from ringipam.features.importing.subnets import Subnets
 from ringipam.model.address import parse_address, parse_cidr
 from ringipam.model.lease import ANONYMOUS, BLOCK, LASTING, Lease, is_nameless
 from ringipam.terminal.output import of_both_families, warn
