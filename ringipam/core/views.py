@@ -223,6 +223,13 @@ class Views(Part):
             elif coordinator != self.me:
                 names = ", ".join(map(name_of, pledge.targets))
                 found.append(f"bound to the removal of {names} by {coordinator}: if that host is dead, remove it too")
+        found += [
+            f"{name_of(coordinator)} may have removed {name_of(target)}, which has run since: start"
+            f" {name_of(coordinator)} only while all other hosts are running"
+            for coordinator, pledge in members.awaited.items()
+            for target in pledge.targets
+            if not (members.gone(coordinator) or members.gone(target) or members.is_fenced_off(target))
+        ]
         if carried := len(self._disputes.carried()):
             found.append(
                 f"{carried} addresses that are leased here belong to other hosts. This host asks for them, and until"

@@ -14,7 +14,7 @@ from test_replicas import answer, lease_of, world_of
 
 from ringipam.api.cluster import Leave, RemovePeers, Resolve
 from ringipam.api.leases import Allocate, ClaimAddress, Leased, LeaseList, Leases, Release
-from ringipam.api.views import ShowConflicts, Why
+from ringipam.api.views import ShowConflicts, ShowStatus, Why
 from ringipam.core.durable import Stored
 from ringipam.core.effects import Effects
 from ringipam.core.leases.register import Register
@@ -314,9 +314,11 @@ def test_a_member_that_agreed_to_a_removal_confirms_nothing_for_the_target() -> 
 
     assert isinstance(refused, NotReadyError), refused
     assert world.hosts["h3"].disk.durable.awaited or world.hosts["h3"].disk.durable.pledges
+    assert "h2 may have removed h1" in str(answer(world, "h3", ShowStatus())["warnings"])
     world.heal()
     world.restart("h2")
     world.run_for(15_000)
+    assert "may have removed" not in str(answer(world, "h3", ShowStatus())["warnings"])
     assert address_of(world, "h1") == lease
 
 
