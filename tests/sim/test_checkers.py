@@ -9,6 +9,7 @@ import pytest
 
 import sim.cluster
 import sim.run
+from ringipam.api.cluster import Prime
 from ringipam.core.durable import Change, Conflict, DropConflict, PutConflict, PutMeta
 from ringipam.core.leases.confirmations import Confirmations
 from ringipam.core.members.commits import CommitHistory
@@ -18,6 +19,7 @@ from ringipam.core.space.disputes import Disputes
 from ringipam.core.space.donor import Donor
 from ringipam.core.space.possession import Possession
 from ringipam.core.wire.space import Dispute, Disputed
+from ringipam.model.address import Range
 from sim.checkers import Checker, all_checkers
 from sim.checkers.agreement import OneRingIsFormed
 from sim.checkers.answers import EveryRequestAnswered
@@ -220,13 +222,18 @@ def test_what_a_claim_leaves_of_a_conflict_is_no_new_one() -> None:
             checker.changed(host, None, [], changes)
 
 
-@pytest.mark.parametrize(
-    ("seed", "hosts"),
-    [(2512496, 5), (2510893, 4)],
-    ids=["hosts with few free addresses", "owners that are off"],
-)
-def test_ranges_that_their_owner_may_not_give_away_are_allowed_for(seed: int, hosts: int) -> None:
-    assert run(Plan(seed, hosts, faults="careful")).violation is None
+def test_ranges_whose_owner_is_off_are_allowed_for() -> None:
+    assert run(Plan(2510893, 4, faults="careful")).violation is None
+
+
+@pytest.mark.parametrize(("whole", "stays"), [("10.0.0.0/27", True), ("10.0.0.0/24", False)])
+def test_ranges_of_a_host_with_few_free_addresses_are_allowed_for(whole: str, stays: bool) -> None:
+    world = World(hosts=1, address_range=whole, init="consensus=1")
+    world.ask("h1", Prime(10_000))
+    world.run_for(10_000)
+    start = world.address_range.start
+
+    assert RingStaysSmall(world)._stays(Range(start + 4, start + 8), world.hosts["h1"].peer) is stays
 
 
 def test_no_checker_is_left_out() -> None:
