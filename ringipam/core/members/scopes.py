@@ -156,9 +156,8 @@ class Scopes(Part):
             for part in parts[peer]
             for lease in self.register.held_within(*part)
         ]
-        routed = Intervals(span for view in current.views.values() for span in view.routed)
-        for span in self.pledges.routed(*current.range.range) if current.range is not None else ():
-            routed.add(*span)
+        own = self.pledges.routed(*current.range.range) if current.range is not None else ()
+        routed = Intervals([*own, *(span for view in current.views.values() for span in view.routed)])
         return beside_lasting + [
             (Range(*twice), (one, other))
             for one, other in combinations([peer for peer in parts if parts[peer]], 2)

@@ -65,7 +65,7 @@ class PromiseRemoval(Body):
     is_rough: Added[bool] = False
     """`leased` also has addresses between the leased ones, as there were too many ranges for a message."""
     routed: Added[Spans] = ()
-    """In a new range: the parts of `leased` that are unique by routes. Another host that reports one has a rival."""
+    """If a range is added: the addresses that the member has by routes. Like `leased`, it can have further ones."""
 
 
 @message(32)

@@ -42,6 +42,14 @@ def hardware(world: World, name: str = "m1") -> list[str]:
     return [lease.mac for lease in world.hosts["h1"].peer.state.register.of(f"machine:{name}")]
 
 
+def stop_h3_after_the_address(world: World) -> None:
+    """m1 gets an address of h1. h3 hears of that, and misses what follows."""
+    leased(answer(world, "h1", ADDRESS))
+    world.run_for(5_000)
+    world.crash("h3")
+    world.run_for(15_000)
+
+
 def test_a_host_that_knows_only_the_old_hardware_does_not_give_it_the_address(world: World) -> None:
     world.network.unsaid = DOCUMENTS
     answer(world, "h1", PutMachine("m1", OTHER))
@@ -129,10 +137,7 @@ def test_status_names_a_machine_that_came_from_another_ring_with_its_old_hardwar
 
 
 def test_a_failed_change_on_a_host_that_was_down_does_not_bring_removed_hardware_back(world: World) -> None:
-    leased(answer(world, "h1", ADDRESS))
-    world.run_for(5_000)
-    world.crash("h3")
-    world.run_for(15_000)
+    stop_h3_after_the_address(world)
     for verb in RemoveMachine("m1"), PutMachine("m1", OTHER), ADDRESS:
         answer(world, "h1", verb)
     world.restart("h3")
@@ -304,10 +309,7 @@ def test_a_confirmed_change_is_repeated_without_other_members(world: World) -> N
 
 
 def test_a_host_that_has_missed_the_change_does_not_interrupt_the_offer(world: World) -> None:
-    leased(answer(world, "h1", ADDRESS))
-    world.run_for(5_000)
-    world.crash("h3")
-    world.run_for(15_000)
+    stop_h3_after_the_address(world)
     assert answer(world, "h1", PutMachine("m1", OTHER)) is None
     world.restart("h3")
 
@@ -394,10 +396,7 @@ def test_an_interrupted_removal_does_not_end_an_address_that_was_confirmed_since
 
 
 def test_the_address_is_not_confirmed_for_the_old_hardware_if_the_new_one_turns_out_to_have_it(world: World) -> None:
-    leased(answer(world, "h1", ADDRESS))
-    world.run_for(5_000)
-    world.crash("h3")
-    world.run_for(15_000)
+    stop_h3_after_the_address(world)
     assert answer(world, "h1", PutMachine("m1", OTHER)) is None
     world.restart("h3")
 
