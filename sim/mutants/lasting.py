@@ -5,7 +5,6 @@ from __future__ import annotations
 from functools import partial
 
 from ringipam.core.leases.confirmations import Confirmations
-from ringipam.core.leases.lasting import Lasting
 from ringipam.core.leases.register import Register
 from ringipam.core.members.leaving import Leaving
 from ringipam.core.members.pledges import Pledges
@@ -85,7 +84,7 @@ MUTANTS = (
     _mutant(
         "late-release-ends-a-confirmed-lease",
         "The release of a lease, repeated late, ends it although its holder has asked for it again.",
-        Edit(Confirmations._objection_to, "and known.number > task.known", "and False"),
+        Edit(Confirmations._objection_to, "ends and known.number > task.known", "False"),
     ),
     _mutant(
         "late-release-ends-the-next-lease",
@@ -100,7 +99,7 @@ MUTANTS = (
     _mutant(
         "release-outlives-its-caller",
         "The removal of a machine goes on without its caller, and ends a lease that was confirmed since.",
-        Edit(Lasting._end, " and is_wanted()", ""),
+        Edit(Confirmations._advance, "if not task.is_wanted():", "if False:"),
     ),
     _mutant(
         "old-answer-confirms",

@@ -15,7 +15,7 @@ from msgspec.structs import replace
 from ringipam.core.gossip.antientropy import compare_register
 from ringipam.core.leases.servers import Servers
 from ringipam.core.leases.silence import GONE_OR_BACK, who_knows_of_removal, why_owner_is_silent
-from ringipam.core.leases.task import OnResult, Task
+from ringipam.core.leases.task import IsWanted, OnResult, Task, always, caller_has_gone
 from ringipam.core.leases.users import Users
 from ringipam.core.members.identity import hash_of
 from ringipam.core.part import Messages, Part
@@ -85,16 +85,18 @@ class Confirmations(Part):
     def may_lack_leases(self) -> bool:
         return bool(self.settings.copies and not self.register.compared and self._members())
 
-    def label(self, lease: Lease, labels: Mapping[str, str], due_ms: int, on_result: OnResult) -> None:
+    def label(
+        self, lease: Lease, labels: Mapping[str, str], due_ms: int, on_result: OnResult, is_wanted: IsWanted = always
+    ) -> None:
         """Change labels of a lease, or only have it confirmed. Calls `on_result` then, or with an error if that fails.
 
         An empty value deletes a label.
         """
-        self._add(Task(lease, False, due_ms, on_result, self.register.changes[lease.at].number, labels=labels))
+        self._add(Task(lease, False, due_ms, on_result, self.register.changes[lease.at].number, is_wanted, labels))
 
-    def end(self, lease: Lease, due_ms: int, on_result: OnResult, request: int) -> None:
-        """End a lease for the user's `request`, or for 0. If it has ended already, that is confirmed again."""
-        self._add(Task(lease, True, due_ms, on_result, self.register.changes[lease.at].number, request))
+    def end(self, lease: Lease, due_ms: int, on_result: OnResult, is_wanted: IsWanted) -> None:
+        """End a lease. If it has ended already, that is confirmed again."""
+        self._add(Task(lease, True, due_ms, on_result, self.register.changes[lease.at].number, is_wanted))
 
     def users_of(self, lease: Lease) -> Users:
         return self.users.get(lease.class_, self._nobody)
@@ -104,8 +106,9 @@ class Confirmations(Part):
         return {task.lease.at for task in self._tasks}
 
     def cancel(self, request: int) -> None:
-        """A release whose caller has gone must not take effect later, when the holder has asked for the lease again."""
-        self._tasks = [task for task in self._tasks if task.request != request]
+        """A task may not be wanted any more."""
+        if any(task.is_wanted is not always for task in self._tasks):
+            self._timer.within()
 
     def _add(self, task: Task) -> None:
         self._tasks.append(task)
@@ -136,6 +139,9 @@ class Confirmations(Part):
 
     def _advance(self, task: Task) -> None:
         """Take the next step: decide if this host owns the address, else ask the owner."""
+        if not task.is_wanted():
+            self._finish(task, caller_has_gone())
+            return
         address = task.lease.at
         owner = self.possession.ring.at(address).owner
         if owner == self.me:
@@ -305,7 +311,10 @@ class Confirmations(Part):
         if ends and users:
             first = f"`ringipam machine detach {users[0]} {known.lease.address}`"
             return NotReadyError(f"{known.lease.address} is used by the machines {', '.join(users)}: first run {first}")
-        if len(known.lease.changed(task.labels).used_by) > max(len(users), USED_BY_MAX):
+        users_after = known.lease.changed(task.labels).used_by
+        if len(users_after) < len(users) and known.number > task.known:
+            return task.changed_meanwhile()  # the machine may have been attached again
+        if len(users_after) > max(len(users), USED_BY_MAX):
             return NotReadyError(f"{known.lease.address} is used by {len(users)} machines already: detach one first")
         have_stopped = self._stopped.get(known.address) == known.number
         if ends and not have_stopped and self._servers.of(known.lease):
@@ -347,7 +356,7 @@ class Confirmations(Part):
         due_ms = self.effects.now + FORWARDED_MS
         lease = replace(known.lease, lease=message.lease)
         labels = self._servers.labels_for(known.lease, message)
-        self._add(Task(lease, message.release, due_ms, on_result, message.known, question=question, labels=labels))
+        self._add(Task(lease, message.release, due_ms, on_result, message.known, always, labels, question))
 
     def _answer(self, asker: str, number: int, address: int, reason: str) -> None:
         known = self.register.changes.get(address)

@@ -6,7 +6,7 @@ A machine's address is given to one interface at a time: before another one gets
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from functools import partial
 
 from msgspec.structs import replace
@@ -16,7 +16,7 @@ from ringipam.core.leases.book import matches, no_such_lease
 from ringipam.core.leases.confirmations import NOT_COMPARED, Confirmations
 from ringipam.core.leases.servers import FOR_OTHER_HARDWARE, Servers
 from ringipam.core.leases.silence import GONE_OR_BACK
-from ringipam.core.leases.task import OnResult
+from ringipam.core.leases.task import IsWanted, OnResult, always
 from ringipam.core.part import Part
 from ringipam.core.settings import name_of
 from ringipam.core.state import State
@@ -124,9 +124,11 @@ class Lasting(Part):
         """Whether some request for a lease that was issued here has succeeded."""
         return self._confirmations.told.get(lease.at) == lease.lease
 
-    def note(self, lease: Lease, labels: Mapping[str, str], due_ms: int, on_result: OnResult) -> None:
+    def note(
+        self, lease: Lease, labels: Mapping[str, str], due_ms: int, on_result: OnResult, is_wanted: IsWanted = always
+    ) -> None:
         """Change labels that do not concern the holder. An empty value deletes one."""
-        self._confirmations.label(lease, labels, due_ms, on_result)
+        self._confirmations.label(lease, labels, due_ms, on_result, is_wanted)
 
     def of(self, holder: str) -> list[Lease]:
         """The lasting leases that a request for `holder` on this host means. Devices of two hosts can have one id."""
@@ -168,7 +170,7 @@ class Lasting(Part):
 
         self.check_servers(held)
         self._releases.add(request, verb)
-        self.end(held or released, done, request, lambda: request in self._releases.open)
+        self.end(held or released, done, lambda: request in self._releases.open)
 
     def check_servers(self, leases: Iterable[Lease]) -> None:
         """Raise an error if a DHCP server may go on offering one of these addresses, as it cannot be reached."""
@@ -179,18 +181,13 @@ class Lasting(Part):
                     f" {GONE_OR_BACK}"
                 )
 
-    def end(
-        self, leases: Sequence[Lease], done: OnResult, request: int = 0, is_wanted: Callable[[], bool] = lambda: True
-    ) -> None:
-        """Release leases for the user's `request`. Calls `done` once all are confirmed, with the first error if any.
-
-        The last step begins only if it still `is_wanted`: the holder may ask again once the caller has gone (S29).
-        """
+    def end(self, leases: Sequence[Lease], done: OnResult, is_wanted: IsWanted = always) -> None:
+        """Release leases while that `is_wanted`. Calls `done` once all are confirmed, with the first error if any."""
         after = after_all(len(leases), done)
         for lease in leases:
-            self._end(lease, after, request, is_wanted)
+            self._end(lease, after, is_wanted)
 
-    def _end(self, lease: Lease, on_result: OnResult, request: int, is_wanted: Callable[[], bool]) -> None:
+    def _end(self, lease: Lease, on_result: OnResult, is_wanted: IsWanted) -> None:
         """First, all DHCP servers stop offering the address (S30). If that fails, its holder keeps the address."""
         due_ms = self.effects.now + RELEASE_MS
         known = self.register.at(lease.at)
@@ -202,10 +199,10 @@ class Lasting(Part):
             on_result(error)
 
         def release(error: RingIpamError | None = None) -> None:
-            if error is None and is_wanted():
-                self._confirmations.end(lease, due_ms, ended, request)
+            if error is None:
+                self._confirmations.end(lease, due_ms, ended, is_wanted)
             else:
-                ended(error or NotReadyError("its caller has gone"))
+                ended(error)
 
         if is_offered:
             self._confirmations.label(lease, {MAC_LABEL: ""}, due_ms, release)

@@ -10,6 +10,15 @@ from ringipam.errors import NotReadyError, RingIpamError
 from ringipam.model.lease import ENDING, MAC_LABEL, NO_LABELS, Lease
 
 OnResult = Callable[[RingIpamError | None], None]
+IsWanted = Callable[[], bool]
+
+
+def always() -> bool:
+    return True
+
+
+def caller_has_gone() -> NotReadyError:
+    return NotReadyError("its caller has gone")
 
 
 @dataclass(slots=True, eq=False)
@@ -23,8 +32,8 @@ class Task:
     known: int
     """The number of the latest change when it was asked for. A release must not end a lease that was confirmed
     since."""
-    request: int = 0
-    """The user's request, for a release."""
+    is_wanted: IsWanted
+    """Once the caller of a release has gone, the holder may ask for the lease again. So the task ends then (S29)."""
     labels: Mapping[str, str] = field(default_factory=lambda: NO_LABELS)
     """Labels that the lease gets. An empty value deletes one."""
     question: tuple[object, ...] = ()

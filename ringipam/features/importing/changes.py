@@ -12,7 +12,7 @@ from sortedcontainers import SortedDict
 
 from ringipam.errors import RequestError
 from ringipam.features.importing.found import Choices, Entry, Found, FoundGroup, Remark, Subnet, as_name
-from ringipam.features.importing.requests import Claim, NewMachine
+from ringipam.features.importing.requests import Claim, KeptLease, NewMachine
 from ringipam.features.importing.subnets import Subnets
 from ringipam.model.address import Cidr, address_text, enclosing, family_of, parse_address, parse_interface
 from ringipam.model.attachment import BOOT, NETNS_ID, NETWORK
@@ -80,6 +80,8 @@ class Changes:
     steps: list[Step] = field(default_factory=list)
     groups: dict[str, dict[str, Any]] = field(default_factory=dict)
     unchanged: int = 0
+    kept: list[KeptLease] = field(default_factory=list)
+    """Leases that are there already, while a silent host may be about to release them."""
     problems: list[Remark] = field(default_factory=list)
     notes: list[Remark] = field(default_factory=list)
 
@@ -384,6 +386,8 @@ class _Decision:
             )
         else:
             self._changes.unchanged += 1
+            if not self._cluster.is_whole and lease.class_ not in ISSUED:
+                self._changes.kept.append(KeptLease(str(lease.address), lease.lease))
 
     def _check(self, entry: Entry, holder: str, shown: str) -> None:
         """Raise RequestError if this host must not or cannot claim an address without a lease."""

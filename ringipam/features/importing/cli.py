@@ -126,7 +126,7 @@ def _choices(options: Namespace) -> Choices:
 def _import(options: Namespace) -> int:
     from ringipam.features.importing.changes import decide
     from ringipam.features.importing.formats import read
-    from ringipam.features.importing.transfer import carry_out, check_plan, look_at
+    from ringipam.features.importing.transfer import carry_out, check_plan, keep, look_at
 
     choices = _choices(options)
     progress.waits_for(f"{options.file} to be read")
@@ -147,6 +147,9 @@ def _import(options: Namespace) -> int:
         sys.stdout.flush()
     if is_due:
         confirm(options, "import this")
+    if not refusal and not options.dry_run:
+        keep(daemon, changes, options.timeout)
+    if is_due:
         carry_out(daemon, cluster, changes, options.timeout)
     if options.json:
         print_json({"done": is_due, **_as_json(found, changes)})

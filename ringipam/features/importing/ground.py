@@ -30,3 +30,11 @@ class Gather(Request[None], frozen=True):
     """Try to become the owner of these ranges. The answer does not tell whether that has worked."""
 
     spans: tuple[Range, ...]
+
+
+class Keep(Request[None], frozen=True):
+    """Confirm the lease of a user, machine or device again, so that no earlier release ends it (safety.md S29)."""
+
+    address: int
+    lease: str
+    timeout_ms: int

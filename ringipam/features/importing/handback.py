@@ -46,7 +46,7 @@ def addresses(
     for lease in _of_containers([*own, *(one for one in leases if one.host == host)]):  # also those of a former peer
         subnets.setdefault(lease.labels[NETWORK], set()).add(lease.block)
     pools = list(pools_of(plan).values())
-    unleased = [*map(parse_address, (*obstacles["own"], *obstacles["offered"]))]
+    unleased = [*map(parse_address, (*obstacles["own"], *obstacles.get("offered", ())))]
     unleased += [at for group in plan.get("group", {}).values() for at in addresses_of(group)]
     spans = _with_named(subnets, named)
     if not spans:

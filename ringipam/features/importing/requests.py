@@ -13,8 +13,8 @@ from ringipam.api.fields import Timeout, own_labels
 from ringipam.api.leases import AllocateBlock, ClaimAddress, Release
 from ringipam.api.request import OPERATIONS, Answer, Outer, Request, Verb, served
 from ringipam.errors import NotFoundError, RequestError, RingIpamError, error_from_code
-from ringipam.features.importing.ground import Gather, ObstaclesReport, ShowObstacles
-from ringipam.model.address import Range, enclosing, parse_interface
+from ringipam.features.importing.ground import Gather, Keep, ObstaclesReport, ShowObstacles
+from ringipam.model.address import Range, enclosing, parse_address, parse_interface
 from ringipam.model.attachment import BOOT, NETNS, NETNS_ID, NETWORK, SEEN_FROM
 from ringipam.model.lease import BLOCK, GATEWAY, VIA, check_former_holder, check_id, check_new_holder
 from ringipam.node.boot_id import BOOT_ID, boot_id
@@ -45,6 +45,11 @@ class NewMachine(Struct, frozen=True, forbid_unknown_fields=True, omit_defaults=
 
 class MadeLease(Struct, frozen=True, forbid_unknown_fields=True, gc=False):
     id: str
+    lease: str
+
+
+class KeptLease(Struct, frozen=True, forbid_unknown_fields=True, gc=False):
+    address: str
     lease: str
 
 
@@ -85,6 +90,20 @@ class ImportBatch(Request[None], frozen=True):
         if spans := _spans(one.address for one in claims if isinstance(one, ClaimAddress)):
             await ask(Gather(spans))
         await _ask_all(ask, claims, AT_ONCE_WITH_OTHERS if known.has_others else AT_ONCE)
+
+
+@served("POST /v1/import/keep", "keep_batch", "admin")
+class KeepBatch(Request[None], frozen=True):
+    """Confirm up to 1,000 leases of users, machines and devices again, so that no earlier release ends them.
+
+    Other leases are skipped, and so are those whose address a silent host owns.
+    """
+
+    leases: Annotated[Sequence[KeptLease], _listed(KeptLease, "Each with `address` and `lease`.")]
+    timeout_ms: Timeout
+
+    async def send(self, ask: Ask) -> None:
+        await _ask_all(ask, [Keep(parse_address(one.address), one.lease, self.timeout_ms) for one in self.leases])
 
 
 @served("POST /v1/import/undo", "undo_batch", "admin")

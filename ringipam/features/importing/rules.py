@@ -7,6 +7,8 @@ claim asks for its own address.
 
 from __future__ import annotations
 
+from functools import partial
+
 from ringipam.core.durable import Stored
 from ringipam.core.leases.lasting import Lasting
 from ringipam.core.leases.listing import Listings
@@ -16,9 +18,9 @@ from ringipam.core.ring.intervals import difference
 from ringipam.core.space.search import Searches, Waiter
 from ringipam.core.state import State
 from ringipam.core.waiting import Waiting
-from ringipam.features.importing.ground import Gather, ObstaclesReport, ShowObstacles
+from ringipam.features.importing.ground import Gather, Keep, ObstaclesReport, ShowObstacles
 from ringipam.model.address import ALL_ADDRESSES, Range, address_text
-from ringipam.model.lease import is_device
+from ringipam.model.lease import ENDING, is_device
 
 GATHER_MS = 2_000
 CHECK_MS = 5
@@ -38,7 +40,7 @@ class Ground(Part):
         self._timer = self.timers.new(self._check)
 
     def verbs(self) -> Verbs:
-        return {ShowObstacles: self._show, Gather: self._gather}
+        return {ShowObstacles: self._show, Gather: self._gather, Keep: self._keep}
 
     def _show(self, request: int, verb: ShowObstacles) -> None:
         own = {address_text(at): user for at in self.strangers.needed if (user := self.use.own_of_another(at))}
@@ -60,6 +62,15 @@ class Ground(Part):
         used = difference([ALL_ADDRESSES], self.strangers.without([ALL_ADDRESSES]))
         spans = (*self.ranges.excluded, *self.possession.in_conflict, *used)
         return [[address_text(start), address_text(end - 1)] for start, end in spans]
+
+    def _keep(self, request: int, verb: Keep) -> None:
+        """Other leases need no confirmation. A silent owner can give none: transfer.py decides about its leases."""
+        known, owner = self.register.changes.get(verb.address), self.possession.ring.at(verb.address).owner
+        if known is None or known.lease.lease != verb.lease or not (owner == self.me or self.members.reachable(owner)):
+            self.effects.reply(request, None)
+        else:
+            due_ms = self.effects.now + verb.timeout_ms
+            self._lasting.note(known.lease, {ENDING: ""}, due_ms, partial(self.effects.reply, request))
 
     def _gather(self, request: int, verb: Gather) -> None:
         is_able = self.possession.complete() and not self.history.on_hold

@@ -123,6 +123,15 @@ def check_plan(daemon: Client, cluster: Cluster, changes: Changes) -> str:
     return ""
 
 
+def keep(daemon: Client, changes: Changes, timeout: float) -> None:
+    """Make sure that what is there already stays. Raises RingIpamError."""
+    for _, leases in _batches(changes.kept, "confirming"):
+        try:
+            daemon.keep_batch(leases=leases, timeout=timeout)
+        except RingIpamError as error:
+            raise type(error)(f"{error.message}. {NOTHING}") from None
+
+
 def carry_out(daemon: Client, cluster: Cluster, changes: Changes, timeout: float) -> None:
     """Make all changes. Raises RingIpamError, which says whether anything remains."""
     try:

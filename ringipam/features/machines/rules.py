@@ -18,7 +18,7 @@ from ringipam.core.leases.allocator import Allocator
 from ringipam.core.leases.confirmations import NOT_COMPARED
 from ringipam.core.leases.lasting import Lasting, after_all
 from ringipam.core.leases.servers import Servers
-from ringipam.core.leases.task import OnResult
+from ringipam.core.leases.task import IsWanted, OnResult, always, caller_has_gone
 from ringipam.core.leases.wording import holder_meant, holder_to_end
 from ringipam.core.part import Part, Verbs
 from ringipam.core.peer import Peer
@@ -72,6 +72,7 @@ class Machines(Part):
         self._changing: set[str] = set()
         """Machines whose addresses are about to get another MAC address."""
         self._removals: Waiting[RemoveMachine] = Waiting(state)
+        self._associations: Waiting[AssociateMachine] = Waiting(state)
 
     def verbs(self) -> Verbs:
         return {
@@ -216,21 +217,27 @@ class Machines(Part):
         if not verb.on and not is_marked and verb.address not in self._known(verb.name).floating:
             raise NotFoundError(f"the machine {verb.name} does not use {shown}")
 
+        def is_wanted() -> bool:
+            return verb.on or request in self._associations.open
+
         def done(error: RingIpamError | None) -> None:
             known = self.shared.machines.get(verb.name)
             if error is None and known is not None and len(self.shared.macs_of(verb.name)) == 1:
                 floating = {*known.floating, verb.address} if verb.on else {*known.floating} - {verb.address}
                 self._store(verb.name, replace(known, floating=tuple(sorted(floating))))
-            self.effects.reply(request, error)
+            self._associations.answer(request, error)
 
-        self._mark([lease] if lease is not None else [], verb.name, "1" if verb.on else "", done)
+        self._associations.add(request, verb)
+        self._mark([lease] if lease is not None else [], verb.name, "1" if verb.on else "", done, is_wanted)
 
-    def _mark(self, leases: Sequence[Lease], name: str, mark: str, done: OnResult) -> None:
+    def _mark(
+        self, leases: Sequence[Lease], name: str, mark: str, done: OnResult, is_wanted: IsWanted = always
+    ) -> None:
         """Note with the leases of floating addresses whether a machine uses them. A use stops a running release."""
         after = after_all(len(leases), done)
         labels = {f"{USED_BY}{name}": mark} | ({ENDING: ""} if mark else {})
         for lease in leases:
-            self._lasting.note(lease, labels, self.effects.now + CHANGE_MS, after)
+            self._lasting.note(lease, labels, self.effects.now + CHANGE_MS, after, is_wanted)
 
     def _remove(self, request: int, verb: RemoveMachine) -> None:
         """Release the addresses of a machine, and forget it."""
@@ -250,14 +257,17 @@ class Machines(Part):
             if error is not None and all(other.name != verb.name for _, other in self._removals.items()):
                 self._mark(self._floating(verb.name), verb.name, "1", lambda _: None)  # the machine still has them
 
+        def is_wanted() -> bool:
+            return request in self._removals.open
+
         def unmarked(error: RingIpamError | None) -> None:
-            if error is None and request in self._removals.open:
-                self._lasting.end(leases, done, is_wanted=lambda: request in self._removals.open)
+            if error is None and is_wanted():
+                self._lasting.end(leases, done, is_wanted)
             else:  # the machine may have been told its address again
-                done(error or NotReadyError("its caller has gone"))
+                done(error or caller_has_gone())
 
         self._removals.add(request, verb)
-        self._mark(self._floating(verb.name), verb.name, "", unmarked)
+        self._mark(self._floating(verb.name), verb.name, "", unmarked, is_wanted)
 
     def _floating(self, name: str) -> list[Lease]:
         machine = self.shared.machines.get(name)
