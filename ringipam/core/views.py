@@ -225,7 +225,7 @@ class Views(Part):
                 found.append(f"bound to the removal of {names} by {coordinator}: if that host is dead, remove it too")
         found += [
             f"{name_of(coordinator)} may have removed {name_of(target)}, which has run since: start"
-            f" {name_of(coordinator)} only while all other hosts are running"
+            f" {name_of(coordinator)} only where it reaches this host"
             for coordinator, pledge in members.awaited.items()
             for target in pledge.targets
             if not (members.gone(coordinator) or members.gone(target) or members.is_fenced_off(target))

@@ -17,6 +17,7 @@ from sim.features import mixed
 from sim.features.feature import TIMEOUT_MS
 from sim.gateways import NamedGateways
 from sim.operators import Operators
+from sim.regrets import UnheardRemovalIsInDoubt, WaveringUser
 from sim.strangers import NobodyGetsTheAddressOfADevice
 from sim.unlucky import UnluckyUser
 
@@ -31,6 +32,9 @@ SECOND_RING_STREAM = 8_723
 GATEWAYS = 400
 """The share of seeds, in per mille, in which hosts take named gateways. These keep many addresses from others."""
 GATEWAYS_STREAM = 2_352
+REGRETS = 300
+"""The share of seeds, in per mille, in which commands are interrupted and people change their minds."""
+REGRETS_STREAM = 1_649
 USER_AT_MS = 9_000
 """When each host of a second ring gives an address to a user who keeps it until the rings are joined."""
 
@@ -54,6 +58,10 @@ class Features:
             feature.users(world, plan.seed, world.loop.now + USER_AT_MS, until_ms)
         if Rng(plan.seed ^ GATEWAYS_STREAM).chance(GATEWAYS):
             NamedGateways(world, self.uses, self.devices.notice, until_ms)
+        if (regrets := Rng(plan.seed ^ REGRETS_STREAM)).chance(REGRETS):
+            WaveringUser(world, self.uses, USER_AT_MS)
+            if plan.faults == "swarm" and regrets.chance(400):
+                UnheardRemovalIsInDoubt(world, self.uses, USER_AT_MS + regrets.below(2 * USER_AT_MS))
         for name in apart:
             world.loop.after(USER_AT_MS, world.ask, name, Allocate(f"user:of-{name}", None, TIMEOUT_MS))
         world.features = self

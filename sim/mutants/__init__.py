@@ -15,6 +15,7 @@ from sim.mutants import (
     election,
     gateways,
     gossip,
+    interrupted,
     lasting,
     pools,
     ranges,
@@ -32,16 +33,16 @@ from sim.mutants.mutant import Edit, Explored, Mutant, Shown, edited
 
 __all__ = ["MUTANTS", "TESTED", "Edit", "Explored", "Mutant", "Shown", "applied", "known"]
 
-_OF_FEATURES = modules("mutants")
+_WITH_BOTH_KINDS = gateways, interrupted, *modules("mutants")
 MUTANTS: dict[str, Mutant] = {
     mutant.name: mutant
-    for theme in (ring, durability, election, gossip, requests, space, removal, ranges, use, gateways, *_OF_FEATURES)
+    for theme in (ring, durability, election, gossip, requests, space, removal, ranges, use, *_WITH_BOTH_KINDS)
     for mutant in getattr(theme, "MUTANTS", ())
 }
 """Caught by a checker on some seed, or by exploration."""
 TESTED: dict[str, Mutant] = {
     mutant.name: mutant
-    for theme in (rules, replicas, lasting, pools, rare, two_rings, gateways, *_OF_FEATURES)
+    for theme in (rules, replicas, lasting, pools, rare, two_rings, *_WITH_BOTH_KINDS)
     for mutant in (theme.TESTED if hasattr(theme, "TESTED") else theme.MUTANTS)
 }
 """Caught by the unit tests."""

@@ -32,7 +32,7 @@ MUTANTS = (
         ("explore",),
         (
             Edit(Pledges.other_coordinator, "return other", "if targets:\n                return other"),
-            Edit(Pledges._objection, "if ask.epoch <= self.possession.epoch:", "if False:"),
+            Edit(Pledges._objection_to_round, "if ask.epoch <= self.possession.epoch:", "if False:"),
         ),
         explored=Explored("two-add-a-range", 11, "a conflict was recorded", turns="13122131222"),
     ),

@@ -195,7 +195,7 @@ TESTED = (
         "S8",
         "suspended-leases-are-not-told",
         "A takeover includes the address of a running container, as its grant came during the removal.",
-        Edit(Pledges.leased_not_possessed, ", *suspended))", "))"),
+        Edit(Pledges.leased_not_possessed, ", *suspended,", ","),
     ),
     caught_by_tests(
         "S33",

@@ -83,7 +83,7 @@ MUTANTS = (
         "S9",
         "no-coordinator-gives-way",
         "If two coordinators compete, neither aborts its round.",
-        Edit(Pledges._objection, "bound == self.me and coordinator < self.me", "False"),
+        Edit(Pledges._objection_to_round, "bound == self.me and coordinator < self.me", "False"),
     ),
     _mutant(
         "S9",

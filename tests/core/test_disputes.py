@@ -175,6 +175,7 @@ def test_carried_leases_are_listed_as_in_doubt_and_may_be_taken_by_hand() -> Non
     solo.wait(5_000)
     told = [body for body in solo.sent_to(B) if isinstance(body, Dispute)]
     solo.receive(B, Disputed(told[-1].number))
+    solo.receive(B, Members((Member(B, "", 9, Health.ALIVE, ()),), ()))  # it has answered no probe so far
 
     assert resolve(solo, str(first.address), take=True) == {"resolved": [str(first.address)] * 2}
 

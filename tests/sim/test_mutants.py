@@ -73,6 +73,7 @@ OTHERS = {
     "RecoverySparesTheLiving",
     "RecoveryKeepsWhatWasTold",
     "RunningHardwareKeepsItsAddress",
+    "UnheardRemovalIsInDoubt",
 }
 """Checkers that only some runs have."""
 

@@ -14,7 +14,7 @@ from ringipam.core.gossip.ringparts import RingParts
 from ringipam.core.gossip.roster import POSITIONS, Roster
 from ringipam.core.ring.ring import Ring
 from ringipam.core.wire.claims import Segment
-from ringipam.core.wire.gossip import CompareRegister, Digest, RangeFingerprint, Ranges
+from ringipam.core.wire.gossip import CompareMembers, CompareRegister, Digest, RangeFingerprint, Ranges
 from ringipam.core.wire.limits import PRINT_BYTES
 from ringipam.model.address import ALL_ADDRESSES, Range
 
@@ -60,6 +60,11 @@ def short_fingerprint(mine: Comparable, piece: Range, salt: bytes) -> RangeFinge
 def compare_register(register: Comparable, salt: bytes) -> CompareRegister:
     """Return the message that begins the comparison of two registers of lasting leases."""
     return CompareRegister(salt, tuple(part_fingerprints(register, *ALL_ADDRESSES, salt)))
+
+
+def compare_members(roster: Roster, salt: bytes) -> CompareMembers:
+    """Return the message that begins the comparison of two lists of members and shared documents."""
+    return CompareMembers(salt, tuple(part_fingerprints(roster, *POSITIONS, salt)))
 
 
 def find_differences(

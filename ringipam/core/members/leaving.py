@@ -11,12 +11,13 @@ from itertools import chain, islice
 
 from ringipam.api.cluster import HeirsReport, Leave
 from ringipam.core.exchange import REPEAT_MS
-from ringipam.core.gossip.antientropy import compare_register
+from ringipam.core.gossip.antientropy import compare_members, compare_register
 from ringipam.core.leases.releases import Releases
 from ringipam.core.leases.wording import instead_of_release
 from ringipam.core.members.history import still_asks
 from ringipam.core.members.pledges import Pledges
 from ringipam.core.members.rounds import Rounds
+from ringipam.core.members.shared import BY_OPERATORS
 from ringipam.core.part import Messages, Part, Verbs
 from ringipam.core.ring.intervals import difference
 from ringipam.core.ring.shares import divide_among_heirs
@@ -260,7 +261,7 @@ class Leaving(Part):
         """A member has stored that this peer leaves, and reports what this peer owns.
 
         It counts only once it knows all lasting leases that this peer knows. An heir would issue their addresses (S29),
-        and this peer may have one of the last copies.
+        and this peer may have one of the last copies. The same goes for the address plan and the machines.
         """
         departure = self._departure
         self.possession.check_segments(farewell.segments)
@@ -270,6 +271,9 @@ class Leaving(Part):
         self.possession.join(farewell.segments, peer)
         if farewell.register != self.register.whole:
             self.effects.send(peer, compare_register(self.register, self.rng.bits64().to_bytes(8, "big")))
+            return
+        if farewell.documents not in (b"", self.shared.hash_of(BY_OPERATORS)):
+            self.effects.send(peer, compare_members(self.members.roster, self.rng.bits64().to_bytes(8, "big")))
             return
         departure.answered[peer] = max(farewell.number, departure.answered.get(peer, 0))
         departure.willing[peer] = farewell.willing
@@ -307,8 +311,8 @@ class Leaving(Part):
         seen = [segment for segment in self.possession.ring.segments() if segment.claim.owner == leaver]
         willing = not self.history.on_hold and self.members.me.standing is Standing.MEMBER
         members = tuple(peer for peer in self.members.others() if peer != leaver)
-        register = self.register.whole
-        self.effects.send(leaver, LeaveConfirmed(depart.number, tuple(seen[:SEGMENTS_MAX]), willing, members, register))
+        hashes = self.register.whole, self.shared.hash_of(BY_OPERATORS)
+        self.effects.send(leaver, LeaveConfirmed(depart.number, tuple(seen[:SEGMENTS_MAX]), willing, members, *hashes))
 
 
 def _is_used(lease: Lease) -> bool:

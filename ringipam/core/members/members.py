@@ -97,8 +97,14 @@ class Members(Membership):
         """
         return self.is_fenced_off(peer) or any(peer in pledge.targets for pledge in self.awaited.values())
 
+    def released_from(self, coordinator: str) -> tuple[str, ...]:
+        """The targets of a round that have run here as members again, although its outcome is not known."""
+        awaited, pledge = self.awaited.get(coordinator), self.pledges.get(coordinator)
+        silent = pledge.targets if pledge is not None else ()
+        return tuple(peer for peer in (awaited.targets if awaited is not None else ()) if peer not in silent)
+
     def note_running(self, peer: str) -> None:
-        """A peer has reported leases."""
+        """A peer has reported leases, or a member has seen it run."""
         if self.gone(peer) and peer not in self.still_running:
             self._store_running([*self.still_running, peer])
 

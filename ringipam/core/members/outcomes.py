@@ -9,6 +9,7 @@ from ringipam.core.exchange import REPEAT_MS
 from ringipam.core.members.pledges import Pledges
 from ringipam.core.members.spreading import CHANGES_PAGE, pages
 from ringipam.core.part import Messages, Part
+from ringipam.core.settings import name_of
 from ringipam.core.space.possession import RANGES_PER_MESSAGE_MAX
 from ringipam.core.state import State
 from ringipam.core.wire.leases import StoreLasting
@@ -107,5 +108,23 @@ class Outcomes(Part):
     def queried(self, member: str, query: QueryRound) -> None:
         # A fenced peer may have lost the record of a round. Its removal releases the members (safety.md S23).
         found = self._rounds.get(query.epoch)
+        if found is not None and found.done and not self.history.fenced:
+            self._doubt_takeover(query, found, member)
         if not self.history.on_hold and (found is None or found.done):
             self._tell(member, self._outcome(query.epoch))
+
+    def _doubt_takeover(self, query: QueryRound, found: Round, member: str) -> None:
+        """Record a conflict over a takeover if its target has gone on as a member (S10).
+
+        It may have issued these addresses, or granted them to any member. These may be down now, and cannot object.
+        """
+        running = [peer for peer in query.released if peer in found.targets]
+        if not running:
+            return
+        for peer in running:
+            self.members.note_running(peer)
+        parties = self.me, *running, *self.members.others()
+        why = f"{name_of(running[0])} has gone on as a member, as {name_of(member)} had not heard of its removal"
+        for start, end, claim in [one for piece in found.taken for one in self.possession.ring.segments(*piece)]:
+            if (claim.owner, claim.epoch) == (self.me, query.epoch):
+                self.possession.add_conflict(start, end, parties, member, why)

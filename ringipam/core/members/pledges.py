@@ -96,7 +96,7 @@ class Pledges(Part):
         before = self._awaited(coordinator)
         if before is not None and before.epoch < ask.epoch:
             # The outcome of the earlier round must be known before a new pledge replaces the old one.
-            self.effects.send(coordinator, QueryRound(before.epoch))
+            self._ask_outcome(coordinator, before)
             return
         denial = self._objection(coordinator, ask)
         if denial is None:
@@ -118,6 +118,12 @@ class Pledges(Part):
                 self.members.check_upgraded(ask.targets, force=ask.force)
         except RequestError as error:
             return DenyRemoval(ask.epoch, 0, "", f"objects: {error.message}")
+        if not ask.targets and (unsettled := self.use.against_range(Range(ask.start, ask.end))):
+            return DenyRemoval(ask.epoch, 0, "", unsettled)
+        return self._objection_to_round(coordinator, ask)
+
+    def _objection_to_round(self, coordinator: str, ask: AskRemoval) -> DenyRemoval | None:
+        """Whether this round can run beside the other rounds and ranges that this peer knows."""
         if self.members.pledges.get(coordinator) == Pledge(ask.epoch, ask.targets):
             # The same question again. The pledge holds unless a later takeover was seen since.
             return DenyRemoval(ask.epoch, self.possession.epoch, "", "") if self.possession.epoch > ask.epoch else None
@@ -184,9 +190,13 @@ class Pledges(Part):
         return list(Intervals(one.span for one in self.use.leases_within(start, end) if one.ticket))
 
     def leased_not_possessed(self) -> Intervals:
-        """The leased addresses that a takeover may include: those that others own, and suspended ones."""
+        """The leased addresses that a takeover may include: those that others own, and suspended ones.
+
+        For a new range, addresses by routes whose leases are lost count too. The others may not have heard of them yet.
+        """
         suspended = (self.use.leased(*piece) for piece in self.possession.suspended)
-        return Intervals(chain(*self.use.leased_not_owned().values(), *suspended))
+        lost = (Range(at, at + 1) for at in sorted(self.strangers.lost_leases) if self.ranges.of(at) is None)
+        return Intervals(chain(*self.use.leased_not_owned().values(), *suspended, lost))
 
     def over(self, coordinator: str, message: RoundOver) -> None:
         """A round has ended: join its takeover, if there was one, and end the pledge (safety.md S9)."""
@@ -194,6 +204,8 @@ class Pledges(Part):
         pledge = self._awaited(coordinator)
         if pledge is not None and pledge.epoch == message.epoch:
             if message.done:
+                if self.members.released_from(coordinator):
+                    self._ask_outcome(coordinator, pledge)  # this may be the announcement, and no answer
                 if self.ranges.learn(message.ranges):
                     self._links.greet_all()
                 self.possession.join(message.segments, coordinator)
@@ -303,11 +315,14 @@ class Pledges(Part):
             asked = self._queries[coordinator] = self._queries.get(coordinator, 0) + 1
             if self.members.gone(coordinator) or asked > QUERIES_MAX:
                 self._release_living(coordinator, pledge)
-            self.effects.send(coordinator, QueryRound(pledge.epoch))
+            self._ask_outcome(coordinator, pledge)
         for coordinator, pledge in self.members.awaited.items():
             if coordinator not in self.members.pledges:
-                self.effects.send(coordinator, QueryRound(pledge.epoch))
+                self._ask_outcome(coordinator, pledge)
         self._tell_range()
+
+    def _ask_outcome(self, coordinator: str, pledge: Pledge) -> None:
+        self.effects.send(coordinator, QueryRound(pledge.epoch, self.members.released_from(coordinator)))
 
 
 def _cidr_text(whole: Range) -> str:

@@ -322,7 +322,7 @@ class Rounds(Part):
         if alive := self._alive(current):
             self._refuse(current.targets, self.me, alive)
             return
-        if not current.force and self.history.unanswered(current.targets):
+        if (not current.force and self.history.unanswered(current.targets)) or self._against_range(current):
             return
         electorate = self.pledges.electorate(current.targets)
         missing = [peer for peer in electorate if peer not in current.views]
@@ -347,6 +347,9 @@ class Rounds(Part):
         current.valid_from_ms = self.effects.now
         current.views.clear()
         self._ask_members(current)
+
+    def _against_range(self, current: OpenRound) -> str:
+        return self.use.against_range(current.range.range) if current.range is not None else ""
 
     def _take_over(self, current: OpenRound, missing: tuple[str, ...]) -> None:
         """Store the takeover, the removals and the end of the round in one record (safety.md S8, S9)."""
@@ -429,6 +432,8 @@ class Rounds(Part):
                     found.append(f"{shown(self.members, peer)} has been unreachable for {away_s} s")
             if silent := [peer for peer in self.history.unanswered(request.targets) if peer in current.views]:
                 found.append(f"this host {still_asks(silent)}")
+            if unsettled := self._against_range(current):
+                found.append(f"this host {unsettled}")
             found.append(
                 "bring missing members back, or name those that are switched off for good in the same command"
                 if request.range is None

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
+from hashlib import blake2b
 
 from msgspec.structs import replace
 
@@ -141,6 +142,11 @@ class SharedDocuments:
             for writer, number in (*version.seen, (version.writer, version.number)):
                 seen[writer] = max(number, seen.get(writer, 0))
         return tuple(sorted((Seen(*one) for one in seen.items()), key=lambda one: one.number)[-REPLACED_MAX:])
+
+    def hash_of(self, kinds: tuple[str, ...]) -> bytes:
+        """A hash of all versions of the documents of these kinds."""
+        known = sorted(one for one in self.documents.items() if one[0].startswith(kinds))
+        return blake2b(repr(known).encode(), digest_size=8).digest()
 
     def within(self, spans: Iterable[Range]) -> tuple[DocumentVersion, ...]:
         """All versions of the documents in these ranges of positions."""

@@ -9,6 +9,7 @@ from typing import TypeVar
 from msgspec.structs import replace
 
 from ringipam.core.gossip.antientropy import (
+    compare_members,
     compare_register,
     find_differences,
     first_message,
@@ -336,7 +337,7 @@ class Spreading(Part):
         if ring.fingerprint(*ALL_ADDRESSES, salt) != digest.ring:
             self.effects.send(sender, Compare(salt, tuple(part_fingerprints(ring, *ALL_ADDRESSES, salt))))
         if roster.fingerprint(*POSITIONS, salt) != digest.members:
-            self.effects.send(sender, CompareMembers(salt, tuple(part_fingerprints(roster, *POSITIONS, salt))))
+            self.effects.send(sender, compare_members(roster, salt))
         else:
             self._learned_documents()
         if self.register.fingerprint(*ALL_ADDRESSES, salt) != digest.register:

@@ -28,6 +28,9 @@ from ringipam.model.lease import (
 if TYPE_CHECKING:
     from ringipam.core.state import State
 
+RETURN_MS = 60_000
+"""So long after its start, a daemon has taken its addresses by routes again, or has released them."""
+
 
 class Holder(NamedTuple):
     """Who has an address."""
@@ -59,6 +62,7 @@ class Holders:
         """Addresses that this host asks for, with the leases that they are for (core/leases/brought.py)."""
         self._offered: dict[int, int] = {}
         """Address that a machine may still use → until when."""
+        self._returned_ms = self._effects.now + RETURN_MS
 
     def holder(self, address: int, within: Range | None = None) -> Holder | None:
         """Return who has an address, so that nobody else may begin to use it; None if nobody is known to.
@@ -209,6 +213,23 @@ class Holders:
             raise InUseError(f"{lease.address} is used by {need}")
         if not lease.is_named and self._is_pool_gateway(lease.at):
             raise InUseError(f"{lease.address} is the gateway of its pool")
+
+    def against_range(self, new: Range) -> str:
+        """Why this host does not agree to a new range yet, as the rest of a sentence, or "" (S26).
+
+        After a reboot, it gives up the addresses by routes that others have got. In a range, it would keep them.
+        """
+        leases = self.leases_within(*new) if self._effects.now < self._returned_ms else ()
+        for lease in (one for one in leases if one.ticket and one.class_ != STATIC):
+            if lease.lease in self._leases.asked:
+                continue  # it was won or asked for again since the start
+            if self.is_learning:
+                return "has just started, and still checks its addresses by routes"
+            try:
+                self.check_may_return(lease, was_off=True)
+            except InUseError as error:
+                return f"has just started, and may have to release {lease.id}: {error.message}"
+        return ""
 
     def _is_pool_gateway(self, address: int) -> bool:
         return any(pool.gateway and parse_address(pool.gateway) == address for pool in self._shared.plan.pool.values())

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Container, Iterator, Mapping
 from functools import partial
-from hashlib import blake2b
 from itertools import islice
 
 from msgspec import DecodeError, json
@@ -206,7 +205,17 @@ class Planner(Part):
                 f"{hosts} did not answer, and may know of a holder of a new virtual address outside the ranges:"
                 " read `ringipam status` there as soon as you can"
             )
+        if hosts := ", ".join(self._unheard()):
+            notes.append(
+                f"{hosts} cannot be reached. A change of the plan that was made there, even an interrupted one, takes"
+                " effect when it is back: apply yours again then"
+            )
         return ChangesReport(shown, notes, self._version())
+
+    def _unheard(self) -> list[str]:
+        """The hosts that may know a change of the plan which this one does not."""
+        silent = (peer for peer in self.members.others() if not self.members.reachable(peer))
+        return sorted({name_of(peer) for peer in silent if not self.shared.successor_of(peer)})
 
     def show(self) -> PlanReport:
         """The plan, as in the file of `ringipam apply`. It is the same object until something changes."""
@@ -218,8 +227,7 @@ class Planner(Part):
 
     def _version(self) -> str:
         """A hash that changes with the plan."""
-        known = [one for one in sorted(self.shared.documents.items()) if one[0].startswith(PLANNED)]
-        return blake2b(repr(known).encode(), digest_size=8).hexdigest()
+        return self.shared.hash_of(PLANNED).hex()
 
 
 def _decoded(contents: Mapping[str, str], name: str) -> dict[str, object] | None:

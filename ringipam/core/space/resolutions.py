@@ -3,8 +3,8 @@
 An operator can be wrong, or resolve a conflict here while a host that has the address is cut off. So the addresses stay
 in conflict until everybody who reported them has been heard again, and did not repeat the report, or was removed. A
 removal counts only if the host has reported nothing since. If the host has become a new peer, that one is heard, too.
-A takeover is only for addresses that are leased on the host that takes them. It ends their conflict at once,
-but not that of the addresses in a block that no container has.
+A takeover is only for addresses that are leased on the host that takes them. It ends their conflict at once if
+the other parties can be reached, but not that of the addresses in a block that no container has.
 
 A holder that has lost its lease cannot object. So no conflict ends before such a *rival* is released, or has its lease
 again.
@@ -27,7 +27,7 @@ from ringipam.core.settings import name_of
 from ringipam.core.space.disputes import REPEAT_MS, TELL_INTERVAL_MS, Disputes
 from ringipam.core.state import State
 from ringipam.core.wire.claims import Claim, Segment
-from ringipam.core.wire.members import Ping, Standing
+from ringipam.core.wire.members import Health, Ping, Standing
 from ringipam.core.wire.space import Dispute
 from ringipam.errors import FencedError, NotFoundError, NotReadyError, RequestError
 from ringipam.model.address import Range, address_text
@@ -243,18 +243,25 @@ class Resolutions(Part):
         Their owner withholds only what it knows to be leased here, and may be issuing the rest. A removed peer issues
         nothing, but its host may still use them. So may any host use an address of a block that no container here has:
         the operator has only said that no two containers have one address. Only its former owner knows who has reported
-        it, so every member is heard.
+        it, so every member is heard. A member that cannot be reached may have taken the same addresses.
         """
         for piece in doubtful:
             owners = list(filter(self._may_issue, self.possession.ring.owners(*piece)))
             peers = {peer for one in self.possession.conflicts_within(*piece) for peer in one.peers}
+            takers = [*owners, *filter(self._may_issue, peers)]
             if any(self.leases.blocks_within(*piece)) and set(self.possession.ring.owners(*piece)) != {self.me}:
                 peers.update(self.members.others())
             untold = [part for owner in owners for part in self._disputes.untold(owner, piece)]
             running = (one for one in peers if self.members.gone(one) and not self._agrees(one, self.effects.now))
             if parties := sorted({*owners, *filter(self._may_issue, peers), *running}):
                 single = merged(sorted(one.span for one in self.use.leases_within(*piece) if one.class_ != BLOCK))
-                yield from ((part, parties) for part in difference([piece], difference(single, untold)))
+                settled = difference(single, untold) if all(map(self._is_alive, takers)) else ()
+                yield from ((part, parties) for part in difference([piece], settled))
+
+    def _is_alive(self, peer: str) -> bool:
+        """Whether a member is not even suspected. A former peer takes nothing, so its successor stands for it."""
+        member = self.members.get(self.shared.successor_of(peer) or peer)
+        return member is not None and member.health is Health.ALIVE
 
     def _take(self, doubtful: Intervals) -> None:
         """Become the owner of the addresses that are in use here. The new epoch has priority over all earlier claims.

@@ -88,6 +88,8 @@ class QueryRound(Body):
     """Asks for the outcome of the receiver's round `epoch`, to which the sender is bound."""
 
     epoch: Count
+    released: Added[PeerIds] = ()
+    """Targets that have run since. The sender has treated them as members again, as the receiver was silent."""
 
 
 @message(34)
@@ -135,3 +137,5 @@ class LeaveConfirmed(Body):
     """The other members that the sender knows. The leaver must ask them too."""
     register: Hash = b""
     """A hash of all lasting leases that the sender knows."""
+    documents: Added[Hash] = b""
+    """A hash of the pools, groups and machines that the sender knows. Empty from a release that cannot say."""

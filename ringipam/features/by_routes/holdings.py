@@ -352,6 +352,7 @@ class Holdings:
             recorded = {record.ticket for _, record in leases.values()}
             expected = {record.ticket for _, record in leases.values() if record.boot == self._boot}
             if expected - published or (tickets & published) - recorded:
+                self.on_unexplained(self._unleased)
                 return  # soon this host knows whether the leases or the routes are right
         self._compare_s = now + (CHECK_S if may_learn else COMPARE_S)
         for lease in before:
@@ -389,7 +390,7 @@ class Holdings:
         unused, self.unexplained = leftovers(there, self.held, self._returning, self._ended, may_learn=may_learn)
         if unused and not self.is_alone():
             unused, _ = leftovers(there, self.held, self._returning, self._ended, may_learn=True)
-        self.on_unexplained(self.unexplained)
+        self.on_unexplained(self._unleased if may_learn else self.unexplained)
         self.table.delete(*unused)
         self._ended.clear()
 

@@ -10,7 +10,7 @@ Inside the cluster's ranges, a group uses an address only while it has a lasting
 * In mode `available`, a group can be up on several hosts that cannot reach each other. A label of the lease says so. To
   change it to `majority`, every member has to confirm too, as the group may still be up somewhere without the voters.
 
-Outside the ranges nobody leases addresses, so only this host's own leases and the plan are considered.
+Outside the ranges nobody leases addresses, so the network and the members are asked before the first start.
 """
 
 from __future__ import annotations
@@ -59,6 +59,8 @@ class VirtualAddresses(Users):
     def __init__(self, state: State, *, is_introduced: bool = True) -> None:
         super().__init__(state)
         self._is_introduced = is_introduced
+        self.has_no_holder: Callable[[str, int], bool] = lambda _, __: True
+        """Returns whether the members know no holder of a group's address outside the ranges (first_start.py)."""
         self._known_ms = self.effects.now + UNKNOWN_MS
         self._waits: list[_Wait] = []
         self._unleased_ms: dict[int, int] = {}
@@ -74,7 +76,7 @@ class VirtualAddresses(Users):
         if self.ranges.of(address) is None:
             if address in self.use.configured:
                 return self.leases.at(address) is None
-            return not self.ranges.may_contain(address) and self._is_free_outside(address)
+            return not self.ranges.may_contain(address) and self._is_free_outside(name, address)
         lease = self.register.at(address)
         if lease is None:  # a range was added here while the address was up: it stays up, and is leased soon
             return address in self.use.configured and self.leases.at(address) is None
@@ -95,13 +97,14 @@ class VirtualAddresses(Users):
             if group.mode == AVAILABLE and any(self.ranges.of(at) is not None for at, *_ in group.placed)
         }
 
-    def _is_free_outside(self, address: int) -> bool:
+    def _is_free_outside(self, name: str, address: int) -> bool:
         """Whether nobody else uses an address outside the ranges. Once a group had it, that is not asked again."""
         if self.use.held(address, address + 1):
             return False
         if self.strangers.is_groups(address):
             return True
-        return not (self.use.must_search(address, address + 1) or self.use.stranger(address))
+        has_no_holder = self.has_no_holder(name, address)
+        return not (self.use.must_search(address, address + 1) or self.use.stranger(address)) and has_no_holder
 
     def _note_searched(self, configured: frozenset[int]) -> None:
         """Tell all hosts which addresses outside the ranges a group had, so that they take them over at once."""

@@ -6,6 +6,7 @@ from ringipam.core.durable import Stored
 from ringipam.core.part import Part
 from ringipam.core.peer import Peer
 from ringipam.features.virtual.addresses import VirtualAddresses, was_introduced
+from ringipam.features.virtual.first_start import FirstStart
 from ringipam.features.virtual.groups import Groups
 from ringipam.features.virtual.leases import GroupLeases
 from ringipam.features.virtual.modes import Modes
@@ -22,7 +23,14 @@ def parts(peer: Peer, stored: Stored) -> list[Part]:
     supporter = Supporter(state, voters)
     groups = Groups(state, voters, supporter, virtual)
     modes = peer.planner.groups = Modes(state, voters)
+
+    def is_next(name: str) -> bool:
+        group = state.shared.plan.group.get(name)
+        return group is not None and (groups.has(name) or groups.best(name, group) == state.me)
+
+    first_start = FirstStart(state, peer.explaining, is_next)
+    virtual.has_no_holder = first_start.is_free
     return [
-        *(virtual, FirstVoters(state, peer.election), voters, supporter, groups, modes),
+        *(virtual, FirstVoters(state, peer.election), voters, supporter, groups, modes, first_start),
         *(GroupReports(state, groups, voters, virtual), GroupLeases(state, peer.lasting), NeighbourExchange(state)),
     ]

@@ -282,4 +282,10 @@ TESTED = (
         "A voter that has just started takes a member that is cut off for reachable.",
         Edit(Voters._is_heard, " and member.incarnation > 0", ""),
     ),
+    caught_by_tests(
+        "S37",
+        "late-plan-asks-nobody",
+        "A plan that arrives late brings a group up over a container by routes.",
+        Edit(VirtualAddresses._is_free_outside, " and has_no_holder", ""),
+    ),
 )

@@ -1,0 +1,59 @@
+"""Asks the members who has an address outside the ranges, before a group brings it up for the first time (S37).
+
+`apply` has asked too. But its plan can arrive much later, if its host has failed or was cut off just then. Only the
+host that is to have the group asks, so that the messages do not grow with the square of the hosts.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from functools import partial
+
+from ringipam.core.leases.explaining import Explaining
+from ringipam.core.part import Part
+from ringipam.core.space.planned import against_plan
+from ringipam.core.space.planner import ASK_MS
+from ringipam.core.state import State
+from ringipam.model.lease import Lease
+
+VALID_MS = 10_000
+"""How long the answers count. The address rests for longer on the hosts that gave them."""
+
+
+class FirstStart(Part):
+    def __init__(self, state: State, explaining: Explaining, is_next: Callable[[str], bool]) -> None:
+        super().__init__(state)
+        self._explaining = explaining
+        self._is_next = is_next
+        """Returns whether this host has a group, or is to get it."""
+        self._is_free: dict[int, bool] = {}
+        """Each address that was asked about lately → whether the members have answered, and know no holder."""
+        self._refusals: dict[int, str] = {}
+        """Those with a holder → a sentence that names it."""
+
+    def is_free(self, group: str, address: int) -> bool:
+        """Whether no member has a holder of an address. Begins to ask them if that is unknown."""
+        if not self.strangers.is_watched:
+            return True  # without a daemon nothing notes a first start, so each takeover would wait for a dead host
+        if address not in self._is_free and self._is_next(group):
+            self._is_free[address] = False
+            self._explaining.find_leases(address, ASK_MS, partial(self._found, group, address), is_wanted=True)
+        return self._is_free.get(address, False)
+
+    def _found(self, group: str, address: int, leases: list[Lease], _: set[str]) -> None:
+        refusal = against_plan(leases, f"an address of group {group}", is_virtual=True)
+        self._is_free[address] = refusal is None
+        if refusal is not None:
+            self._refusals[address] = refusal.message
+        self.timers.new(partial(self._forget, address)).after(VALID_MS)
+
+    def _forget(self, address: int) -> None:
+        del self._is_free[address]
+        self._refusals.pop(address, None)
+
+    def warnings(self) -> list[str]:
+        return [
+            f"a virtual address stays down, as {refusal}"
+            for address, refusal in sorted(self._refusals.items())
+            if address in self.shared.group_at
+        ]

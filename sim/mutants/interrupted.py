@@ -1,0 +1,56 @@
+"""Mutants of the rules for commands that were interrupted, or that only their own host knows of."""
+
+from __future__ import annotations
+
+from ringipam.core.leases.confirmations import Confirmations
+from ringipam.core.members.leaving import Leaving
+from ringipam.core.members.outcomes import Outcomes
+from ringipam.core.members.pledges import Pledges
+from ringipam.core.space.holders import Holders
+from ringipam.core.space.resolutions import Resolutions
+from sim.mutants.mutant import Edit, Mutant, Shown, caught_by_tests
+
+MUTANTS = (
+    Mutant(
+        "unheard-removal-counts",
+        "S10",
+        "A coordinator issues the addresses of a host that has gone on as a member, as nobody heard of its removal.",
+        ("UnheardRemovalIsInDoubt",),
+        (Edit(Outcomes._doubt_takeover, "if not running:", "if True:"),),
+        shown=Shown(0, seconds=80),
+        features=True,
+    ),
+)
+
+TESTED = (
+    caught_by_tests(
+        "S34",
+        "taken-on-both-sides",
+        "`--take` ends a conflict at once, although the other party is silent and may have taken the address too.",
+        Edit(Resolutions._unsettled, "all(map(self._is_alive, takers))", "True"),
+    ),
+    caught_by_tests(
+        "S11",
+        "plan-leaves-with-its-host",
+        "A host leaves before any other one knows its last change of the plan.",
+        Edit(Leaving.said, "if farewell.documents", "if False and farewell.documents"),
+    ),
+    caught_by_tests(
+        "S29",
+        "late-detach-wins",
+        "A late `machine detach` undoes a later `attach`.",
+        Edit(Confirmations._objection_to, "len(users_after) < len(users)", "False"),
+    ),
+    caught_by_tests(
+        "S26",
+        "range-keeps-an-unchecked-lease",
+        "A new range keeps an address by routes for a container, although a member got it while its host was off.",
+        Edit(Holders.against_range, "if one.ticket and", "if False and"),
+    ),
+    caught_by_tests(
+        "S26",
+        "range-takes-a-lost-lease",
+        "A new range makes an address by routes free whose lease was lost.",
+        Edit(Pledges.leased_not_possessed, ", lost))", "))"),
+    ),
+)

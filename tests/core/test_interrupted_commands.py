@@ -1,0 +1,151 @@
+"""A command was interrupted, or only its own host knows of it. What operators do next gives no address two holders."""
+
+from __future__ import annotations
+
+import pytest
+from holders import allocate_all, answer, in_doubt, leased
+from test_holder_conflicts import conflict
+from test_replicas import world_of
+
+from ringipam.api.cluster import Apply, Leave, Rejoin, RemovePeers, Resolve
+from ringipam.api.leases import Allocate, ClaimAddress, Leased, Release
+from ringipam.core.wire.gossip import Digest, Offer
+from ringipam.errors import RingIpamError
+from ringipam.features.machines.requests import AssociateMachine, PutMachine, RemoveMachine
+from ringipam.model.address import address_text
+from ringipam.model.plan import Plan, Pool
+from sim.cluster import World
+
+PRINTERS = Plan(pool={"printers": Pool("10.0.0.0/29", managed=False)})
+
+
+def small_world(hosts: int = 4) -> World:
+    return world_of(hosts, address_range="10.0.0.0/27", checked=False)
+
+
+def cut(world: World, host: str) -> None:
+    for other in sorted(world.hosts.keys() - {host}):
+        world.cut(host, other)
+
+
+def removed_unannounced() -> World:
+    """h1 has stored the removal of h3, and has failed before anybody heard of it."""
+    world = small_world()
+    world.crash("h3")
+    world.run_for(20_000)
+    target, h1 = world.hosts["h3"].settings.peer, world.hosts["h1"]
+    world.ask("h1", RemovePeers((target,), 20_000, off=True))
+    world.run_until(lambda: h1.peer.state.members.gone(target), 10_000)
+    cut(world, "h1")
+    world.run_for(500)
+    world.crash("h1")
+    world.network.mend_all()
+    return world
+
+
+@pytest.mark.parametrize("away", ["h2", "h3"])
+def test_a_takeover_is_in_doubt_if_its_target_has_gone_on_as_a_member(away: str) -> None:
+    world = removed_unannounced()
+    world.restart("h3")
+    world.run_for(30_000)
+    had = {str(leased(answer(world, "h3", Allocate("c", None, 5_000))).address), *allocate_all(world, "h2")}
+    world.crash(away)
+
+    world.restart("h1")
+    world.run_for(40_000)
+
+    assert in_doubt(world, "h1")
+    assert had.isdisjoint(allocate_all(world, "h1"))
+
+
+def test_that_doubt_ends_like_any_other() -> None:
+    world = removed_unannounced()
+    for host in "h3", "h1":
+        world.restart(host)
+        world.run_for(30_000)
+    former = answer(world, "h3", Rejoin())["from"]
+    world.run_for(10_000)
+    answer(world, "h1", RemovePeers((former,), 20_000, off=True))  # it was granted addresses meanwhile
+
+    assert isinstance(answer(world, "h1", Resolve(*world.address_range.range)), dict)
+    world.run_for(60_000)
+
+    assert len(allocate_all(world, "h1")) == 29
+
+
+def test_a_takeover_from_a_host_that_has_stayed_off_is_not_in_doubt() -> None:
+    world = removed_unannounced()
+    world.run_for(30_000)
+
+    world.restart("h1")
+    world.run_for(40_000)
+
+    assert len(allocate_all(world, "h1")) == 29
+
+
+@pytest.mark.parametrize("hosts", [("h1", "h2"), ("h2", "h1")], ids=["the owner first", "the owner last"])
+def test_an_address_that_was_taken_on_both_sides_of_a_partition_is_issued_on_neither(hosts: tuple[str, str]) -> None:
+    world, address = conflict()
+    first, last = hosts
+    holders = {"h1": "moves", "h2": "stays"}
+    assert answer(world, first, Resolve(address, address + 1, take=True))["waits_for"] == [last]
+    answer(world, first, Release(holders[first]))
+    answer(world, last, Resolve(address, address + 1, take=True))
+    world.run_for(40_000)
+
+    assert address_text(address) not in allocate_all(world, first)
+
+
+def test_a_take_during_a_partition_ends_the_conflict_once_the_other_host_is_heard() -> None:
+    world, address = conflict()
+    answer(world, "h2", Release("stays"))
+    answer(world, "h1", Resolve(address, address + 1, take=True))
+
+    world.network.mend_all()
+    world.run_for(40_000)
+
+    assert isinstance(answer(world, "h1", ClaimAddress("moves", address, 27, 5_000)), Leased)
+
+
+@pytest.mark.parametrize("hosts", [2, 3])
+def test_a_host_leaves_only_once_the_others_have_its_plan(hosts: int) -> None:
+    world = small_world(hosts)
+    for kind in (Offer, Digest) * 20:
+        world.network.drop_next(kind)
+    answer(world, "h1", Apply(PRINTERS))
+    leaving = world.ask("h1", Leave(30_000, drop_leases=True))
+    world.run_until(lambda: not leaving.open, 30_000)
+    world.crash("h1")
+
+    assert isinstance(leaving.answer, dict)
+    assert world.hosts["h2"].peer.state.shared.plan.pool == PRINTERS.pool
+
+
+def test_apply_names_the_hosts_that_may_know_another_plan() -> None:
+    world = small_world()
+    assert answer(world, "h2", Apply(PRINTERS))["notes"] == []
+    world.crash("h1")
+    world.run_for(15_000)
+
+    [note] = answer(world, "h2", Apply(PRINTERS, dry_run=True))["notes"]
+
+    assert note.startswith("h1 cannot be reached")
+
+
+@pytest.mark.parametrize("removes", [False, True], ids=["detach", "remove"])
+def test_a_late_detach_does_not_undo_a_later_attach(removes: bool) -> None:
+    world = small_world()
+    address = leased(answer(world, "h1", Allocate("user:ann", None, 10_000))).at
+    answer(world, "h1", PutMachine("m1", "02:00:5e:10:00:01"))
+    answer(world, "h1", AssociateMachine("m1", address))
+    world.run_for(2_000)
+    world.network.clog("h2", "h1", world.loop.now + 4_000)
+    late = world.ask("h2", RemoveMachine("m1") if removes else AssociateMachine("m1", address, on=False))
+    world.run_for(1_000)
+    world.cancel(late)
+
+    assert answer(world, "h1", AssociateMachine("m1", address)) is None
+    world.run_for(20_000)
+
+    assert list(world.hosts["h1"].peer.state.register.at(address).used_by) == ["m1"]
+    assert isinstance(answer(world, "h1", Release("user:ann")), RingIpamError)

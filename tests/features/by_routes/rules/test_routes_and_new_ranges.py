@@ -1,0 +1,44 @@
+"""A range is added over addresses by routes just after their host has started (S26)."""
+
+from __future__ import annotations
+
+import pytest
+from holders import answer, leased
+from solo import ip
+from test_replicas import world_of
+
+from ringipam.api.cluster import AddRange
+from ringipam.api.host import LookAround
+from ringipam.api.leases import Allocate, Release
+from ringipam.core.space.needs import OWN
+from ringipam.features.by_routes.requests import RecordLease
+from ringipam.model.address import parse_cidr
+from ringipam.model.lease import TICKET
+
+EDGE, ADDRESS = parse_cidr("10.60.0.0/29"), ip("10.60.0.1")
+
+
+@pytest.mark.parametrize("coordinator", ["h1", "h3"])
+def test_it_waits_until_the_host_has_released_what_a_member_has_got_meanwhile(coordinator: str) -> None:
+    world = world_of(checked=False)
+    leased(answer(world, "h1", RecordLease("", "web", ADDRESS, 29, "container", {TICKET: "1"})))
+    world.crash("h1")
+    answer(world, "h3", LookAround(needs={ADDRESS: OWN}))
+    world.run_for(15_000)
+    world.restart("h1")
+
+    assert "may have to release web" in str(answer(world, coordinator, AddRange(EDGE, 10_000)))
+
+    answer(world, "h1", Release("web"))
+    assert isinstance(answer(world, coordinator, AddRange(EDGE, 10_000)), dict)
+
+
+def test_an_address_whose_lease_is_lost_goes_to_its_host_before_that_has_told_the_others() -> None:
+    world = world_of(checked=False)
+    answer(world, "h2", LookAround(needs={ip("192.0.2.2"): OWN}))
+    world.ask("h2", LookAround(kept=frozenset([ADDRESS])))
+
+    assert isinstance(answer(world, "h1", AddRange(EDGE, 10_000)), dict)
+
+    for host in "h1", "h2":
+        assert leased(answer(world, host, Allocate("new", EDGE, 5_000))).at != ADDRESS

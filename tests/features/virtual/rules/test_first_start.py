@@ -1,0 +1,38 @@
+"""A plan that arrives late brings no group up over a container outside the ranges (S37)."""
+
+from __future__ import annotations
+
+from group_daemons import Daemons
+from holders import answer, apply, leased
+from solo import ip
+from test_interrupted_commands import cut
+from test_replicas import world_of
+
+from ringipam.api.host import LookAround
+from ringipam.api.leases import Release
+from ringipam.api.views import ShowStatus
+from ringipam.features.by_routes.requests import RecordLease
+from ringipam.model.lease import TICKET
+from ringipam.model.plan import Group
+
+ADDRESS = ip("10.60.0.2")
+
+
+def test_a_group_stays_down_while_a_container_on_another_host_has_its_address() -> None:
+    world = world_of(3, checked=False)
+    Daemons(world)
+    for host in world.hosts:
+        answer(world, host, LookAround())
+    cut(world, "h1")
+    apply(world, "h1", web=Group(("10.60.0.2/32",), prefer="h3"))
+    world.run_for(15_000)
+    leased(answer(world, "h2", RecordLease("", "c", ADDRESS, 29, "container", {TICKET: "1"})))
+
+    world.network.mend_all()
+    world.run_for(25_000)
+
+    assert not any(host.peer.state.use.configured for host in world.hosts.values())
+    assert "c on h2 has it" in str(answer(world, "h3", ShowStatus())["warnings"])
+    answer(world, "h2", Release("c"))
+    world.run_for(15_000)
+    assert world.hosts["h3"].peer.state.use.configured == {ADDRESS}
