@@ -8,7 +8,7 @@ from ringipam.api.leases import Allocate, ClaimAddress, Leased, Release
 from ringipam.core.durable import PutRound
 from ringipam.core.events import Effect, Event, Received
 from ringipam.core.settings import name_of
-from ringipam.core.wire.links import Envelope
+from ringipam.core.wire.links import Envelope, Recall
 from ringipam.core.wire.rounds import QueryRound
 from ringipam.model.lease import VIA
 from sim.checkers.base import Checker
@@ -92,11 +92,12 @@ class UnheardRemovalIsInDoubt(Checker):
         world = self.world
         found = spare(world, Fault(0, "", (world.stream("regrets").pick(list(world.hosts)),), 0, 0))
         helpers = others(world, *(host.name for host in found))
-        if found and len(helpers) > STAY and not world.healing and crash_for(world, found[0].name, 2 * AWAY_MS):
+        if found and len(helpers) > STAY and not world.healing and crash_for(world, found[0].name, 3 * AWAY_MS):
             self._target = found[0].settings.peer
             world.disturbed()
             world.traps.append(self)
-            world.orders.condemn(found[0], helpers[:1], AWAY_MS, force=False)
+            for after_ms in TURN_MS, 2 * TURN_MS, 3 * TURN_MS:
+                world.orders.condemn(found[0], helpers[:1], after_ms, force=False)
 
     def reached(self, point: str, host: Host, subject: object) -> bool:
         changes = subject if point == "durable" and isinstance(subject, tuple) else ()
@@ -107,11 +108,19 @@ class UnheardRemovalIsInDoubt(Checker):
         self.world.traps.remove(self)
         self.world.disturbed()
         crash_for(self.world, host.name, SILENT_MS)
+        self.world.loop.after(1, self.world.restart, name_of(self._target))
+        self.world.loop.after(SILENT_MS - 1, self._stop_daemon, name_of(self._target))
         return True
+
+    def _stop_daemon(self, name: str) -> None:
+        """Its containers go on, and it cannot tell the coordinator of them."""
+        if not self.world.healing:
+            self.world.disturbed()
+            crash_for(self.world, name, TURN_MS)
 
     def acted(self, host: Host, event: Event | None, effects: list[Effect]) -> None:
         message = event.message if isinstance(event, Received) else None
-        if not isinstance(message, Envelope) or not isinstance(query := message.body, QueryRound):
+        if not isinstance(message, Envelope) or not isinstance(query := message.body, QueryRound | Recall):
             return
         ring, me = host.peer.ring if host.peer is not None else None, host.settings.peer
         if ring is None or self._target not in query.released or message.target not in ("", me):

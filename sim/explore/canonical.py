@@ -32,6 +32,7 @@ IRRELEVANT = frozenset(
         "warnings",
         "ring_changes",  # caches, and what tells whether they are outdated
         "_gap",
+        "_hashes",
         "_owners",
         "_owners_at",
         "_others",

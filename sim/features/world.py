@@ -60,8 +60,8 @@ class Features:
             NamedGateways(world, self.uses, self.devices.notice, until_ms)
         if (regrets := Rng(plan.seed ^ REGRETS_STREAM)).chance(REGRETS):
             WaveringUser(world, self.uses, USER_AT_MS)
-            if plan.faults == "swarm" and regrets.chance(400):
-                UnheardRemovalIsInDoubt(world, self.uses, USER_AT_MS + regrets.below(2 * USER_AT_MS))
+            if plan.faults == "swarm" and not apart and regrets.chance(400):
+                UnheardRemovalIsInDoubt(world, self.uses, USER_AT_MS)
         for name in apart:
             world.loop.after(USER_AT_MS, world.ask, name, Allocate(f"user:of-{name}", None, TIMEOUT_MS))
         world.features = self

@@ -8,7 +8,7 @@ from ringipam.core.members.outcomes import Outcomes
 from ringipam.core.members.pledges import Pledges
 from ringipam.core.space.holders import Holders
 from ringipam.core.space.resolutions import Resolutions
-from sim.mutants.mutant import Edit, Mutant, Shown, caught_by_tests
+from sim.mutants.mutant import Edit, Mutant, Shown, caught_by_tests, one_user
 
 MUTANTS = (
     Mutant(
@@ -17,8 +17,14 @@ MUTANTS = (
         "A coordinator issues the addresses of a host that has gone on as a member, as nobody heard of its removal.",
         ("UnheardRemovalIsInDoubt",),
         (Edit(Outcomes._doubt_takeover, "if not running:", "if True:"),),
-        shown=Shown(0, seconds=80),
+        shown=Shown(88, seconds=80),
         features=True,
+    ),
+    one_user(
+        "late-release-ends-a-confirmed-lease",
+        23,
+        "The release of a lease, repeated late, ends it although its holder has asked for it again.",
+        Edit(Confirmations._objection_to, "ends and known.number > task.known", "False"),
     ),
 )
 
@@ -39,7 +45,7 @@ TESTED = (
         "S29",
         "late-detach-wins",
         "A late `machine detach` undoes a later `attach`.",
-        Edit(Confirmations._objection_to, "len(users_after) < len(users)", "False"),
+        Edit(Confirmations._objection_to, "task.detaches", "False"),
     ),
     caught_by_tests(
         "S26",

@@ -82,11 +82,6 @@ MUTANTS = (
         Edit(Donor.vouch, " and not self.members.may_be_removed(sender)", ""),
     ),
     _mutant(
-        "late-release-ends-a-confirmed-lease",
-        "The release of a lease, repeated late, ends it although its holder has asked for it again.",
-        Edit(Confirmations._objection_to, "ends and known.number > task.known", "False"),
-    ),
-    _mutant(
         "late-release-ends-the-next-lease",
         "The release of a former lease, repeated late, ends the lease that has the address now.",
         Edit(Confirmations.asked, "replace(known.lease, lease=message.lease)", "known.lease"),

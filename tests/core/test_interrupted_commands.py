@@ -58,6 +58,19 @@ def test_a_takeover_is_in_doubt_if_its_target_has_gone_on_as_a_member(away: str)
     assert had.isdisjoint(allocate_all(world, "h1"))
 
 
+@pytest.mark.parametrize("run_ms", [4_000, 30_000])
+def test_it_is_in_doubt_before_a_waiting_claim_is_answered(run_ms: int) -> None:
+    world = removed_unannounced()
+    world.restart("h3")
+    world.run_for(run_ms)
+    address = leased(answer(world, "h3", Allocate("c", None, 5_000))).at
+    world.crash("h3")
+
+    world.restart("h1")
+
+    assert not isinstance(answer(world, "h1", ClaimAddress("other", address, 27, 5_000)), Leased)
+
+
 def test_that_doubt_ends_like_any_other() -> None:
     world = removed_unannounced()
     for host in "h3", "h1":
@@ -132,20 +145,43 @@ def test_apply_names_the_hosts_that_may_know_another_plan() -> None:
     assert note.startswith("h1 cannot be reached")
 
 
-@pytest.mark.parametrize("removes", [False, True], ids=["detach", "remove"])
-def test_a_late_detach_does_not_undo_a_later_attach(removes: bool) -> None:
-    world = small_world()
+def attached(world: World) -> int:
+    """Return the address of a user, which h1 owns and the machine m1 uses."""
     address = leased(answer(world, "h1", Allocate("user:ann", None, 10_000))).at
     answer(world, "h1", PutMachine("m1", "02:00:5e:10:00:01"))
     answer(world, "h1", AssociateMachine("m1", address))
     world.run_for(2_000)
+    return address
+
+
+@pytest.mark.parametrize("removes", [False, True], ids=["detach", "remove"])
+@pytest.mark.parametrize("attaches", [False, True], ids=["alone", "attached again"])
+def test_a_machine_stays_attached_after_an_interrupted_detach(removes: bool, attaches: bool) -> None:
+    world = small_world()
+    address = attached(world)
     world.network.clog("h2", "h1", world.loop.now + 4_000)
     late = world.ask("h2", RemoveMachine("m1") if removes else AssociateMachine("m1", address, on=False))
     world.run_for(1_000)
     world.cancel(late)
 
-    assert answer(world, "h1", AssociateMachine("m1", address)) is None
+    if attaches:
+        assert answer(world, "h1", AssociateMachine("m1", address)) is None
     world.run_for(20_000)
 
     assert list(world.hosts["h1"].peer.state.register.at(address).used_by) == ["m1"]
     assert isinstance(answer(world, "h1", Release("user:ann")), RingIpamError)
+
+
+def test_a_late_detach_does_not_undo_a_later_attach() -> None:
+    """The host of the detach has failed, so it cannot put the mark back."""
+    world = small_world()
+    address = attached(world)
+    world.network.clog("h2", "h1", world.loop.now + 2_000)
+    world.ask("h2", AssociateMachine("m1", address, on=False))
+    world.run_for(200)
+    world.hosts["h2"].paused_until = world.loop.now + 60_000
+
+    assert answer(world, "h1", AssociateMachine("m1", address)) is None
+    world.run_for(10_000)
+
+    assert list(world.hosts["h1"].peer.state.register.at(address).used_by) == ["m1"]

@@ -311,10 +311,9 @@ class Confirmations(Part):
         if ends and users:
             first = f"`ringipam machine detach {users[0]} {known.lease.address}`"
             return NotReadyError(f"{known.lease.address} is used by the machines {', '.join(users)}: first run {first}")
-        users_after = known.lease.changed(task.labels).used_by
-        if len(users_after) < len(users) and known.number > task.known:
+        if task.detaches and known.number > task.known:
             return task.changed_meanwhile()  # the machine may have been attached again
-        if len(users_after) > max(len(users), USED_BY_MAX):
+        if len(known.lease.changed(task.labels).used_by) > max(len(users), USED_BY_MAX):
             return NotReadyError(f"{known.lease.address} is used by {len(users)} machines already: detach one first")
         have_stopped = self._stopped.get(known.address) == known.number
         if ends and not have_stopped and self._servers.of(known.lease):
@@ -409,8 +408,8 @@ class Confirmations(Part):
                 if answer.done:
                     self._finish(task, task.against_done(self.register.at(task.lease.at)))
                 elif not task.release and (number := self.register.changes[task.lease.at].number) > task.known:
-                    # The owner knew more: ask again. Each attempt is a change itself, so later ones pause.
-                    task.ask_ms = self.effects.now + (RETRY_MS if task.refusal else 0)
+                    # The owner knew more: ask again. Attempts that are changes themselves pause after the first.
+                    task.ask_ms = self.effects.now + (RETRY_MS if task.refusal and not task.detaches else 0)
                     task.known, task.number, task.refusal = number, 0, answer.reason
                     self._advance(task)
                 else:

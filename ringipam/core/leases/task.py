@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 
 from ringipam.core.wire.leases import Registration
 from ringipam.errors import NotReadyError, RingIpamError
-from ringipam.model.lease import ENDING, MAC_LABEL, NO_LABELS, Lease
+from ringipam.model.lease import ENDING, MAC_LABEL, NO_LABELS, USED_BY, Lease
 
 OnResult = Callable[[RingIpamError | None], None]
 IsWanted = Callable[[], bool]
@@ -57,6 +57,11 @@ class Task:
     def withdraws(self) -> bool:
         """Whether an interface loses the address. Then all DHCP servers must have stopped offering it (S30)."""
         return self.labels.get(MAC_LABEL) == ""
+
+    @property
+    def detaches(self) -> bool:
+        """Whether a machine stops to use the address of a user."""
+        return any(key.startswith(USED_BY) and not mark for key, mark in self.labels.items())
 
     @property
     def keeps_lease(self) -> bool:

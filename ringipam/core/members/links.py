@@ -317,7 +317,9 @@ class Links(Part):
         # A removed peer would issue what others own by now, until gossip tells it of its removal (safety.md S12).
         contested = self.has_twins(peer) or owes_report or self.members.gone(peer)
         commit = replica.commit if (replica := self._replicas.known.get(peer)) is not None else 0
-        return Recall(self.history.positions.get(peer), contested, len(self.members), unreported, commit)
+        position, released = self.history.positions.get(peer), self.members.released_from(peer)
+        epoch = self.members.awaited[peer].epoch if released else 0
+        return Recall(position, contested, len(self.members), unreported, commit, epoch, released)
 
     def _send(self, link: int, body: Body) -> None:
         """Send over a link that may not be usable."""

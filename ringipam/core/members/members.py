@@ -53,7 +53,7 @@ class Members(Membership):
         self.pledges = dict(stored.pledges)
         """Coordinator → this peer's pledge to it (pledges.py)."""
         self.awaited = dict(stored.awaited)
-        """Coordinator → a pledge to it whose targets were released, although its outcome is not known yet."""
+        """Coordinator → a pledge to it of which a target has run since, although its outcome is not known yet."""
         self.not_upgraded = stored.meta.get(NOT_UPGRADED, "").split()
         """Peers that may still run a release which cannot talk to this one, and issue addresses there."""
         self.still_running = stored.meta.get(STILL_RUNNING, "").split()
@@ -98,10 +98,11 @@ class Members(Membership):
         return self.is_fenced_off(peer) or any(peer in pledge.targets for pledge in self.awaited.values())
 
     def released_from(self, coordinator: str) -> tuple[str, ...]:
-        """The targets of a round that have run here as members again, although its outcome is not known."""
+        """The targets of a round that have run since, although its outcome is not known. If unsure which, all."""
         awaited, pledge = self.awaited.get(coordinator), self.pledges.get(coordinator)
         silent = pledge.targets if pledge is not None else ()
-        return tuple(peer for peer in (awaited.targets if awaited is not None else ()) if peer not in silent)
+        targets = awaited.targets if awaited is not None else ()
+        return tuple(peer for peer in targets if peer not in silent) or targets
 
     def note_running(self, peer: str) -> None:
         """A peer has reported leases, or a member has seen it run."""

@@ -13,6 +13,7 @@ from ringipam.core.settings import name_of
 from ringipam.core.space.possession import RANGES_PER_MESSAGE_MAX
 from ringipam.core.state import State
 from ringipam.core.wire.leases import StoreLasting
+from ringipam.core.wire.links import Recall
 from ringipam.core.wire.rounds import QueryRound, RangeStored, RoundOver
 from ringipam.model.address import Range
 
@@ -33,7 +34,7 @@ class Outcomes(Part):
         self._timer = self.timers.new(self._announce_withheld)
 
     def messages(self) -> Messages:
-        return {QueryRound: self.queried, RangeStored: self._range_stored}
+        return {QueryRound: self.queried, Recall: self._doubt_takeover, RangeStored: self._range_stored}
 
     def enter(self) -> None:
         self._timer.within()
@@ -106,18 +107,20 @@ class Outcomes(Part):
         return RoundOver(epoch, True, found.targets, added, tuple(segments[:RANGES_PER_MESSAGE_MAX]))
 
     def queried(self, member: str, query: QueryRound) -> None:
+        self._doubt_takeover(member, query)
         # A fenced peer may have lost the record of a round. Its removal releases the members (safety.md S23).
         found = self._rounds.get(query.epoch)
-        if found is not None and found.done and not self.history.fenced:
-            self._doubt_takeover(query, found, member)
         if not self.history.on_hold and (found is None or found.done):
             self._tell(member, self._outcome(query.epoch))
 
-    def _doubt_takeover(self, query: QueryRound, found: Round, member: str) -> None:
+    def _doubt_takeover(self, member: str, query: QueryRound | Recall) -> None:
         """Record a conflict over a takeover if its target has gone on as a member (S10).
 
         It may have issued these addresses, or granted them to any member. These may be down now, and cannot object.
         """
+        found = self._rounds.get(query.epoch)
+        if found is None or not found.done or self.history.fenced:
+            return
         running = [peer for peer in query.released if peer in found.targets]
         if not running:
             return

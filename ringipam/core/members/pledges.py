@@ -315,6 +315,8 @@ class Pledges(Part):
             asked = self._queries[coordinator] = self._queries.get(coordinator, 0) + 1
             if self.members.gone(coordinator) or asked > QUERIES_MAX:
                 self._release_living(coordinator, pledge)
+            elif self.linked(pledge.targets) and not self.linked([coordinator]):
+                self.members.await_outcome(coordinator, pledge)  # the target may be down again by then
             self._ask_outcome(coordinator, pledge)
         for coordinator, pledge in self.members.awaited.items():
             if coordinator not in self.members.pledges:

@@ -61,6 +61,7 @@ class SharedDocuments:
         self._effects = effects
         self.documents: dict[str, tuple[DocumentVersion, ...]] = {}
         """Name → its versions, the one in effect first."""
+        self._hashes: dict[tuple[str, ...], bytes] = {}
         self.checks: dict[str, Callable[[str], object]] = {}
         """Name → a function that returns something false for a content that no correct peer writes."""
         self.compared = False
@@ -145,8 +146,10 @@ class SharedDocuments:
 
     def hash_of(self, kinds: tuple[str, ...]) -> bytes:
         """A hash of all versions of the documents of these kinds."""
-        known = sorted(one for one in self.documents.items() if one[0].startswith(kinds))
-        return blake2b(repr(known).encode(), digest_size=8).digest()
+        if kinds not in self._hashes:
+            known = sorted(one for one in self.documents.items() if one[0].startswith(kinds))
+            self._hashes[kinds] = blake2b(repr(known).encode(), digest_size=8).digest()
+        return self._hashes[kinds]
 
     def within(self, spans: Iterable[Range]) -> tuple[DocumentVersion, ...]:
         """All versions of the documents in these ranges of positions."""
@@ -201,6 +204,7 @@ class SharedDocuments:
     def _keep(self, name: str, versions: tuple[DocumentVersion, ...]) -> None:
         self._machines += name.startswith(MANY) and name not in self.documents
         self.documents[name] = versions
+        self._hashes = {kinds: one for kinds, one in self._hashes.items() if not name.startswith(kinds)}
         self._members.roster.put_entry(name, repr(versions))
         self.contents.pop(name, None)
         if versions[0].content:

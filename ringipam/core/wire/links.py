@@ -5,7 +5,7 @@ from typing import Annotated, NamedTuple
 from msgspec import Struct
 
 from ringipam.core.wire import limits
-from ringipam.core.wire.fields import Added, Body, Cidrs, Count, PeerId, Random, Reason, Spans, Word, message
+from ringipam.core.wire.fields import Added, Body, Cidrs, Count, PeerId, PeerIds, Random, Reason, Spans, Word, message
 
 Cluster = Annotated[str, limits.CLUSTER_LENGTH_MAX]
 Endpoint = Annotated[str, limits.ENDPOINT_LENGTH_MAX]
@@ -90,6 +90,9 @@ class Recall(Body):
     """Addresses that the sender leases, and whose owners have not confirmed that. It may not know who owns them now."""
     replica_commit: Added[Count] = 0
     """The receiver's commit at which the sender's replica of its leases was last current; 0 if it has none."""
+    epoch: Added[Count] = 0
+    released: Added[PeerIds] = ()
+    """As in `QueryRound`. The receiver has to know that before it issues anything."""
 
 
 @message(29)

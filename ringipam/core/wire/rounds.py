@@ -89,7 +89,7 @@ class QueryRound(Body):
 
     epoch: Count
     released: Added[PeerIds] = ()
-    """Targets that have run since. The sender has treated them as members again, as the receiver was silent."""
+    """Targets that have run since, while the receiver was silent. The sender could not tell them of a removal."""
 
 
 @message(34)

@@ -18,6 +18,7 @@ from ringipam.core.ring.intervals import difference
 from ringipam.core.space.search import Searches, Waiter
 from ringipam.core.state import State
 from ringipam.core.waiting import Waiting
+from ringipam.errors import NotReadyError
 from ringipam.features.importing.ground import Gather, Keep, ObstaclesReport, ShowObstacles
 from ringipam.model.address import ALL_ADDRESSES, Range, address_text
 from ringipam.model.lease import ENDING, is_device
@@ -66,11 +67,15 @@ class Ground(Part):
     def _keep(self, request: int, verb: Keep) -> None:
         """Other leases need no confirmation. A silent owner can give none: transfer.py decides about its leases."""
         known, owner = self.register.changes.get(verb.address), self.possession.ring.at(verb.address).owner
-        if known is None or known.lease.lease != verb.lease or not (owner == self.me or self.members.reachable(owner)):
+        lease = known.lease if known is not None and known.lease.lease == verb.lease else None
+        holder = self.register.at(verb.address)
+        if lease is None and holder is not None:
+            self.effects.reply(request, NotReadyError(f"{holder.address} was released meanwhile: repeat the request"))
+        elif lease is None or lease.class_ == "group" or not (owner == self.me or self.members.reachable(owner)):
             self.effects.reply(request, None)
         else:
             due_ms = self.effects.now + verb.timeout_ms
-            self._lasting.note(known.lease, {ENDING: ""}, due_ms, partial(self.effects.reply, request))
+            self._lasting.note(lease, {ENDING: ""}, due_ms, partial(self.effects.reply, request))
 
     def _gather(self, request: int, verb: Gather) -> None:
         is_able = self.possession.complete() and not self.history.on_hold

@@ -11,6 +11,7 @@ from functools import partial
 
 from ringipam.core.leases.explaining import Explaining
 from ringipam.core.part import Part
+from ringipam.core.settings import name_of
 from ringipam.core.space.planned import against_plan
 from ringipam.core.space.planner import ASK_MS
 from ringipam.core.state import State
@@ -28,8 +29,8 @@ class FirstStart(Part):
         """Returns whether this host has a group, or is to get it."""
         self._is_free: dict[int, bool] = {}
         """Each address that was asked about lately → whether the members have answered, and know no holder."""
-        self._refusals: dict[int, str] = {}
-        """Those with a holder → a sentence that names it."""
+        self._leases: dict[int, list[Lease]] = {}
+        """Address → the leases that they have named."""
 
     def is_free(self, group: str, address: int) -> bool:
         """Whether no member has a holder of an address. Begins to ask them if that is unknown."""
@@ -37,23 +38,31 @@ class FirstStart(Part):
             return True  # without a daemon nothing notes a first start, so each takeover would wait for a dead host
         if address not in self._is_free and self._is_next(group):
             self._is_free[address] = False
-            self._explaining.find_leases(address, ASK_MS, partial(self._found, group, address), is_wanted=True)
+            self._explaining.find_leases(address, ASK_MS, partial(self._found, address), is_wanted=True)
         return self._is_free.get(address, False)
 
-    def _found(self, group: str, address: int, leases: list[Lease], _: set[str]) -> None:
-        refusal = against_plan(leases, f"an address of group {group}", is_virtual=True)
-        self._is_free[address] = refusal is None
-        if refusal is not None:
-            self._refusals[address] = refusal.message
-        self.timers.new(partial(self._forget, address)).after(VALID_MS)
+    def _found(self, address: int, leases: list[Lease], silent: set[str]) -> None:
+        """A holder counts until its host answers otherwise. Replicas tell only of a host that is known to be down."""
+        hosts = {name_of(peer) for peer in silent if not self.shared.successor_of(peer)}
+        earlier = [lease for lease in self._leases.get(address, ()) if lease.host in hosts]
+        self._leases[address] = list({lease.lease: lease for lease in (*leases, *earlier)}.values())
+        is_complete = not any(map(self.members.reachable, silent))
+        self._is_free[address] = is_complete and not self.refusal(address)
+        self.timers.new(partial(self._forget, address)).after(VALID_MS if is_complete else ASK_MS)
 
     def _forget(self, address: int) -> None:
         del self._is_free[address]
-        self._refusals.pop(address, None)
+        if not self.refusal(address):
+            del self._leases[address]
+
+    def refusal(self, address: int) -> str:
+        """Return which holder keeps an address of a group down, or ""."""
+        group = self.shared.group_at.get(address)
+        if group is None or self.strangers.is_groups(address) or self.ranges.of(address) is not None:
+            return ""
+        error = against_plan(self._leases.get(address, ()), f"an address of group {group}", is_virtual=True)
+        return error.message if error is not None else ""
 
     def warnings(self) -> list[str]:
-        return [
-            f"a virtual address stays down, as {refusal}"
-            for address, refusal in sorted(self._refusals.items())
-            if address in self.shared.group_at
-        ]
+        refusals = filter(None, map(self.refusal, sorted(self._leases)))
+        return [f"a virtual address stays down, as {refusal}" for refusal in refusals]

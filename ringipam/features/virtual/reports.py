@@ -8,6 +8,7 @@ from ringipam.core.settings import name_of
 from ringipam.core.state import State
 from ringipam.errors import NotFoundError, RequestError
 from ringipam.features.virtual.addresses import VirtualAddresses
+from ringipam.features.virtual.first_start import FirstStart
 from ringipam.features.virtual.groups import DRAINED, PINNED, Groups
 from ringipam.features.virtual.requests import (
     Drain,
@@ -25,11 +26,14 @@ from ringipam.model.plan import GROUP_PREFIX, Group, description_in
 
 
 class GroupReports(Part):
-    def __init__(self, state: State, groups: Groups, voters: Voters, virtual: VirtualAddresses) -> None:
+    def __init__(
+        self, state: State, groups: Groups, voters: Voters, virtual: VirtualAddresses, first_start: FirstStart
+    ) -> None:
         super().__init__(state)
         self._groups = groups
         self._voters = voters
         self._virtual = virtual
+        self._first_start = first_start
 
     def verbs(self) -> Verbs:
         return {MoveGroup: self._move, Drain: self._drain, ShowGroups: self._show}
@@ -151,7 +155,7 @@ class GroupReports(Part):
         if peer and self.register.at(address) is None and not self.pools.admit(self.members.tags(peer), address):
             pool = self.pools.of(address)
             return f"{name_of(peer)} cannot lease {address_text(address)}, as it is not in `hosts` of the pool {pool}"
-        return ""
+        return self._first_start.refusal(address)
 
     def _why(self, name: str, group: Group, host: str, best: str) -> str:
         for address, *_ in group.placed if not host else ():

@@ -32,5 +32,6 @@ def parts(peer: Peer, stored: Stored) -> list[Part]:
     virtual.has_no_holder = first_start.is_free
     return [
         *(virtual, FirstVoters(state, peer.election), voters, supporter, groups, modes, first_start),
-        *(GroupReports(state, groups, voters, virtual), GroupLeases(state, peer.lasting), NeighbourExchange(state)),
+        GroupReports(state, groups, voters, virtual, first_start),
+        *(GroupLeases(state, peer.lasting), NeighbourExchange(state)),
     ]

@@ -30,6 +30,9 @@ def test_a_late_release_does_not_end_a_lease_that_was_kept() -> None:
 
     assert (kept.open, kept.answer) == (False, None)
     assert world.hosts["h1"].peer.state.register.at(lease.at) == lease
+    ended = world.ask("h3", Keep(lease.at, "the lease of an earlier holder", 5_000))
+    world.run_for(1_000)
+    assert "released meanwhile" in str(ended.answer)
 
 
 def test_an_import_fails_if_a_lease_cannot_be_confirmed_again(launch: Launch, run: Run, tmp_path: Path) -> None:

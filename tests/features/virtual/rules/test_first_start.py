@@ -19,7 +19,7 @@ ADDRESS = ip("10.60.0.2")
 
 
 def test_a_group_stays_down_while_a_container_on_another_host_has_its_address() -> None:
-    world = world_of(3, checked=False)
+    world = world_of(3, copies=0, checked=False)
     Daemons(world)
     for host in world.hosts:
         answer(world, host, LookAround())
@@ -30,6 +30,9 @@ def test_a_group_stays_down_while_a_container_on_another_host_has_its_address() 
 
     world.network.mend_all()
     world.run_for(25_000)
+    world.crash("h2")  # its container goes on
+    world.run_for(25_000)
+    world.restart("h2")
 
     assert not any(host.peer.state.use.configured for host in world.hosts.values())
     assert "c on h2 has it" in str(answer(world, "h3", ShowStatus())["warnings"])
