@@ -131,8 +131,11 @@ def _executor(jobs: int, scheduler: str | None) -> Iterator[Executor]:
     """Local processes, or the workers of a Dask cluster, which need this checkout on their path."""
     if scheduler is None:
         # If a worker is killed, this raises; multiprocessing.Pool would wait for ever.
-        with ProcessPoolExecutor(jobs) as pool:
+        pool = ProcessPoolExecutor(jobs)
+        try:
             yield pool
+        finally:
+            pool.shutdown(cancel_futures=True)  # or an error would be shown only after all other seeds have run
         return
     try:
         from distributed import Client

@@ -29,7 +29,7 @@ PACKAGES = (
     "sim/faults",
 )
 CORE = ("loop", "network", "host", "disk", "cluster", "trace", "marks", "workload", "run", "load")
-SIMULATOR = (*CORE, "features/world", "gateways", "strangers", "unlucky")
+SIMULATOR = (*CORE, "features/world", "gateways", "regrets", "strangers", "unlucky")
 """Classes of these modules are subclassed only within them, as mypyc demands."""
 OF_FEATURES = ("sim/features/*/daemon.py", "sim/features/*/mixed.py")
 DERIVED = re.compile(r"^class \w+\((Part|Users|GroupPlans|Survey|Checker)\b", re.MULTILINE)
