@@ -101,7 +101,7 @@ async def _serve(config: Config, reload: Callable[[], Config], journal: Journal)
             _open_features(host),
             open_watcher(host.asker, config.watched, config.data_dir) as watcher,
             _open_api(config, host, watcher),
-            open_docker(host.asker, config) as docker_notices,
+            open_docker(host.asker, config, host.surroundings.search_on) as docker_notices,
         ):
             gc.freeze()  # otherwise a collection over 100,000 leases would block all requests for 60 ms
             gc.enable()
@@ -156,7 +156,7 @@ async def _open_api(config: Config, host: Host, asker: Asker) -> AsyncIterator[N
     rotated = ReloadedFiles("the credentials of --http", access.files(config), lambda _: access.read_access(config))
     host.warn_by(lambda: [*access.notice(config), *filter(None, [rotated.problem])])
     async with (
-        open_cni(config, host.asker) as cni,
+        open_cni(config, host.asker, search_on=host.surroundings.search_on) as cni,
         serve_api(
             asker,
             config.socket,

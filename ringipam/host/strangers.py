@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import re
 from collections import Counter
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
+from itertools import chain
 from pathlib import Path
 from random import SystemRandom
 
@@ -31,6 +32,8 @@ ROUTES_S = 60.0
 QUIET_S = 31.0
 """How long an interface may forward nothing after it came up, as its switch first looks for loops (spanning tree)."""
 REPEAT_S = 1.0
+TELL_S = 3.0
+"""How long a container waits at most until the core knows the parent of its network."""
 BATCH_MAX = 200
 """With more addresses at a time, the kernel does not filter the answers."""
 CONTROLS = 16
@@ -56,13 +59,17 @@ class Surroundings:
         self._outward: dict[int, int] = {}
         """The ports that lead out of this host → their bridges."""
         self._macs: frozenset[str] = frozenset()
-        self._routes_s = self._looked_s = 0.0
+        self._routes_s = self._looked_s = self._parents_s = 0.0
         self._up_s: dict[int, float] | None = None
         """Interface → since when it is known to be up."""
         self._answers: dict[int, str] = {}
         """What the core has to hear next."""
         self._named: frozenset[tuple[Cidr, str]] = frozenset()
         """Networks of virtual addresses, with the interfaces that the plan names. These may have no address there."""
+        self._parents: dict[str, frozenset[tuple[Cidr, str]]] = {}
+        """The same for the networks of containers, by who has told them."""
+        self._only_parents: set[tuple[Cidr, int]] = set()
+        """Those in which this host has no address. No neighbour shows there whether the switch forwards already."""
         self._kept: frozenset[int] = frozenset()
         self._told: frozenset[int] = frozenset()
         """The addresses that the core knows as this host's own."""
@@ -85,6 +92,14 @@ class Surroundings:
         if self._looked_s < since_s:
             self._asking.cancel()
         return self._looked_s >= since_s
+
+    async def search_on(self, name: str, parents: frozenset[tuple[Cidr, str]]) -> None:
+        """Search in these networks too, on these interfaces. Returns when the core knows that."""
+        if self._parents.get(name, frozenset()) != parents:
+            self._parents[name], self._parents_s = parents, now_s()
+        with trio.move_on_after(TELL_S):
+            while not self.has_looked(self._parents_s):
+                await trio.sleep(TELL_S / 200)
 
     def keep(self, addresses: Collection[int]) -> None:
         """Count these addresses as the host's own: something here uses them without a lease, on no interface of it."""
@@ -205,13 +220,19 @@ class Surroundings:
         # What is up when the daemon starts is taken to be up since the machine has booted.
         since = now if self._up_s is not None else now - now_s()
         self._up_s = {number: (self._up_s or {}).get(number, since) for number in known}
-        named = []
-        for network, name in self._named:
-            with suppress(OSError):  # this host has no interface with that name or alternative name
-                named.append((network, index_of(self._table.netlink, name)))
         own = (one for one in networks(self._table.read()) if _has_others(one[0]))
-        attached = dict.fromkeys((*named, *self._on_link, *own))
-        return [(network, known[device]) for network, device in attached if device in known]
+        attached = dict.fromkeys((*self._numbered(self._named), *self._on_link, *own))
+        self._only_parents = {
+            (network, device)
+            for network, device in self._numbered(chain(*self._parents.values()))
+            if not any(device == its and other.range.covers(network.range) for other, its in attached)
+        }
+        return [(network, known[device]) for network, device in (*attached, *self._only_parents) if device in known]
+
+    def _numbered(self, named: Iterable[tuple[Cidr, str]]) -> Iterator[tuple[Cidr, int]]:
+        for network, name in named:
+            with suppress(OSError):  # this host has no interface with that name or alternative name
+                yield network, index_of(self._table.netlink, name)
 
     def _read_routes(self) -> None:
         if trio.current_time() >= self._routes_s:
@@ -232,7 +253,7 @@ class Surroundings:
         device = link.number
         found = await self._announcements.find_others(device, addresses)
         is_new = trio.current_time() < (self._up_s or {}).get(device, 0.0) + QUIET_S
-        if is_new and not self._is_forwarding(link, found.values()):
+        if is_new and (network, device) not in self._only_parents and not self._is_forwarding(link, found.values()):
             return {}
         for mac, count in Counter(found.values()).items():
             key = device, network, mac

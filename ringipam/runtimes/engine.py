@@ -24,6 +24,7 @@ from ringipam.kernel.shortage import process_directories, unless_short
 from ringipam.model.address import Cidr, enclosing, parse_address, parse_interface
 from ringipam.runtimes.apiclient import ApiClient, ApiError, RefusedError
 from ringipam.runtimes.cni.netns import PROC, addresses_seen_by
+from ringipam.runtimes.parents import ON_A_PARENT, ROUTED_MODES
 
 CONTAINER_ID = re.compile(r"[0-9a-f]{64}")
 STOPPED = frozenset({"exited", "stopped", "dead"})
@@ -56,6 +57,8 @@ class Network:
     """Those of `--aux-address`, if this engine has asked for them: not for a template or a network of a swarm."""
     parts: dict[Cidr, Cidr]
     """The `--ip-range` of each subnet that has one."""
+    parent: str
+    """The interface of this host on whose wire its containers are, or ""."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -123,6 +126,13 @@ class Engine:
                 ended = datetime.fromisoformat(_get(state, "FinishedAt", str) or NEVER)
                 return State(status, ended.timestamp())
         raise _unexpected("its answer about a container")
+
+    async def networks(self) -> list[Network]:
+        """Return the networks without the addresses of their containers, in one call."""
+        try:
+            return list(map(_network, await self._list("/networks")))
+        except RequestError as error:
+            raise ApiError(error.message) from None
 
     async def snapshot(self) -> Snapshot:
         networks: list[Network] = []
@@ -234,7 +244,9 @@ def _network(shown: object) -> Network:
         addresses.update(_addresses(endpoint, "IPv4Address", "IPv6Address"))
     if _get(shown, "ConfigOnly", bool) or _get(shown, "Scope", str) != "local":
         reserved = set()
-    return Network(_get(shown, "Name", str), _get(ipam, "Driver", str), gateways, addresses, reserved, parts)
+    options = _get(shown, "Options", dict) if _get(shown, "Driver", str) in ON_A_PARENT else {}
+    parent = "" if _get(options, "ipvlan_mode", str) in ROUTED_MODES else _get(options, "parent", str)
+    return Network(_get(shown, "Name", str), _get(ipam, "Driver", str), gateways, addresses, reserved, parts, parent)
 
 
 def _addresses(data: object, *names: str) -> Iterator[int]:

@@ -8,7 +8,7 @@ from functools import partial
 from ipaddress import ip_address, ip_network
 
 import pytest
-from dockerlab import CommandError, DockerLab, Host, missing, until
+from dockerlab import CommandError, DockerLab, Host, missing, run, until
 
 SUBNET = "{{(index .IPAM.Config 0).Subnet}}"
 
@@ -250,3 +250,19 @@ def test_a_network_without_a_subnet_is_refused_where_the_whole_range_is_routed_a
 
     assert host.leases(role="pool") == []
     host.network("n")
+
+
+def test_a_device_behind_a_parent_without_an_address_keeps_its_own(hosts: Sequence[Host]) -> None:
+    host = hosts[0]
+    commands = f"link add wire up type veth peer wire netns {host.namespace}\naddress add 10.32.77.2/25 dev wire\n"
+    run("ip", "-n", f"{host.lab.prefix}-sw", "-batch", "-", input_bytes=commands.encode())
+    host.enter("ip", "link", "set", "wire", "up")
+    options = "-d", "macvlan", "-o", "parent=wire", "--subnet", "10.32.77.0/25", "--gateway", "10.32.77.1"
+    host.network("lan", *options)
+
+    with pytest.raises(CommandError, match="is used by"):
+        host.container("fixed", "lan", "--ip", "10.32.77.2")
+
+    host.docker("network", "rm", "lan")
+    run("ip", "-n", f"{host.lab.prefix}-sw", "address", "add", "10.32.77.100/25", "dev", "wire")
+    host.network("lan", *options, "--aux-address", "nas=10.32.77.100")

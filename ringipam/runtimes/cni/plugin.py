@@ -33,6 +33,7 @@ from ringipam.runtimes.cni.ranges import Ipam, RangeSet, range_with, read_ipam, 
 from ringipam.runtimes.cni.requested import read_args, read_requested, valid_attachments
 from ringipam.runtimes.cni.status import check_node
 from ringipam.runtimes.cni.tombstones import Tombstones
+from ringipam.runtimes.parents import ON_A_PARENT, ROUTED_MODES, SearchOn, search_nowhere
 from ringipam.server.connection import caller_process
 from ringipam.server.questions import default_subnets
 
@@ -51,7 +52,8 @@ QUEUED_S = 3.0
 class Plugin:
     """Answers the CNI program. Requests about one container are handled one after another."""
 
-    def __init__(self, attachments: Attachments, tombstones: Path) -> None:
+    def __init__(self, attachments: Attachments, tombstones: Path, search_on: SearchOn = search_nowhere) -> None:
+        self._search_on = search_on
         self.tombstones = Tombstones(tombstones, self.replay)
         self.leftovers = Leftovers(attachments)
         self._leases = attachments
@@ -115,6 +117,10 @@ class Plugin:
         args = read_args(call.args)
         sets = await self._sets(network, ipam)
         requested = read_requested(network, args, sets)
+        if parent := _parent(network):
+            await self._search_on(
+                f"cni/{network.name}", frozenset((one.subnet, parent) for each in sets for one in each)
+            )
         routes = results.read_routes(ipam)
         dns = {}
         if path := ipam.text("resolvConf"):
@@ -281,6 +287,12 @@ class Plugin:
                 # check again, as the container may have started
                 await self._leases.release_all(await self._leases.without_container(unchanged))
         self._exhausted.pop(network.name, None)
+
+
+def _parent(network: NetworkConfig) -> str:
+    """Return the interface of this host on whose wire the containers are, if the main plugin names one."""
+    is_on_wire = network.data.get("type") in ON_A_PARENT and network.data.get("mode") not in ROUTED_MODES
+    return network.text("master") if is_on_wire and not network.data.get("linkInContainer") else ""
 
 
 def _plain(netns: str) -> str:

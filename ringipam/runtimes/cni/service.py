@@ -17,6 +17,7 @@ from ringipam.runtimes.cni.call import parse_call
 from ringipam.runtimes.cni.errors import BAD_ENVIRONMENT, BUG, CniError
 from ringipam.runtimes.cni.netns import Kernel
 from ringipam.runtimes.cni.plugin import Plugin
+from ringipam.runtimes.parents import SearchOn, search_nowhere
 from ringipam.server.connection import came_over_tcp
 from ringipam.server.http import Response
 from ringipam.server.routes import Arguments, Asker, Route
@@ -49,12 +50,16 @@ def _refuse(error: RingIpamError) -> Response:
 
 @asynccontextmanager
 async def open_cni(
-    config: Config, asker: Asker, machine: Kernel = MACHINE, check_interval_s: float = reaper.CHECK_INTERVAL_S
+    config: Config,
+    asker: Asker,
+    machine: Kernel = MACHINE,
+    check_interval_s: float = reaper.CHECK_INTERVAL_S,
+    search_on: SearchOn = search_nowhere,
 ) -> AsyncIterator[tuple[Route, ...]]:
     """Yield the routes. Until the block ends, carry out tombstones and release leases of containers that are gone."""
     attachments = Attachments(asker, machine)
     directory = config.cni_directory
-    plugin = Plugin(attachments, directory)
+    plugin = Plugin(attachments, directory, search_on)
     try:
         directory.mkdir(mode=0o700, parents=True, exist_ok=True)
     except OSError as error:

@@ -18,6 +18,7 @@ from ringipam.errors import InUseError, NoSpaceError, RequestError, RingIpamErro
 from ringipam.model.address import Cidr, address_text, parse_address
 from ringipam.model.lease import ANONYMOUS, NAMED, ROLE, SHARED_GATEWAY, VIA, Lease, is_own_gateway
 from ringipam.runtimes.docker import pools
+from ringipam.runtimes.docker.parents import DockerParents
 from ringipam.runtimes.docker.pools import DockerPool, PoolRequest, parse_pool_id
 from ringipam.runtimes.leases import RuntimeLeases
 from ringipam.server.questions import leases_of, planned_pool, planned_pools, ranges, release
@@ -46,7 +47,8 @@ class Driver:
     Each raises RingIpamError, which Docker shows to its user. Then nothing was leased or released.
     """
 
-    def __init__(self, asker: Asker) -> None:
+    def __init__(self, asker: Asker, parents: DockerParents | None = None) -> None:
+        self._parents = parents
         self._asker = asker
         self.leases = RuntimeLeases(asker, DOCKER)
         self.changed = trio.Event()
@@ -143,6 +145,10 @@ class Driver:
         address = _inside(pool, wanted) if wanted else None
         if pool.block is not None:
             self.unused_blocks.discard(pool.block[0])
+        elif self._parents is not None and gateway:
+            await self._parents.forget(pool.subnet)
+        elif self._parents is not None:
+            await self._parents.learn(pool.subnet)
         if gateway:
             del self._offers[pool.subnet]
             address = await self._planned_gateway(pool) if address is None else address

@@ -13,9 +13,11 @@ import trio
 from ringipam.errors import StoreError
 from ringipam.model.config import SYSTEM_SOCKET, Config
 from ringipam.runtimes.docker.driver import Driver
+from ringipam.runtimes.docker.parents import DockerParents
 from ringipam.runtimes.docker.plugin import Plugin
-from ringipam.runtimes.docker.reconciler import Reconciler
+from ringipam.runtimes.docker.reconciler import DRIVER, Reconciler
 from ringipam.runtimes.engine import Engine
+from ringipam.runtimes.parents import SearchOn, search_nowhere
 from ringipam.server.connection import Endpoint, Server
 from ringipam.server.listener import unix_listener
 from ringipam.server.routes import Asker
@@ -32,7 +34,7 @@ _log = logging.getLogger(__name__)
 
 
 @asynccontextmanager
-async def open_docker(asker: Asker, config: Config) -> AsyncIterator[Notices]:
+async def open_docker(asker: Asker, config: Config, search_on: SearchOn = search_nowhere) -> AsyncIterator[Notices]:
     """Serve Docker until the block ends, if the configuration says so or this is the host's main daemon.
 
     Yields a function that returns notices for the operator. Raises StoreError if the socket cannot be opened.
@@ -52,9 +54,11 @@ async def open_docker(asker: Asker, config: Config) -> AsyncIterator[Notices]:
         if listener is None:
             yield list
             return
-        driver = Driver(asker)
+        engine = Engine(config.docker_api)
+        parents = DockerParents(engine, (DRIVER, path.stem), search_on) if config.docker_api != NONE else None
+        driver = Driver(asker, parents)
         await driver.start()
-        reconciler = Reconciler(driver, Engine(config.docker_api), path.stem, config.data_dir / ENGINE_FILE)
+        reconciler = Reconciler(driver, engine, path.stem, config.data_dir / ENGINE_FILE)
         server = Server()
         async with trio.open_nursery() as nursery:
             nursery.start_soon(server.serve, [Endpoint(listener, Plugin(driver).handle)])

@@ -1,0 +1,54 @@
+"""Asks Docker for the parent of a network before its first container gets an address. It tells a driver of none."""
+
+from __future__ import annotations
+
+from collections.abc import Container
+from contextlib import suppress
+
+import trio
+
+from ringipam.model.address import Cidr
+from ringipam.runtimes.apiclient import ApiError
+from ringipam.runtimes.engine import Engine, Network
+from ringipam.runtimes.parents import Parents, SearchOn
+
+ASK_S, PAUSE_S = 1.0, 5.0
+"""How long Docker has to answer, and how long it is not asked if it does not. It does not while it is starting."""
+
+
+class DockerParents:
+    def __init__(self, engine: Engine, drivers: Container[str], search_on: SearchOn) -> None:
+        self._engine = engine
+        self._drivers = drivers
+        self._search_on = search_on
+        self._known: set[Cidr] = set()
+        self._told: Parents = frozenset()
+        self._asking = trio.Lock()
+        self._pause_until_s = 0.0
+
+    async def forget(self, subnet: Cidr) -> None:
+        """Docker makes a network with this subnet. Devices may answer for its auxiliary addresses."""
+        async with self._asking:
+            self._known.discard(subnet)
+            await self._tell(frozenset(one for one in self._told if one[0] != subnet))
+
+    async def _tell(self, parents: Parents) -> None:
+        self._told = parents
+        await self._search_on("docker", parents)
+
+    async def learn(self, subnet: Cidr) -> None:
+        """Return once the daemon knows where to search in a subnet, or Docker has not told that."""
+        async with self._asking:
+            if subnet in self._known or trio.current_time() < self._pause_until_s:
+                return
+            if (ours := await self._networks()) is None:
+                self._pause_until_s = trio.current_time() + PAUSE_S
+                return
+            await self._tell(frozenset((its, one.parent) for one in ours if one.parent for its in one.gateways))
+            if any(subnet in one.gateways for one in ours):  # an auxiliary address comes before its network
+                self._known.add(subnet)
+
+    async def _networks(self) -> list[Network] | None:
+        with trio.move_on_after(ASK_S), suppress(ApiError):  # the reconciler reports it
+            return [one for one in await self._engine.networks() if one.ipam in self._drivers]
+        return None
