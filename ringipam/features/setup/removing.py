@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import shutil
 from argparse import Namespace
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
+from typing import Any
 
-from ringipam import Client
+from ringipam import Client, Lease
 from ringipam.errors import NotFoundError, RequestError, RequestTimeoutError, RingIpamError
 from ringipam.features import FEATURES
 from ringipam.features.setup import service
@@ -25,6 +26,9 @@ from ringipam.features.setup.files import (
     alone_as_root,
     digest,
 )
+from ringipam.kernel.netlink import Netlink
+from ringipam.kernel.routes import routes
+from ringipam.model.address import parse_cidr
 from ringipam.model.config import DATABASE, SYSTEM_DATA, SYSTEM_SOCKET
 from ringipam.terminal.arguments import require_yes
 from ringipam.terminal.output import print_answer
@@ -60,16 +64,17 @@ def uninstall(options: Namespace) -> None:
 def _departure(options: Namespace, dialogue: Dialogue) -> Iterator[Step]:
     """Yield the steps that end this host's part in the ring. Raises RequestError if they would not be safe."""
     is_member = may_have_leases = (SYSTEM_DATA / DATABASE).exists()
-    has_last_users = False
+    has_last_users, by_routes = False, []
     if service.daemon_process() is not None:
         with Client(SYSTEM_SOCKET) as daemon:
             waits_for_daemon(partial(Client, SYSTEM_SOCKET))
             status, peers = daemon.status(), daemon.peers()["peers"]
             leases = daemon.leases()
         has_others = any(peer["state"] not in ("left", "removed") for peer in peers)
-        may_have_leases = status["leases"] > sum(lease.id == HOLDER for lease in leases)
-        # `status` does not count users and machines, which outlive every host but the last.
-        has_last_users = not has_others and any(lease.class_ in ("user", "machine") for lease in leases)
+        by_routes = [lease for lease in leases if lease.ticket]
+        may_have_leases = _has_routed_holders(status) or status["leases"] > sum(lease.id == HOLDER for lease in leases)
+        # `status` does not count users, machines and devices, which outlive every host but the last.
+        has_last_users = not has_others and any(lease.class_ != "group" and lease.id != HOLDER for lease in leases)
         is_member = bool(status["cluster"]) and has_others and status["state"] != "left"
     elif is_member and not options.no_leave:
         raise RequestError(
@@ -80,17 +85,34 @@ def _departure(options: Namespace, dialogue: Dialogue) -> Iterator[Step]:
     if is_member and not options.no_leave and (not dialogue.can_ask or dialogue.agrees(question, default=True)):
         is_member = may_have_leases = False  # otherwise the step fails
         yield Step("leave the ring", partial(_leave, options))
+    elif by_routes and options.drop_leases:  # with the data, their tickets would come back
+        yield Step("release the addresses that are unique by routes", partial(_release, by_routes))
     may_have_leases = may_have_leases and not options.drop_leases
     if options.delete_data and (may_have_leases or (has_last_users and not options.drop_leases)):
         raise RequestError(
-            f"containers, users or machines may still use addresses that only {SYSTEM_DATA} knows of: once none does,"
-            " give --drop-leases"
+            f"containers, users, machines or devices may still use addresses that only {SYSTEM_DATA} knows of: once"
+            " none does, give --drop-leases"
         )
     if is_member:
         dialogue.warn(["this host stays in its ring. If it never returns, run `ringipam remove-peer` on another one"])
     yield Step("stop the daemon", service.stop)
     if not (is_member or may_have_leases) and "routes" in FEATURES:
         yield Step("remove the routes and firewall rules of ringipam", partial(_remove_routes, dialogue))
+
+
+def _has_routed_holders(status: Mapping[str, Any]) -> bool:
+    """Whether this host publishes addresses outside the ranges. Their leases may be lost."""
+    managed = [parse_cidr(one["range"]).range for one in status["ranges"]]
+    with Netlink() as netlink:
+        own = [one.destination for one in routes(netlink) if one.destination.size == 1 and not one.device]
+    return any(all(prefix.start not in one for one in managed) for prefix in own)
+
+
+def _release(leases: list[Lease]) -> None:
+    with Client(SYSTEM_SOCKET) as daemon:
+        for lease in leases:
+            with suppress(NotFoundError):
+                daemon.release(lease.id, lease=lease.lease)
 
 
 def _leave(options: Namespace) -> None:

@@ -595,3 +595,12 @@ def test_the_silent_owner_of_an_ipv6_address_is_found_with_the_old_option_iprang
     daemon.ring.return_value = {"tokens": [{"first": "10.32.0.0", "owner": "h1.0a1b2c3d4e5f"}], "ipv6": second}
 
     assert "may have been released on h2" in look_at(daemon, []).doubts["1"]
+
+
+def test_the_containers_of_a_docker_network_have_a_label_for_reconcile(tmp_path: Path) -> None:
+    network = {"Name": "shop", "IPAM": {"Config": [{"Subnet": "10.35.0.0/24"}]}}
+    containers = {"Containers": {"a" * 64: {"IPv4Address": "10.35.0.2/24"}}}
+
+    [step] = decided(tmp_path / "file", json.dumps([network | containers])).steps
+
+    assert step.claim.labels == {"docker-network": "shop"}

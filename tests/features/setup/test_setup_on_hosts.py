@@ -74,6 +74,9 @@ def test_a_first_host_a_second_one_on_a_terminal_and_back(make: Make) -> None:
     result(h2.start("allocate", "c1", "--json"))
     assert "c1" in h2.refuses("uninstall")
     assert h2.status()["leases"] == 2
+    h2.shell("""printf '[pool.lan]\\ncidr = "10.70.0.0/24"\\nmanaged = false' > /mnt/plan""")
+    h2.json("apply", "/mnt/plan")
+    result(h2.start("claim", "nas", "10.70.0.5/24", "--json"))
     terminal = Terminal(h2, "uninstall", "--drop-leases")
     terminal.answer("Leave the ring first", "")
     terminal.answer("continue?", "y")
@@ -88,6 +91,8 @@ def test_a_first_host_a_second_one_on_a_terminal_and_back(make: Make) -> None:
 
 def _data_and_an_edited_configuration_stay(h1: Installation, first: dict[str, str]) -> None:
     setup = ("setup", "--password-file", "/mnt/password")
+    assert "--drop-leases" in h1.refuses("uninstall", "--delete-data"), "h2 has claimed a device"
+    result(h1.start("release", "nas", "10.70.0.5", "--json"))
     result(h1.start("allocate", "c1", "--json"))
     assert "--drop-leases" in h1.refuses("uninstall", "--delete-data")
     result(h1.start("release", "c1", "--json"))
@@ -162,3 +167,28 @@ def test_a_small_mtu_and_a_wrong_clock_are_found(tmp_path: Path) -> None:
     assert "packets of 1500 bytes do not reach h2, but those of 1400 do" in packets
     assert "ahead" in clock
     assert way.clock_ahead_s == pytest.approx(600, abs=30)
+
+
+@pytest.mark.feature("by_routes")
+def test_uninstall_drops_an_address_by_routes_only_if_it_is_told_to(make: Make) -> None:
+    _, (h1,) = make(1)
+    setup = ("setup", "--password-file", "/mnt/password")
+
+    def allocate() -> None:
+        result(h1.start("allocate", "web", "--pool", "edge", "--json"))
+
+    h1.json(*setup)
+    h1.shell("""printf '[pool.edge]\\ncidr = "192.0.2.0/28"\\nunique_by = "routes"\\nsettle = 0.1' > /mnt/plan""")
+    h1.json("apply", "/mnt/plan")
+    allocate()
+    h1.json("uninstall", "--drop-leases")
+    h1.json(*setup, "--use-data")
+    assert h1.status()["leases"] == 1
+
+    allocate()
+    h1.json("uninstall")
+    h1.shell("rm -r /var/lib/ringipam")
+    h1.json(*setup)
+    until("the lease is known to be lost", lambda: "has lost the lease" in str(h1.status()["warnings"]))
+    h1.json("uninstall")
+    assert "192.0.2." in h1.shell("ip route")

@@ -11,6 +11,8 @@ from ringipam.model.lease import CONTAINER_ID_LENGTH, EXPOSED, SHORT_ID_LENGTH, 
 
 OWNED = "`curl http://127.0.0.1:6784/ip`"
 SOURCES = f"the output of {OWNED} (Weave Net) or of `docker network inspect NETWORK`"
+DOCKER_NETWORK = "docker-network"
+"""The label by which `reconcile` finds the containers of an imported network, and no others."""
 NOT_KNOWN = f"as JSON, import takes {SOURCES}, or vippy.conf"
 
 
@@ -120,4 +122,15 @@ def _read_network(place: str, network: _Network, found: Found) -> None:
     for holder, endpoint in (network.containers or {}).items():
         class_ = "container" if len(holder) == CONTAINER_ID_LENGTH else STATIC
         for address, length in map(parse_interface, filter(None, (endpoint.ipv4, endpoint.ipv6))):
-            found.add(Entry(place, address, length, description=endpoint.name, id=holder, class_=class_, is_local=True))
+            found.add(
+                Entry(
+                    place,
+                    address,
+                    length,
+                    description=endpoint.name,
+                    id=holder,
+                    class_=class_,
+                    labels={DOCKER_NETWORK: network.name},
+                    is_local=True,
+                )
+            )
