@@ -179,3 +179,11 @@ async def test_a_gateway_that_somebody_else_was_given_is_told_once(
         "the gateway of a Docker network is leased to something else: the gateway 10.32.5.254 of 10.32.5.0/24 is"
         " in use by c1 on host1: name another with --gateway"
     ]
+
+
+async def test_docker_is_compared_soon_after_it_has_named_a_gateway(tmp_path: Path) -> None:
+    """Only then does this host renew the lease, which another one may have."""
+    async with hosting(tmp_path) as host:
+        await host.driver.request_address(NET, "10.32.5.1", gateway=True)
+
+        assert host.driver.changed.is_set()

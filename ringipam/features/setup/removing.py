@@ -74,7 +74,8 @@ def _departure(options: Namespace, dialogue: Dialogue) -> Iterator[Step]:
         by_routes = [lease for lease in leases if lease.ticket]
         may_have_leases = _has_routed_holders(status) or status["leases"] > sum(lease.id == HOLDER for lease in leases)
         # `status` does not count users, machines and devices, which outlive every host but the last.
-        has_last_users = not has_others and any(lease.class_ != "group" and lease.id != HOLDER for lease in leases)
+        is_last = not any(peer["state"] == "alive" and peer["linked"] for peer in peers)  # their data may be gone
+        has_last_users = is_last and any(lease.class_ != "group" and lease.id != HOLDER for lease in leases)
         is_member = bool(status["cluster"]) and has_others and status["state"] != "left"
     elif is_member and not options.no_leave:
         raise RequestError(

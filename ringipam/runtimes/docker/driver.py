@@ -52,7 +52,7 @@ class Driver:
         self._asker = asker
         self.leases = RuntimeLeases(asker, DOCKER)
         self.changed = trio.Event()
-        """Set when Docker has started or released a gateway. Then the reconciler compares soon, and replaces it."""
+        """Set when Docker has started, or has named or released a gateway. The reconciler then compares soon."""
         self.unused_blocks: set[str] = set()
         """Ids of the blocks from which no address was requested yet."""
         self._offers = Counter[Cidr]()
@@ -156,6 +156,7 @@ class Driver:
                 return await self._own_gateway(pool)
             self.released_gateways.discard((pool.subnet, address))
             await self.hold_gateway(pool, address, TIMEOUT_MS)
+            self.changed.set()  # the host with its lease may leave before the next comparison
             return f"{address_text(address)}/{pool.subnet.prefix_len}"
         if address is not None:
             return await self.claim(pool, address, TIMEOUT_MS, is_new=True)
