@@ -6,6 +6,7 @@ from ringipam.core.leases.confirmations import Confirmations
 from ringipam.core.members.leaving import Leaving
 from ringipam.core.members.outcomes import Outcomes
 from ringipam.core.members.pledges import Pledges
+from ringipam.core.members.scopes import Scopes
 from ringipam.core.space.holders import Holders
 from ringipam.core.space.resolutions import Resolutions
 from sim.mutants.mutant import Edit, Mutant, Shown, caught_by_tests, one_user
@@ -29,6 +30,12 @@ MUTANTS = (
 )
 
 TESTED = (
+    caught_by_tests(
+        "S10",
+        "leftovers-of-a-running-host-are-free",
+        "The removal of one host frees what another one was granted after its own removal.",
+        Edit(Scopes.of_running, "if one.claim.owner in running", "if False"),
+    ),
     caught_by_tests(
         "S34",
         "taken-on-both-sides",

@@ -71,6 +71,24 @@ def test_it_is_in_doubt_before_a_waiting_claim_is_answered(run_ms: int) -> None:
     assert not isinstance(answer(world, "h1", ClaimAddress("other", address, 27, 5_000)), Leased)
 
 
+@pytest.mark.parametrize("dead", ["h1", "h4"])
+def test_what_that_target_was_granted_since_is_in_doubt_after_the_removal_of_another_host(dead: str) -> None:
+    world = removed_unannounced()
+    world.restart("h3")
+    world.run_for(30_000)
+    granted = leased(answer(world, "h3", ClaimAddress("c", world.hosts["h2"].peer.possessed()[0].start, 27, 5_000)))
+    world.crash("h3")
+    world.restart("h1")
+    world.run_for(10_000)
+    world.crash(dead)
+    world.run_for(15_000)
+
+    assert isinstance(answer(world, "h2", RemovePeers((world.hosts[dead].settings.peer,), 30_000, off=True)), dict)
+    world.run_for(40_000)
+
+    assert str(granted.address) not in allocate_all(world, "h2")
+
+
 def test_that_doubt_ends_like_any_other() -> None:
     world = removed_unannounced()
     for host in "h3", "h1":

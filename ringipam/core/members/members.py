@@ -57,7 +57,7 @@ class Members(Membership):
         self.not_upgraded = stored.meta.get(NOT_UPGRADED, "").split()
         """Peers that may still run a release which cannot talk to this one, and issue addresses there."""
         self.still_running = stored.meta.get(STILL_RUNNING, "").split()
-        """Peers that have reported leases after they were removed, so their machines are not off (safety.md S34)."""
+        """Peers that have run after they were removed, so their machines are not off (safety.md S34)."""
         self.heard_ms: dict[str, int] = {}
         """When each peer last sent a probe or an answer with confirmed data, directly or by relay."""
         for peer, (address, standing) in sorted(stored.members.items()):

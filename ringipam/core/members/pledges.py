@@ -183,6 +183,7 @@ class Pledges(Part):
             tuple(changes),
             is_rough=len(leased) > RANGES_PER_MESSAGE_MAX,
             routed=() if ask.targets else covering_ranges(self.routed(ask.start, ask.end), RANGES_PER_MESSAGE_MAX),
+            running=tuple(self.members.still_running),
         )
 
     def routed(self, start: int, end: int) -> list[Range]:
@@ -204,12 +205,14 @@ class Pledges(Part):
         pledge = self._awaited(coordinator)
         if pledge is not None and pledge.epoch == message.epoch:
             if message.done:
-                if self.members.released_from(coordinator):
+                if released := self.members.released_from(coordinator):
                     self._ask_outcome(coordinator, pledge)  # this may be the announcement, and no answer
                 if self.ranges.learn(message.ranges):
                     self._links.greet_all()
                 self.possession.join(message.segments, coordinator)
                 self.mark_removed(pledge.targets)
+                for peer in released:
+                    self.members.note_running(peer)
             self.end(coordinator)
             self.members.outcome_known(coordinator)
             self._forget_range()

@@ -284,6 +284,7 @@ class Rounds(Part):
             return
         current.end = min(current.end, promise.end)
         current.denied.pop(member, None)
+        current.running.update(promise.running)
         view = current.views.setdefault(member, MemberView())
         for start, end in promise.ranges:
             view.covered.add(start, end)
@@ -374,6 +375,9 @@ class Rounds(Part):
         for part, holders in contested:
             why = f"{' and '.join(map(name_of, holders))} both report a lease there"
             self.possession.add_conflict(*part, (self.me, *holders), min({*holders} - {self.me}), why)
+        for part, peer in self._scopes.of_running(pieces, current):
+            self.members.note_running(peer)
+            self.possession.add_conflict(*part, (self.me, peer), peer, f"{name_of(peer)} has run since its removal")
         self.pledges.mark_removed(current.targets)
         self.pledges.end(self.me)
         size = sum(found.size for found in ranges)

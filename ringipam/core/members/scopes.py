@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from itertools import combinations
 
@@ -47,6 +47,8 @@ class OpenRound:
     asked_ranges: tuple[Range, ...] = ()
     """The ranges that every member must answer for, as of the last question."""
     views: dict[str, MemberView] = field(default_factory=dict)
+    running: set[str] = field(default_factory=set)
+    """The removed peers that a member has seen run since."""
     denied: dict[str, str] = field(default_factory=dict)
     shared_ms: int | None = None
     """When two hosts first reported one virtual address of the new range."""
@@ -107,6 +109,11 @@ class Scopes(Part):
         else:
             return []  # the removal was forced, and this owner may possess the segment
         return difference([whole], kept)
+
+    def of_running(self, pieces: Mapping[Range, Segment], current: OpenRound) -> list[tuple[Range, str]]:
+        """The pieces whose owner has run since its removal, with that. Nobody has said that it is off again (S10)."""
+        running = current.running.union(self.members.still_running).difference(current.targets)
+        return [(piece, one.claim.owner) for piece, one in pieces.items() if one.claim.owner in running]
 
     def sharing(self, current: OpenRound) -> list[str]:
         """The members that report a virtual address of a new range which another host reports too (safety.md V6).

@@ -66,6 +66,8 @@ class PromiseRemoval(Body):
     """`leased` also has addresses between the leased ones, as there were too many ranges for a message."""
     routed: Added[Spans] = ()
     """If a range is added: the addresses that the member has by routes. Like `leased`, it can have further ones."""
+    running: Added[PeerIds] = ()
+    """Removed peers that have run since. They may use what they still own."""
 
 
 @message(32)
