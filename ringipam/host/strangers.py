@@ -7,7 +7,8 @@ from collections import Counter
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
-from itertools import chain
+from itertools import chain, groupby
+from operator import itemgetter
 from pathlib import Path
 from random import SystemRandom
 
@@ -15,7 +16,7 @@ import trio
 
 from ringipam.api.host import LookAround
 from ringipam.core.space.needs import OWN
-from ringipam.errors import RequestError
+from ringipam.errors import NotReadyError, RequestError
 from ringipam.host.announcements import Announcements
 from ringipam.host.upkeep import answer_to, going_on, now_s, running
 from ringipam.kernel.addresses import SPARE, VIRTUAL, AddressTable, NewAddresses, Present, networks
@@ -32,7 +33,7 @@ ROUTES_S = 60.0
 QUIET_S = 31.0
 """How long an interface may forward nothing after it came up, as its switch first looks for loops (spanning tree)."""
 REPEAT_S = 1.0
-TELL_S = 3.0
+TELL_S = 10.0
 """How long a container waits at most until the core knows the parent of its network."""
 BATCH_MAX = 200
 """With more addresses at a time, the kernel does not filter the answers."""
@@ -82,10 +83,17 @@ class Surroundings:
         announcements.on_claim = self._claimed
 
     def warnings(self) -> list[str]:
-        return self._announcements.warnings() + [
+        parents = {name for network, name in chain(*self._parents.values()) if network.family == 6}
+        deaf = [
+            f"IPv6 is switched off on {name}, so other users of IPv6 addresses cannot be found there"
+            for name in sorted(parents)
+            if not _hears_ipv6(name)
+        ]
+        proxies = [
             f"{mac} answers for every address of its network, so other users of addresses cannot be found there"
             for mac in dict.fromkeys(mac for (*_, mac), answers_all in self._proxies.items() if answers_all)
         ]
+        return [*self._announcements.warnings(), *deaf, *proxies]
 
     def has_looked(self, since_s: float) -> bool:
         """Whether the interfaces were read for the core since this time. If not, that is done soon."""
@@ -94,12 +102,14 @@ class Surroundings:
         return self._looked_s >= since_s
 
     async def search_on(self, name: str, parents: frozenset[tuple[Cidr, str]]) -> None:
-        """Search in these networks too, on these interfaces. Returns when the core knows that."""
+        """Search in these networks too, on these interfaces. Returns when the core knows that, or raises an error."""
         if self._parents.get(name, frozenset()) != parents:
             self._parents[name], self._parents_s = parents, now_s()
         with trio.move_on_after(TELL_S):
             while not self.has_looked(self._parents_s):
-                await trio.sleep(TELL_S / 200)
+                await trio.sleep(TELL_S / 500)
+            return
+        raise NotReadyError("this host is still searching for other devices in its networks: try again")
 
     def keep(self, addresses: Collection[int]) -> None:
         """Count these addresses as the host's own: something here uses them without a lease, on no interface of it."""
@@ -148,10 +158,7 @@ class Surroundings:
                 await trio.sleep(REPEAT_S)
                 continue
             async with running(partial(self._tell_meanwhile, near)):
-                with going_on():
-                    await self._search_near(near, search)
-                    continue
-                await trio.sleep(REPEAT_S)  # the core asks again at once
+                await self._search_near(near, search)
 
     async def _tell_meanwhile(self, near: Sequence[tuple[Cidr, Link]]) -> None:
         """Tell the core of new addresses during a search. That goes on, as they may come faster than a search ends.
@@ -168,16 +175,24 @@ class Surroundings:
     async def _search_near(self, near: Iterable[tuple[Cidr, Link]], search: Collection[int]) -> None:
         """Search on each interface in the network of an address. It is free only if nobody answers on any of them."""
         silent, uncertain = set[int](), set[int]()
-        for network, link in near:
-            found = [address for address in search if address in network.range]
-            for at in range(0, len(found), BATCH_MAX):
-                answers = await self._search(link, network, found[at : at + BATCH_MAX])
-                self._answers |= {address: answer for address, answer in answers.items() if answer}
-                silent.update(answers)
-                if not answers:
-                    uncertain.update(() if self._is_inner(link) else found[at:])
-                    await trio.sleep(REPEAT_S)  # the core asks again
-                    break
+        unanswered: list[Link] = []
+
+        async def search_batch(network: Cidr, link: Link, addresses: list[int]) -> None:
+            answers = {}
+            with going_on():
+                answers = await self._search(link, network, addresses)
+            self._answers |= {address: answer for address, answer in answers.items() if answer}
+            silent.update(answers)
+            if not answers:
+                unanswered.append(link)
+                uncertain.update(() if self._is_inner(link) else addresses)
+
+        for batches in _rounds(near, search):
+            async with trio.open_nursery() as nursery:
+                for batch in batches:
+                    nursery.start_soon(search_batch, *batch)
+        if unanswered:
+            await trio.sleep(REPEAT_S)  # the core asks again
         self._answers = dict.fromkeys(silent - uncertain, "") | self._answers
 
     def _is_inner(self, link: Link) -> bool:
@@ -288,6 +303,20 @@ class Surroundings:
         with suppress(OSError):  # the interface is gone
             return f"{mac} on {link_name(self._table.netlink, device)}"
         return mac
+
+
+def _rounds(near: Iterable[tuple[Cidr, Link]], search: Collection[int]) -> Iterator[list[tuple[Cidr, Link, list[int]]]]:
+    """Yield what is searched for at the same time: up to `BATCH_MAX` addresses, of any number of networks."""
+    wanted = [(place, address) for place in near for address in search if address in place[0].range]
+    for at in range(0, len(wanted), BATCH_MAX):
+        by_place = groupby(wanted[at : at + BATCH_MAX], itemgetter(0))
+        yield [(network, link, [address for _, address in pairs]) for (network, link), pairs in by_place]
+
+
+def _hears_ipv6(name: str) -> bool:
+    with suppress(OSError):
+        return Path(f"/proc/sys/net/ipv6/conf/{name}/disable_ipv6").read_text() == "0\n"
+    return True  # it is gone
 
 
 def _own(there: Iterable[Present]) -> Iterable[int]:

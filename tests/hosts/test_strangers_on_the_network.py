@@ -412,6 +412,12 @@ def test_they_are_searched_for_on_the_parent_of_a_macvlan_that_has_no_address(la
     run(*host.inside, "ip", "link", "set", "wire", "up")
     run(*RINGIPAM, "range", "add", subnet, "--yes", "--socket", str(host.socket))
 
-    status, found = cni(host, "wired", type="macvlan", master="wire", ipam={"type": "ringipam", "subnet": subnet})
+    _, refused = cni(
+        host, "wired", "203.0.113.2", type="macvlan", master="wire", ipam={"type": "ringipam", "subnet": subnet}
+    )
 
-    assert (status, found["ips"][0]["address"]) == (200, "203.0.113.3/28")
+    assert "203.0.113.2 is used by" in refused["msg"]
+    run(*host.inside, "sh", "-c", "echo 1 > /proc/sys/net/ipv6/conf/wire/disable_ipv6")
+    run(*RINGIPAM, "range", "add", "fd00:99::/64", "--yes", "--socket", str(host.socket))
+    cni(host, "deaf", type="macvlan", master="wire", ipam={"type": "ringipam", "subnet": "fd00:99::/64"})
+    assert "IPv6 is switched off on wire" in str(host.view("status")["warnings"])
