@@ -203,3 +203,16 @@ def test_a_late_detach_does_not_undo_a_later_attach() -> None:
     world.run_for(10_000)
 
     assert list(world.hosts["h1"].peer.state.register.at(address).used_by) == ["m1"]
+
+
+def test_a_host_that_was_removed_while_it_was_leaving_stops_that() -> None:
+    world = small_world()
+    cut(world, "h3")
+    leaving = world.ask("h3", Leave(90_000))
+    world.run_for(15_000)
+    assert isinstance(answer(world, "h1", RemovePeers((world.hosts["h3"].settings.peer,), 20_000, off=True)), dict)
+
+    world.network.mend_all()
+    world.run_for(15_000)
+
+    assert "it was removed" in str(leaving.answer)

@@ -209,6 +209,11 @@ class Leaving(Part):
         departure = self._departure
         if departure is None:
             return
+        if self.members.me.standing is Standing.REMOVED:
+            self._departure = None
+            self._asking.stop()
+            self._requests.answer_all(FencedError(f"this host cannot leave any more: {self.history.fenced}"))
+            return
         if any(map(is_configured_spare, self.leases)) or self.shared.dhcp.get(self.me):
             return  # the daemon is about to end these
         if self._restored() is not None:

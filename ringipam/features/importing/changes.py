@@ -64,6 +64,8 @@ class Cluster(NamedTuple):
     """Whether all hosts have answered."""
     doubts: Mapping[str, str]
     """The number of a lease → why it may not last, as a host does not answer, and what to do."""
+    to_confirm: set[str]
+    """The numbers of the leases that a silent host may be releasing, and whose owner can prevent that."""
 
 
 class Step(NamedTuple):
@@ -386,7 +388,7 @@ class _Decision:
             )
         else:
             self._changes.unchanged += 1
-            if not self._cluster.is_whole and lease.class_ not in ISSUED:
+            if lease.lease in self._cluster.to_confirm and lease.class_ not in ISSUED:
                 self._changes.kept.append(KeptLease(str(lease.address), lease.lease))
 
     def _check(self, entry: Entry, holder: str, shown: str) -> None:

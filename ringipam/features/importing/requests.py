@@ -96,7 +96,7 @@ class ImportBatch(Request[None], frozen=True):
 class KeepBatch(Request[None], frozen=True):
     """Confirm up to 1,000 leases of users, machines and devices again, so that no earlier release ends them.
 
-    Other leases are skipped, and so are those whose address a silent host owns.
+    Other leases are skipped.
     """
 
     leases: Annotated[Sequence[KeptLease], _listed(KeptLease, "Each with `address` and `lease`.")]

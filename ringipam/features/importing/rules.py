@@ -65,13 +65,13 @@ class Ground(Part):
         return [[address_text(start), address_text(end - 1)] for start, end in spans]
 
     def _keep(self, request: int, verb: Keep) -> None:
-        """Other leases need no confirmation. A silent owner can give none: transfer.py decides about its leases."""
-        known, owner = self.register.changes.get(verb.address), self.possession.ring.at(verb.address).owner
+        """Other leases need no confirmation."""
+        known = self.register.changes.get(verb.address)
         lease = known.lease if known is not None and known.lease.lease == verb.lease else None
         holder = self.register.at(verb.address)
         if lease is None and holder is not None:
             self.effects.reply(request, NotReadyError(f"{holder.address} was released meanwhile: repeat the request"))
-        elif lease is None or lease.class_ == "group" or not (owner == self.me or self.members.reachable(owner)):
+        elif lease is None or lease.class_ == "group":
             self.effects.reply(request, None)
         else:
             due_ms = self.effects.now + verb.timeout_ms

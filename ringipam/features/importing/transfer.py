@@ -13,7 +13,7 @@ from __future__ import annotations
 
 import signal
 import threading
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from typing import TYPE_CHECKING, TypeVar
 
@@ -55,7 +55,8 @@ def look_at(daemon: Client, notes: list[Remark]) -> Cluster:
     machines = daemon.machines()["machines"] if hasattr(daemon, "machines") else []  # a feature adds that method
     silent = len(listed.unreachable) + len(listed.copied)
     is_cut_off = silent > 0 and silent >= sum(status["peers"].values())
-    doubts = _maybe_released(daemon, listed) | _only_copied(daemon, listed)
+    owners = _silent_owners(daemon, listed)
+    doubts = _maybe_released(listed, owners, silent) | _only_copied(daemon, listed)
     for lease in daemon.leases() if doubts else ():  # also those that this host has restored from its former peer
         doubts.pop(lease.lease, None)
     peers = daemon.peers()["peers"]
@@ -71,21 +72,28 @@ def look_at(daemon: Client, notes: list[Remark]) -> Cluster:
         daemon.import_obstacles(),
         not silent,
         (_lasting_of(daemon, status["peer"]["name"], listed) if is_cut_off else {}) | doubts,
+        set() if is_cut_off or not silent else {one.lease for one in listed.leases} - owners.keys(),
     )
 
 
-def _maybe_released(daemon: Client, listed: LeaseList) -> dict[str, str]:
+def _maybe_released(listed: LeaseList, owners: Mapping[str, str], silent: int) -> dict[str, str]:
     """Return the leases that a silent owner may have released. For that, another host has marked them (S29)."""
+    advice = "import the file again when that is back, or was removed"
+    found = (one.lease for one in listed.leases if one.lease in owners and (one.is_ending or silent > 1))
+    return {number: f"may have been released on {owners[number]}: {advice}" for number in found}
+
+
+def _silent_owners(daemon: Client, listed: LeaseList) -> dict[str, str]:
+    """Return the number of each lease whose address a silent host owns, with that host."""
     silent = [*listed.unreachable, *(one.host for one in listed.copied)]
     tokens = of_both_families(daemon.ring(), "tokens") if silent else []
     owners = SortedDict((parse_address(one["first"]), one["owner"]) for one in tokens)
     found = {}
     for lease in listed.leases:
-        if (lease.is_ending or silent[1:]) and (after := owners.bisect_right(lease.at)):
+        if after := owners.bisect_right(lease.at):
             owner = owners.peekitem(after - 1)[1]
             if owner in silent or name_of(owner) in silent:
-                advice = "import the file again when that is back, or was removed"
-                found[lease.lease] = f"may have been released on {name_of(owner)}: {advice}"
+                found[lease.lease] = name_of(owner)
     return found
 
 

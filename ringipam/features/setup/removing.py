@@ -4,11 +4,10 @@ from __future__ import annotations
 
 import shutil
 from argparse import Namespace
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
-from typing import Any
 
 from ringipam import Client, Lease
 from ringipam.errors import NotFoundError, RequestError, RequestTimeoutError, RingIpamError
@@ -28,7 +27,7 @@ from ringipam.features.setup.files import (
 )
 from ringipam.kernel.netlink import Netlink
 from ringipam.kernel.routes import routes
-from ringipam.model.address import parse_cidr
+from ringipam.model.address import Cidr, parse_cidr
 from ringipam.model.config import DATABASE, SYSTEM_DATA, SYSTEM_SOCKET
 from ringipam.terminal.arguments import require_yes
 from ringipam.terminal.output import print_answer
@@ -64,7 +63,7 @@ def uninstall(options: Namespace) -> None:
 def _departure(options: Namespace, dialogue: Dialogue) -> Iterator[Step]:
     """Yield the steps that end this host's part in the ring. Raises RequestError if they would not be safe."""
     is_member = may_have_leases = (SYSTEM_DATA / DATABASE).exists()
-    has_last_users, by_routes = False, []
+    has_last_users, by_routes, managed = False, [], []
     if service.daemon_process() is not None:
         with Client(SYSTEM_SOCKET) as daemon:
             waits_for_daemon(partial(Client, SYSTEM_SOCKET))
@@ -72,7 +71,8 @@ def _departure(options: Namespace, dialogue: Dialogue) -> Iterator[Step]:
             leases = daemon.leases()
         has_others = any(peer["state"] not in ("left", "removed") for peer in peers)
         by_routes = [lease for lease in leases if lease.ticket]
-        may_have_leases = _has_routed_holders(status) or status["leases"] > sum(lease.id == HOLDER for lease in leases)
+        managed = [parse_cidr(one["range"]) for one in status["ranges"]]
+        may_have_leases = status["leases"] > sum(lease.id == HOLDER for lease in leases)
         # `status` does not count users, machines and devices, which outlive every host but the last.
         is_last = not any(peer["state"] == "alive" and peer["linked"] for peer in peers)  # their data may be gone
         has_last_users = is_last and any(lease.class_ != "group" and lease.id != HOLDER for lease in leases)
@@ -82,6 +82,7 @@ def _departure(options: Namespace, dialogue: Dialogue) -> Iterator[Step]:
             "the daemon is not running, so this host cannot leave its ring: start it with `ringipam setup`, or give"
             " --no-leave"
         )
+    may_have_leases = may_have_leases or _has_routed_holders(managed)
     question = "Leave the ring first, and give this host's ranges to the others"
     if is_member and not options.no_leave and (not dialogue.can_ask or dialogue.agrees(question, default=True)):
         is_member = may_have_leases = False  # otherwise the step fails
@@ -101,12 +102,11 @@ def _departure(options: Namespace, dialogue: Dialogue) -> Iterator[Step]:
         yield Step("remove the routes and firewall rules of ringipam", partial(_remove_routes, dialogue))
 
 
-def _has_routed_holders(status: Mapping[str, Any]) -> bool:
+def _has_routed_holders(managed: list[Cidr]) -> bool:
     """Whether this host publishes addresses outside the ranges. Their leases may be lost."""
-    managed = [parse_cidr(one["range"]).range for one in status["ranges"]]
     with Netlink() as netlink:
         own = [one.destination for one in routes(netlink) if one.destination.size == 1 and not one.device]
-    return any(all(prefix.start not in one for one in managed) for prefix in own)
+    return any(all(prefix.start not in one.range for one in managed) for prefix in own)
 
 
 def _release(leases: list[Lease]) -> None:
