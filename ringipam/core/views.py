@@ -226,9 +226,9 @@ class Views(Part):
         found += [
             f"{name_of(coordinator)} may have removed {name_of(target)}, which has run since: start"
             f" {name_of(coordinator)} only where it reaches this host"
-            for coordinator, pledge in members.awaited.items()
-            for target in pledge.targets
-            if not (members.gone(coordinator) or members.gone(target) or members.is_fenced_off(target))
+            for coordinator in members.awaited
+            for target in members.released_from(coordinator)
+            if not (members.gone(coordinator) or members.gone(target) or members.reachable(coordinator))
         ]
         if carried := len(self._disputes.carried()):
             found.append(

@@ -60,7 +60,7 @@ class Surroundings:
         self._outward: dict[int, int] = {}
         """The ports that lead out of this host → their bridges."""
         self._macs: frozenset[str] = frozenset()
-        self._routes_s = self._looked_s = self._parents_s = 0.0
+        self._routes_s = self._looked_s = 0.0
         self._up_s: dict[int, float] | None = None
         """Interface → since when it is known to be up."""
         self._answers: dict[int, str] = {}
@@ -69,6 +69,8 @@ class Surroundings:
         """Networks of virtual addresses, with the interfaces that the plan names. These may have no address there."""
         self._parents: dict[str, frozenset[tuple[Cidr, str]]] = {}
         """The same for the networks of containers, by who has told them."""
+        self._parents_s: dict[str, float] = {}
+        """When each of them has last changed."""
         self._only_parents: set[tuple[Cidr, int]] = set()
         """Those in which this host has no address. No neighbour shows there whether the switch forwards already."""
         self._kept: frozenset[int] = frozenset()
@@ -104,9 +106,9 @@ class Surroundings:
     async def search_on(self, name: str, parents: frozenset[tuple[Cidr, str]]) -> None:
         """Search in these networks too, on these interfaces. Returns when the core knows that, or raises an error."""
         if self._parents.get(name, frozenset()) != parents:
-            self._parents[name], self._parents_s = parents, now_s()
+            self._parents[name], self._parents_s[name] = parents, now_s()
         with trio.move_on_after(TELL_S):
-            while not self.has_looked(self._parents_s):
+            while not self.has_looked(self._parents_s.get(name, 0.0)):
                 await trio.sleep(TELL_S / 500)
             return
         raise NotReadyError("this host is still searching for other devices in its networks: try again")

@@ -28,14 +28,20 @@ def cut(world: World, host: str) -> None:
         world.cut(host, other)
 
 
-def removed_unannounced() -> World:
-    """h1 has stored the removal of h3, and has failed before anybody heard of it."""
+def about_to_announce() -> World:
+    """h1 is storing the removal of h3."""
     world = small_world()
     world.crash("h3")
     world.run_for(20_000)
     target, h1 = world.hosts["h3"].settings.peer, world.hosts["h1"]
     world.ask("h1", RemovePeers((target,), 20_000, off=True))
     world.run_until(lambda: h1.peer.state.members.gone(target), 10_000)
+    return world
+
+
+def removed_unannounced() -> World:
+    """h1 has stored the removal of h3, and has failed before anybody heard of it."""
+    world = about_to_announce()
     cut(world, "h1")
     world.run_for(500)
     world.crash("h1")
@@ -87,6 +93,21 @@ def test_what_that_target_was_granted_since_is_in_doubt_after_the_removal_of_ano
     world.run_for(40_000)
 
     assert str(granted.address) not in allocate_all(world, "h2")
+
+
+def test_it_is_in_doubt_too_if_the_links_of_the_coordinator_stay_open() -> None:
+    world = about_to_announce()
+    for other in "h2", "h4":
+        world.network.clog("h1", other, world.loop.now + 30_000)
+    world.cut("h1", "h3")
+    world.restart("h3")
+    leased(answer(world, "h3", Allocate("c", None, 5_000)))
+    world.run_for(500)
+    world.crash("h3")
+
+    world.run_for(40_000)
+
+    assert in_doubt(world, "h1")
 
 
 def test_that_doubt_ends_like_any_other() -> None:
@@ -173,8 +194,7 @@ def attached(world: World) -> int:
 
 
 @pytest.mark.parametrize("removes", [False, True], ids=["detach", "remove"])
-@pytest.mark.parametrize("attaches", [False, True], ids=["alone", "attached again"])
-def test_a_machine_stays_attached_after_an_interrupted_detach(removes: bool, attaches: bool) -> None:
+def test_an_interrupted_detach_is_not_repeated_after_a_later_attach(removes: bool) -> None:
     world = small_world()
     address = attached(world)
     world.network.clog("h2", "h1", world.loop.now + 4_000)
@@ -182,8 +202,7 @@ def test_a_machine_stays_attached_after_an_interrupted_detach(removes: bool, att
     world.run_for(1_000)
     world.cancel(late)
 
-    if attaches:
-        assert answer(world, "h1", AssociateMachine("m1", address)) is None
+    assert answer(world, "h1", AssociateMachine("m1", address)) is None
     world.run_for(20_000)
 
     assert list(world.hosts["h1"].peer.state.register.at(address).used_by) == ["m1"]

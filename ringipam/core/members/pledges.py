@@ -50,6 +50,8 @@ class Pledges(Part):
         self._links = links
         self._queries: dict[str, int] = {}
         """Coordinator → the number of queries that it has not answered."""
+        self._forced: Pledge | None = None
+        """The last pledge, if its targets were running when it was made. Their operator has accepted that."""
 
     def messages(self) -> Messages:
         return {RoundOver: self.over}
@@ -101,6 +103,7 @@ class Pledges(Part):
         denial = self._objection(coordinator, ask)
         if denial is None:
             self.make(coordinator, Pledge(ask.epoch, ask.targets))
+            self._forced = self.members.pledges[coordinator] if self.linked(ask.targets) else None
             if not ask.targets:
                 self.ranges.promise(Range(ask.start, ask.end))
         self.effects.send(coordinator, denial or self._view(ask))
@@ -318,8 +321,8 @@ class Pledges(Part):
             asked = self._queries[coordinator] = self._queries.get(coordinator, 0) + 1
             if self.members.gone(coordinator) or asked > QUERIES_MAX:
                 self._release_living(coordinator, pledge)
-            elif self.linked(pledge.targets) and not self.linked([coordinator]):
-                self.members.await_outcome(coordinator, pledge)  # the target may be down again by then
+            elif self.linked(pledge.targets) and pledge != self._forced:
+                self.members.await_outcome(coordinator, pledge)  # at once, as the target may stop again
             self._ask_outcome(coordinator, pledge)
         for coordinator, pledge in self.members.awaited.items():
             if coordinator not in self.members.pledges:

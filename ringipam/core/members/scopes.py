@@ -111,7 +111,7 @@ class Scopes(Part):
         return difference([whole], kept)
 
     def of_running(self, pieces: Mapping[Range, Segment], current: OpenRound) -> list[tuple[Range, str]]:
-        """The pieces whose owner has run since its removal, with that. Nobody has said that it is off again (S10)."""
+        """Each piece and its owner, if that has run since its removal and nobody says that it is off again (S10)."""
         running = current.running.union(self.members.still_running).difference(current.targets)
         return [(piece, one.claim.owner) for piece, one in pieces.items() if one.claim.owner in running]
 

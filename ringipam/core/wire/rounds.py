@@ -91,7 +91,7 @@ class QueryRound(Body):
 
     epoch: Count
     released: Added[PeerIds] = ()
-    """Targets that have run since, while the receiver was silent. The sender could not tell them of a removal."""
+    """Targets that have run since the promise. The sender could not tell them of a removal."""
 
 
 @message(34)

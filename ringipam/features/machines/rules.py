@@ -225,8 +225,6 @@ class Machines(Part):
             if error is None and known is not None and len(self.shared.macs_of(verb.name)) == 1:
                 floating = {*known.floating, verb.address} if verb.on else {*known.floating} - {verb.address}
                 self._store(verb.name, replace(known, floating=tuple(sorted(floating))))
-            if not is_wanted():
-                self._mark_again(verb.name)
             self._associations.answer(request, error)
 
         self._associations.add(request, verb)
@@ -240,12 +238,6 @@ class Machines(Part):
         labels = {f"{USED_BY}{name}": mark} | ({ENDING: ""} if mark else {})
         for lease in leases:
             self._lasting.note(lease, labels, self.effects.now + CHANGE_MS, after, is_wanted)
-
-    def _mark_again(self, name: str) -> None:
-        """A request has ended half-way, and the machine still has its floating addresses. Another one may go on."""
-        if all(one.name != name for _, one in self._removals.items()):
-            changing = {one.address for _, one in self._associations.items() if one.name == name}
-            self._mark([one for one in self._floating(name) if one.at not in changing], name, "1", lambda _: None)
 
     def _remove(self, request: int, verb: RemoveMachine) -> None:
         """Release the addresses of a machine, and forget it."""
@@ -262,8 +254,8 @@ class Machines(Part):
             if error is None:
                 self._store(verb.name, None)
             self._removals.answer(request, error)
-            if error is not None:
-                self._mark_again(verb.name)
+            if error is not None and all(other.name != verb.name for _, other in self._removals.items()):
+                self._mark(self._floating(verb.name), verb.name, "1", lambda _: None)  # the machine still has them
 
         def is_wanted() -> bool:
             return request in self._removals.open

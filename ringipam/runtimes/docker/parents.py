@@ -1,4 +1,4 @@
-"""Asks Docker for the parent of a network before its first container gets an address. It tells a driver of none."""
+"""Asks Docker for the parent of a network before its first container gets an address. The driver is not told it."""
 
 from __future__ import annotations
 
