@@ -193,8 +193,8 @@ class Views(Part):
                 " it off first"
             )
         found += [
-            f"{peer} is gone and still owns addresses. Once nothing there uses an address that `ringipam list` there"
-            f" does not show: `ringipam remove-peer {peer} --off` again"
+            f"{peer} is gone and still owns addresses. Once its machine is off for good, or is a member again and"
+            f" uses no address that `ringipam list` there does not show: `ringipam remove-peer {peer} --off` again"
             for peer in self.possession.ring.owners()
             if members.gone(peer)
         ]
@@ -225,7 +225,8 @@ class Views(Part):
                 found.append(f"bound to the removal of {names} by {coordinator}: if that host is dead, remove it too")
         found += [
             f"{name_of(coordinator)} may have removed {name_of(target)}, which has run since: start"
-            f" {name_of(coordinator)} only where it reaches this host"
+            f" {name_of(coordinator)} only where it reaches this host. If you remove it instead, never start it with"
+            " its data again"
             for coordinator in members.awaited
             for target in members.released_from(coordinator)
             if not (members.gone(coordinator) or members.gone(target) or members.reachable(coordinator))

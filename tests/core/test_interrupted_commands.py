@@ -9,6 +9,7 @@ from test_replicas import world_of
 
 from ringipam.api.cluster import Apply, Leave, Rejoin, RemovePeers, Resolve
 from ringipam.api.leases import Allocate, ClaimAddress, Leased, Release
+from ringipam.api.views import ShowConflicts
 from ringipam.core.wire.gossip import Digest, Offer
 from ringipam.errors import RingIpamError
 from ringipam.features.machines.requests import AssociateMachine, PutMachine, RemoveMachine
@@ -28,9 +29,8 @@ def cut(world: World, host: str) -> None:
         world.cut(host, other)
 
 
-def about_to_announce() -> World:
+def about_to_announce(world: World) -> World:
     """h1 is storing the removal of h3."""
-    world = small_world()
     world.crash("h3")
     world.run_for(20_000)
     target, h1 = world.hosts["h3"].settings.peer, world.hosts["h1"]
@@ -39,9 +39,9 @@ def about_to_announce() -> World:
     return world
 
 
-def removed_unannounced() -> World:
+def removed_unannounced(world: World) -> World:
     """h1 has stored the removal of h3, and has failed before anybody heard of it."""
-    world = about_to_announce()
+    about_to_announce(world)
     cut(world, "h1")
     world.run_for(500)
     world.crash("h1")
@@ -51,7 +51,7 @@ def removed_unannounced() -> World:
 
 @pytest.mark.parametrize("away", ["h2", "h3"])
 def test_a_takeover_is_in_doubt_if_its_target_has_gone_on_as_a_member(away: str) -> None:
-    world = removed_unannounced()
+    world = removed_unannounced(small_world())
     world.restart("h3")
     world.run_for(30_000)
     had = {str(leased(answer(world, "h3", Allocate("c", None, 5_000))).address), *allocate_all(world, "h2")}
@@ -66,7 +66,7 @@ def test_a_takeover_is_in_doubt_if_its_target_has_gone_on_as_a_member(away: str)
 
 @pytest.mark.parametrize("run_ms", [4_000, 30_000])
 def test_it_is_in_doubt_before_a_waiting_claim_is_answered(run_ms: int) -> None:
-    world = removed_unannounced()
+    world = removed_unannounced(small_world())
     world.restart("h3")
     world.run_for(run_ms)
     address = leased(answer(world, "h3", Allocate("c", None, 5_000))).at
@@ -79,7 +79,7 @@ def test_it_is_in_doubt_before_a_waiting_claim_is_answered(run_ms: int) -> None:
 
 @pytest.mark.parametrize("dead", ["h1", "h4"])
 def test_what_that_target_was_granted_since_is_in_doubt_after_the_removal_of_another_host(dead: str) -> None:
-    world = removed_unannounced()
+    world = removed_unannounced(small_world())
     world.restart("h3")
     world.run_for(30_000)
     granted = leased(answer(world, "h3", ClaimAddress("c", world.hosts["h2"].peer.possessed()[0].start, 27, 5_000)))
@@ -96,7 +96,7 @@ def test_what_that_target_was_granted_since_is_in_doubt_after_the_removal_of_ano
 
 
 def test_it_is_in_doubt_too_if_the_links_of_the_coordinator_stay_open() -> None:
-    world = about_to_announce()
+    world = about_to_announce(small_world())
     for other in "h2", "h4":
         world.network.clog("h1", other, world.loop.now + 30_000)
     world.cut("h1", "h3")
@@ -110,8 +110,24 @@ def test_it_is_in_doubt_too_if_the_links_of_the_coordinator_stay_open() -> None:
     assert in_doubt(world, "h1")
 
 
+def test_a_user_is_named_whose_lease_the_takeover_of_a_removed_coordinator_has_replaced() -> None:
+    world = small_world()
+    address = leased(answer(world, "h3", Allocate("user:ann", None, 5_000))).at
+    removed_unannounced(world)
+    world.restart("h3")
+    world.run_for(30_000)
+    answer(world, "h2", RemovePeers((world.hosts["h1"].settings.peer,), 20_000, off=True))
+    answer(world, "h3", Release("user:ann"))
+    leased(answer(world, "h3", ClaimAddress("user:bob", address, 27, 5_000)))
+
+    world.restart("h1")
+    world.run_for(20_000)
+
+    assert "user:bob" in str(answer(world, "h3", ShowConflicts()))
+
+
 def test_that_doubt_ends_like_any_other() -> None:
-    world = removed_unannounced()
+    world = removed_unannounced(small_world())
     for host in "h3", "h1":
         world.restart(host)
         world.run_for(30_000)
@@ -126,7 +142,7 @@ def test_that_doubt_ends_like_any_other() -> None:
 
 
 def test_a_takeover_from_a_host_that_has_stayed_off_is_not_in_doubt() -> None:
-    world = removed_unannounced()
+    world = removed_unannounced(small_world())
     world.run_for(30_000)
 
     world.restart("h1")

@@ -420,9 +420,11 @@ class Use(Gateways):
         """The register has one lease for each address. If two owners have issued it, the loser names its holder."""
         if before is None or not before.held or before.claim.owner != self._me or change.claim.owner == self._me:
             return
-        if before.claim.epoch != change.claim.epoch:
-            return  # a takeover has adopted the lease, which may have been released since
+        is_taken_over = before.claim.epoch != change.claim.epoch
+        if is_taken_over and change.number >= before.number:
+            return  # the takeover may have adopted the lease, which may have been released since
         is_contested = before.claim.stamp == change.claim.stamp or change.address in self._possession.in_conflict
+        is_contested |= is_taken_over
         is_mine = self._possession.ring.at(change.address).owner == self._me and not self._history.fenced
         if (is_contested or is_mine) and before.lease.id != change.lease.id:
             self._add_conflict(change, before.lease)

@@ -19,6 +19,8 @@ from ringipam.model.lease import Lease
 
 VALID_MS = 10_000
 """How long the answers count. The address rests for longer on the hosts that gave them."""
+MEETING_MS = 3_000
+"""Hosts that meet again hear of each other within this time. Silent members are asked again so often."""
 
 
 class FirstStart(Part):
@@ -27,8 +29,8 @@ class FirstStart(Part):
         self._explaining = explaining
         self._is_next = is_next
         """Returns whether this host has a group, or is to get it."""
-        self._is_free: dict[int, bool] = {}
-        """Each address that was asked about lately → whether the members have answered, and know no holder."""
+        self._heard: dict[int, set[str] | None] = {}
+        """Each address that was asked about lately → the members that have answered, or None until then."""
         self._leases: dict[int, list[Lease]] = {}
         """Address → the leases that they have named."""
 
@@ -36,22 +38,31 @@ class FirstStart(Part):
         """Whether no member has a holder of an address. Begins to ask them if that is unknown."""
         if not self.strangers.is_watched:
             return True  # without a daemon nothing notes a first start, so each takeover would wait for a dead host
-        if address not in self._is_free and self._is_next(group):
-            self._is_free[address] = False
-            self._explaining.find_leases(address, ASK_MS, partial(self._found, address), is_wanted=True)
-        return self._is_free.get(address, False)
+        if address not in self._heard and self._is_next(group):
+            self._heard[address] = None
+            found = partial(self._found, address, set(self.members.others()))
+            self._explaining.find_leases(address, ASK_MS, found, is_wanted=True)
+        heard = self._heard.get(address)
+        return heard is not None and self._are_all(heard) and not self.refusal(address)
 
-    def _found(self, address: int, leases: list[Lease], silent: set[str]) -> None:
+    def _are_all(self, heard: set[str]) -> bool:
+        """Whether no further member can answer. Those of a partition that has just ended are heard one by one."""
+        members = self.members
+        missing = [peer for peer in members.others() if peer not in heard]
+        if self.history.hold_passes or any(map(members.reachable, missing)):  # it may not know all members yet
+            return False
+        return not missing or not any(0 < members.alive_ms(peer, self.effects.now) < MEETING_MS for peer in heard)
+
+    def _found(self, address: int, asked: set[str], leases: list[Lease], silent: set[str]) -> None:
         """A holder counts until its host answers otherwise. Replicas tell only of a host that is known to be down."""
         hosts = {name_of(peer) for peer in silent if not self.shared.successor_of(peer)}
         earlier = [lease for lease in self._leases.get(address, ()) if lease.host in hosts]
         self._leases[address] = list({lease.lease: lease for lease in (*leases, *earlier)}.values())
-        is_complete = not any(map(self.members.reachable, silent))
-        self._is_free[address] = is_complete and not self.refusal(address)
-        self.timers.new(partial(self._forget, address)).after(VALID_MS if is_complete else ASK_MS)
+        self._heard[address] = asked - silent
+        self.timers.new(partial(self._forget, address)).after(MEETING_MS if silent else VALID_MS)
 
     def _forget(self, address: int) -> None:
-        del self._is_free[address]
+        del self._heard[address]
         if not self.refusal(address):
             del self._leases[address]
 

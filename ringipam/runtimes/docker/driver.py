@@ -48,7 +48,7 @@ class Driver:
     """
 
     def __init__(self, asker: Asker, parents: DockerParents | None = None) -> None:
-        self._parents = parents
+        self.parents = parents
         self._asker = asker
         self.leases = RuntimeLeases(asker, DOCKER)
         self.changed = trio.Event()
@@ -145,10 +145,10 @@ class Driver:
         address = _inside(pool, wanted) if wanted else None
         if pool.block is not None:
             self.unused_blocks.discard(pool.block[0])
-        elif self._parents is not None and gateway:
-            await self._parents.forget(pool.subnet)
-        elif self._parents is not None:
-            await self._parents.learn(pool.subnet)
+        elif self.parents is not None and gateway:
+            await self.parents.forget(pool.subnet)
+        elif self.parents is not None:
+            await self.parents.learn(pool.subnet)
         if gateway:
             del self._offers[pool.subnet]
             address = await self._planned_gateway(pool) if address is None else address

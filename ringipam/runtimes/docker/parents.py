@@ -41,12 +41,21 @@ class DockerParents:
         async with self._asking:
             if subnet in self._known or trio.current_time() < self._pause_until_s:
                 return
-            if (ours := await self._networks()) is None:
+            if (networks := await self._networks()) is None:
                 self._pause_until_s = trio.current_time() + PAUSE_S
                 return
-            await self._tell(frozenset((its, one.parent) for one in ours if one.parent for its in one.gateways))
-            if any(subnet in one.gateways for one in ours):  # an auxiliary address comes before its network
-                self._known.add(subnet)
+            await self._note(networks)
+
+    async def refresh(self) -> None:
+        """Docker answers. Other requests than its own can come for these subnets, and networks may be gone."""
+        self._pause_until_s = 0.0
+        async with self._asking:
+            if (networks := await self._networks()) is not None:
+                await self._note(networks)
+
+    async def _note(self, ours: list[Network]) -> None:
+        await self._tell(frozenset((subnet, one.parent) for one in ours if one.parent for subnet in one.gateways))
+        self._known = {subnet for one in ours for subnet in one.gateways}
 
     async def _networks(self) -> list[Network] | None:
         with trio.move_on_after(ASK_S), suppress(ApiError):  # the reconciler reports it

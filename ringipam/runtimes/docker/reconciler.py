@@ -117,6 +117,8 @@ class Reconciler:
         self._concerned |= bool(leases)
         snapshot = await self._look()
         self._concerned = True
+        if self._driver.parents is not None:
+            await self._driver.parents.refresh()
         its_own = await self._recognise(snapshot, held=bool(leases))
         unknown = [lease for lease in leases if not _is_known(lease, snapshot)]
         self._driver.unused_blocks -= {lease.id for lease in leases if lease.role == BLOCK and lease not in unknown}

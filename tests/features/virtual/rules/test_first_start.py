@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import pytest
 from group_daemons import Daemons
 from holders import answer, apply, leased
 from solo import ip
@@ -18,13 +19,14 @@ from ringipam.model.plan import Group
 ADDRESS = ip("10.60.0.2")
 
 
-def test_a_group_stays_down_while_a_container_on_another_host_has_its_address() -> None:
+@pytest.mark.parametrize("preferred", ["h1", "h3"], ids=["it has asked while it was cut off", "another host"])
+def test_a_group_stays_down_while_a_container_on_another_host_has_its_address(preferred: str) -> None:
     world = world_of(3, copies=0, checked=False)
     Daemons(world)
     for host in world.hosts:
         answer(world, host, LookAround())
     cut(world, "h1")
-    apply(world, "h1", web=Group(("10.60.0.2/32",), prefer="h3"))
+    apply(world, "h1", web=Group(("10.60.0.2/32",), prefer=preferred))
     world.run_for(15_000)
     leased(answer(world, "h2", RecordLease("", "c", ADDRESS, 29, "container", {TICKET: "1"})))
 
@@ -35,7 +37,7 @@ def test_a_group_stays_down_while_a_container_on_another_host_has_its_address() 
     world.restart("h2")
 
     assert not any(host.peer.state.use.configured for host in world.hosts.values())
-    assert "c on h2 has it" in str(answer(world, "h3", ShowStatus())["warnings"])
+    assert "c on h2 has it" in str(answer(world, preferred, ShowStatus())["warnings"])
     answer(world, "h2", Release("c"))
     world.run_for(15_000)
-    assert world.hosts["h3"].peer.state.use.configured == {ADDRESS}
+    assert world.hosts[preferred].peer.state.use.configured == {ADDRESS}
