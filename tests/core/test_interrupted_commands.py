@@ -10,7 +10,7 @@ from test_replicas import world_of
 from ringipam.api.cluster import Apply, Leave, Rejoin, RemovePeers, Resolve
 from ringipam.api.leases import Allocate, ClaimAddress, Leased, Release
 from ringipam.api.views import ShowConflicts
-from ringipam.core.wire.gossip import Digest, Offer
+from ringipam.core.wire.gossip import CompareMembers, Digest, Offer
 from ringipam.errors import RingIpamError
 from ringipam.features.machines.requests import AssociateMachine, PutMachine, RemoveMachine
 from ringipam.model.address import address_text
@@ -164,6 +164,18 @@ def test_an_address_that_was_taken_on_both_sides_of_a_partition_is_issued_on_nei
     assert address_text(address) not in allocate_all(world, first)
 
 
+def test_a_take_just_after_a_start_waits_too() -> None:
+    world, address = conflict()
+    world.crash("h1")
+    world.restart("h1")
+    world.cut("h1", "h3")
+    world.cut("h1", "h4")
+    world.run_for(1_000)
+    world.run_until(lambda: not world.hosts["h1"].peer.state.history.on_hold, 5_000)
+
+    assert answer(world, "h1", Resolve(address, address + 1, take=True))["waits_for"] == ["h2"]
+
+
 def test_a_take_during_a_partition_ends_the_conflict_once_the_other_host_is_heard() -> None:
     world, address = conflict()
     answer(world, "h2", Release("stays"))
@@ -187,6 +199,15 @@ def test_a_host_leaves_only_once_the_others_have_its_plan(hosts: int) -> None:
 
     assert isinstance(leaving.answer, dict)
     assert world.hosts["h2"].peer.state.shared.plan.pool == PRINTERS.pool
+
+
+def test_it_does_not_wait_for_the_changes_of_others() -> None:
+    world = small_world()
+    for kind in (Offer, Digest, CompareMembers) * 50:
+        world.network.drop_next(kind)
+    answer(world, "h2", Apply(PRINTERS))
+
+    assert isinstance(answer(world, "h3", Leave(2_000)), dict)
 
 
 def test_apply_names_the_hosts_that_may_know_another_plan() -> None:
@@ -251,3 +272,16 @@ def test_a_host_that_was_removed_while_it_was_leaving_stops_that() -> None:
     world.run_for(15_000)
 
     assert "it was removed" in str(leaving.answer)
+
+
+def test_a_removal_does_not_go_on_with_the_force_of_an_interrupted_one() -> None:
+    world = small_world()
+    world.crash("h3")
+    world.run_for(20_000)
+    cut(world, "h2")
+    target = (world.hosts["h3"].settings.peer,)
+    forced = world.ask("h1", RemovePeers(target, 10_000, off=True, force=True))
+    world.run_for(200)
+    world.cancel(forced)
+
+    assert "could not be removed" in str(answer(world, "h1", RemovePeers(target, 10_000, off=True)))

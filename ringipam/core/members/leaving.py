@@ -268,7 +268,7 @@ class Leaving(Part):
         """A member has stored that this peer leaves, and reports what this peer owns.
 
         It counts only once it knows all lasting leases that this peer knows. An heir would issue their addresses (S29),
-        and this peer may have one of the last copies. The same goes for the address plan and the machines.
+        and this peer may have one of the last copies. The same goes for its changes of the plan and of machines.
         """
         departure = self._departure
         self.possession.check_segments(farewell.segments)
@@ -279,7 +279,7 @@ class Leaving(Part):
         if farewell.register != self.register.whole:
             self.effects.send(peer, compare_register(self.register, self.rng.bits64().to_bytes(8, "big")))
             return
-        if farewell.documents not in (b"", self.shared.hash_of(BY_OPERATORS)):
+        if farewell.documents not in (b"", self.shared.hash_of(BY_OPERATORS, self.me)):
             self.effects.send(peer, compare_members(self.members.roster, self.rng.bits64().to_bytes(8, "big")))
             return
         departure.answered[peer] = max(farewell.number, departure.answered.get(peer, 0))
@@ -318,7 +318,7 @@ class Leaving(Part):
         seen = [segment for segment in self.possession.ring.segments() if segment.claim.owner == leaver]
         willing = not self.history.on_hold and self.members.me.standing is Standing.MEMBER
         members = tuple(peer for peer in self.members.others() if peer != leaver)
-        hashes = self.register.whole, self.shared.hash_of(BY_OPERATORS)
+        hashes = self.register.whole, self.shared.hash_of(BY_OPERATORS, leaver)
         self.effects.send(leaver, LeaveConfirmed(depart.number, tuple(seen[:SEGMENTS_MAX]), willing, members, *hashes))
 
 

@@ -155,9 +155,9 @@ class Rounds(Part):
             self._timer.at(max(self._paused_until_ms, self.effects.now))
 
     def _requests_for(self, current: OpenRound) -> list[_Request]:
-        return [
-            one for _, one in self._requests.items() if (one.targets, one.range) == (current.targets, current.range)
-        ]
+        """A request without `--force` must not keep the round of a forced one going."""
+        wanted = current.targets, current.range, current.force
+        return [one for _, one in self._requests.items() if (one.targets, one.range, one.force) == wanted]
 
     def _satisfy(self) -> None:
         """Answer the requests that are fulfilled, by this peer's round or another one."""

@@ -61,7 +61,7 @@ class SharedDocuments:
         self._effects = effects
         self.documents: dict[str, tuple[DocumentVersion, ...]] = {}
         """Name → its versions, the one in effect first."""
-        self._hashes: dict[tuple[str, ...], bytes] = {}
+        self._hashes: dict[tuple[tuple[str, ...], str], bytes] = {}
         self.checks: dict[str, Callable[[str], object]] = {}
         """Name → a function that returns something false for a content that no correct peer writes."""
         self.compared = False
@@ -144,12 +144,13 @@ class SharedDocuments:
                 seen[writer] = max(number, seen.get(writer, 0))
         return tuple(sorted((Seen(*one) for one in seen.items()), key=lambda one: one.number)[-REPLACED_MAX:])
 
-    def hash_of(self, kinds: tuple[str, ...]) -> bytes:
-        """A hash of all versions of the documents of these kinds."""
-        if kinds not in self._hashes:
-            known = sorted(one for one in self.documents.items() if one[0].startswith(kinds))
-            self._hashes[kinds] = blake2b(repr(known).encode(), digest_size=8).digest()
-        return self._hashes[kinds]
+    def hash_of(self, kinds: tuple[str, ...], writer: str = "") -> bytes:
+        """A hash of the documents of these kinds, or only of those with a version by `writer`."""
+        if (kinds, writer) not in self._hashes:
+            found = (one for one in self.documents.items() if one[0].startswith(kinds))
+            known = sorted(one for one in found if any(writer in ("", version.writer) for version in one[1]))
+            self._hashes[kinds, writer] = blake2b(repr(known).encode(), digest_size=8).digest()
+        return self._hashes[kinds, writer]
 
     def within(self, spans: Iterable[Range]) -> tuple[DocumentVersion, ...]:
         """All versions of the documents in these ranges of positions."""
@@ -204,7 +205,7 @@ class SharedDocuments:
     def _keep(self, name: str, versions: tuple[DocumentVersion, ...]) -> None:
         self._machines += name.startswith(MANY) and name not in self.documents
         self.documents[name] = versions
-        self._hashes = {kinds: one for kinds, one in self._hashes.items() if not name.startswith(kinds)}
+        self._hashes = {key: one for key, one in self._hashes.items() if not name.startswith(key[0])}
         self._members.roster.put_entry(name, repr(versions))
         self.contents.pop(name, None)
         if versions[0].content:

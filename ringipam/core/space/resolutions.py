@@ -259,9 +259,9 @@ class Resolutions(Part):
                 yield from ((part, parties) for part in difference([piece], settled))
 
     def _is_alive(self, peer: str) -> bool:
-        """Whether a member is not even suspected. A former peer takes nothing, so its successor stands for it."""
+        """Whether a member was heard of since the start, and is not suspected. A successor stands for a former peer."""
         member = self.members.get(self.shared.successor_of(peer) or peer)
-        return member is not None and member.health is Health.ALIVE
+        return member is not None and member.health is Health.ALIVE and member.incarnation > 0
 
     def _take(self, doubtful: Intervals) -> None:
         """Become the owner of the addresses that are in use here. The new epoch has priority over all earlier claims.

@@ -421,7 +421,7 @@ class Use(Gateways):
         if before is None or not before.held or before.claim.owner != self._me or change.claim.owner == self._me:
             return
         is_taken_over = before.claim.epoch != change.claim.epoch
-        if is_taken_over and change.number >= before.number:
+        if is_taken_over and change.number > before.number:
             return  # the takeover may have adopted the lease, which may have been released since
         is_contested = before.claim.stamp == change.claim.stamp or change.address in self._possession.in_conflict
         is_contested |= is_taken_over

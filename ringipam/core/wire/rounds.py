@@ -140,4 +140,4 @@ class LeaveConfirmed(Body):
     register: Hash = b""
     """A hash of all lasting leases that the sender knows."""
     documents: Added[Hash] = b""
-    """A hash of the pools, groups and machines that the sender knows. Empty from a release that cannot say."""
+    """A hash of the pools, groups and machines that the leaver has changed. Empty from a release that cannot say."""
