@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 USER, CLAIMANT = "user:wavers", "after-the-takeover"
 TURN_MS, LATE_MS, PATIENCE_MS = 5_000, 2_500, 400
 SILENT_MS = 15_000
-"""Members stop to wait for a coordinator that is silent for so long."""
+"""After this time, members stop waiting for a silent coordinator."""
 
 
 class WaveringUser:
@@ -45,8 +45,8 @@ class WaveringUser:
         hosts = self._rng.shuffled([host for host in world.orders.staying() if host.up and host.has_ring])
         held = self._uses.held(USER)
         if not held:
-            for host in [one for one in hosts if one.name == "h1"]:  # one id means two users in two rings
-                self._ask(host.name)
+            if any(host.name == "h1" for host in hosts):  # in two rings, the id would mean two users
+                self._ask("h1")
             return
         names = [one.name for one in hosts if one.disk.durable.meta.get("cluster") == self._uses.ring_of(held[0])]
         if len(names) < 3:

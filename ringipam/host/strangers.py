@@ -177,23 +177,24 @@ class Surroundings:
     async def _search_near(self, near: Iterable[tuple[Cidr, Link]], search: Collection[int]) -> None:
         """Search on each interface in the network of an address. It is free only if nobody answers on any of them."""
         silent, uncertain = set[int](), set[int]()
-        unanswered: list[Link] = []
+        must_repeat = False
 
         async def search_batch(network: Cidr, link: Link, addresses: list[int]) -> None:
+            nonlocal must_repeat
             answers = {}
             with going_on():
                 answers = await self._search(link, network, addresses)
             self._answers |= {address: answer for address, answer in answers.items() if answer}
             silent.update(answers)
             if not answers:
-                unanswered.append(link)
+                must_repeat = True
                 uncertain.update(() if self._is_inner(link) else addresses)
 
         for batches in _rounds(near, search):
             async with trio.open_nursery() as nursery:
                 for batch in batches:
                     nursery.start_soon(search_batch, *batch)
-        if unanswered:
+        if must_repeat:
             await trio.sleep(REPEAT_S)  # the core asks again
         self._answers = dict.fromkeys(silent - uncertain, "") | self._answers
 

@@ -43,3 +43,8 @@ def in_doubt(world: World, host: str) -> list[str]:
     """The first address of each conflict that a host shows."""
     found: Any = answer(world, host, ShowConflicts())
     return [conflict["first"] for conflict in found["conflicts"]]
+
+
+def cut_off(world: World, host: str) -> None:
+    for other in sorted(world.hosts.keys() - {host}):
+        world.cut(host, other)

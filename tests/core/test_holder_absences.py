@@ -5,7 +5,7 @@ from __future__ import annotations
 from itertools import product
 
 import pytest
-from holders import allocate_all, answer, in_doubt
+from holders import allocate_all, answer, cut_off, in_doubt
 from solo import ip
 from test_holder_meetings import leased
 from test_holder_rings import give_up, two_rings
@@ -42,11 +42,6 @@ def lose_disk(world: World, name: str) -> None:
 
 def remove(world: World, host: str, peer: str) -> None:
     assert isinstance(answer(world, host, RemovePeers((peer,), 15_000, off=True)), dict)
-
-
-def cut_off(world: World, host: str) -> None:
-    for other in sorted(world.hosts.keys() - {host}):
-        world.cut(host, other)
 
 
 @pytest.mark.parametrize("cidr", ["10.0.0.0/28", "10.0.0.0/30"])

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import pytest
-from holders import allocate_all, answer, in_doubt, leased
+from holders import allocate_all, answer, cut_off, in_doubt, leased
 from test_holder_conflicts import conflict
 from test_replicas import world_of
 
@@ -24,11 +24,6 @@ def small_world(hosts: int = 4) -> World:
     return world_of(hosts, address_range="10.0.0.0/27", checked=False)
 
 
-def cut(world: World, host: str) -> None:
-    for other in sorted(world.hosts.keys() - {host}):
-        world.cut(host, other)
-
-
 def about_to_announce(world: World) -> World:
     """h1 is storing the removal of h3."""
     world.crash("h3")
@@ -42,7 +37,7 @@ def about_to_announce(world: World) -> World:
 def removed_unannounced(world: World) -> World:
     """h1 has stored the removal of h3, and has failed before anybody heard of it."""
     about_to_announce(world)
-    cut(world, "h1")
+    cut_off(world, "h1")
     world.run_for(500)
     world.crash("h1")
     world.network.mend_all()
@@ -247,7 +242,7 @@ def test_an_interrupted_detach_is_not_repeated_after_a_later_attach(removes: boo
 
 
 def test_a_late_detach_does_not_undo_a_later_attach() -> None:
-    """The host of the detach has failed, so it cannot put the mark back."""
+    """The host of the detach is paused, so only the owner can refuse it."""
     world = small_world()
     address = attached(world)
     world.network.clog("h2", "h1", world.loop.now + 2_000)
@@ -263,7 +258,7 @@ def test_a_late_detach_does_not_undo_a_later_attach() -> None:
 
 def test_a_host_that_was_removed_while_it_was_leaving_stops_that() -> None:
     world = small_world()
-    cut(world, "h3")
+    cut_off(world, "h3")
     leaving = world.ask("h3", Leave(90_000))
     world.run_for(15_000)
     assert isinstance(answer(world, "h1", RemovePeers((world.hosts["h3"].settings.peer,), 20_000, off=True)), dict)
@@ -278,7 +273,7 @@ def test_a_removal_does_not_go_on_with_the_force_of_an_interrupted_one() -> None
     world = small_world()
     world.crash("h3")
     world.run_for(20_000)
-    cut(world, "h2")
+    cut_off(world, "h2")
     target = (world.hosts["h3"].settings.peer,)
     forced = world.ask("h1", RemovePeers(target, 10_000, off=True, force=True))
     world.run_for(200)

@@ -60,7 +60,7 @@ class Task:
 
     @property
     def detaches(self) -> bool:
-        """Whether a machine stops to use the address of a user."""
+        """Whether a machine stops using the address of a user."""
         return any(key.startswith(USED_BY) and not mark for key, mark in self.labels.items())
 
     @property

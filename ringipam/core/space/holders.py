@@ -29,7 +29,7 @@ if TYPE_CHECKING:
     from ringipam.core.state import State
 
 RETURN_MS = 60_000
-"""So long after its start, a daemon has taken its addresses by routes again, or has released them."""
+"""How long a daemon may need after its start to win back or release its addresses by routes."""
 
 
 class Holder(NamedTuple):

@@ -65,7 +65,7 @@ class Ground(Part):
         return [[address_text(start), address_text(end - 1)] for start, end in spans]
 
     def _keep(self, request: int, verb: Keep) -> None:
-        """Other leases need no confirmation."""
+        """Only the leases of users, machines and devices need a confirmation."""
         known = self.register.changes.get(verb.address)
         lease = known.lease if known is not None and known.lease.lease == verb.lease else None
         holder = self.register.at(verb.address)

@@ -20,7 +20,7 @@ from ringipam.model.lease import Lease
 VALID_MS = 10_000
 """How long the answers count. The address rests for longer on the hosts that gave them."""
 MEETING_MS = 3_000
-"""Hosts that meet again hear of each other within this time. Silent members are asked again so often."""
+"""How long hosts need to hear of each other after a partition. Also the retry interval for silent members."""
 
 
 class FirstStart(Part):

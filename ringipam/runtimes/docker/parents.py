@@ -13,7 +13,7 @@ from ringipam.runtimes.engine import Engine, Network
 from ringipam.runtimes.parents import Parents, SearchOn
 
 ASK_S, PAUSE_S = 1.0, 5.0
-"""How long Docker has to answer, and how long it is not asked if it does not. It does not while it is starting."""
+"""The timeout for Docker's API, and the pause after a failure. The API does not answer while Docker starts."""
 
 
 class DockerParents:
@@ -47,7 +47,7 @@ class DockerParents:
             await self._note(networks)
 
     async def refresh(self) -> None:
-        """Docker answers. Other requests than its own can come for these subnets, and networks may be gone."""
+        """Read the parents again once Docker answers. `allocate` needs them too, and networks may be gone."""
         self._pause_until_s = 0.0
         async with self._asking:
             if (networks := await self._networks()) is not None:

@@ -4,9 +4,8 @@ from __future__ import annotations
 
 import pytest
 from group_daemons import Daemons
-from holders import answer, apply, leased
+from holders import answer, apply, cut_off, leased
 from solo import ip
-from test_interrupted_commands import cut
 from test_replicas import world_of
 
 from ringipam.api.host import LookAround
@@ -25,7 +24,7 @@ def test_a_group_stays_down_while_a_container_on_another_host_has_its_address(pr
     Daemons(world)
     for host in world.hosts:
         answer(world, host, LookAround())
-    cut(world, "h1")
+    cut_off(world, "h1")
     apply(world, "h1", web=Group(("10.60.0.2/32",), prefer=preferred))
     world.run_for(15_000)
     leased(answer(world, "h2", RecordLease("", "c", ADDRESS, 29, "container", {TICKET: "1"})))
