@@ -263,3 +263,20 @@ def test_a_host_that_forms_a_ring_alone_asks_nobody_for_lost_leases() -> None:
 
     assert world.run_until(has_ring, 20_000)
     assert not held[0], "`prime` returns while /readyz says that the disk was lost"
+
+
+def test_restored_leases_are_not_shown_as_conflicts_while_the_new_peer_learns_the_ring() -> None:
+    world = world_of()
+    host = world.hosts["h2"]
+    earlier, former = host.disk.read(), host.settings.peer
+    allocate(world, "h2", ["c1"])
+    world.run_for(2 * SOON_MS)
+    world.crash("h2")
+    world.went_back(host, earlier, "its disk was put back")
+    world.restart("h2")
+
+    world.run_until(lambda: host.peer and host.settings.peer != former and host.peer.cluster, 20_000)
+
+    assert leases_on(world, "h2") == {"c1"}
+    assert not host.peer.complete
+    assert answer(world, "h2", ShowConflicts()) == {"conflicts": []}

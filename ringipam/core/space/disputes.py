@@ -253,11 +253,13 @@ class Disputes(Part):
         """Carried leases whose addresses are still to be claimed, as conflicts with the owners. They are not stored."""
         if not self.possession.cluster:
             return []
+        # Restored leases most likely lie in the ranges of a former peer, which the ring is about to show.
+        unknown = "" if self.history.former else self.me
         contested = (Range(address, address + 1) for address in self.use.contested)
         return [
             Conflict(*piece, (self.me, owner), self._begun_ms, owner)
             for piece in sorted({*self._carried, *contested})
-            if (owner := self.possession.ring.at(piece.start).owner or self.me)
+            if (owner := self.possession.ring.at(piece.start).owner or unknown)
             and not self.possession.possesses_ignoring_hold(*piece)
             and self.possession.in_conflict.first(*piece) is None
             and not self.use.owned_by_former_peer(piece.start)
