@@ -87,7 +87,7 @@ def _reserve_routed(
             networks[name] = dict.fromkeys(_each(name, cidr, routed)) | networks[name]
             warn(
                 f"{name} shares {cidr} by routes, which host-local does not read, and which end with the leases here:"
-                " give it a rangeStart and rangeEnd that no other host uses"
+                " give it a rangeStart and rangeEnd that no other host uses, and that leave out any excludeEnds"
             )
 
 
