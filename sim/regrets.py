@@ -2,15 +2,16 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable, Iterator
 from typing import TYPE_CHECKING
 
 from ringipam.api.leases import Allocate, ClaimAddress, Leased, Release
-from ringipam.core.durable import PutRound
+from ringipam.core.durable import Change, PutRegistration, PutRound
 from ringipam.core.events import Effect, Event, Received
 from ringipam.core.settings import name_of
 from ringipam.core.wire.links import Envelope, Recall
 from ringipam.core.wire.rounds import QueryRound
-from ringipam.model.lease import VIA
+from ringipam.model.lease import VIA, Lease
 from sim.checkers.base import Checker
 from sim.faults.departures import STAY, others, spare
 from sim.faults.fault import Fault, crash_for
@@ -23,6 +24,7 @@ if TYPE_CHECKING:
     from sim.host import Host
 
 USER, CLAIMANT = "user:wavers", "after-the-takeover"
+EARLIER, LATER = "user:before-the-takeover-", "user:after-the-takeover"
 TURN_MS, LATE_MS, PATIENCE_MS = 5_000, 2_500, 400
 SILENT_MS = 15_000
 """After this time, members stop waiting for a silent coordinator."""
@@ -75,17 +77,14 @@ class WaveringUser:
             self._world.ask(host, Allocate(USER, None, TIMEOUT_MS))
 
 
-class UnheardRemovalIsInDoubt(Checker):
-    """A coordinator fails as soon as it has stored a removal, so operators start the removed host again.
+class _UnheardRemoval:
+    """A coordinator fails as soon as it has stored a removal, so operators start the removed host again."""
 
-    Once a member has told the coordinator of that, it must not give the addresses of that host to anybody (S10).
-    """
-
-    def __init__(self, world: World, uses: EachAddressHasOneUser, after_ms: int) -> None:
-        super().__init__(world)
-        self._uses = uses
+    def __init__(self, world: World, after_ms: int, fail: Callable[[Host, str], None]) -> None:
+        """`fail` gets the coordinator, which it has to stop, and the removed peer."""
+        self.world = world
+        self._fail = fail
         self._target = ""
-        world.watch(self)
         world.loop.after(after_ms, self._remove)
 
     def _remove(self) -> None:
@@ -107,10 +106,25 @@ class UnheardRemovalIsInDoubt(Checker):
             return False
         self.world.traps.remove(self)
         self.world.disturbed()
-        crash_for(self.world, host.name, SILENT_MS)
+        self._fail(host, self._target)
         self.world.loop.after(1, self.world.restart, name_of(self._target))
-        self.world.loop.after(SILENT_MS - 1, self._stop_daemon, name_of(self._target))
         return True
+
+
+class UnheardRemovalIsInDoubt(Checker):
+    """A coordinator issues no address of a removed host, once a member has said that this host has gone on (S10)."""
+
+    def __init__(self, world: World, uses: EachAddressHasOneUser, after_ms: int) -> None:
+        super().__init__(world)
+        self._uses = uses
+        self._target = ""
+        world.watch(self)
+        _UnheardRemoval(world, after_ms, self._stop_coordinator)
+
+    def _stop_coordinator(self, coordinator: Host, target: str) -> None:
+        self._target = target
+        crash_for(self.world, coordinator.name, SILENT_MS)
+        self.world.loop.after(SILENT_MS - 1, self._stop_daemon, name_of(target))
 
     def _stop_daemon(self, name: str) -> None:
         """Its containers go on, and it cannot tell the coordinator of them."""
@@ -140,3 +154,65 @@ class UnheardRemovalIsInDoubt(Checker):
     def answered(self, request: Request) -> None:
         if isinstance(request.answer, Leased) and (lease := request.answer.lease).id == CLAIMANT:
             self.fail(f"{request.host} has issued {lease.address}, although the removed owner has gone on as a member")
+
+
+class RemovedCoordinatorChangesNoLease(Checker):
+    """The coordinator of an unheard removal is removed too. An address gets another user, and the coordinator returns.
+
+    No member that has stored the new user may go back to the former one (S29).
+    """
+
+    def __init__(self, world: World, after_ms: int) -> None:
+        super().__init__(world)
+        self._released = ""
+        """The number of the former lease, once the new one is confirmed."""
+        self._aware: set[str] = set()
+        """The peers that had stored the new lease when the coordinator returned."""
+        world.watch(self)
+        world.loop.after(after_ms - LATE_MS, self._give_addresses)
+        _UnheardRemoval(world, after_ms, self._stop_coordinator)
+
+    def _give_addresses(self) -> None:
+        for host in self.world.orders.staying():
+            if host.up:
+                self.world.ask(host.name, Allocate(f"{EARLIER}{host.name}", None, TIMEOUT_MS))
+
+    def _stop_coordinator(self, coordinator: Host, target: str) -> None:
+        self.world.crash(coordinator.name)
+        self._go_on(self._steps(coordinator, self.world.hosts[name_of(target)]))
+
+    def _go_on(self, steps: Iterator[int]) -> None:
+        if not self.world.healing and (pause_ms := next(steps, 0)):
+            self.world.loop.after(pause_ms, self._go_on, steps)
+
+    def _steps(self, coordinator: Host, target: Host) -> Iterator[int]:
+        """Yield the pauses between the steps of the operator."""
+        world, peer = self.world, coordinator.settings.peer
+        yield SILENT_MS
+        if len(helpers := others(world, coordinator.name, target.name)) >= STAY and not coordinator.up:
+            world.disturbed()
+            world.orders.condemn(coordinator, helpers[:1], 1, force=False)
+        yield TURN_MS
+        earlier = _lease_on(target, f"{EARLIER}{target.name}")
+        if earlier is not None and target.up:
+            world.ask(target.name, Release(earlier.id))
+            yield LATE_MS
+            if target.up:
+                world.ask(target.name, ClaimAddress(LATER, earlier.at, earlier.prefix_len, LATE_MS))
+            yield LATE_MS
+            records = [host.disk.durable.members.get(peer) for host in helpers]
+            if all(one is not None and one.standing.gone for one in records) and not coordinator.up:
+                self._released = earlier.lease
+                self._aware = {host.settings.peer for host in helpers if _lease_on(host, LATER)}
+        world.disturbed()
+        world.restart(coordinator.name)
+
+    def committed(self, host: Host, changes: tuple[Change, ...]) -> None:
+        if host.settings.peer in self._aware:
+            for one in (change.registration for change in changes if isinstance(change, PutRegistration)):
+                if one.held and one.lease.lease == self._released:
+                    self.fail(f"{host.name} has given {one.lease.address} of {LATER} back to {one.lease.id}")
+
+
+def _lease_on(host: Host, holder: str) -> Lease | None:
+    return next((one.lease for one in host.disk.durable.register.values() if one.held and one.lease.id == holder), None)

@@ -17,7 +17,7 @@ from sim.features import mixed
 from sim.features.feature import TIMEOUT_MS
 from sim.gateways import NamedGateways
 from sim.operators import Operators
-from sim.regrets import UnheardRemovalIsInDoubt, WaveringUser
+from sim.regrets import RemovedCoordinatorChangesNoLease, UnheardRemovalIsInDoubt, WaveringUser
 from sim.strangers import NobodyGetsTheAddressOfADevice
 from sim.unlucky import UnluckyUser
 
@@ -60,8 +60,11 @@ class Features:
             NamedGateways(world, self.uses, self.devices.notice, until_ms)
         if (regrets := Rng(plan.seed ^ REGRETS_STREAM)).chance(REGRETS):
             WaveringUser(world, self.uses, USER_AT_MS)
-            if plan.faults == "swarm" and not apart and regrets.chance(400):
-                UnheardRemovalIsInDoubt(world, self.uses, USER_AT_MS)
+            if plan.faults == "swarm" and not apart:
+                if regrets.chance(400):
+                    UnheardRemovalIsInDoubt(world, self.uses, USER_AT_MS)
+                elif regrets.chance(400):
+                    RemovedCoordinatorChangesNoLease(world, USER_AT_MS)
         for name in apart:
             world.loop.after(USER_AT_MS, world.ask, name, Allocate(f"user:of-{name}", None, TIMEOUT_MS))
         world.features = self

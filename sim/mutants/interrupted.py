@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from ringipam.core.leases.confirmations import Confirmations
+from ringipam.core.leases.outdated import Outdated
 from ringipam.core.members.leaving import Leaving
 from ringipam.core.members.outcomes import Outcomes
 from ringipam.core.members.pledges import Pledges
@@ -21,6 +22,15 @@ MUTANTS = (
         shown=Shown(88, seconds=80),
         features=True,
     ),
+    Mutant(
+        "removed-host-replaces-a-lease",
+        "S29",
+        "A removed host brings back a takeover that nobody had heard of, and with it the former user of an address.",
+        ("RemovedCoordinatorChangesNoLease",),
+        (Edit(Outdated._undoes, "return is_about_it", "return False"),),
+        shown=Shown(251, seconds=80),
+        features=True,
+    ),
     one_user(
         "late-release-ends-a-confirmed-lease",
         23,
@@ -34,7 +44,13 @@ TESTED = (
         "S10",
         "leftovers-of-a-running-host-are-free",
         "The removal of one host frees what another one was granted after its own removal.",
-        Edit(Scopes.of_running, "if one.claim.owner in running", "if False"),
+        Edit(Scopes.of_running, "claim.owner == peer or ", ""),
+    ),
+    caught_by_tests(
+        "S10",
+        "doubt-ends-with-its-coordinator",
+        "The removal of a coordinator frees what it has taken from a host that has run since.",
+        Edit(Scopes.of_running, "claim.epoch and", "False and"),
     ),
     caught_by_tests(
         "S34",

@@ -9,7 +9,6 @@ from test_replicas import world_of
 
 from ringipam.api.cluster import Apply, Leave, Rejoin, RemovePeers, Resolve
 from ringipam.api.leases import Allocate, ClaimAddress, Leased, Release
-from ringipam.api.views import ShowConflicts
 from ringipam.core.wire.gossip import CompareMembers, Digest, Offer
 from ringipam.errors import RingIpamError
 from ringipam.features.machines.requests import AssociateMachine, PutMachine, RemoveMachine
@@ -103,22 +102,6 @@ def test_it_is_in_doubt_too_if_the_links_of_the_coordinator_stay_open() -> None:
     world.run_for(40_000)
 
     assert in_doubt(world, "h1")
-
-
-def test_a_user_is_named_whose_lease_the_takeover_of_a_removed_coordinator_has_replaced() -> None:
-    world = small_world()
-    address = leased(answer(world, "h3", Allocate("user:ann", None, 5_000))).at
-    removed_unannounced(world)
-    world.restart("h3")
-    world.run_for(30_000)
-    answer(world, "h2", RemovePeers((world.hosts["h1"].settings.peer,), 20_000, off=True))
-    answer(world, "h3", Release("user:ann"))
-    leased(answer(world, "h3", ClaimAddress("user:bob", address, 27, 5_000)))
-
-    world.restart("h1")
-    world.run_for(20_000)
-
-    assert "user:bob" in str(answer(world, "h3", ShowConflicts()))
 
 
 def test_that_doubt_ends_like_any_other() -> None:

@@ -72,6 +72,7 @@ OTHERS = {
     "NobodyGetsTheAddressOfADevice",
     "RecoverySparesTheLiving",
     "RecoveryKeepsWhatWasTold",
+    "RemovedCoordinatorChangesNoLease",
     "RunningHardwareKeepsItsAddress",
     "UnheardRemovalIsInDoubt",
 }

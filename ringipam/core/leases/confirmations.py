@@ -13,6 +13,7 @@ from functools import partial
 from msgspec.structs import replace
 
 from ringipam.core.gossip.antientropy import compare_register
+from ringipam.core.leases.outdated import Outdated
 from ringipam.core.leases.servers import Servers
 from ringipam.core.leases.silence import GONE_OR_BACK, who_knows_of_removal, why_owner_is_silent
 from ringipam.core.leases.task import IsWanted, OnResult, Task, always, caller_has_gone
@@ -44,6 +45,7 @@ class Confirmations(Part):
         super().__init__(state)
         self._donor = donor
         self._servers = Servers(state)
+        self._outdated = Outdated(state)
         self.users: dict[str, Users] = {}
         """Class of lasting leases → the part of the feature that uses them."""
         self._nobody = Users(state)
@@ -369,7 +371,7 @@ class Confirmations(Part):
             raise PeerError(f"{sender} changes lasting leases of addresses that it does not own")
         self.possession.join(message.segments, sender)
         self.shared.learn(message.machine, sender)
-        self.use.learn_lasting(message.changes)
+        self._outdated.learn(message.changes, sender)
         if message.number and sender in self.members:
             newer = tuple(
                 known for change in message.changes if (known := self.register.changes[change.address]) != change
@@ -398,7 +400,7 @@ class Confirmations(Part):
 
     def answered(self, sender: str, answer: LastingAnswer) -> None:
         self.shared.learn(answer.machine, sender)
-        self.use.learn_lasting(answer.changes)
+        self._outdated.learn(answer.changes, sender)
         self.members.learn_names(answer.members, sender)  # one may have joined during a partition (V6)
         for task in [task for task in self._tasks if task.number == answer.number]:
             if task.change is not None:

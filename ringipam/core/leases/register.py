@@ -40,6 +40,8 @@ class Register:
         """Rises with each change."""
         self.compared = False
         """Whether it was compared with another member's since the start or the last cut, and has what that one knew."""
+        self.refused: set[str] = set()
+        """Removed peers of which a change was refused (outdated.py). Their copies may never equal this one."""
         self.only_here = {int(key.removeprefix(ONLY_HERE)) for key in stored.meta if key.startswith(ONLY_HERE)}
         """Addresses whose new lease or hardware may end with this host. Its DHCP server does not offer them (S30)."""
         for change in self.changes.values():
@@ -53,10 +55,10 @@ class Register:
         if change.held and machine and (mac := change.lease.mac):
             self._by_mac.setdefault(mac, set()).add(change.address)
 
-    def put(self, change: Registration) -> bool:
-        """Store a change, unless a newer one is known. Returns whether it was news."""
+    def put(self, change: Registration, *, overrules: bool = False) -> bool:
+        """Store a change, unless a newer one is known that it does not overrule. Returns whether it was news."""
         known = self.changes.get(change.address)
-        if known is not None and known.stamp >= change.stamp:
+        if known is not None and known.stamp >= change.stamp and not overrules:
             return False
         if known is not None:
             _discard(self._addresses, known.lease.id, change.address)

@@ -358,6 +358,8 @@ class Spreading(Part):
         changes = [change for piece in differing for change in self.register.within(*piece)]
         for page in pages(changes, CHANGES_PAGE):
             self.effects.send(sender, StoreLasting(0, (), page))
+        if sender in self.register.refused:
+            differing = []  # or else the comparison would never end
         again = [short_fingerprint(self.register, piece, compare.salt) for piece in differing]
         for prints in pages(sorted([*finer, *again]), PRINTS_PAGE):
             self.effects.send(sender, CompareRegister(compare.salt, prints))

@@ -404,7 +404,7 @@ class Use(Gateways):
 
     # ── lasting leases of other hosts ────────────────────────────────────────────────────────────
 
-    def learn_lasting(self, changes: Iterable[Registration]) -> None:
+    def learn_lasting(self, changes: Iterable[Registration], *, overrules: bool = False) -> None:
         """Store what others know of lasting leases, unless this peer knows it better as the owner of the address."""
         for change in changes:
             if change.claim.epoch > self._possession.epoch + EPOCH_JUMP_MAX or change.number > COUNTER_MAX:
@@ -412,7 +412,7 @@ class Use(Gateways):
             if len(self._register.changes) >= REGISTER_MAX and change.address not in self._register.changes:
                 raise PeerError(f"there are more than {REGISTER_MAX} lasting leases")
             known, before = self._register.at(change.address), self._register.changes.get(change.address)
-            if self._register.put(change):
+            if self._register.put(change, overrules=overrules):
                 self._keep_replaced(before, change)
                 self._learned(change, known)
 

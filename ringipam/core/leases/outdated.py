@@ -1,0 +1,48 @@
+"""Keeps a removed host from replacing the lasting leases that members have confirmed since (safety.md S29).
+
+A takeover stores lasting leases under a new claim, which outranks all changes under older ones. If its host is removed
+before any other has heard of that, the members go on under the older claim. When that host is started again, members
+refuse its changes, and it takes theirs. Its leases of addresses that nobody has are still learned: they may be in use.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from ringipam.core.part import Part
+from ringipam.core.wire.leases import Registration
+from ringipam.core.wire.members import Standing
+
+
+class Outdated(Part):
+    def learn(self, changes: Iterable[Registration], sender: str) -> None:
+        """Store the changes that `sender` knows, except outdated ones."""
+        is_out = self._is_removed(self.me)
+        # If hosts have removed each other, no member remains whose leases could count for more.
+        distrusts = self._is_removed(sender) and (not is_out or bool(self.members.others()))
+        gives_way = is_out and not self.members.gone(sender)
+        for change in changes:
+            known = self.register.changes.get(change.address)
+            if known is None:
+                self.use.learn_lasting([change])
+            elif distrusts and self._undoes(change, known) and not (_is_same(change, known) and self._is_current()):
+                self.register.refused.add(sender)
+            else:
+                overrules = gives_way and self._undoes(known, change) and not _is_same(change, known)
+                self.use.learn_lasting([change], overrules=overrules)
+
+    def _undoes(self, change: Registration, other: Registration) -> bool:
+        """Whether the claim of a removed host lets a change replace a lease, or bring back one that has ended."""
+        is_about_it = other.held or (change.held and other.lease.lease == change.lease.lease)
+        return is_about_it and change.claim > other.claim and self._is_removed(change.claim.owner)
+
+    def _is_removed(self, peer: str) -> bool:
+        return self.members.standing(peer) is Standing.REMOVED
+
+    def _is_current(self) -> bool:
+        """Whether no member can know much later changes. An unchanged lease then gets the new claim, for DHCP (S30)."""
+        return self.register.compared and all(map(self.members.reachable, self.members.others()))
+
+
+def _is_same(one: Registration, other: Registration) -> bool:
+    return one._replace(claim=other.claim) == other
