@@ -27,7 +27,7 @@ MUTANTS = (
         "S29",
         "A removed host brings back a takeover that nobody had heard of, and with it the former user of an address.",
         ("RemovedCoordinatorChangesNoLease",),
-        (Edit(Outdated._undoes, "return is_about_it", "return False"),),
+        (Edit(Outdated._undoes, "return replaces_or_revives", "return False"),),
         shown=Shown(251, seconds=80),
         features=True,
     ),
@@ -44,13 +44,7 @@ TESTED = (
         "S10",
         "leftovers-of-a-running-host-are-free",
         "The removal of one host frees what another one was granted after its own removal.",
-        Edit(Scopes.of_running, "claim.owner == peer or ", ""),
-    ),
-    caught_by_tests(
-        "S10",
-        "doubt-ends-with-its-coordinator",
-        "The removal of a coordinator frees what it has taken from a host that has run since.",
-        Edit(Scopes.of_running, "claim.epoch and", "False and"),
+        Edit(Scopes.of_running, "if one.claim.owner in running", "if False"),
     ),
     caught_by_tests(
         "S34",

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import pytest
-from holders import allocate_all, answer, leased
+from holders import answer, leased
 from test_interrupted_commands import removed_unannounced, small_world
 
 from ringipam.api.cluster import Rejoin, RemovePeers
@@ -108,18 +108,36 @@ def test_a_member_that_has_missed_the_next_user_does_not_pass_the_takeover_on() 
     assert users(world, "h2") == users(world, "h4") == {"user:bob": address}
 
 
-def test_the_doubt_about_a_takeover_outlives_its_coordinator() -> None:
-    world = removed_unannounced(small_world())
-    world.restart("h3")
-    world.run_for(30_000)
-    running = leased(answer(world, "h3", Allocate("c", None, 5_000)))
-    world.crash("h3")
+def test_a_user_who_asks_again_is_told_how_to_get_an_answer() -> None:
+    world, address = failed_coordinator()
     world.restart("h1")
-    world.run_for(10_000)
+    world.run_for(20_000)
+
+    refusal = answer(world, "h2", Allocate("user:ann", None, 5_000))
+    assert f"remove-peer {world.hosts['h1'].settings.peer} --off" in str(refusal)
     world.crash("h1")
     world.run_for(15_000)
-
     remove(world, "h1")
+
+    assert leased(answer(world, "h2", Allocate("user:ann", None, 5_000))).at == address
+
+
+def test_a_lease_in_a_range_that_a_removed_host_was_granted_still_counts() -> None:
+    world = small_world()
+    address = leased(answer(world, "h3", Allocate("user:ann", None, 5_000))).at
+    world.crash("h4")
+    world.run_for(15_000)
+    answer(world, "h3", Release("user:ann"))
+    world.run_for(2_000)
+    leased(answer(world, "h1", ClaimAddress("user:bob", address, 27, 5_000)))
+    for host in "h2", "h3":
+        world.crash(host)
+    world.cut("h1", "h4")
+    world.restart("h4")
+    world.run_for(20_000)
+    remove(world, "h1", on="h4", force=True)
+
+    world.network.mend_all()
     world.run_for(40_000)
 
-    assert str(running.address) not in allocate_all(world, "h2")
+    assert users(world, "h1") == users(world, "h4") == {"user:bob": address}

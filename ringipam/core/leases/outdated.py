@@ -25,23 +25,24 @@ class Outdated(Part):
             known = self.register.changes.get(change.address)
             if known is None:
                 self.use.learn_lasting([change])
-            elif distrusts and self._undoes(change, known) and not (_is_same(change, known) and self._is_current()):
+            elif distrusts and self._undoes(change, known) and not self._only_renews(change, known):
                 self.register.refused.add(sender)
             else:
                 overrules = gives_way and self._undoes(known, change) and not _is_same(change, known)
                 self.use.learn_lasting([change], overrules=overrules)
 
     def _undoes(self, change: Registration, other: Registration) -> bool:
-        """Whether the claim of a removed host lets a change replace a lease, or bring back one that has ended."""
-        is_about_it = other.held or (change.held and other.lease.lease == change.lease.lease)
-        return is_about_it and change.claim > other.claim and self._is_removed(change.claim.owner)
+        """Whether the takeover of a removed host lets a change replace a lease, or bring back one that has ended."""
+        replaces_or_revives = other.held or (change.held and other.lease.lease == change.lease.lease)
+        return replaces_or_revives and change.claim.epoch > other.claim.epoch and self._is_removed(change.claim.owner)
 
     def _is_removed(self, peer: str) -> bool:
         return self.members.standing(peer) is Standing.REMOVED
 
-    def _is_current(self) -> bool:
-        """Whether no member can know much later changes. An unchanged lease then gets the new claim, for DHCP (S30)."""
-        return self.register.compared and all(map(self.members.reachable, self.members.others()))
+    def _only_renews(self, change: Registration, known: Registration) -> bool:
+        """Whether a lease only gets the new claim, which DHCP needs (S30). A silent member may know a later change."""
+        hears_all = all(map(self.members.reachable, self.members.others()))
+        return _is_same(change, known) and self.register.compared and hears_all
 
 
 def _is_same(one: Registration, other: Registration) -> bool:

@@ -21,6 +21,11 @@ def why_owner_is_silent(part: Part, owner: str) -> str:
             f" there, run `ringipam remove-peer {owner} --off`, and repeat the request. If the old peer is another"
             " machine with the same name, switch it off first"
         )
+    if part.members.gone(owner):
+        return (
+            f"{name}, which owns the address, is no member. Once it has rejoined or is off, run"
+            f" `ringipam remove-peer {owner} --off`, and repeat the request"
+        )
     return f"{name}, which owns the address, cannot be reached: {GONE_OR_BACK}"
 
 

@@ -111,17 +111,9 @@ class Scopes(Part):
         return difference([whole], kept)
 
     def of_running(self, pieces: Mapping[Range, Segment], current: OpenRound) -> list[tuple[Range, str]]:
-        """Each piece that a peer may use which has run since its removal, and is not said to be off again (S10).
-
-        That peer owns it, or it was taken over before. Its owner may have been the only one that knew of a conflict.
-        """
-        running = sorted(current.running.union(self.members.still_running).difference(current.targets))
-        return [
-            (piece, peer)
-            for piece, (_, _, claim) in pieces.items()
-            for peer in running
-            if claim.owner == peer or (claim.epoch and claim.writer == claim.owner)
-        ]
+        """Each piece and its owner, if that has run since its removal and nobody says that it is off again (S10)."""
+        running = current.running.union(self.members.still_running).difference(current.targets)
+        return [(piece, one.claim.owner) for piece, one in pieces.items() if one.claim.owner in running]
 
     def sharing(self, current: OpenRound) -> list[str]:
         """The members that report a virtual address of a new range which another host reports too (safety.md V6).
