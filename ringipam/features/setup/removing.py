@@ -25,9 +25,10 @@ from ringipam.features.setup.files import (
     alone_as_root,
     digest,
 )
+from ringipam.kernel.addresses import SPARE, present_addresses
 from ringipam.kernel.netlink import Netlink
 from ringipam.kernel.routes import routes
-from ringipam.model.address import Cidr, parse_cidr
+from ringipam.model.address import Cidr, address_text, parse_cidr
 from ringipam.model.config import DATABASE, SYSTEM_DATA, SYSTEM_SOCKET
 from ringipam.terminal.arguments import require_yes
 from ringipam.terminal.output import print_answer
@@ -84,7 +85,8 @@ def _departure(options: Namespace, dialogue: Dialogue) -> Iterator[Step]:
         )
     may_have_leases = may_have_leases or _has_routed_holders(managed)
     question = "Leave the ring first, and give this host's ranges to the others"
-    if is_member and not options.no_leave and (not dialogue.can_ask or dialogue.agrees(question, default=True)):
+    leaves = is_member and not options.no_leave and (not dialogue.can_ask or dialogue.agrees(question, default=True))
+    if leaves:
         is_member = may_have_leases = False  # otherwise the step fails
         yield Step("leave the ring", partial(_leave, options))
     elif by_routes and options.drop_leases:  # with the data, their tickets would come back
@@ -95,11 +97,24 @@ def _departure(options: Namespace, dialogue: Dialogue) -> Iterator[Step]:
             f"containers, users, machines or devices may still use addresses that only {SYSTEM_DATA} knows of: once"
             " none does, give --drop-leases"
         )
-    if is_member:
-        dialogue.warn(["this host stays in its ring. If it never returns, run `ringipam remove-peer` on another one"])
+    if not leaves:
+        dialogue.warn(list(_what_stays(is_member=is_member)))
     yield Step("stop the daemon", service.stop)
     if not (is_member or may_have_leases) and "routes" in FEATURES:
         yield Step("remove the routes and firewall rules of ringipam", partial(_remove_routes, dialogue))
+
+
+def _what_stays(*, is_member: bool) -> Iterator[str]:
+    """Yield the warnings for a host that does not leave. Its removal frees all of its addresses."""
+    if is_member:
+        yield (
+            "this host stays in its ring. If it never returns, run `ringipam remove-peer` on another one once nothing"
+            " here uses an address of the ring"
+        )
+    with Netlink() as netlink:
+        spares = [address_text(one.interface.address) for one in present_addresses(netlink) if one.tag == SPARE]
+    if spares:
+        yield f"these spare addresses stay on their interfaces until you delete them or reboot: {', '.join(spares)}"
 
 
 def _has_routed_holders(managed: list[Cidr]) -> bool:

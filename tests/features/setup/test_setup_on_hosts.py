@@ -2,7 +2,11 @@
 
 from __future__ import annotations
 
+import os
 import shutil
+import signal
+import socket
+import struct
 import sys
 import time
 import tomllib
@@ -11,11 +15,14 @@ from contextlib import ExitStack, nullcontext
 from pathlib import Path
 
 import pytest
-from installations import Installation, Terminal, refusal, result
+from installations import SOCKET, Installation, Terminal, refusal, result
 from lab import Lab, run, until
 
 from ringipam.features.setup.checks import measure
+from ringipam.kernel.addresses import FOREVER, SPARE, put_address
 from ringipam.kernel.namespaces import inside
+from ringipam.kernel.netlink import Netlink
+from ringipam.model.address import parse_address
 
 pytestmark = [pytest.mark.root]
 Make = Callable[[int], tuple[Lab, list[Installation]]]
@@ -192,3 +199,18 @@ def test_uninstall_drops_an_address_by_routes_only_if_it_is_told_to(make: Make) 
     until("the lease is known to be lost", lambda: "has lost the lease" in str(h1.status()["warnings"]))
     h1.json("uninstall")
     assert "192.0.2." in h1.shell("ip route")
+
+
+def test_uninstall_without_a_daemon_cannot_leave_and_names_what_stays(make: Make) -> None:
+    lab, (h1,) = make(1)
+    h1.json("setup", "--password-file", "/mnt/password")
+    with socket.socket(socket.AF_UNIX) as daemon:
+        daemon.connect(str(h1.root / SOCKET))
+        process, _, _ = struct.unpack("3i", daemon.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, 12))
+    os.kill(process, signal.SIGKILL)
+    with inside(lab.hosts[0].namespace, Netlink) as netlink:
+        put_address(netlink, 1, parse_address("198.51.100.7"), 32, FOREVER, tag=SPARE)
+
+    assert "--no-leave" in h1.refuses("uninstall")
+    assert "--drop-leases" in h1.refuses("uninstall", "--no-leave", "--delete-data")
+    assert "198.51.100.7" in str(h1.json("uninstall", "--no-leave")["warnings"])
