@@ -5,9 +5,8 @@ The driver sends `DeadlinePassed` at `Timers.deadline`, or later. Each timer tha
 
 from __future__ import annotations
 
+from bisect import bisect_left, insort
 from collections.abc import Callable
-
-from sortedcontainers import SortedDict
 
 from ringipam.core.effects import Effects
 from ringipam.core.settings import NEVER
@@ -27,11 +26,12 @@ class Timer:
         """Run at this time instead. NEVER stops the timer."""
         if due_ms != self.due_ms:
             queue = self._timers.queue
-            queue.pop((self.due_ms, self._order), None)
+            if self.due_ms < NEVER:
+                del queue[bisect_left(queue, (self.due_ms, self._order))]
             self.due_ms = due_ms
             if due_ms < NEVER:
-                queue[due_ms, self._order] = self
-            self._timers.deadline = queue.peekitem(0)[0][0] if queue else NEVER
+                insort(queue, (due_ms, self._order, self))
+            self._timers.deadline = queue[0][0] if queue else NEVER
         return self
 
     def after(self, delay_ms: int) -> Timer:
@@ -53,8 +53,8 @@ class Timer:
 class Timers:
     def __init__(self, effects: Effects) -> None:
         self.effects = effects
-        self.queue: SortedDict = SortedDict()
-        """The timers that are set, by their time and then by their age."""
+        self.queue: list[tuple[int, int, Timer]] = []
+        """The timers that are set, by their time and then by their age. A list is fastest, as they are few."""
         self.deadline = NEVER
         self._made = 0
 
@@ -70,6 +70,6 @@ class Timers:
     def run(self) -> None:
         """Run the timers that are due. One that is set meanwhile waits for the next step, so each step ends."""
         now = self.effects.now
-        for timer in [self.queue[key] for key in self.queue.irange(maximum=(now, NEVER))]:
+        for _, _, timer in self.queue[: bisect_left(self.queue, (now, NEVER))]:
             if timer.due_ms <= now:
                 timer.run(now)

@@ -104,7 +104,7 @@ class _Walk:
     def _timers(self, value: Timers) -> None:
         """When they are due."""
         self._met[id(value)] = "met", len(self._met)
-        self._sequence([due_ms for due_ms, _ in value.queue])
+        self._sequence([due_ms for due_ms, _, _ in value.queue])
 
     def _object(self, value: object) -> None:
         kind: type = type(value)
