@@ -44,7 +44,7 @@ MUTANTS = (
     _mutant(
         "late-messages-win",
         "A message that comes late replaces a newer change.",
-        Edit(Register.put, "if known is not None and known.stamp >= change.stamp:", "if known == change:"),
+        Edit(Register.put, "known is not None and known.stamp >= change.stamp", "known == change"),
     ),
     _mutant(
         "confirms-older-changes",

@@ -280,3 +280,24 @@ def test_restored_leases_are_not_shown_as_conflicts_while_the_new_peer_learns_th
     assert leases_on(world, "h2") == {"c1"}
     assert not host.peer.complete
     assert answer(world, "h2", ShowConflicts()) == {"conflicts": []}
+
+
+def test_leases_that_have_outlived_a_reboot_are_restored_although_all_members_have_restarted() -> None:
+    world = world_of()
+    host = world.hosts["h2"]
+    allocate(world, "h2", ["c1"])
+    world.run_for(10_000)
+    world.crash("h2")
+    host.settings = replace(host.settings, boot_id="second")
+    world.restart("h2")
+    world.run_for(30_000)
+    world.crash("h2")
+    world.lose_disk(host, parse_init("observer", host.settings.dial))
+    for name in OTHERS:
+        world.crash(name)
+        world.restart(name)
+
+    world.restart("h2")
+    world.run_for(30_000)
+
+    assert leases_on(world, "h2") == {"c1"}

@@ -56,7 +56,8 @@ class Replicas:
         held = self._leases.setdefault(peer, SortedDict())
         gone = tuple(number for number in ended if held.pop(number, None) is not None)
         held.update((lease.lease, lease) for lease in leases)
-        if leases or gone or peer not in self.known or (is_current and peer in self._undated):
+        is_new = peer not in self.known or self.known[peer].machine != replica.machine
+        if leases or gone or is_new or (is_current and peer in self._undated):
             self._effects.change(PutReplica(peer, replica, leases, gone))
             self._undated.add(peer)
         if is_current:
