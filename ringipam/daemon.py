@@ -21,10 +21,9 @@ from ringipam.host.sdnotify import is_wanted, notify, watchdog_s
 from ringipam.host.upkeep import logger, running
 from ringipam.kernel.routes import may_change_routes
 from ringipam.kernel.shortage import allow_more_files
-from ringipam.library import open_node
 from ringipam.model.config import Config
 from ringipam.node.environment import Environment
-from ringipam.node.node import Node
+from ringipam.node.node import Node, open_node
 from ringipam.node.rotation import CHECK_INTERVAL_S, ReloadedFiles
 from ringipam.node.store.store import Store
 from ringipam.runtimes.cni.service import open_cni
@@ -96,7 +95,7 @@ def _for_this_host(config: Config) -> Config:
 async def _serve(config: Config, reload: Callable[[], Config], journal: Journal) -> None:
     with trio.open_signal_receiver(signal.SIGTERM, signal.SIGINT, signal.SIGHUP) as signals:
         async with (
-            open_node(config, ENVIRONMENT) as node,
+            open_node(config, ENVIRONMENT, features=features.rules()) as node,
             open_network(node, journal.recent) as host,
             _open_features(host),
             open_watcher(host.asker, config.watched, config.data_dir) as watcher,

@@ -2,22 +2,39 @@
 
 from __future__ import annotations
 
-from contextlib import AbstractAsyncContextManager
+from collections.abc import AsyncIterator
+from contextlib import AsyncExitStack, asynccontextmanager
+
+import trio
 
 from ringipam import features
+from ringipam.host import open_network
+from ringipam.host.upkeep import going_on
 from ringipam.model.config import Config
 from ringipam.node import node
 from ringipam.node.environment import Environment
 from ringipam.node.ratelimit import Log
 
 
-def open_node(
+@asynccontextmanager
+async def open_node(
     config: Config, environment: Environment = node.DEFAULT_ENVIRONMENT, log: Log = node.logger
-) -> AbstractAsyncContextManager[node.Node]:
-    """Run a node during the `async with` block.
+) -> AsyncIterator[node.Node]:
+    """Run a node during the `async with` block. Like a daemon, it looks for other users of addresses (S37).
 
     Raises RequestError if it cannot listen or its credentials cannot be used, and StoreError if the data directory
     cannot be used or belongs to another peer. At the end of the block, all decisions are made durable, and pending
     requests get NotReadyError.
     """
-    return node.open_node(config, environment, log, features.rules())
+    failure: BaseException | None = None
+    async with node.open_node(config, environment, log, features.rules()) as running, AsyncExitStack() as stack:
+        with going_on():  # a sandbox may forbid netlink
+            await stack.enter_async_context(open_network(running, only_looks=True))
+        try:
+            yield running
+        except trio.Cancelled:
+            raise
+        except BaseException as error:
+            failure = error
+    if failure is not None:  # raised here, as a nursery would wrap it in a group
+        raise failure

@@ -8,6 +8,7 @@ import shutil
 import tomllib
 from collections import Counter
 from collections.abc import Generator
+from contextlib import nullcontext
 from pathlib import Path
 
 import pytest
@@ -24,6 +25,14 @@ gc.set_threshold(100_000, 20, 20)
 
 LONG = tomllib.loads((Path(__file__).parent / "long.toml").read_text())
 NO_SKIPS = bool(os.environ.get("RINGIPAM_NO_SKIPS"))
+
+
+@pytest.fixture(scope="session", autouse=True)
+def _without_the_network_of_this_machine() -> Generator[None]:
+    """Nodes in this process neither search there nor depend on its addresses. Tests of that use namespaces."""
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr("ringipam.library.open_network", lambda *_, **__: nullcontext())
+        yield
 
 
 @pytest.hookimpl(tryfirst=True)  # before `-m` looks at the markers

@@ -59,7 +59,7 @@ class Host:
 
 
 @asynccontextmanager
-async def open_network(node: Node, log: Sequence[Line]) -> AsyncIterator[Host]:
+async def open_network(node: Node, log: Sequence[Line] = (), *, only_looks: bool = False) -> AsyncIterator[Host]:
     """Look for strangers, and announce the addresses of features, during the block."""
     with Netlink() as netlink, Changes(INTERFACES) as changes, Presence() as presence:
         host = Host(node, AddressTable(netlink, changes), presence, log)
@@ -68,7 +68,7 @@ async def open_network(node: Node, log: Sequence[Line]) -> AsyncIterator[Host]:
                 await nursery.start(host.announcements.run)
             await nursery.start(host.surroundings.run)  # before the first request
             host.warn_by(host.surroundings.warnings)
-            if not host.config.voter and may_change_routes():
+            if not (only_looks or host.config.voter) and may_change_routes():
                 host.takes_addresses = host.announcements.is_able
                 if host.takes_addresses:
                     presence.show()

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import sys
 import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
@@ -421,3 +422,24 @@ def test_they_are_searched_for_on_the_parent_of_a_macvlan_that_has_no_address(la
     run(*RINGIPAM, "range", "add", "fd00:99::/64", "--yes", "--socket", str(host.socket))
     cni(host, "deaf", type="macvlan", master="wire", ipam={"type": "ringipam", "subnet": "fd00:99::/64"})
     assert "IPv6 is switched off on wire" in str(host.view("status")["warnings"])
+
+
+PROGRAM = """
+import sys, ringipam, trio
+
+async def main():
+    async with ringipam.open_node(ringipam.Config("10.99.0.0/24", data_dir=sys.argv[1], listen="127.0.0.1:0")) as node:
+        print((await node.allocate("c1", timeout=45)).address)
+        sys.exit(0)  # it must not become part of an exception group
+
+trio.run(main)
+"""
+
+
+def test_a_node_of_the_library_spares_its_host_its_router_and_a_device(tmp_path: Path) -> None:
+    with Lab(tmp_path, 1) as lab:
+        commands = "address add 10.99.0.1/24 dev br0\nroute add 198.51.100.0/24 via 10.99.0.2\n"
+        run(*lab.hosts[0].inside, "ip", "-batch", "-", input_text=commands)
+        run(*entering(lab.switch), "ip", "address", "add", "10.99.0.3/24", "dev", "br0")
+
+        assert run(*lab.hosts[0].inside, sys.executable, "-c", PROGRAM, str(tmp_path / "data")).strip() == "10.99.0.4"

@@ -8,9 +8,10 @@ from pathlib import Path
 import trio
 import trio.testing
 
-from ringipam import Config, open_node
+from ringipam import Config
 from ringipam.api.host import LookAround, ToSearch
 from ringipam.model.address import parse_address, parse_cidr
+from ringipam.node.node import open_node
 
 NEAR = (parse_cidr("10.32.0.0/24"),)
 PRINTER = {parse_address("10.32.0.1"): "02:00:5e:00:00:01 on eth0"}
