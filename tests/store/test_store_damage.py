@@ -162,6 +162,7 @@ def test_a_database_that_was_emptied_is_not_begun_anew(directory: Path) -> None:
     (directory / "ringipam.db").write_bytes(b"")
 
     assert f"move {directory} away" in refusal(directory)
+    assert "If there is no other host, claim all addresses" in refusal(directory)
 
 
 def test_a_copy_of_a_database_in_use_without_its_log_is_not_begun_anew(tmp_path: Path) -> None:

@@ -66,6 +66,9 @@ def test_a_directory_in_use_is_refused_by_naming_who_has_it(tmp_path: Path) -> N
 
         with pytest.raises(StoreError, match=f"in use by process {holder.pid}"):
             Store.open(tmp_path)
+        (tmp_path / "lock").unlink()
+        with pytest.raises(StoreError, match="in use by another process"):
+            Store.open(tmp_path)
 
         holder.communicate("")
     with opened(tmp_path):

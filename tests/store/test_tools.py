@@ -346,7 +346,7 @@ def test_a_lost_lease_is_not_made_up_for_and_the_others_are_saved(directory: Pat
     assert "L00003" in data["faults"][0]
     assert stat.S_IMODE(saved.stat().st_mode) == 0o600
     assert "start the daemon again, which makes it a new peer" in said[-1]
-    assert said[-1].endswith(ME), "the former self still owns its ranges"
+    assert f"{ME}. If there is no other host, claim all" in said[-1], "the former self still owns its ranges"
 
 
 def test_the_leases_of_users_are_saved_too_as_a_ring_of_one_host_has_no_other_copy(directory: Path) -> None:
@@ -392,6 +392,15 @@ def test_damaged_lines_of_the_audit_log_are_dropped_when_asked(directory: Path) 
     assert sound
     assert "drop 1 damaged entries" in asked[0]
     assert len(inspect(directory).history) == 19
+
+
+def test_who_declines_a_repair_is_not_told_to_give_the_data_up(directory: Path) -> None:
+    spoil(directory, "UPDATE history SET owner = 'host9' WHERE number = 4")
+    said = []
+
+    assert not repair(directory, datetime.now(UTC), lambda _: False, said.append)
+
+    assert said[-1].endswith("repeat the command with --yes")
 
 
 def test_a_definition_that_is_no_longer_text_is_damage_like_any_other(directory: Path, tmp_path: Path) -> None:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import fcntl
 import os
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 from hashlib import blake2b
 from operator import attrgetter
 from pathlib import Path
@@ -21,6 +21,8 @@ MARKER_TEXT = """\
 This directory contains a ringipam database, ringipam.db. If that file is missing, the node no longer knows which
 addresses it has issued, and must not start with its old identity: move the whole directory away instead.
 """
+
+IF_ALONE = "If there is no other host, claim all addresses that are in use before anything gets a new one"
 
 WITHOUT_LOG = b"\x01\x01"
 """The versions of the file format in the header of a database that is not in WAL mode."""
@@ -54,21 +56,21 @@ def new_peer_advice(directory: Path) -> str:
     """Return what an operator should do about a database that cannot be used."""
     return (
         f"nothing was changed; to continue as a new peer, move {directory} away, start again, and do what"
-        " `ringipam status` says about the old peer"
+        f" `ringipam status` says about the old peer. {IF_ALONE}"
     )
 
 
 class Directory:
     """A data directory, locked until `close` or until the process ends."""
 
-    def __init__(self, path: Path, lock: int) -> None:
+    def __init__(self, path: Path, locks: ExitStack) -> None:
         self.path = path
         self.database = path / DATABASE
         self.log = path / LOG
         self._marker = path / MARKER
         self.initialised = self._marker.exists()
         """Whether a peer was ever created in this directory."""
-        self._lock = lock
+        self._locks = locks
         self._sign: int | None = None
         """An open file that is deleted at once. Its name says which directory this process uses (backup.py)."""
         self._in_use: list[tuple[str, tuple[int, int]]] = []
@@ -80,18 +82,26 @@ class Directory:
 
         Raises StoreError if it cannot be used, or if another process has locked it.
         """
-        with reporting(f"cannot use the data directory {path}"):
+        with reporting(f"cannot use the data directory {path}"), ExitStack() as locks:
             if not path.is_dir():
                 if existing:
                     raise StoreError(f"there is no data directory {path}: name it with --data-dir")
                 path.mkdir(mode=0o700, parents=True)
                 sync_directory(path.parent)
-            if not existing:
-                return cls(path, _locked(path, os.O_CREAT | os.O_RDWR))
-            return cls(path, _locked(path, os.O_RDONLY) if (path / LOCK).exists() else os.open(path, os.O_RDONLY))
+            if not existing or (path / LOCK).exists():
+                locks.callback(os.close, _locked(path, os.O_RDONLY if existing else os.O_CREAT | os.O_RDWR))
+            itself = os.open(path, os.O_RDONLY)
+            locks.callback(os.close, itself)
+            try:
+                fcntl.flock(itself, fcntl.LOCK_EX | fcntl.LOCK_NB)  # somebody may have deleted the file
+            except BlockingIOError:
+                raise _in_use(path, "") from None
+            except OSError:
+                pass  # not every file system locks directories
+            return cls(path, locks.pop_all())
 
     def close(self) -> None:
-        os.close(self._lock)
+        self._locks.close()
         if self._sign is not None:
             os.close(self._sign)
 
@@ -138,6 +148,11 @@ class Directory:
         self.initialised = True
 
 
+def _in_use(path: Path, holder: str) -> StoreError:
+    who = f"process {holder}" if holder.isdigit() else "another process"
+    return StoreError(f"the data directory {path} is in use by {who}: stop it, or give another --data-dir")
+
+
 def _locked(path: Path, mode: int) -> int:
     """Lock the directory and return the file descriptor that holds the lock.
 
@@ -149,8 +164,7 @@ def _locked(path: Path, mode: int) -> int:
     except BlockingIOError:
         holder = os.pread(lock, 32, 0).decode("ascii", "replace").strip()
         os.close(lock)
-        who = f"process {holder}" if holder.isdigit() else "another process"
-        raise StoreError(f"the data directory {path} is in use by {who}: stop it, or give another --data-dir") from None
+        raise _in_use(path, holder) from None
     except OSError:
         os.close(lock)
         raise

@@ -20,7 +20,7 @@ from ringipam.model.config import DATABASE
 from ringipam.model.lease import Lease, as_claimed
 from ringipam.node.store import schema
 from ringipam.node.store.connection import ERRORS, opened, pragma
-from ringipam.node.store.directory import LOG, MARKER, Directory
+from ringipam.node.store.directory import IF_ALONE, LOG, MARKER, Directory
 from ringipam.node.store.files import replace_file, reporting, sync_directory
 from ringipam.node.store.inspection import Inspection, inspect_locked
 from ringipam.node.store.tables import TABLES
@@ -54,13 +54,17 @@ def repair(path: Path, now: datetime, ask: Ask, say: Say) -> bool:
             say(fault)
         stamp = f"{now:%Y%m%dT%H%M%SZ}"
         say(f"a copy of the unrepaired data is in {_keep(path.absolute(), stamp)}")
-        found = _mend(path, found, ask, say)
+        found, was_declined = _mend(path, found, ask, say)
         if found.sound:
             say("sound: the daemon can be started")
             return True
         saved = _salvage(path.absolute(), found, stamp)
-        say(f"{len(found.faults)} faults remain, which cannot be repaired without guessing")
+        why = "as repairs were declined" if was_declined else "which cannot be repaired without guessing"
+        say(f"{len(found.faults)} faults remain, {why}")
         say(f"all readable data, with {len(found.stored.leases)} leases, was saved to {saved}")
+        if was_declined:
+            say("to make these repairs, repeat the command with --yes")
+            return False
         if lasting := _lasting(found):
             say(
                 f'it has {len(lasting)} leases of users, machines and devices under "lasting": if there is no other'
@@ -68,7 +72,7 @@ def repair(path: Path, now: datetime, ask: Ask, say: Say) -> bool:
             )
         say(
             f"to continue: move {path} away, start the daemon again, which makes it a new peer, and do what"
-            f" `ringipam status` says about {found.stored.meta.get('peer', 'the old one')}"
+            f" `ringipam status` says about {found.stored.meta.get('peer', 'the old one')}. {IF_ALONE}"
         )
         return False
 
@@ -108,14 +112,17 @@ def _lasting(found: Inspection) -> list[Lease]:
 # ── repairs ───────────────────────────────────────────────────────────────────────────────────────
 
 
-def _mend(path: Path, found: Inspection, ask: Ask, say: Say) -> Inspection:
+def _mend(path: Path, found: Inspection, ask: Ask, say: Say) -> tuple[Inspection, bool]:
+    """Return what is left after the repairs, and whether one was declined."""
     refused: set[str] = set()
+    was_declined = False
     for _ in range(ROUNDS_MAX):
         mend = next((mend for mend in _mends(found) if mend.what not in refused), None)
         if mend is None:
             break
         refused.add(mend.what)  # so it is not repeated if it does not help
         if not ask(mend.what):
+            was_declined = True
             continue
         try:
             with opened(path / DATABASE, "rw") as db:
@@ -124,7 +131,7 @@ def _mend(path: Path, found: Inspection, ask: Ask, say: Say) -> Inspection:
         except ERRORS as error:
             say(f"the repair failed: {error}")
         found = inspect_locked(path)
-    return found
+    return found, was_declined
 
 
 def _mends(found: Inspection) -> Iterator[Repair]:

@@ -245,4 +245,5 @@ class Store:
 
     def _damaged(self, what: str) -> StoreError:
         shown = f"{' '.join(what.split()):.300}"  # SQLite quotes unreadable data, on several lines
-        return StoreError(f"{self._directory.database} is damaged ({shown}): {new_peer_advice(self._directory.path)}")
+        advice = new_peer_advice(self._directory.path)
+        return StoreError(f"{self._directory.database} is damaged ({shown}): first try `ringipam repair`; {advice}")
