@@ -242,7 +242,9 @@ class Spares(Part):
         """Whether an address is one of those that its pool has now."""
         kept = self._kept.get(spare_pool(lease.id))
         length = lease.prefix_len if lease.class_ == BLOCK else 0
-        return kept is not None and lease.at in kept[1] and length == kept[0].block
+        if kept is None or any(lease.span.intersect(one) for one in kept[0].excluded):
+            return False
+        return lease.at in kept[1] and length == kept[0].block
 
     def _age_s(self, lease: Lease) -> float:
         """Return for how long an address has been in its state."""

@@ -164,6 +164,14 @@ def test_d7_a_surplus_ends_with_an_address_that_was_unused_for_long() -> None:
     assert agent.keep() == {first: STANDBY, second: RESERVED, third: STANDBY}
 
 
+def test_a_standby_address_that_its_pool_excludes_is_replaced() -> None:
+    agent = Agent()
+    old = agent.with_one(STANDBY)
+    agent.solo.answer(Apply(Plan(pool={"public": replace(POOL, exclude=(address_text(old),))})))
+
+    assert agent.keep().keys() - {old}
+
+
 def test_a_pool_that_has_moved_gets_new_addresses() -> None:
     agent = Agent()
     old = agent.with_one(STANDBY)
