@@ -172,6 +172,8 @@ class Allocate(Request[Leased], frozen=True):
     """If set, the routing table says what is taken, and this is the wait for other hosts (features/by_routes)."""
     is_implied: bool = False
     """The user has not named the subnets: they are the default ones, or that of a pool. See `Source.pooled`."""
+    checked: tuple[Lease, ...] | None = None
+    """If set, no other existing lease is returned: the caller has seen that no namespace has the addresses of these."""
 
     @classmethod
     def from_outside(
@@ -237,7 +239,8 @@ class ClaimAddress(Request[Leased], frozen=True):
     """Nothing uses the address for `id` yet, so it is refused if something else on the network does."""
     settle_ms: int = 0
     is_implied: bool = False
-    """Both as for `Allocate`."""
+    checked: tuple[Lease, ...] | None = None
+    """All three as for `Allocate`."""
 
     @classmethod
     def from_outside(cls, holder: NewHolder, address: Text, len_: Text, timeout_ms: Timeout, labels: Labels) -> Self:

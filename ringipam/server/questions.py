@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
+import trio
 from msgspec import convert
 
 from ringipam.api.cluster import ShowPlan
@@ -18,12 +19,26 @@ from ringipam.model.lease import Lease
 from ringipam.model.plan import Plan, Pool
 from ringipam.server.routes import Asker
 
+AGAIN_S = 0.2
+
 
 async def leases_of(asker: Asker, holder: str | None = None) -> tuple[Lease, ...]:
     """Return the leases of `holder` on this host, or all of them."""
     answer = await asker.ask(Leases(holder, own=True))
     assert isinstance(answer, LeaseList)
     return answer.leases
+
+
+async def recovered_leases(asker: Asker, timeout_ms: int) -> tuple[Lease, ...]:
+    """Return all leases of this host, once it has asked for those that it may have lost. Raises NotReadyError."""
+    with trio.move_on_after(timeout_ms / 1000):
+        while True:
+            answer = await asker.ask(Leases(own=True))
+            assert isinstance(answer, LeaseList)
+            if not answer.recovering:
+                return answer.leases
+            await trio.sleep(AGAIN_S)
+    raise NotReadyError("this host may have had leases that it does not know yet: see `ringipam status`")
 
 
 async def release(asker: Asker, holder: str, number: str) -> bool:

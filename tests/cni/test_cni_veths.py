@@ -10,6 +10,7 @@ from calling import Host, Netns, conf
 from test_cni_leftovers import next_lease
 
 from ringipam.runtimes.cni import leftovers, plugin
+from ringipam.runtimes.cni.attachments import Attachments
 
 pytestmark = pytest.mark.root
 
@@ -149,3 +150,25 @@ async def test_while_the_veths_cannot_be_read_a_lease_stays_and_one_is_made_anew
     monkeypatch.setattr(VETHS, behind.copy)
     monkeypatch.setattr(leftovers, "REMOVAL_S", 0.01)
     assert (await next_lease(cni)).at == lease.at
+
+
+@pytest.mark.parametrize("has_ended", [False, True])
+async def test_a_lease_that_is_restored_while_an_add_waits_is_checked_too(
+    cni: Host, behind: set[int], monkeypatch: pytest.MonkeyPatch, has_ended: bool
+) -> None:
+    await add(cni, behind)
+    (before,) = await cni.leases()
+    held, lost = Attachments.held, [[]]
+
+    async def lost_at_first(*arguments):
+        return lost.pop() if lost else await held(*arguments)
+
+    monkeypatch.setattr(Attachments, "held", lost_at_first)
+    monkeypatch.setattr(plugin, "QUEUED_S", 0.0)
+    if has_ended:
+        behind.clear()
+
+    assert (await cni("ADD", NETWORK, netns="/nowhere/else")).done is has_ended
+    (after,) = await cni.leases()
+    assert after.lease == before.lease
+    assert (after.labels != before.labels) is has_ended

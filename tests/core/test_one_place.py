@@ -61,6 +61,7 @@ REFUSE_TOO = {
     "features/by_routes/host.py": (3, "reads routes, which the core does not know"),
     "features/by_routes/holdings.py": (3, "reads routes, which the core does not know"),
     "runtimes/docker/driver.py": (3, "rewords refusals, and refuses a whole pool inside a block"),
+    "runtimes/watch/watcher.py": (1, "reads the namespaces of one holder, which the core does not know"),
 }
 """File → how many refusals it has, and why they are not in the one place."""
 

@@ -5,7 +5,10 @@ from __future__ import annotations
 from pathlib import Path
 from typing import Any
 
+import pytest
 from calls import Docker, plugin
+
+from ringipam.api.leases import LeaseList, Leases
 
 PLAN = {"pool": {"pods": {"cidr": "10.32.4.0/24", "gateway": "10.32.4.254"}}}
 
@@ -39,6 +42,20 @@ async def test_a_pool_that_is_leased_as_a_block_is_refused(tmp_path: Path) -> No
     async with plugin(tmp_path) as docker:
         await docker.node.apply({"pool": {"pods": {"cidr": "10.32.4.0/24"}}})
         await docker.node.allocate("net", pool="pods", block=24)
+
+        assert "lies in the block" in (await pool(docker, pool="pods"))["Err"]
+
+
+async def test_so_it_is_if_that_lease_is_still_being_restored(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    async with plugin(tmp_path) as docker:
+        await docker.node.apply({"pool": {"pods": {"cidr": "10.32.4.0/24"}}})
+        await docker.node.allocate("net", pool="pods", block=24)
+        ask, early = docker.node.ask, [LeaseList((), recovering=True)] * 2
+
+        async def recovering(verb):
+            return early.pop() if early and isinstance(verb, Leases) else await ask(verb)
+
+        monkeypatch.setattr(docker.node, "ask", recovering)
 
         assert "lies in the block" in (await pool(docker, pool="pods"))["Err"]
 

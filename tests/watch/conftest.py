@@ -26,11 +26,17 @@ def processes(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 
 
 @pytest.fixture
-def clock() -> trio.testing.MockClock:
-    """A clock that jumps ahead when no task has anything to do. The threshold gives threads time to write.
+def clock(monkeypatch: pytest.MonkeyPatch) -> trio.testing.MockClock:
+    """A clock that jumps ahead when no task has anything to do. It would not wait for threads, so there are none.
 
     Each test must request it itself, as pytest-trio looks for a clock only among a test's own arguments.
     """
+
+    async def at_once(function, *arguments, **_):
+        await trio.lowlevel.checkpoint()
+        return function(*arguments)
+
+    monkeypatch.setattr(trio.to_thread, "run_sync", at_once)
     return trio.testing.MockClock(autojump_threshold=0.01)
 
 

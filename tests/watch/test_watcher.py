@@ -16,7 +16,7 @@ from playing import FakeEngine, event
 from trio.testing import MockClock
 
 from ringipam.api.leases import Allocate, AllocateAll, ClaimAddress, Leased, Release
-from ringipam.errors import NotFoundError, StoreError
+from ringipam.errors import InUseError, NotFoundError, StoreError
 from ringipam.model.address import parse_address, parse_cidr
 from ringipam.runtimes.watch.watcher import CHECK_INTERVAL_S, GRACE_S, RETRY_S, Watcher, open_watcher
 
@@ -139,6 +139,27 @@ async def test_a_container_that_its_engine_has_lost_keeps_its_address_while_it_r
 
     assert before == {C}
     assert held(book) == set()
+
+
+@pytest.mark.parametrize("pause_s", [AT_ONCE, GRACE_S + 1, LONG])
+async def test_a_stopped_container_is_refused_the_address_that_its_sidecar_has(
+    clock: MockClock, engine: FakeEngine, book: FakeNode, processes: Path, pause_s: float
+) -> None:
+    async with watching(book, engine) as watcher:
+        await started(engine, watcher)
+        (lease,) = book.leases.values()
+        (shown := processes / "4514/net/fib_trie").parent.mkdir(parents=True)
+        shown.write_text(f"     |-- {lease.address}\n        /32 host LOCAL\n")
+        await allocate(watcher, C)  # it is running
+
+        await engine.happen(C, "die", "exited")
+        await trio.sleep(pause_s)
+        with pytest.raises(InUseError, match="stop its sidecars"):
+            await allocate(watcher, C)
+        shown.unlink()
+        await allocate(watcher, C)
+
+    assert [*book.leases.values()] == [lease]
 
 
 async def test_a_sidecar_that_was_created_first_knows_the_holder_by_its_name(

@@ -12,13 +12,20 @@ from collections.abc import Mapping
 from msgspec.structs import replace
 
 from ringipam.api.leases import Allocate, AllocateBlock, ClaimAddress
-from ringipam.model.attachment import ASKED_FOR, BOOT
+from ringipam.errors import NotReadyError
+from ringipam.model.attachment import ASKED_FOR, BOOT, NETNS_ID
 from ringipam.model.lease import DESCRIPTION, LABELS_MAX, MARKED, NAMED, NO_LABELS, STATIC, VIA, Lease, fitted
 from ringipam.model.marks import bits_of, mark_of
 
 
 def asked_again(lease: Lease, verb: Allocate | AllocateBlock | ClaimAddress) -> Lease:
-    """Return a lease of this host as a repeated request leaves it."""
+    """Return a lease of this host as a repeated request leaves it.
+
+    Raises NotReadyError if it was restored after the caller had looked. Its former namespace may have the address.
+    """
+    checked = None if isinstance(verb, AllocateBlock) else verb.checked
+    if checked is not None and _place(lease) not in map(_place, checked):
+        raise NotReadyError(f"the lease of {lease.id} for {lease.address} has just been restored: try again")
     if not isinstance(verb, AllocateBlock) and verb.same and lease.labels != verb.labels:
         lease = replace(lease, labels=fitted(verb.labels))
     elif note := new_description(lease, verb.labels):
@@ -28,6 +35,10 @@ def asked_again(lease: Lease, verb: Allocate | AllocateBlock | ClaimAddress) -> 
     if lease.class_ == "container" and not isinstance(verb, AllocateBlock) and verb.class_ == STATIC and not lease.via:
         lease = replace(lease.changed({NAMED: "1"}), class_=STATIC)  # replicas are compared by their labels
     return lease
+
+
+def _place(lease: Lease) -> tuple[str, str | None]:
+    return lease.lease, lease.labels.get(NETNS_ID)
 
 
 def new_description(lease: Lease, labels: Mapping[str, str]) -> Mapping[str, str]:

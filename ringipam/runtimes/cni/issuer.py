@@ -54,6 +54,7 @@ def address_request(
             settle_ms=settle_ms,
             is_new=True,
             is_implied=within.is_implied,
+            checked=tuple(held),
         )
     sources = [Source(one.subnet, one.span, one.avoid) for one in ranges]
     if subnets := [lease.subnet for lease in held if lease.labels.get(SET) == labels[SET]]:
@@ -75,6 +76,7 @@ def address_request(
         pool,
         0 if pool else settle_ms,
         ranges[0].is_implied,
+        tuple(held),
     )
 
 

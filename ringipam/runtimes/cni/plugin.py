@@ -126,8 +126,8 @@ class Plugin:
         if path := ipam.text("resolvConf"):
             dns = await trio.to_thread.run_sync(results.read_dns, path, abandon_on_cancel=True, limiter=self._reads)
         labels = self._leases.labels(call, network.name, args, await self._namespace(call))
-        async with self._leases.locks.of(call.container):
-            before = await self._leases.held(call, network.name)
+
+        async def attach(before: Sequence[Lease]) -> bytes:
             _check_unattached(call, before)
             await self._check_ended(call, before)
             if NETNS_ID not in labels and is_quick(call.netns) and self._leases.machine.at(call.netns) is None:
@@ -144,7 +144,16 @@ class Plugin:
             self._exhausted.pop(network.name, None)
             kept = {lease.lease for lease, _ in issued}
             await self._leases.release_all(lease for lease in before if lease.lease not in kept)
-        return results.result(network, issued, routes, dns)
+            return results.result(network, issued, routes, dns)
+
+        async with self._leases.locks.of(call.container):
+            held = await self._leases.held(call, network.name)
+            try:
+                return await attach(held)
+            except NotReadyError:
+                if (restored := await self._leases.held(call, network.name)) == held:
+                    raise
+            return await attach(restored)
 
     async def _namespace(self, call: Call) -> str:
         """Return the container's network namespace, or "" if it cannot be identified for sure.

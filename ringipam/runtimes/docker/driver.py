@@ -21,7 +21,7 @@ from ringipam.runtimes.docker import pools
 from ringipam.runtimes.docker.parents import DockerParents
 from ringipam.runtimes.docker.pools import DockerPool, PoolRequest, parse_pool_id
 from ringipam.runtimes.leases import RuntimeLeases
-from ringipam.server.questions import leases_of, planned_pool, planned_pools, ranges, release
+from ringipam.server.questions import planned_pool, planned_pools, ranges, recovered_leases, release
 from ringipam.server.routes import Asker
 
 TIMEOUT_MS = 30_000
@@ -112,7 +112,7 @@ class Driver:
     async def _subnet_of(self, name: str) -> str:
         """Return the subnet of a pool of the address plan. Containers would get addresses of a block that covers it."""
         pool = await planned_pool(self._asker, name)
-        for lease in await leases_of(self._asker):
+        for lease in await recovered_leases(self._asker, TIMEOUT_MS):
             if lease.span.covers(pool.subnet.range):
                 raise InUseError(f"the pool {name} lies in the block {lease.block} of {lease.id}")
         return pool.cidr

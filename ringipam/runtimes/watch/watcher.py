@@ -17,16 +17,16 @@ from __future__ import annotations
 import logging
 import time
 from collections.abc import AsyncIterator, Sequence
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 from itertools import chain, repeat
 from pathlib import Path
 from typing import NoReturn
 
 import trio
 
-from ringipam.api.leases import Allocate, AllocateAll, ClaimAddress
+from ringipam.api.leases import AllLeased, Allocate, AllocateAll, ClaimAddress, Leased
 from ringipam.api.request import Answer, Verb
-from ringipam.errors import RingIpamError
+from ringipam.errors import InUseError, RingIpamError
 from ringipam.model.lease import SHORT_ID_LENGTH, Lease
 from ringipam.runtimes.apiclient import ApiError, RefusedError
 from ringipam.runtimes.engine import STOPPED, Engine, State, read_event
@@ -43,6 +43,8 @@ FIRST_LOOK_S = 5.0
 started."""
 CHECK_INTERVAL_S = 60.0
 RETRY_S = 3.0
+ENDING_S = 3.0
+"""How long a request waits for the namespace of a stopped container to end."""
 
 logger = logging.getLogger("ringipam")
 
@@ -67,7 +69,8 @@ class Watcher:
     """Passes each request on to another asker, and notes for which containers addresses are requested.
 
     A request for a stopped container restarts its grace period. Otherwise its address could be released between the
-    answer and the container's start.
+    answer and the container's start. It is refused while the former namespace has the address, as a start makes a new
+    one.
     """
 
     def __init__(self, asker: Asker, watches: Sequence[_Watch]) -> None:
@@ -82,7 +85,10 @@ class Watcher:
                     await watch.releasing[holder].wait()
             self._mark(holder)
         try:
-            return await self._asker.ask(verb)
+            answer = await self._asker.ask(verb)
+            for watch in self._watches:
+                await watch.check_unused(_asked_again(answer))
+            return answer
         finally:
             for holder in holders:
                 self._mark(holder)
@@ -102,6 +108,12 @@ def _holders(verb: Verb) -> set[str]:
     return {request.id for request in requests if isinstance(request, (Allocate, ClaimAddress))}
 
 
+def _asked_again(answer: Answer) -> list[Lease]:
+    """Return the leases of an answer that existed before."""
+    parts = answer.leased if isinstance(answer, AllLeased) else (answer,)
+    return [one.lease for one in parts if isinstance(one, Leased) and not one.new]
+
+
 class _Watch:
     """Watches the containers of one engine."""
 
@@ -119,7 +131,28 @@ class _Watch:
         """Full ids of the existing containers, by full and by short id."""
         self._ends_s: dict[str, float] = {}
         """When the grace period of each stopped container ends, soonest first."""
+        self._ended: set[str] = set()
+        """The containers that were stopped when they were last seen, also after their grace period."""
         self._stopped = trio.Event()
+
+    async def check_unused(self, leases: Sequence[Lease]) -> None:
+        """Raise InUseError if one of these belongs to a stopped container, and a namespace still has its address."""
+        for lease in leases:
+            if await self._is_left_behind(lease):
+                await trio.sleep(ENDING_S)
+                if await self._is_left_behind(lease):
+                    raise InUseError(
+                        f"{lease.id} has stopped, and {lease.address} is still in its former network namespace: stop"
+                        " its sidecars, or delete the namespace. If a socket keeps it, wait two minutes"
+                    )
+
+    async def _is_left_behind(self, lease: Lease) -> bool:
+        container = self._present.get(lease.id, "")
+        if container not in self._ended or not await self._leases.in_use_or_behind_veths([lease]):
+            return False
+        with trio.move_on_after(RETRY_S), suppress(ApiError):  # the event of its start may be late or lost
+            return (state := await self._engine.state(container)) is None or state.status in STOPPED
+        return True
 
     def asked(self, holder: str) -> None:
         """Note that an address is requested for `holder`."""
@@ -198,11 +231,13 @@ class _Watch:
     async def _handle_event(self, event: bytes) -> None:
         container, action = read_event(event)
         if action in ("create", "start"):
+            self._ended.discard(container)
             self._ends_s.pop(container, None)
             if await self._is_present(container) and await self._leases_of(container):
                 self._sightings.add(self._identity, [container])
         elif action in ("die", "died"):  # Docker's term, and that of Podman's own API
             if container in self._present:  # otherwise the next list shows whether it is this engine's
+                self._ended.add(container)
                 self._begin_grace(container)
         elif action in ("destroy", "remove"):  # Docker's term, and Podman's
             self._ends_s.pop(container, None)
@@ -221,6 +256,7 @@ class _Watch:
         states = await self._engine.containers()
         await self._check_engine()
         self._present = {name: container for container in states for name in _names(container)}
+        self._ended = {container for container, status in states.items() if status in STOPPED}
         seen = self._sightings.of(self._identity)
         holders = {lease.id for lease in await self._leases.of()}
         held = {container for container in {*states, *seen} if not holders.isdisjoint(_names(container))}
