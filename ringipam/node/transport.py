@@ -176,6 +176,9 @@ class Transport:
             await trio.aclose_forcefully(stream)
             self._deliver(DialFailed(address, str(error)))
             return
+        except trio.Cancelled:
+            stream.socket.close()
+            raise
         try:
             await self._run_link(Link(next(self._numbers), secured, host, address, self._deliver))
         except PeerError as error:

@@ -533,3 +533,16 @@ async def test_a_wrong_password_is_visible_to_both_operators(tmp_path: Path, cap
 
     closings = [text for _, level, text in caplog.record_tuples if level == logging.WARNING and "closed" in text]
     assert any("has another password or certificate" in text for text in closings)
+
+
+async def test_a_node_that_ends_during_a_handshake_closes_that_connection(tmp_path: Path) -> None:
+    (password := tmp_path / "password").write_text("correct horse")
+    (listener,) = await trio.open_tcp_listeners(0, host="127.0.0.1")
+    silent = f"127.0.0.1:{listener.socket.getsockname()[1]}"
+    async with listener, open_node(alone(tmp_path, password_file=password, peers=[silent])):
+        stream = await listener.accept()
+        assert await stream.receive_some()
+
+    async with stream:
+        with trio.fail_after(10):
+            assert not await stream.receive_some()
