@@ -156,6 +156,10 @@ async def test_a_stopped_container_is_refused_the_address_that_its_sidecar_has(
         await trio.sleep(pause_s)
         with pytest.raises(InUseError, match="stop its sidecars"):
             await allocate(watcher, C)
+
+    async with open_watcher(book, [engine.path], engine.path.parent) as watcher:
+        with pytest.raises(InUseError):
+            await allocate(watcher, C)
         shown.unlink()
         await allocate(watcher, C)
 

@@ -76,7 +76,7 @@ def address_request(
         pool,
         0 if pool else settle_ms,
         ranges[0].is_implied,
-        tuple(held),
+        checked=tuple(held),
     )
 
 

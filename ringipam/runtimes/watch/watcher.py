@@ -133,17 +133,22 @@ class _Watch:
         """When the grace period of each stopped container ends, soonest first."""
         self._ended: set[str] = set()
         """The containers that were stopped when they were last seen, also after their grace period."""
+        self._has_tried = trio.Event()
+        """Set once the containers were listed after the start, or that has failed."""
         self._stopped = trio.Event()
 
     async def check_unused(self, leases: Sequence[Lease]) -> None:
         """Raise InUseError if one of these belongs to a stopped container, and a namespace still has its address."""
+        if leases and not self._has_tried.is_set():
+            with trio.move_on_after(RETRY_S):
+                await self._has_tried.wait()
         for lease in leases:
             if await self._is_left_behind(lease):
                 await trio.sleep(ENDING_S)
                 if await self._is_left_behind(lease):
                     raise InUseError(
-                        f"{lease.id} has stopped, and {lease.address} is still in its former network namespace: stop"
-                        " its sidecars, or delete the namespace. If a socket keeps it, wait two minutes"
+                        f"{lease.id} has stopped, and {lease.address} is still in a network namespace (see the log):"
+                        " stop its sidecars, or delete the namespace. If a socket keeps it, wait two minutes"
                     )
 
     async def _is_left_behind(self, lease: Lease) -> bool:
@@ -183,6 +188,7 @@ class _Watch:
             if notice not in ("", self.notice):
                 logger.warning("%s", notice, extra={"kind": "not watched"})
             self.notice = notice
+            self._has_tried.set()
             await trio.sleep(RETRY_S)
 
     async def _follow(self) -> None:
@@ -257,6 +263,7 @@ class _Watch:
         await self._check_engine()
         self._present = {name: container for container in states for name in _names(container)}
         self._ended = {container for container, status in states.items() if status in STOPPED}
+        self._has_tried.set()
         seen = self._sightings.of(self._identity)
         holders = {lease.id for lease in await self._leases.of()}
         held = {container for container in {*states, *seen} if not holders.isdisjoint(_names(container))}
