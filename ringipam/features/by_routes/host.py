@@ -40,7 +40,7 @@ from ringipam.errors import (
     RequestTimeoutError,
     RingIpamError,
 )
-from ringipam.features.by_routes.choices import Scope, Single, source_of
+from ringipam.features.by_routes.choices import Scope, Single, longest_wait_s, source_of
 from ringipam.features.by_routes.holdings import Holdings, recorded_again
 from ringipam.features.by_routes.requests import ContestedError, LeaseChecked, RecordLease, is_on_container
 from ringipam.features.by_routes.table import is_routed, routed
@@ -260,9 +260,10 @@ class ByRoutesAsker:
             only = [Range(address, address + 1)]
             try:
                 await self._check_strangers(wanted)
+                settle_s = longest_wait_s(source.settle_s, only[0], await self._planned())  # the plan may be new
                 # Meanwhile, another request or host may have chosen the address.
                 is_free = self._pick(verb, source._replace(parts=only)) is not None
-                if is_free and (leased := await self.holdings.take(wanted, source.settle_s)):
+                if is_free and (leased := await self.holdings.take(wanted, settle_s)):
                     return leased
             except InUseError:
                 if isinstance(verb, ClaimAddress):

@@ -75,6 +75,7 @@ class Records(Part):
         if verb.is_new and self.members.me.standing is Standing.LEAVING:  # `leave` has found no holder here
             raise NotReadyError("nothing was issued: this host is leaving the ring")
         is_searching = verb.dry_run and verb.is_new and self.use.must_search(verb.address, verb.address + 1)
+        is_searching |= verb.dry_run and verb.is_new and self.use.is_learning  # the plan says how long routes take
         if verb.is_new and self.history.unconfirmed and not self.history.fenced:  # an old disk can lack a range
             if not (verb.dry_run or self.history.hold_passes):
                 raise NotReadyError(f"nothing was issued: {self.history.on_hold}")

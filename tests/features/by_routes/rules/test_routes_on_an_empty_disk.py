@@ -1,0 +1,36 @@
+"""A request by routes that comes before its host knows the plan still follows its pool."""
+
+from __future__ import annotations
+
+import pytest
+import trio
+from holders import answer
+from test_holder_routes import daemon, in_own_network, pass_time
+from test_replicas import world_of
+
+from ringipam.api.cluster import Apply
+from ringipam.api.leases import Allocate
+from ringipam.model.config import parse_init
+from ringipam.model.plan import Plan, Pool
+
+POOL = Pool("192.0.2.0/24", unique_by="routes", settle=25)
+
+
+@pytest.mark.root
+def test_it_waits_as_long_as_the_pool_says() -> None:
+    async def play() -> None:
+        world = world_of(2, checked=False)
+        answer(world, "h1", Apply(Plan(pool={"edge": POOL})))
+        world.run_for(5_000)
+        host = world.hosts["h2"]
+        world.crash("h2")
+        world.lose_disk(host, parse_init("observer", host.settings.dial))
+        world.cut("h1", "h2")
+        world.restart("h2")
+        world.loop.after(300, world.network.mend_all)
+        async with daemon(world, "h2") as asker, trio.open_nursery() as nursery:
+            nursery.start_soon(pass_time, world, 60)
+            await asker.ask(Allocate("c", POOL.subnet, 60_000, settle_ms=1_000))
+            assert trio.current_time() >= POOL.settle
+
+    in_own_network(play)
