@@ -9,11 +9,12 @@ import trio
 
 from ringipam import features
 from ringipam.host import open_network
-from ringipam.host.upkeep import going_on
 from ringipam.model.config import Config
 from ringipam.node import node
 from ringipam.node.environment import Environment
 from ringipam.node.ratelimit import Log
+
+BLIND = "this process cannot read the addresses of its host, and may issue them or those of other devices"
 
 
 @asynccontextmanager
@@ -28,8 +29,11 @@ async def open_node(
     """
     failure: BaseException | None = None
     async with node.open_node(config, environment, log, features.rules()) as running, AsyncExitStack() as stack:
-        with going_on():  # a sandbox may forbid netlink
+        try:
             await stack.enter_async_context(open_network(running, only_looks=True))
+        except* OSError:  # a sandbox may forbid netlink
+            log.warning("%s", BLIND)
+            running.warning_sources.append(lambda: [BLIND])
         try:
             yield running
         except trio.Cancelled:

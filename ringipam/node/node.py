@@ -129,6 +129,8 @@ class Node(DualStack):
         self._closing = False
         self._surroundings: LookAround | None = None
         """What the daemon has last said of this host's networks and addresses."""
+        self._asked: dict[str, int] = {}
+        """When leases were last asked for again, as the peer before the current one knew it."""
 
     @property
     def listening(self) -> str:
@@ -217,6 +219,7 @@ class Node(DualStack):
         peer = Peer(
             self._settings(stored), stored, Rng(self._environment.random_bits(64)), self._clock.now(), self._features
         )
+        peer.state.leases.asked_before = self._asked
         self._transport = transport = Transport(self._listeners, lambda: self._credentials.pair, self._limited)
         driver = Driver(peer, self._disk, self._clock, transport, self._numbers, self._past, self._log)
         async with trio.open_nursery() as nursery:
@@ -236,6 +239,7 @@ class Node(DualStack):
             else:
                 self._log_failure(failure)
             nursery.cancel_scope.cancel()
+        self._asked = peer.state.leases.last_asked()
         return None if driver.restarts else failure
 
     def _answer_by(self, answering: Driver | ReadOnlyView) -> None:

@@ -5,12 +5,15 @@ from __future__ import annotations
 import errno
 import logging
 import shutil
+import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager
+from dataclasses import replace
 from functools import partial
 from ipaddress import IPv4Address, IPv4Interface, IPv4Network
 from pathlib import Path
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 import trio
@@ -546,3 +549,24 @@ async def test_a_node_that_ends_during_a_handshake_closes_that_connection(tmp_pa
     async with stream:
         with trio.fail_after(10):
             assert not await stream.receive_some()
+
+
+async def test_a_rebuilt_peer_knows_which_leases_were_asked_for_again(tmp_path: Path) -> None:
+    passed_s = 0.0
+    environment = Environment(wall_s=lambda: time.time() + passed_s, suspended_s=lambda: passed_s)
+    async with open_node(alone(tmp_path), environment) as node:
+        for holder in "web", "gone":
+            await node.allocate(holder)
+        passed_s = 100.0
+        await node.allocate("web")
+        for tag in "first", "second":
+            await node.reconfigure(replace(node.config, tags=(tag,)))
+            await node.prime()
+
+        assert [lease.id for lease in await node.reconcile([])] == ["gone"]
+
+
+async def test_a_node_without_netlink_says_what_it_does_not_know(tmp_path: Path, monkeypatch) -> None:
+    monkeypatch.setattr("ringipam.library.open_network", Mock(side_effect=OSError(errno.EAFNOSUPPORT, "forbidden")))
+    async with open_node(alone(tmp_path)) as node:
+        assert "cannot read the addresses of its host" in str((await node.status())["warnings"])

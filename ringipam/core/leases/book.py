@@ -116,6 +116,8 @@ class LeaseBook:
         """The addresses of leases that have ended since the last copy, and that replicas still have."""
         self.asked: dict[str, int] = {}
         """Number of a lease → when a repeated request last got it. It is not stored, as that would cost a commit."""
+        self.asked_before: dict[str, int] = {}
+        """The same from before a reload or a failed commit. It only keeps `reconcile` from ending leases."""
         self._by_id: dict[str, tuple[Lease, ...]] = {}
         """Oldest first. Nearly every id has one lease, for which a tuple takes the least memory."""
         self._by_address: dict[int, Lease] = {lease.at: lease for lease in found}
@@ -195,7 +197,12 @@ class LeaseBook:
 
     def not_asked_after(self, at_ms: int) -> Iterator[Lease]:
         """The leases that no repeated request has got after this time."""
-        return (lease for lease in self if self.asked.get(lease.lease, at_ms) <= at_ms)
+        asked = self.last_asked()
+        return (lease for lease in self if asked.get(lease.lease, at_ms) <= at_ms)
+
+    def last_asked(self) -> dict[str, int]:
+        """`asked` for the whole life of this process."""
+        return {number: at_ms for number, at_ms in self.asked_before.items() if number in self.by_number} | self.asked
 
     def addresses(self) -> Iterable[int]:
         """All leased addresses, unordered."""
