@@ -9,6 +9,7 @@ from test_docker_reconcile import BUILT_IN, NET, hosting
 
 from ringipam.errors import NotReadyError
 from ringipam.model.address import address_text
+from ringipam.runtimes.apiclient import ApiError
 
 
 async def test_a_gateway_given_back_is_free_on_a_ring_of_one_when_no_network_has_it(tmp_path: Path) -> None:
@@ -187,3 +188,12 @@ async def test_docker_is_compared_soon_after_it_has_named_a_gateway(tmp_path: Pa
         await host.driver.request_address(NET, "10.32.5.1", gateway=True)
 
         assert host.driver.changed.is_set()
+
+
+async def test_a_gateway_is_leased_although_the_engine_cannot_be_recorded(tmp_path: Path) -> None:
+    (tmp_path / "docker-engine").mkdir()
+    async with hosting(tmp_path) as host:
+        with pytest.raises(ApiError):
+            await host.look()
+
+        assert "gateway:10.32.5.0/24" in await host.held()

@@ -119,7 +119,12 @@ class Reconciler:
         self._concerned = True
         if self._driver.parents is not None:
             await self._driver.parents.refresh()
-        its_own = await self._recognise(snapshot, held=bool(leases))
+        try:
+            its_own = await self._recognise(snapshot, held=bool(leases))
+        except ApiError:  # only a release has to know the engine
+            await self._hold_gateways(snapshot, leases)
+            await self._hold_reserved(snapshot, leases)
+            raise
         unknown = [lease for lease in leases if not _is_known(lease, snapshot)]
         self._driver.unused_blocks -= {lease.id for lease in leases if lease.role == BLOCK and lease not in unknown}
         await self._release_given_back(given_back, [] if self.other_engine_notice else unknown)
