@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import errno
+from unittest.mock import AsyncMock
 
 import pytest
 import trio
 from calling import Host, Netns, conf
 from test_cni_leftovers import next_lease
 
+from ringipam.model.lease import TICKET
 from ringipam.runtimes.cni import leftovers, plugin
 from ringipam.runtimes.cni.attachments import Attachments
 
@@ -172,3 +174,14 @@ async def test_a_lease_that_is_restored_while_an_add_waits_is_checked_too(
     (after,) = await cni.leases()
     assert after.lease == before.lease
     assert (after.labels != before.labels) is has_ended
+
+
+async def test_any_process_counts_for_a_lease_by_routes(cni: Host, monkeypatch: pytest.MonkeyPatch) -> None:
+    await add(cni, set())
+    (lease,) = await cni.leases()
+    monkeypatch.setattr(Attachments, "in_use", AsyncMock(side_effect=lambda leases: {one.at for one in leases}))
+    assert (await cni("ADD", NETWORK, netns="/nowhere/ns")).done
+
+    monkeypatch.setattr(Attachments, "held", AsyncMock(return_value=[lease.changed({TICKET: "1"})]))
+
+    assert not (await cni("ADD", NETWORK, netns="/nowhere/ns")).done

@@ -37,8 +37,8 @@ def asked_again(lease: Lease, verb: Allocate | AllocateBlock | ClaimAddress) -> 
     return lease
 
 
-def _place(lease: Lease) -> tuple[str, str | None]:
-    return lease.lease, lease.labels.get(NETNS_ID)
+def _place(lease: Lease) -> tuple[str | None, ...]:
+    return lease.lease, lease.labels.get(BOOT), lease.labels.get(NETNS_ID)
 
 
 def new_description(lease: Lease, labels: Mapping[str, str]) -> Mapping[str, str]:

@@ -171,7 +171,9 @@ class Plugin:
 
     async def _check_ended(self, call: Call, held: Sequence[Lease]) -> None:
         """Raise CniError 101 if the former namespace of the container still has one of these addresses."""
-        if used := await self._leases.used_elsewhere(held, call.netns):
+        # A lease by routes is returned before a recovery, so its labels may be those of an old disk.
+        seen = await self._leases.in_use([one for one in held if one.ticket])
+        if used := [one for one in held if one.at in seen] or await self._leases.used_elsewhere(held, call.netns):
             raise CniError(
                 ATTACHED,
                 f"{call.container} already has {used[0].address}, and that is still in its former network namespace:"

@@ -25,9 +25,8 @@ def test_it_waits_as_long_as_the_pool_says() -> None:
         host = world.hosts["h2"]
         world.crash("h2")
         world.lose_disk(host, parse_init("observer", host.settings.dial))
-        world.cut("h1", "h2")
         world.restart("h2")
-        world.loop.after(300, world.network.mend_all)
+        assert world.run_until(lambda: host.peer.state.use.is_learning, 5_000)
         async with daemon(world, "h2") as asker, trio.open_nursery() as nursery:
             nursery.start_soon(pass_time, world, 60)
             await asker.ask(Allocate("c", POOL.subnet, 60_000, settle_ms=1_000))
