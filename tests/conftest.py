@@ -24,6 +24,8 @@ settings.load_profile("suite")
 gc.set_threshold(100_000, 20, 20)
 
 LONG = tomllib.loads((Path(__file__).parent / "long.toml").read_text())
+BEYOND_CI = "sim/", "shell/", "fuzz/", "benchmarks/", "test_codec.py", "features/virtual/test_explore_leases.py"
+"""The long tests of these do not fit into the 40 minutes of CI on a slow machine."""
 NO_SKIPS = bool(os.environ.get("RINGIPAM_NO_SKIPS"))
 
 
@@ -49,6 +51,8 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
             (*LONG.get(item.nodeid.partition("::")[0][len("tests/") :], ()),)
         ):
             item.add_marker("long")
+            if item.nodeid.removeprefix("tests/").startswith(BEYOND_CI):
+                item.add_marker("beyond_ci")
     slow = {item.path for item in items if item.get_closest_marker("slow")}
     items.sort(key=lambda item: item.path not in slow)
     missing = _missing()

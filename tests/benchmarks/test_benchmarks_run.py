@@ -30,7 +30,6 @@ def smoke(json: Path, *words: str, **environment: str) -> tuple[Results, str]:
 
 
 @pytest.mark.slow
-@pytest.mark.tooling
 def test_every_row_is_measured_and_every_bar_finds_its_figures(tmp_path: Path) -> None:
     results, printed = smoke(tmp_path / "found.json")
 

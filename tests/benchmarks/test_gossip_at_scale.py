@@ -35,7 +35,6 @@ def printed(*command: str) -> dict[str, Any]:
 @pytest.mark.slow
 @pytest.mark.root
 @pytest.mark.skipif(os.geteuid() != 0, reason="network namespaces need root")
-@pytest.mark.tooling
 def test_real_hosts_are_measured_at_rest_in_change_and_as_newcomers() -> None:
     answer = printed("benchmarks.hosts", "--hosts", "0", "--tokens", "20", "1000", "--seconds", "1", "--changes", "1")
 

@@ -7,8 +7,6 @@ import subprocess
 import sys
 from pathlib import Path
 
-import pytest
-
 from benchmarks.space.donors import Served
 from benchmarks.space.week import Week
 
@@ -20,7 +18,6 @@ def space(*words: str) -> subprocess.CompletedProcess[str]:
     return subprocess.run(command, cwd=ROOT, capture_output=True, text=True, timeout=300)
 
 
-@pytest.mark.tooling
 def test_every_part_is_measured() -> None:
     done = space("--json")
 

@@ -150,7 +150,6 @@ def nobody_wants_to_inherit(body: Body) -> bool:
         danger("two-leave", nobody_wants_to_inherit, ends_well=False, waits=0),
     ],
 )
-@pytest.mark.tooling
 def test_worlds_get_to_where_it_is_dangerous(world: World, situations: tuple[Callable[[Body], bool], ...]) -> None:
     def missed(states_max: int) -> list[str]:
         search = Search(world, lambda _: None)
@@ -178,7 +177,6 @@ class Doubting(Hosts):
 
 
 @pytest.mark.parametrize(("world", "depth"), [("lost-grant", 7), ("restart-and-move", 5), ("newcomer", 8)])
-@pytest.mark.tooling
 def test_states_that_count_as_one_behave_as_one(monkeypatch: pytest.MonkeyPatch, world: str, depth: int) -> None:
     monkeypatch.setattr("sim.explore.search.Hosts", Doubting)
     search = Search(BY_NAME[world], lambda _: None)

@@ -234,7 +234,6 @@ TWICE = (Allocate("a1", None, 1_000), Allocate("a1", None, 1_000))
     ],
     ids=lambda value: getattr(value, "__name__", ""),
 )
-@pytest.mark.tooling
 def test_a_planted_bug_is_found_by_a_shortest_way(
     monkeypatch: pytest.MonkeyPatch, plant: Plant, world: World, steps: int, found: str
 ) -> None:

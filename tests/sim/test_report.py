@@ -162,7 +162,6 @@ def test_light_checkers_are_on() -> None:
 # ── the command ───────────────────────────────────────────────────────────────────────────────────
 
 
-@pytest.mark.tooling
 def test_a_quick_report_measures_draws_and_goes_on(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     log, out = tmp_path / "log", tmp_path / "img"
 

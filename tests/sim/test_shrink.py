@@ -62,7 +62,6 @@ def fail_if(monkeypatch: pytest.MonkeyPatch, wrong: Callable[[Run], bool]) -> No
     ],
 )
 @pytest.mark.slow
-@pytest.mark.tooling
 def test_a_planted_bug_comes_down_to_three_hosts_and_five_faults(plant: Planting, mutant: str, seed: int) -> None:
     outcome = shrunk_bug(mutant, seed)
 

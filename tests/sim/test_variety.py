@@ -26,7 +26,6 @@ def test_most_of_the_first_seeds_have_none_of_it_so_that_recorded_runs_stay() ->
 
 
 @pytest.mark.slow
-@pytest.mark.tooling
 def test_a_small_campaign_has_been_in_every_situation_that_is_out_of_the_ordinary() -> None:
     results = [run(Plan(seed, faults="rollback,wrong-removal,removal,crash")) for seed in CAMPAIGN]
 
