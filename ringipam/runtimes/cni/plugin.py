@@ -171,6 +171,8 @@ class Plugin:
 
     async def _check_ended(self, call: Call, held: Sequence[Lease]) -> None:
         """Raise CniError 101 if the former namespace of the container still has one of these addresses."""
+        if not held:
+            return
         # A lease by routes is returned before a recovery, so its labels may be those of an old disk.
         seen = await self._leases.in_use([one for one in held if one.ticket])
         if used := [one for one in held if one.at in seen] or await self._leases.used_elsewhere(held, call.netns):
