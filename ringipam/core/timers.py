@@ -54,7 +54,7 @@ class Timers:
     def __init__(self, effects: Effects) -> None:
         self.effects = effects
         self.queue: list[tuple[int, int, Timer]] = []
-        """The timers that are set, by their time and then by their age. A list is fastest, as they are few."""
+        """The timers that are set, by their time and then by their age. They are usually few, so a list is enough."""
         self.deadline = NEVER
         self._made = 0
 

@@ -74,8 +74,8 @@ class Records(Part):
         """Store the lease of an address that has no holder here, unless something else uses it or is about to."""
         if verb.is_new and self.members.me.standing is Standing.LEAVING:  # `leave` has found no holder here
             raise NotReadyError("nothing was issued: this host is leaving the ring")
-        is_searching = verb.dry_run and verb.is_new and self.use.must_search(verb.address, verb.address + 1)
-        is_searching |= verb.dry_run and verb.is_new and self.use.is_learning  # the plan says how long routes take
+        may_wait = verb.dry_run and verb.is_new  # for a search, or for the plan, which says how long routes take
+        is_searching = may_wait and (self.use.must_search(verb.address, verb.address + 1) or self.use.is_learning)
         if verb.is_new and self.history.unconfirmed and not self.history.fenced:  # an old disk can lack a range
             if not (verb.dry_run or self.history.hold_passes):
                 raise NotReadyError(f"nothing was issued: {self.history.on_hold}")

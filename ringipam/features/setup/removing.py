@@ -98,7 +98,7 @@ def _departure(options: Namespace, dialogue: Dialogue) -> Iterator[Step]:
             " none does, give --drop-leases"
         )
     if not leaves:
-        dialogue.warn(list(_what_stays(is_member=is_member)))
+        dialogue.warn(_what_stays(is_member=is_member))
     yield Step("stop the daemon", service.stop)
     if not (is_member or may_have_leases) and "routes" in FEATURES:
         yield Step("remove the routes and firewall rules of ringipam", partial(_remove_routes, dialogue))
