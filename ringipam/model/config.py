@@ -136,7 +136,7 @@ def format_endpoint(host: str, port: int) -> str:
 
 def peer_endpoint(text: str) -> str:
     """Return the `HOST:PORT` of a peer, with the default port if there is none; raises RequestError."""
-    host, port = parse_endpoint(typed(text))
+    host, port = parse_endpoint(typed(text)) if isinstance(text, str) else ("", 0)
     if not host or not port:
         raise RequestError(f"not a peer's address, HOST or HOST:PORT: {text!r}")
     return format_endpoint(host, port)

@@ -9,6 +9,7 @@ from solo import ip
 from ringipam.api.cluster import RemovePeers
 from ringipam.api.host import CheckGateway, GatewayAllowed
 from ringipam.api.leases import Allocate, ClaimAddress, Leased, Release
+from ringipam.core.members.shared import HAD_DHCP
 from ringipam.core.wire.leases import StoreLasting
 from ringipam.core.wire.space import Grant
 from ringipam.errors import InUseError, NotReadyError
@@ -61,17 +62,21 @@ def test_no_host_takes_it_as_a_named_gateway(runtime: str) -> None:
     assert isinstance(answer(world, "h2", verb), GatewayAllowed | Leased)
 
 
-def test_nor_does_a_host_that_does_not_know_that_its_pool_had_dhcp() -> None:
-    """That host has started after the pool was removed. The owner of the address knows better."""
+@pytest.mark.parametrize("knows", [True, False])
+def test_nor_does_a_host_that_has_started_after_the_pool_was_removed(knows: bool) -> None:
+    """If it never knew that the pool had DHCP, the owner of the address knows better."""
     world = begin(1).world
     world.run_for(20_000)
     answer(world, "h1", PutMachine("m1", "02:00:5e:10:00:01"))
     lease = leased(answer(world, "h1", AddressMachine("m1", POOL, 8_000)))
     apply(world, "h1")
     world.run_for(5_000)
-    world.crash("h3")
-    world.restart("h3")
-    world.run_for(10_000)
+    for name, host in world.hosts.items():
+        world.crash(name)
+        if name == "h3" and not knows:
+            del host.disk.durable.meta[HAD_DHCP]
+        world.restart(name)
+    world.run_for(20_000)
     assert answer(world, "h1", RemoveMachine("m1")) is None
     world.run_for(5_000)
 

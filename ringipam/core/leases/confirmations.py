@@ -35,7 +35,7 @@ FORWARDED_MS = 3_000
 ANSWERED_MAX = 1_000
 TASKS_MAX = 10_000
 """Requests of other hosts are ignored while this many are open."""
-NO_COPIES = "this host was launched with --copies 0, so an address cannot outlive it: restart it without that option"
+NO_COPIES = "{} was launched with --copies 0, so an address cannot outlive it: restart it without that option"
 NOT_COMPARED = "this host has just started, and has not yet learned all leases of users and machines: try again"
 FENCED = "is fenced: see `ringipam status` there"
 
@@ -75,7 +75,7 @@ class Confirmations(Part):
     def obstacle(self) -> str:
         """Why no change of a lasting lease can be confirmed now, or ""."""
         if not self.settings.copies:
-            return NO_COPIES
+            return NO_COPIES.format(self.settings.name)
         if self._reachable() or not self._members():
             return NOT_COMPARED if self.may_lack_leases() else ""
         names = ", ".join(map(self.members.title, self._members()))

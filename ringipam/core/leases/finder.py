@@ -127,7 +127,7 @@ class Finder(Part):
 
     def _for_lasting(self, verb: SingleRequest) -> SingleRequest:
         if not self.settings.copies:
-            raise RequestError(NO_COPIES)
+            raise RequestError(NO_COPIES.format("this host"))
         meant = holder_meant(self, verb.id)
         return verb if meant == verb.id else replace(verb, id=meant)
 

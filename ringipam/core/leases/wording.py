@@ -8,9 +8,12 @@ from ringipam.model.machine import MACHINE
 
 
 def holder_meant(part: Part, holder: str) -> str:
-    """Return an id with the name of its machine as that was added. An id that has leases of its own stays."""
+    """Return an id with the name of its machine as that was added.
+
+    An id that has leases of its own stays, and so does one that had some without being added.
+    """
     machine = machine_of(holder)
-    if not machine or part.register.of_all(machine, held=True):
+    if not machine or part.register.of_all(machine, held=True) or _was_only_leased(part, machine):
         return holder
     return f"machine:{part.shared.machine_named(machine.removeprefix('machine:'))}{holder.removeprefix(machine)}"
 
@@ -21,8 +24,15 @@ def holder_to_end(part: Part, holder: str) -> str:
     Two machines can differ only in case. A repeated request would otherwise end the leases of the second one.
     """
     machine = machine_of(holder)
-    was_added = MACHINE + machine.removeprefix("machine:") in part.shared.documents
-    return holder if was_added or part.register.of_all(machine, held=False) else holder_meant(part, holder)
+    return holder if _was_added(part, machine) else holder_meant(part, holder)
+
+
+def _was_added(part: Part, machine: str) -> bool:
+    return MACHINE + machine.removeprefix("machine:") in part.shared.documents
+
+
+def _was_only_leased(part: Part, machine: str) -> bool:
+    return not _was_added(part, machine) and bool(part.register.of_all(machine, held=False))
 
 
 def may_lack_pool(part: Part, name: str) -> bool:

@@ -11,9 +11,10 @@ from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
 from hashlib import blake2b
 
+from msgspec import json
 from msgspec.structs import replace
 
-from ringipam.core.durable import PutDocument, Stored
+from ringipam.core.durable import PutDocument, PutMeta, Stored
 from ringipam.core.effects import Effects
 from ringipam.core.members.members import Members
 from ringipam.core.settings import Settings, name_of
@@ -44,6 +45,8 @@ TWICE = "twice/"
 """The documents in which each peer names the addresses of machines that somebody else has on its host."""
 MANY = MACHINE, NEEDS, KEPT, FORMER, TWICE
 """The kinds of documents of which there can be `MACHINES_MAX`."""
+HAD_DHCP = "had dhcp"
+"""The key in `meta` of `Pools.had_dhcp`."""
 HERE = OWN, LOST
 """The uses of an address that is on a host now."""
 DOCUMENTS_MAX, MACHINES_MAX = 5_000, 100_000
@@ -66,7 +69,7 @@ class SharedDocuments:
         """Name → a function that returns something false for a content that no correct peer writes."""
         self.compared = False
         """Whether they were compared with another member's since the start."""
-        self.pools = Pools(settings.tags)
+        self.pools = Pools(settings.tags, json.decode(stored.meta.get(HAD_DHCP, "[]"), type=list[Range]))
         self.contents: dict[str, str] = {}
         """The documents in effect, by name."""
         self.machines: dict[str, Machine] = {}
@@ -239,7 +242,21 @@ class SharedDocuments:
         placed = (place for group in self.plan.group.values() for place in group.placed)
         self.named = frozenset((enclosing(at, length), device) for at, length, device in placed if device)
         self.group_at = {address: name for name, group in groups.items() for address, *_ in group.placed}
+        served = self.pools.with_dhcp()
         self.pools.set(self.plan.pool, self.group_at)
+        if served - self.pools.with_dhcp():
+            self._effects.change(PutMeta(HAD_DHCP, json.encode(list(self.pools.had_dhcp)).decode()))
+
+    def pass_server_on(self, successor: str) -> None:
+        """Store for the next peer of this host what its DHCP server serves, as that goes on until it is told (S30)."""
+        if content := self.contents.get(f"{DHCP}{self._me}"):
+            name = f"{DHCP}{successor}"
+            self._effects.change(PutDocument(name, (DocumentVersion(name, 1, self._me, content, ()),)))
+
+    @property
+    def has_former_server(self) -> bool:
+        """Whether the DHCP server of this host may still offer what a former peer has told it."""
+        return any(version.writer != self._me for version in self.documents.get(f"{DHCP}{self._me}", ()))
 
     def may_be_added(self, address: int) -> bool:
         """Whether a member may have added a range with this address."""

@@ -17,14 +17,14 @@ NAMED_MAX = 5
 
 
 class Pools:
-    def __init__(self, tags: tuple[str, ...]) -> None:
+    def __init__(self, tags: tuple[str, ...], had_dhcp: Iterable[Range] = ()) -> None:
         self._tags = tags
         self.all: Mapping[str, Pool] = {}
         """By name. A new object after every change."""
         self.never_issued: tuple[Range, ...] = ()
         """The addresses that this host never issues."""
-        self.had_dhcp = Intervals()
-        """The addresses of pools with DHCP since the start. Machines go on when their pool is removed."""
+        self.had_dhcp = Intervals(had_dhcp)
+        """The addresses of pools that have or had DHCP. Machines go on when their pool is removed."""
         self._virtual: list[Range] = []
         """The addresses of groups, which are issued to nobody else."""
         self._borders: list[int] = []
@@ -40,9 +40,8 @@ class Pools:
         for name, pool in reversed(list(pools.items())):  # where pools overlap, the first one counts
             first, last = (bisect_left(borders, border) for border in pool.subnet.range)
             self._names[first + 1 : last + 1] = [name] * (last - first)
-        for pool in pools.values():
-            if "dhcp" in pool.announce:
-                self.had_dhcp.add(*pool.subnet.range)
+        for span in self.with_dhcp():
+            self.had_dhcp.add(*span)
         self._virtual = list(to_ranges(sorted(virtual)))
         spans = [
             span
@@ -52,6 +51,9 @@ class Pools:
         self.never_issued = tuple(merged((*spans, *self._virtual)))
         self._unavailable.clear()
         self._available.clear()
+
+    def with_dhcp(self) -> frozenset[Range]:
+        return frozenset(pool.subnet.range for pool in self.all.values() if "dhcp" in pool.announce)
 
     def of(self, address: int) -> str:
         """The name of the pool that contains an address, or ""."""

@@ -119,7 +119,7 @@ class Dhcp(Users):
 
     def _wanted(self) -> dict[str, Pool]:
         """The pools that this host should serve."""
-        if self.history.fenced or self.members.me.standing is not Standing.MEMBER:
+        if self.history.fenced or self.members.me.standing is not Standing.MEMBER or self.shared.has_former_server:
             return {}
         found = (
             (name, pool)
@@ -146,6 +146,10 @@ class Dhcp(Users):
         """
         if not self.possession.cluster or self.history.on_hold:
             return
+        if self.shared.has_former_server:
+            if not is_settled:
+                return
+            self._notice.publish(())  # it begins again like a new one
         told = {str(one) for one in self.shared.dhcp.get(self.me, ())}
         wanted = {str(pool.subnet) for pool in self._wanted().values()}
         new, others = (wanted - told) | set(map(str, self._notice.unknown)), self.members.others()

@@ -47,3 +47,13 @@ def test_a_repeated_removal_spares_the_machine_that_differs_in_case() -> None:
     assert isinstance(solo.answer(Release("machine:M1")), NotFoundError)
     found: Any = solo.answer(Leases("machine:m1"))
     assert [lease.at for lease in found.leases] == [address]
+
+
+def test_a_machine_that_was_never_added_does_not_get_the_address_of_one_that_differs_in_case() -> None:
+    solo, ask = with_machine(), Allocate("machine:N1", None, 1_000, pool="metal")
+    solo.answer(ask)
+    solo.answer(PutMachine("n1", OTHER))
+    address = address_of(solo, "n1")
+    solo.answer(Release("machine:N1"))
+
+    assert solo.answer(ask).lease.at != address

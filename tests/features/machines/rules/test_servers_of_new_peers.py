@@ -1,0 +1,63 @@
+"""A DHCP server goes on when its host becomes a new peer, so the members go on asking it (S30)."""
+
+from __future__ import annotations
+
+from holders import answer, leased
+from test_holder_rings import give_up, two_rings
+
+from ringipam.api.cluster import Apply
+from ringipam.api.leases import ClaimAddress, Release
+from ringipam.errors import RingIpamError
+from ringipam.features.machines.requests import PutMachine
+from ringipam.model.plan import Plan, Pool
+from sim.features.machines.daemon import POOL, SPAN, Servers
+
+MAC, ADDRESS = "02:00:5e:10:00:01", SPAN.start + 3
+WITH_DHCP = Apply(Plan(pool={POOL: Pool(str(SPAN), announce=("dhcp",))}))
+
+
+class HangingServers(Servers):
+    hang = False
+
+    def answered(self, request) -> None:
+        if not self.hang:
+            super().answered(request)
+
+
+def served_by_h4() -> HangingServers:
+    world, _ = two_rings()
+    answer(world, "h4", PutMachine("m1", MAC))
+    leased(answer(world, "h4", ClaimAddress("machine:m1", ADDRESS, SPAN.prefix_len, 8_000)))
+    servers = HangingServers(world, world.stream("faults"), "h4")
+    answer(world, "h4", WITH_DHCP)
+    world.run_for(30_000)
+    assert servers.offers["h4"] == {ADDRESS: MAC}
+    return servers
+
+
+def test_s30_the_other_ring_releases_no_machine_before_a_server_that_hangs_has_ended() -> None:
+    servers = served_by_h4()
+    world = servers.world
+    servers.hang = True
+    give_up(world)
+    assert isinstance(answer(world, "h1", Release("machine:m1")), RingIpamError)
+    assert servers.offers["h4"] == {ADDRESS: MAC}
+
+    servers.hang = False
+    world.crash("h4")
+    world.restart("h4")
+    world.run_for(10_000)
+
+    assert servers.offers["h4"] == {}
+    assert answer(world, "h1", Release("machine:m1")).leases
+
+
+def test_a_server_begins_again_in_the_other_ring() -> None:
+    servers = served_by_h4()
+    answer(servers.world, "h1", WITH_DHCP)
+
+    give_up(servers.world)
+    answer(servers.world, "h1", PutMachine("m1", MAC))
+    servers.world.run_for(30_000)
+
+    assert servers.offers["h4"] == {ADDRESS: MAC}
