@@ -367,3 +367,8 @@ class ShowOverview(Request[OverviewReport], frozen=True):
         found = await ask(Leases(cluster=True))
         assert isinstance(found, LeaseList)
         return OverviewReport(convert(overview(found.leases, self.by), list[RowReport]), list(found.unreachable))
+
+
+def leased_in(answer: object) -> tuple[Leased, ...]:
+    """Return the leases that an answer gives to holders."""
+    return answer.leased if isinstance(answer, AllLeased) else (answer,) if isinstance(answer, Leased) else ()

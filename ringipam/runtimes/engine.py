@@ -115,13 +115,13 @@ class Engine:
         return joined
 
     async def state(self, container: str) -> State | None:
-        """Return the state of a container, or None if it does not exist."""
+        """Return the state of a container by its full or short id, or None if it does not exist."""
         shown = await self._find(f"/containers/{container}/json")
         if shown is None:
             return None
         state = _get(shown, "State", dict)
         status = _get(state, "Status", str)
-        if status and _get(shown, "Id", str) == container:
+        if status and _get(shown, "Id", str).startswith(container):
             with suppress(ValueError):
                 ended = datetime.fromisoformat(_get(state, "FinishedAt", str) or NEVER)
                 return State(status, ended.timestamp())

@@ -130,10 +130,11 @@ async def test_a_container_that_the_list_lacks_and_the_engine_knows_keeps_its_ad
     assert held(book) == {C}
 
 
+@pytest.mark.parametrize("events", [(500, b'{"message":"events backend none"}'), (200, b"")])
 async def test_an_engine_without_events_is_watched_by_its_list(
-    clock: MockClock, engine: FakeEngine, book: FakeNode, caplog: pytest.LogCaptureFixture
+    clock: MockClock, engine: FakeEngine, book: FakeNode, caplog: pytest.LogCaptureFixture, events: tuple[int, bytes]
 ) -> None:
-    engine.instead["/events"] = (500, b'{"message":"events backend none"}')
+    engine.instead["/events"] = events
     async with watching(book, engine) as watcher:
         engine.states[C] = "running"
         await trio.sleep(CHECK_INTERVAL_S + 10)

@@ -3,16 +3,20 @@
 from __future__ import annotations
 
 from pathlib import Path
+from unittest.mock import patch
 
 import pytest
 import trio
 from asking import FakeNode
 from msgspec.structs import replace
 from playing import FakeEngine
-from test_watcher import LONG, C, held, started, watching
+from test_watcher import LONG, C, D, allocate, held, started, watching
 from trio.testing import MockClock
 
+from ringipam.api.leases import ClaimAddress
+from ringipam.errors import InUseError
 from ringipam.model.address import address_text
+from ringipam.runtimes.watch.watcher import open_watcher
 
 
 @pytest.mark.parametrize(("is_block", "user"), [(False, "veth"), (True, "veth"), (True, "process")])
@@ -46,3 +50,54 @@ async def test_the_lease_of_a_removed_container_stays_until_its_address_is_gone(
 
     assert before == {C}
     assert held(book) == set()
+
+
+def put_into_a_process(book: FakeNode, processes: Path) -> None:
+    (shown := processes / "4514/net/fib_trie").parent.mkdir(parents=True)
+    shown.write_text("".join(f"     |-- {one.address}\n        /32 host LOCAL\n" for one in book.leases.values()))
+
+
+async def test_without_events_a_stopped_container_is_refused_the_address_that_its_sidecar_has(
+    clock: MockClock, engine: FakeEngine, book: FakeNode, processes: Path
+) -> None:
+    engine.instead["/events"] = (200, b"")
+    async with watching(book, engine) as watcher:
+        await started(engine, watcher)
+        put_into_a_process(book, processes)
+        await allocate(watcher, C)  # it is running
+        engine.states[C] = "exited"
+
+        with pytest.raises(InUseError, match="stop its sidecars"):
+            await allocate(watcher, C)
+
+
+async def test_while_an_engine_is_down_only_its_own_containers_are_refused_an_address_in_use(
+    clock: MockClock, engine: FakeEngine, book: FakeNode, processes: Path
+) -> None:
+    async with watching(book, engine) as watcher:
+        await started(engine, watcher)
+        await allocate(watcher, D)
+    put_into_a_process(book, processes)
+    engine.instead = dict.fromkeys(["/info", f"/containers/{C}/json", f"/containers/{D}/json"], (503, b""))
+
+    async with open_watcher(book, [engine.path], engine.path.parent) as watcher:
+        await allocate(watcher, D)
+        with pytest.raises(InUseError, match="when that engine answers"):
+            await allocate(watcher, C)
+
+
+async def test_a_claim_that_is_refused_for_a_sidecar_does_not_reach_the_node(
+    clock: MockClock, engine: FakeEngine, book: FakeNode, processes: Path
+) -> None:
+    async with watching(book, engine) as watcher:
+        await started(engine, watcher)
+        put_into_a_process(book, processes)
+        await engine.happen(C, "die", "exited")
+        await trio.sleep(1)
+        (lease,) = book.leases.values()
+        claim = ClaimAddress(C, lease.at, lease.prefix_len, 1_000)
+
+        with patch.object(book, "ask", wraps=book.ask) as asked, pytest.raises(InUseError):
+            await watcher.ask(claim)
+
+    assert claim not in [call.args[0] for call in asked.call_args_list]

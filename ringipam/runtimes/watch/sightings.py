@@ -52,6 +52,11 @@ class SeenContainers:
     def of(self, engine: str) -> frozenset[str]:
         return self._seen.get(engine, frozenset())
 
+    def has(self, socket: Path, holder: str) -> bool:
+        """Whether an engine at this socket has reported a container with this full or short id."""
+        there = (seen for engine, seen in self._seen.items() if engine.startswith(f"{socket} "))
+        return any(container.startswith(holder) for seen in there for container in seen)
+
     def add(self, engine: str, containers: Iterable[str]) -> None:
         self._set(engine, self.of(engine).union(containers))
 

@@ -15,6 +15,7 @@ list of containers. The rules:
 from __future__ import annotations
 
 import logging
+import re
 import time
 from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager, suppress
@@ -24,12 +25,12 @@ from typing import NoReturn
 
 import trio
 
-from ringipam.api.leases import AllLeased, Allocate, AllocateAll, ClaimAddress, Leased
+from ringipam.api.leases import Allocate, AllocateAll, ClaimAddress, leased_in
 from ringipam.api.request import Answer, Verb
 from ringipam.errors import InUseError, RingIpamError
 from ringipam.model.lease import SHORT_ID_LENGTH, Lease
 from ringipam.runtimes.apiclient import ApiError, RefusedError
-from ringipam.runtimes.engine import STOPPED, Engine, State, read_event
+from ringipam.runtimes.engine import CONTAINER_ID, STOPPED, Engine, State, read_event
 from ringipam.runtimes.leases import RuntimeLeases
 from ringipam.runtimes.watch.sightings import FILE, SeenContainers
 from ringipam.server.routes import Asker
@@ -45,6 +46,16 @@ CHECK_INTERVAL_S = 60.0
 RETRY_S = 3.0
 ENDING_S = 3.0
 """How long a request waits for the namespace of a stopped container to end."""
+HOLDER = re.compile(f"[0-9a-f]{{{SHORT_ID_LENGTH}}}|{CONTAINER_ID.pattern}")
+ENDED = "it ended its stream of events"
+LEFT_BEHIND = (
+    "{id} has stopped, and {address} is still in a network namespace (see the log): stop its sidecars, or delete the"
+    " namespace. If a socket keeps it, wait two minutes"
+)
+NO_ANSWER = (
+    "{address} is in a network namespace, and {engine} does not say whether {id} still runs there: repeat the request"
+    " when that engine answers. `ringipam lookup` shows the address"
+)
 
 logger = logging.getLogger("ringipam")
 
@@ -78,7 +89,13 @@ class Watcher:
         self._watches = watches
 
     async def ask(self, verb: Verb) -> Answer:
-        holders = _holders(verb)
+        requests = _requests(verb)
+        if not requests:
+            return await self._asker.ask(verb)
+        holders = {request.id for request in requests}
+        if claims := [request for request in requests if isinstance(request, ClaimAddress)]:
+            for watch in self._watches:
+                await watch.check_claims(claims)
         for holder in holders:
             for watch in self._watches:
                 if holder in watch.releasing:
@@ -86,8 +103,9 @@ class Watcher:
             self._mark(holder)
         try:
             answer = await self._asker.ask(verb)
-            for watch in self._watches:
-                await watch.check_unused(_asked_again(answer))
+            if again := [one.lease for one in leased_in(answer) if not one.new]:
+                for watch in self._watches:
+                    await watch.check_unused(again)
             return answer
         finally:
             for holder in holders:
@@ -102,16 +120,10 @@ class Watcher:
             watch.asked(holder)
 
 
-def _holders(verb: Verb) -> set[str]:
-    """Return the ids for which a verb requests addresses."""
+def _requests(verb: Verb) -> list[Allocate | ClaimAddress]:
+    """Return the requests for single addresses in a verb."""
     requests = verb.requests if isinstance(verb, AllocateAll) else [verb]
-    return {request.id for request in requests if isinstance(request, (Allocate, ClaimAddress))}
-
-
-def _asked_again(answer: Answer) -> list[Lease]:
-    """Return the leases of an answer that existed before."""
-    parts = answer.leased if isinstance(answer, AllLeased) else (answer,)
-    return [one.lease for one in parts if isinstance(one, Leased) and not one.new]
+    return [request for request in requests if isinstance(request, (Allocate, ClaimAddress))]
 
 
 class _Watch:
@@ -133,31 +145,42 @@ class _Watch:
         """When the grace period of each stopped container ends, soonest first."""
         self._ended: set[str] = set()
         """The containers that were stopped when they were last seen, also after their grace period."""
-        self._has_tried = trio.Event()
-        """Set once the containers were listed after the start, or that has failed."""
+        self._has_list = self._has_events = False
+        """With both, `_ended` is current."""
         self._stopped = trio.Event()
+
+    async def check_claims(self, claims: Sequence[ClaimAddress]) -> None:
+        """Like `check_unused`, before the node is asked. A claim changes the lease that it gets again."""
+        for claim in claims:
+            if self._may_have_ended(claim.id):
+                await self.check_unused([one for one in await self._leases.of(claim.id) if one.at == claim.address])
 
     async def check_unused(self, leases: Sequence[Lease]) -> None:
         """Raise InUseError if one of these belongs to a stopped container, and a namespace still has its address."""
-        if leases and not self._has_tried.is_set():
-            with trio.move_on_after(RETRY_S):
-                await self._has_tried.wait()
         for lease in leases:
-            if await self._is_left_behind(lease):
+            if await self._left_behind(lease):
                 await trio.sleep(ENDING_S)
-                if await self._is_left_behind(lease):
-                    raise InUseError(
-                        f"{lease.id} has stopped, and {lease.address} is still in a network namespace (see the log):"
-                        " stop its sidecars, or delete the namespace. If a socket keeps it, wait two minutes"
-                    )
+                if why := await self._left_behind(lease):
+                    raise InUseError(why.format(id=lease.id, address=lease.address, engine=self._engine.path))
 
-    async def _is_left_behind(self, lease: Lease) -> bool:
-        container = self._present.get(lease.id, "")
-        if container not in self._ended or not await self._leases.in_use_or_behind_veths([lease]):
-            return False
-        with trio.move_on_after(RETRY_S), suppress(ApiError):  # the event of its start may be late or lost
-            return (state := await self._engine.state(container)) is None or state.status in STOPPED
-        return True
+    def _may_have_ended(self, holder: str) -> bool:
+        if self._has_list and self._has_events:
+            return self._present.get(holder) in self._ended
+        return HOLDER.fullmatch(holder) is not None and (self._engine.path.is_socket() or self._has_shown(holder))
+
+    def _has_shown(self, holder: str) -> bool:
+        return holder in self._present or self._sightings.has(self._engine.path, holder)
+
+    async def _left_behind(self, lease: Lease) -> str:
+        """Return the refusal if the next start of a container may give its address to a second namespace, or ""."""
+        if lease.via or not self._may_have_ended(lease.id) or not any(await self._leases.still_used({lease.at})):
+            return ""
+        why, state = NO_ANSWER, None
+        with trio.move_on_after(RETRY_S), suppress(ApiError, OSError):  # the event of its start may be late or lost
+            why, state = LEFT_BEHIND, await self._engine.state(self._present.get(lease.id, lease.id))
+        if not (state.status in STOPPED if state else self._has_shown(lease.id)):
+            return ""
+        return why if why == NO_ANSWER or await self._leases.in_use_or_behind_veths([lease]) else ""  # which logs it
 
     def asked(self, holder: str) -> None:
         """Note that an address is requested for `holder`."""
@@ -188,7 +211,7 @@ class _Watch:
             if notice not in ("", self.notice):
                 logger.warning("%s", notice, extra={"kind": "not watched"})
             self.notice = notice
-            self._has_tried.set()
+            self._has_list = False
             await trio.sleep(RETRY_S)
 
     async def _follow(self) -> None:
@@ -209,20 +232,31 @@ class _Watch:
             raise ApiError("another engine answers there now")
 
     async def _listen(self) -> None:
+        why = await self._read_events()
+        logger.warning(
+            "%s sends no events, so its containers are listed every %s s: %s", self._engine.path, CHECK_INTERVAL_S, why
+        )
+        while True:
+            await trio.sleep(CHECK_INTERVAL_S)
+            await self._read_events()
+
+    async def _read_events(self) -> str:
+        """Return why there are none. With `events_logger = "none"`, Podman refuses the stream, or ends it at once."""
+        begun_s = trio.current_time()
         try:
             async with self._engine.events() as events:
                 await self._check_engine()  # otherwise containers would be noted for the engine that answered before
                 async for event in events:
+                    self._has_events = True
                     await self._handle_event(event)
-        except RefusedError as error:  # Podman does that with `events_logger = "none"`
-            logger.warning(
-                "%s sends no events, so its containers are listed every %s s: %s",
-                self._engine.path,
-                CHECK_INTERVAL_S,
-                error,
-            )
-            await trio.sleep_forever()
-        raise ApiError("it ended its stream of events")
+            if self._has_events or trio.current_time() > begun_s + RETRY_S:
+                raise ApiError(ENDED)
+        except RefusedError as error:
+            return str(error)
+        finally:
+            self._has_events = False
+        await self._check_engine()  # it may have stopped
+        return ENDED
 
     async def _look_regularly(self) -> None:
         for pause_s in chain([FIRST_LOOK_S], repeat(CHECK_INTERVAL_S)):
@@ -263,7 +297,7 @@ class _Watch:
         await self._check_engine()
         self._present = {name: container for container in states for name in _names(container)}
         self._ended = {container for container, status in states.items() if status in STOPPED}
-        self._has_tried.set()
+        self._has_list = True
         seen = self._sightings.of(self._identity)
         holders = {lease.id for lease in await self._leases.of()}
         held = {container for container in {*states, *seen} if not holders.isdisjoint(_names(container))}
