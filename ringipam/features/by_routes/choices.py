@@ -50,7 +50,8 @@ def source_of(verb: Single, pools: Mapping[str, Pool]) -> Scope | None:
 
 def longest_wait_s(settle_s: float, span: Range, pools: Mapping[str, Pool]) -> float:
     """Return this wait, or a longer one that a pool there names. All hosts must wait for the slowest route."""
-    return max([settle_s, *(one.settle for one in pools.values() if one.subnet.range.intersect(span))])
+    there = (one for one in pools.values() if one.unique_by == "routes" and one.subnet.range.intersect(span))
+    return max([settle_s, *(one.settle for one in there)])
 
 
 def nth(parts: Sequence[Range], number: int) -> int:

@@ -42,7 +42,7 @@ from ringipam.features.by_routes.wording import came_later, has_not_answered, wa
 from ringipam.host.upkeep import PlanReader, answer_to, going_on, logger
 from ringipam.kernel.netlink import Netlink
 from ringipam.kernel.routes import RouteChanges, add_route, leads_elsewhere, put_route, routes
-from ringipam.model.address import Cidr, address_text
+from ringipam.model.address import Cidr, Range, address_text
 from ringipam.model.lease import NO_LABELS, OUTRUN, STATIC, TICKET, Lease
 from ringipam.model.plan import SETTLE_S, TRIES_PER_REQUEST
 from ringipam.server.questions import ranges
@@ -181,9 +181,7 @@ class Holdings:
                 del self.held[ticket.address]
                 table.delete(ticket.route)
                 return None
-            with trio.move_on_after(settle_s):
-                await self._closing.wait()
-                raise NotReadyError("this host is shutting down: repeat the request")
+            settle_s = await self._wait_for_others(address, settle_s)
             if wanted.lease:  # a member may have got the address while this host was off, and its routes can be late
                 await answer_to(self._asker, replace(wanted, dry_run=True, was_off=True))
             numbers = table.numbers().get(ticket.address, set())
@@ -219,6 +217,17 @@ class Holdings:
         if not wanted.lease:
             await self._check_members(answer.lease)
         return answer
+
+    async def _wait_for_others(self, address: int, settle_s: float) -> float:
+        """Wait for their routes, and return for how long. A plan that arrives meanwhile can prolong that."""
+        waited_s = 0.0
+        while waited_s < settle_s:
+            with trio.move_on_after(settle_s - waited_s):
+                await self._closing.wait()
+                raise NotReadyError("this host is shutting down: repeat the request")
+            pools = (await self._plan.read()).pool
+            waited_s, settle_s = settle_s, longest_wait_s(settle_s, Range(address, address + 1), pools)
+        return settle_s
 
     async def _check_members(self, lease: Lease) -> None:
         """Release a new lease and raise InUseError if a member has stored one of its address, too.
@@ -408,9 +417,8 @@ class Holdings:
                         self._keep(lease, record)
                         self.compare_soon()  # which publishes its routes, unless it was released meanwhile
                     return
-                settle_s = longest_wait_s(record.settle_s, lease.span, (await self._plan.read()).pool)
                 with suppress(InUseError):
-                    if await self._win_back(wanted, settle_s):
+                    if await self._win_back(wanted, record.settle_s):
                         self._outrun.pop(lease.at, None)
                         self._unchecked.add(lease.lease)
                         return

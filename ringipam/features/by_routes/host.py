@@ -26,6 +26,7 @@ from ringipam.api.leases import (
     LeaseList,
     Reconcile,
     Release,
+    leased_in,
 )
 from ringipam.api.request import Answer, Verb
 from ringipam.api.views import ExplanationReport, Why
@@ -40,7 +41,7 @@ from ringipam.errors import (
     RequestTimeoutError,
     RingIpamError,
 )
-from ringipam.features.by_routes.choices import Scope, Single, longest_wait_s, source_of
+from ringipam.features.by_routes.choices import Scope, Single, source_of
 from ringipam.features.by_routes.holdings import Holdings, recorded_again
 from ringipam.features.by_routes.requests import ContestedError, LeaseChecked, RecordLease, is_on_container
 from ringipam.features.by_routes.table import is_routed, routed
@@ -122,7 +123,7 @@ class ByRoutesAsker:
     async def _ask_ring(self, verb: Verb) -> Answer:
         """The ring answers with any lease of this host, also with a claim that is outrun or refused."""
         answer = await self._asker.ask(verb)
-        leased = answer.leased if isinstance(answer, AllLeased) else [answer] if isinstance(answer, Leased) else []
+        leased = leased_in(answer)
         doubtful = [one.lease for one in leased if one.lease.is_outrun or one.lease.also_on]
         managed = await ranges(self._asker) if doubtful else ()  # there, a refused claim is a conflict like others
         lease = next((one for one in doubtful if one.is_outrun or not any(one.at in r.range for r in managed)), None)
@@ -260,10 +261,9 @@ class ByRoutesAsker:
             only = [Range(address, address + 1)]
             try:
                 await self._check_strangers(wanted)
-                settle_s = longest_wait_s(source.settle_s, only[0], await self._planned())  # the plan may be new
                 # Meanwhile, another request or host may have chosen the address.
                 is_free = self._pick(verb, source._replace(parts=only)) is not None
-                if is_free and (leased := await self.holdings.take(wanted, settle_s)):
+                if is_free and (leased := await self.holdings.take(wanted, source.settle_s)):
                     return leased
             except InUseError:
                 if isinstance(verb, ClaimAddress):

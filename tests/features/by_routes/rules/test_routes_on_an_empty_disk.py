@@ -33,3 +33,17 @@ def test_it_waits_as_long_as_the_pool_says() -> None:
             assert trio.current_time() >= POOL.settle
 
     in_own_network(play)
+
+
+@pytest.mark.root
+def test_a_plan_that_arrives_during_the_wait_prolongs_it() -> None:
+    async def play() -> None:
+        world = world_of(2, checked=False)
+        async with daemon(world, "h2") as asker:
+            async with trio.open_nursery() as nursery:
+                nursery.start_soon(asker.ask, Allocate("c", POOL.subnet, 60_000, settle_ms=12_000))
+                await trio.sleep(8)
+                answer(world, "h2", Apply(Plan(pool={"edge": POOL})))
+            assert int(trio.current_time()) == POOL.settle
+
+    in_own_network(play)
