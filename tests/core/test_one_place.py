@@ -52,14 +52,13 @@ def test_such_decisions_are_found() -> None:
         assert record in found
 
 
-REFUSE = {f"core/space/{name}.py" for name in ("holders", "planned", "gateways", "use")}
+REFUSE = {f"core/space/{name}.py" for name in ("holders", "planned", "gateways", "routed", "use")}
 REFUSE_TOO = {
     "core/leases/finder.py": (3, "names the holder that the one place has found, here or on the owner"),
     "core/leases/servers.py": (1, "is about MAC addresses"),
     "features/machines/rules.py": (2, "is about MAC addresses and names"),
     "features/by_routes/rules.py": (2, "names the holder that the one place has found, or that a member reports"),
-    "features/by_routes/host.py": (3, "reads routes, which the core does not know"),
-    "features/by_routes/holdings.py": (3, "reads routes, which the core does not know"),
+    "features/by_routes/holdings.py": (2, "repeats that a lease has lost by the rules of routed.py"),
     "runtimes/docker/driver.py": (3, "rewords refusals, and refuses a whole pool inside a block"),
     "runtimes/watch/watcher.py": (1, "reads the namespaces of one holder, which the core does not know"),
 }

@@ -20,6 +20,7 @@ from ringipam.core.ring.intervals import difference
 from ringipam.core.settings import name_of
 from ringipam.core.space.demand import Demand
 from ringipam.core.space.obstacles import LEAVING, Obstacles, holders_text
+from ringipam.core.space.routed import check_not_lost
 from ringipam.core.space.search import Searches, Waiter
 from ringipam.core.state import State
 from ringipam.core.wire.members import Standing
@@ -32,6 +33,7 @@ from ringipam.model.lease import (
     DEVICE,
     GATEWAY,
     LASTING,
+    TICKET,
     Lease,
     lasting_class,
     machine_of,
@@ -246,6 +248,8 @@ class Finder(Part):
             if self.use.may_soon_return(lease):
                 return None
             raise NotReadyError(f"{lease.id} has {lease.address}, which is in doubt: see `ringipam conflicts`")
+        if TICKET in lease.labels:
+            check_not_lost(lease, is_in_range=self.ranges.of(lease.at) is not None)
         if lease.id.startswith(GATEWAY) and (silent := self.use.awaited_for_gateway(lease)):
             raise NotReadyError(
                 f"the gateway {lease.address} is known from a copy that may be old, and this host {still_asks(silent)}:"

@@ -1,4 +1,4 @@
-"""Decides where an address that is unique by routes may come from, and which leftover routes go. No I/O."""
+"""Decides where an address that is unique by routes may come from, and how long to wait. No I/O."""
 
 from __future__ import annotations
 
@@ -7,9 +7,9 @@ from typing import NamedTuple
 
 from ringipam.api.leases import Allocate, ClaimAddress
 from ringipam.core.ring.intervals import difference
-from ringipam.features.by_routes.tickets import Ticket, encoded, read_ticket
 from ringipam.model.address import TICKETS, Cidr, Range, enclosing
 from ringipam.model.plan import Pool
+from ringipam.model.tickets import Ticket, encoded, read_ticket
 
 Single = Allocate | ClaimAddress
 
@@ -68,33 +68,3 @@ def replaced_tickets(there: Collection[int]) -> dict[int, Ticket]:
     tickets = filter(None, map(read_ticket, there))
     won = {one.address: one for one in tickets if one != one.held and one.held.route in there}
     return {at: won[encoded(at)] for at in there if at not in TICKETS.range and encoded(at) in won}
-
-
-def leftovers(
-    there: Collection[int],
-    held: Mapping[int, Ticket],
-    returning: Collection[int],
-    ended: Collection[Ticket],
-    *,
-    may_learn: bool,
-) -> tuple[list[int], list[int]]:
-    """Return the routes to delete, which a crash or a failed withdrawal has left, and the unexplained addresses.
-
-    `there` are the routes of this host. Each leftover address has a ticket, which is deleted last. With `may_learn`,
-    further leases can become known.
-    """
-    addresses = {encoded(at): at for at in there if at not in TICKETS.range}
-    own = {ticket.route for ticket in held.values()}
-    replaced = held.keys() | set(map(encoded, returning))
-    unused, unexplained = [], []
-    for left in filter(None, (read_ticket(at) for at in there if at not in own)):
-        has_won = left != left.held and left.held.route in there
-        address = None if has_won or left.address in held else addresses.get(left.address)
-        if left.held not in ended and left.address not in replaced:
-            if may_learn:
-                continue
-            if address is not None and left == left.held:
-                unexplained.append(address)
-                continue
-        unused += [left.route] if address is None else [address, left.route]
-    return unused, unexplained

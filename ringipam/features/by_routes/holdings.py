@@ -25,26 +25,29 @@ import trio
 from msgspec.structs import replace
 
 from ringipam.api.leases import Leased, Leases, Release
+from ringipam.core.space.routed import (
+    against_claim,
+    against_repeat,
+    has_won,
+    is_taken_without_ticket,
+    leftovers,
+    may_choose,
+    may_keep,
+    was_outrun,
+    was_refused,
+)
 from ringipam.errors import InUseError, NotFoundError, NotReadyError, RequestTimeoutError, RingIpamError, StoreError
-from ringipam.features.by_routes.choices import leftovers, longest_wait_s, replaced_tickets
+from ringipam.features.by_routes.choices import longest_wait_s, replaced_tickets
 from ringipam.features.by_routes.requests import ContestedError, LeaseChecked, RecordLease, is_on_container
 from ringipam.features.by_routes.table import Table, route_to
-from ringipam.features.by_routes.tickets import (
-    Record,
-    Ticket,
-    encoded,
-    may_keep,
-    new_ticket,
-    read_record,
-    read_ticket,
-)
-from ringipam.features.by_routes.wording import came_later, has_not_answered, was_outrun, was_refused, without_lease
+from ringipam.features.by_routes.wording import came_later, has_not_answered, without_lease
 from ringipam.host.upkeep import PlanReader, answer_to, going_on, logger
 from ringipam.kernel.netlink import Netlink
-from ringipam.kernel.routes import RouteChanges, add_route, leads_elsewhere, put_route, routes
-from ringipam.model.address import Cidr, Range, address_text
+from ringipam.kernel.routes import RouteChanges, add_route, put_route, routes
+from ringipam.model.address import Cidr, Range
 from ringipam.model.lease import NO_LABELS, OUTRUN, STATIC, TICKET, Lease
 from ringipam.model.plan import SETTLE_S, TRIES_PER_REQUEST
+from ringipam.model.tickets import Record, Ticket, encoded, new_ticket, read_record, read_ticket
 from ringipam.server.questions import ranges
 from ringipam.server.routes import Asker
 
@@ -159,12 +162,9 @@ class Holdings:
         return lease.at in self.leased and self.leased[lease.at].ticket == lease.ticket
 
     def _check_alone(self, lease: Lease, own: Ticket) -> None:
-        if any(Ticket(own.address, number).held != own for number in self.table.numbers().get(own.address, ())):
+        if refusal := against_repeat(lease, own, self.table.numbers().get(own.address, ())):
             self.table.forget()  # in case that ticket is gone
-            raise NotReadyError(
-                f"{lease.id} has {lease.address}, which another host or container has taken too: release it here to get"
-                " another address, or see `ringipam status` on the hosts"
-            )
+            raise refusal
 
     async def take(self, wanted: RecordLease, settle_s: float) -> Leased | None:
         """Return the lease of an address, or None if another host keeps it. Raises InUseError."""
@@ -184,22 +184,14 @@ class Holdings:
             settle_s = await self._wait_for_others(address, settle_s)
             if wanted.lease:  # a member may have got the address while this host was off, and its routes can be late
                 await answer_to(self._asker, replace(wanted, dry_run=True, was_off=True))
-            numbers = table.numbers().get(ticket.address, set())
-            if arrived - {ticket.number} == {None}:
-                # That host has no ticket. Its routing daemon may have withdrawn the route, as it prefers ours.
-                # So our ticket keeps all hosts from choosing the address until that route is back.
+            is_running = bool(wanted.lease) or is_on_container(wanted)
+            seen = table.seen(address, wanted.prefix_len, network_changes, is_running=is_running)
+            if is_taken_without_ticket(ticket.number, arrived):
+                # Our ticket keeps all hosts from choosing the address until that route is back.
                 self._replaced[address] = self.held.pop(ticket.address), trio.current_time() + settle_s
                 table.delete(address)
-                raise InUseError(f"{address_text(address)} is in use: a route leads to it")
-            is_elsewhere = bool(leads_elsewhere(table.netlink, address))
-            has_changed = table.network_changes != network_changes
-            is_foreign = has_changed and table.is_in_foreign_network(address, wanted.prefix_len)
-            is_running = wanted.lease or is_on_container(wanted)
-            if is_running and (is_elsewhere or is_foreign) and table.leads_only_here(address, wanted.prefix_len):
-                is_elsewhere = is_foreign = False
-            # If somebody has deleted the ticket, other hosts may have chosen the address.
-            is_won = ticket.number in numbers and may_keep(ticket.number, numbers - {ticket.number}, is_elsewhere)
-            if not is_won or is_foreign:
+                raise against_claim(address)
+            if not has_won(ticket.number, seen):
                 self._withdraw(address)
                 return None
             labels = {**wanted.labels, TICKET: str(Record(ticket.held, self._boot, settle_s))}
@@ -445,7 +437,7 @@ class Holdings:
             if isinstance(answer, LeaseChecked) and answer.silent:
                 return False  # its holder would lose the address with a mere reboot
         for _ in range(TRIES_PER_REQUEST):
-            if encoded(address) in table.numbers() or not table.leads_only_here(address, wanted.prefix_len):
+            if not (may_choose(address, (), table.numbers()) and table.leads_only_here(address, wanted.prefix_len)):
                 break
             if await self.take(wanted, settle_s):
                 return True

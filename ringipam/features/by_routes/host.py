@@ -1,7 +1,7 @@
 """Answers requests for addresses that are unique by routes, in front of the node (docs/edge.md).
 
-The kernel's routing table says what is taken. `tickets` decides which of two hosts may keep an address, and `holdings`
-keeps the leases and routes of this host in agreement.
+The kernel's routing table says what is taken. The core decides which of two hosts may keep an address
+(core/space/routed.py), and `holdings` keeps the leases and routes of this host in agreement.
 """
 
 from __future__ import annotations
@@ -26,12 +26,12 @@ from ringipam.api.leases import (
     LeaseList,
     Reconcile,
     Release,
-    leased_in,
 )
 from ringipam.api.request import Answer, Verb
 from ringipam.api.views import ExplanationReport, Why
 from ringipam.core.leases.repeated import asked_again
 from ringipam.core.ring.intervals import difference
+from ringipam.core.space.routed import against_claim, may_choose
 from ringipam.errors import (
     InUseError,
     NoSpaceError,
@@ -45,15 +45,14 @@ from ringipam.features.by_routes.choices import Scope, Single, source_of
 from ringipam.features.by_routes.holdings import Holdings, recorded_again
 from ringipam.features.by_routes.requests import ContestedError, LeaseChecked, RecordLease, is_on_container
 from ringipam.features.by_routes.table import is_routed, routed
-from ringipam.features.by_routes.tickets import encoded
-from ringipam.features.by_routes.wording import was_outrun, was_refused
 from ringipam.host import Host
 from ringipam.host.keyedlock import KeyedLock
 from ringipam.host.upkeep import PlanReader, answer_to, running
 from ringipam.kernel.routes import may_change_routes
-from ringipam.model.address import Range, address_text
+from ringipam.model.address import Range
 from ringipam.model.lease import STATIC, TICKET, Lease, lasting_class
 from ringipam.model.plan import TRIES_PER_REQUEST, Plan, Pool
+from ringipam.model.tickets import encoded
 from ringipam.server.questions import leases_of, ranges
 from ringipam.server.routes import Asker
 
@@ -61,10 +60,6 @@ BOOT_ID = Path("/proc/sys/kernel/random/boot_id")
 SEARCH_S = 3.0
 """How long a request waits at most while the network is asked whether a device has an address."""
 NO_RIGHT = "this daemon may not change routes, so it has no addresses that are unique by routes: start it as root"
-LOST = (
-    "this host has lost its lease, but keeps its route. What has the address here needs no claim until this host"
-    " restarts; `ringipam status` says how to free it"
-)
 
 
 @asynccontextmanager
@@ -98,7 +93,7 @@ class ByRoutesAsker:
             case Allocate() | ClaimAddress():
                 source = await self._source(verb)
                 if source is None:
-                    return await self._ask_ring(verb)
+                    return await self._asker.ask(verb)
                 return (await self._lease_all((verb,), {0: source}, verb.timeout_ms))[0]
             case AllocateAll():
                 if sources := {n: scope for n, one in enumerate(verb.requests) if (scope := await self._source(one))}:
@@ -112,26 +107,13 @@ class ByRoutesAsker:
                 verb = replace(verb, has_ticket=encoded(verb.address) in self.holdings.table.numbers())
             case AllocateBlock(pool=pool) if pool and pool in await self._planned():
                 raise RequestError(f"the pool {pool} has no blocks, as its addresses are unique by routes")
-        answer = await self._ask_ring(verb)
+        answer = await self._asker.ask(verb)
         if isinstance(verb, Release) or (isinstance(verb, Reconcile) and not verb.dry_run):
             assert isinstance(answer, LeaseList)
             self.holdings.end(answer.leases)
         elif isinstance(verb, Leave | Rejoin):
             self.holdings.compare_soon()  # leases may have been dropped
         return answer
-
-    async def _ask_ring(self, verb: Verb) -> Answer:
-        """The ring answers with any lease of this host, also with a claim that is outrun or refused."""
-        answer = await self._asker.ask(verb)
-        leased = leased_in(answer)
-        doubtful = [one.lease for one in leased if one.lease.is_outrun or one.lease.also_on]
-        managed = await ranges(self._asker) if doubtful else ()  # there, a refused claim is a conflict like others
-        lease = next((one for one in doubtful if one.is_outrun or not any(one.at in r.range for r in managed)), None)
-        if lease is None:
-            return answer
-        with trio.CancelScope(shield=True):
-            await self._give_up(*(one.lease for one in leased if one.new))
-        raise InUseError(was_outrun(lease.at, lease.id) if lease.is_outrun else was_refused(lease))
 
     async def _planned(self) -> dict[str, Pool]:
         """Return the pools whose addresses are unique by routes."""
@@ -167,7 +149,7 @@ class ByRoutesAsker:
             try:
                 await _side_by_side([partial(lease, index) for index in sources])
                 if rest := {index: one for index, one in enumerate(requests) if index not in sources}:
-                    answer = await self._ask_ring(AllocateAll(tuple(rest.values()), timeout_ms))
+                    answer = await self._asker.ask(AllocateAll(tuple(rest.values()), timeout_ms))
                     assert isinstance(answer, AllLeased)
                     leased.update(zip(rest, answer.leased, strict=True))
             except BaseException:
@@ -238,7 +220,7 @@ class ByRoutesAsker:
     async def _new(self, verb: Single, source: Scope, since_s: float) -> Leased:
         """Publish an address, wait for the routes of others, and store the lease if this host may keep it."""
         if isinstance(verb, ClaimAddress) and (group := self._virtual.get(verb.address)):
-            raise InUseError(f"{address_text(verb.address)} is an address of the group {group}")
+            raise against_claim(verb.address, group=group)
         tries, due_s = 0, since_s + verb.timeout_ms / 1000
         if verb.settle_ms:  # the caller has left time for further tries, but does not know that a pool waits longer
             due_s += TRIES_PER_REQUEST * (source.settle_s - verb.settle_ms / 1000)
@@ -249,8 +231,7 @@ class ByRoutesAsker:
                 self.holdings.table.forget()
                 address = self._pick(verb, source)
             if address is None and isinstance(verb, ClaimAddress):
-                why = LOST if verb.address in self.holdings.unexplained else "a route leads to it"
-                raise InUseError(f"{address_text(verb.address)} is in use: {why}")
+                raise against_claim(verb.address, is_lost=verb.address in self.holdings.unexplained)
             if address is None:
                 raise NoSpaceError(
                     f"no free address in {source.subnet}: routes lead to all of them, or others use them"
@@ -276,7 +257,7 @@ class ByRoutesAsker:
         table, held = self.holdings.table, self.holdings.held
         address = table.pick(source, held, self._virtual)
         if address is None and isinstance(verb, ClaimAddress) and is_on_container(verb):
-            has_ticket = encoded(verb.address) in held or encoded(verb.address) in table.numbers()
+            has_ticket = not may_choose(verb.address, held, table.numbers())
             if not has_ticket and table.leads_only_here(verb.address, source.subnet.prefix_len):
                 return verb.address
         return address

@@ -6,12 +6,12 @@ import random
 import secrets
 import socket
 from collections.abc import Callable, Collection, Iterator, Sequence
-from functools import cache
+from functools import cache, partial
 from itertools import chain, islice
 
 from ringipam.core.ring.intervals import difference
+from ringipam.core.space.routed import Seen, may_choose
 from ringipam.features.by_routes.choices import Scope, nth
-from ringipam.features.by_routes.tickets import Ticket, encoded, read_ticket
 from ringipam.kernel.netlink import Netlink, family_number
 from ringipam.kernel.routes import (
     BY_HAND,
@@ -27,6 +27,7 @@ from ringipam.kernel.routes import (
 )
 from ringipam.kernel.shortage import unless_short
 from ringipam.model.address import Cidr, Range, enclosing, family_of
+from ringipam.model.tickets import Ticket, encoded, read_ticket
 
 LOOPBACK = 1
 READS_MAX = 5
@@ -95,11 +96,7 @@ class Table:
 
     def pick(self, source: Scope, held: Collection[int], virtual: Collection[int]) -> int | None:
         """Return a random address to which no route leads, and which is not virtual or, if encoded, held."""
-        numbers = self.numbers()
-
-        def is_unused(address: int) -> bool:
-            return not (address in virtual or encoded(address) in held or encoded(address) in numbers)
-
+        is_unused = partial(may_choose, held=held, published=self.numbers(), virtual=virtual)
         for address in filter(is_unused, _drawn(source.parts)):
             is_elsewhere = leads_elsewhere(self.netlink, address, source.subnet)
             if is_elsewhere is None:
@@ -112,7 +109,15 @@ class Table:
         tried = islice(free, LOOKUPS_MAX)  # a table that a rule prefers can have routes to them, too
         return next((at for at in tried if not leads_elsewhere(self.netlink, at, source.subnet)), None)
 
-    def is_in_foreign_network(self, address: int, prefix_len: int) -> bool:
+    def seen(self, address: int, prefix_len: int, network_changes: int, *, is_running: bool) -> Seen:
+        """Look at an address after the wait. `network_changes` is from before that."""
+        numbers = self.numbers().get(encoded(address), ())
+        is_elsewhere = bool(leads_elsewhere(self.netlink, address))
+        is_foreign = self.network_changes != network_changes and self._is_in_foreign_network(address, prefix_len)
+        leads_to_holder = is_running and (is_elsewhere or is_foreign) and self.leads_only_here(address, prefix_len)
+        return Seen(numbers, is_elsewhere, is_foreign, leads_to_holder)
+
+    def _is_in_foreign_network(self, address: int, prefix_len: int) -> bool:
         """Whether a route leads to a part of the subnet with this address. A lookup would only find our own route."""
         parts = parts_elsewhere(self.netlink, enclosing(address, prefix_len))
         return any(part.size > 1 and address in part for part in parts)

@@ -13,19 +13,6 @@ def came_later(address: int, holder: str) -> str:
     return f"{address_text(address)} of {holder} is also used on another host, which had it first: restart {holder}"
 
 
-def was_outrun(address: int, holder: str) -> str:
-    return (
-        f"{address_text(address)} of {holder} was taken while this host was off, and {holder} must not use it: see"
-        f" `ringipam why {address_text(address)}`. Free it there, or give {holder} another address and release this one"
-        ". Once a range contains it, it stays refused until you release it here too"
-    )
-
-
-def was_refused(claim: Lease) -> str:
-    hosts = ", ".join(claim.also_on.split())
-    return f"a repeated claim of {claim.id} is refused, as {claim.address} is in use on {hosts} too"
-
-
 def has_not_answered(claim: Lease, hosts: Collection[str]) -> str:
     return (
         f"{claim.address} was in use on {', '.join(hosts)} too, from where no answer comes: bring that back, or remove"

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from ringipam.core.members.pledges import Pledges
+from ringipam.core.space.routed import may_keep
 from ringipam.features.by_routes.rules import Records
-from ringipam.features.by_routes.tickets import may_keep
 from sim.mutants.mutant import Edit, caught_by_tests, one_user
 
 MUTANTS = (

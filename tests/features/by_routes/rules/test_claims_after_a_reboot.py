@@ -14,12 +14,12 @@ from ringipam.errors import InUseError, StoreError
 from ringipam.features.by_routes.holdings import recorded_again
 from ringipam.features.by_routes.requests import RecordLease
 from ringipam.features.by_routes.table import route_to
-from ringipam.features.by_routes.tickets import new_ticket
 from ringipam.kernel.netlink import Netlink
 from ringipam.kernel.routes import put_route
 from ringipam.model.address import parse_address, parse_cidr
 from ringipam.model.lease import OUTRUN, TICKET
 from ringipam.model.plan import Group
+from ringipam.model.tickets import new_ticket
 from ringipam.server.questions import leases_of
 
 pytestmark = pytest.mark.root

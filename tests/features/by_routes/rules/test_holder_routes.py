@@ -27,7 +27,6 @@ from ringipam.core.wire.gossip import DocumentVersion
 from ringipam.errors import InUseError, NoSpaceError, RequestError, RingIpamError, StoreError
 from ringipam.features.by_routes.holdings import Holdings
 from ringipam.features.by_routes.host import ByRoutesAsker
-from ringipam.features.by_routes.tickets import Ticket, new_ticket, read_record, read_ticket
 from ringipam.kernel.netlink import Netlink
 from ringipam.kernel.routes import PROTOCOL, Route, put_route, routes
 from ringipam.model.address import Cidr, parse_address, parse_cidr
@@ -35,6 +34,7 @@ from ringipam.model.attachment import ASKED_FOR, BOOT
 from ringipam.model.config import parse_init
 from ringipam.model.lease import TICKET, VIA, Lease
 from ringipam.model.plan import Group, Plan, Pool
+from ringipam.model.tickets import Ticket, new_ticket, read_record, read_ticket
 from ringipam.server.questions import leases_of
 from sim.cluster import World
 

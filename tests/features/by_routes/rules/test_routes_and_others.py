@@ -30,10 +30,10 @@ from ringipam.api.request import Answer, Verb
 from ringipam.api.views import ShowStatus
 from ringipam.errors import InUseError, NoSpaceError, RingIpamError, StoreError
 from ringipam.features.by_routes.requests import LeaseChecked, RecordLease
-from ringipam.features.by_routes.tickets import new_ticket
 from ringipam.model.address import Cidr, parse_address, parse_cidr
 from ringipam.model.lease import TICKET, VIA
 from ringipam.model.plan import Group, Plan, Pool
+from ringipam.model.tickets import new_ticket
 from sim.cluster import World
 
 ADDRESS = parse_address("10.60.0.9")

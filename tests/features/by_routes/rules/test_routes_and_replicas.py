@@ -22,7 +22,7 @@ from test_replicas import leases_on, world_of
 
 from ringipam.api.leases import Allocate, ClaimAddress, Leased, Reconcile, Release
 from ringipam.errors import NotReadyError
-from ringipam.features.by_routes.tickets import read_record
+from ringipam.model.tickets import read_record
 
 
 @pytest.mark.root

@@ -15,10 +15,10 @@ from ringipam.api.leases import Allocate, ClaimAddress, Release
 from ringipam.core.space.needs import OWN
 from ringipam.errors import InUseError
 from ringipam.features.by_routes.requests import RecordLease
-from ringipam.features.by_routes.tickets import new_ticket
 from ringipam.model.address import IPV4, parse_address, parse_cidr
 from ringipam.model.lease import NAMED, TICKET, VIA
 from ringipam.model.plan import Group, Plan, Pool
+from ringipam.model.tickets import new_ticket
 from sim.cluster import World
 
 pytestmark = pytest.mark.feature("virtual")

@@ -11,10 +11,10 @@ from ringipam.api.leases import Allocate, ClaimAddress
 from ringipam.api.views import Why
 from ringipam.errors import InUseError
 from ringipam.features.by_routes.table import route_to
-from ringipam.features.by_routes.tickets import new_ticket
 from ringipam.kernel.netlink import Netlink
 from ringipam.kernel.routes import put_route, routes
 from ringipam.model.address import address_text, parse_address, parse_cidr
+from ringipam.model.tickets import new_ticket
 
 pytestmark = pytest.mark.root
 

@@ -5,8 +5,9 @@ from __future__ import annotations
 from hypothesis import given
 from hypothesis import strategies as st
 
-from ringipam.features.by_routes.tickets import encoded, may_keep, new_ticket, read_ticket
+from ringipam.core.space.routed import Seen, has_won, may_keep
 from ringipam.model.address import IPV4, parse_address
+from ringipam.model.tickets import encoded, new_ticket, read_ticket
 
 DELAY_MAX = 100
 """A route takes at most this long to another host, and each host waits for twice as long."""
@@ -64,3 +65,13 @@ def test_the_ticket_of_an_ipv4_address_is_its_own() -> None:
 def test_an_address_that_leads_to_a_host_without_tickets_is_given_up() -> None:
     assert may_keep(5, (), is_elsewhere=False)
     assert not may_keep(5, (), is_elsewhere=True)
+
+
+def test_a_candidate_needs_its_ticket_and_no_route_that_leads_to_somebody_else() -> None:
+    alone = Seen({5}, is_elsewhere=False, is_foreign=False, leads_to_holder=False)
+
+    assert has_won(5, alone)
+    assert not has_won(5, alone._replace(numbers=()))
+    for routed in alone._replace(is_elsewhere=True), alone._replace(is_foreign=True):
+        assert not has_won(5, routed)
+        assert has_won(5, routed._replace(leads_to_holder=True))

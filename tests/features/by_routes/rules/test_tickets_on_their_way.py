@@ -25,10 +25,10 @@ from ringipam.api.leases import ClaimAddress, Release
 from ringipam.errors import InUseError
 from ringipam.features.by_routes.holdings import Holdings
 from ringipam.features.by_routes.host import ByRoutesAsker
-from ringipam.features.by_routes.tickets import new_ticket, read_ticket
 from ringipam.kernel.netlink import Netlink
 from ringipam.kernel.routes import Route, delete_route, put_route, routes
 from ringipam.model.address import Cidr, parse_address
+from ringipam.model.tickets import new_ticket, read_ticket
 
 pytestmark = pytest.mark.root
 

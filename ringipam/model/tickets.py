@@ -1,13 +1,12 @@
-"""Decides which host has an address that hosts share by routes alone (docs/edge.md).
+"""The tickets by which hosts share addresses through routes alone (docs/edge.md).
 
 For each address, a host publishes a route to it, and a *ticket*: an IPv6 route that encodes the address and a number.
 Routing daemons carry both to all hosts. They pass on only one route to the same address, but every ticket, as no two
-are equal. So each host sees all tickets, and all decide alike.
+are equal. So each host sees all tickets, and all decide alike (core/space/routed.py).
 """
 
 from __future__ import annotations
 
-from collections.abc import Collection
 from hashlib import blake2b
 from typing import NamedTuple
 
@@ -77,13 +76,3 @@ def read_record(address: int, text: str) -> Record:
     """Return what the lease of an address says of its ticket."""
     number, boot, settle_s = text.split(" ")
     return Record(Ticket(encoded(address), int(number, 16)), boot, float(settle_s))
-
-
-def may_keep(own: int, others: Collection[int], is_elsewhere: bool) -> bool:
-    """Whether a host may keep an address after it has waited for the routes of others.
-
-    The wait is at least twice the time that a route takes to the other hosts. So of two hosts that did not see each
-    other's ticket when they chose the address, both see both tickets now. `is_elsewhere` says that a route leads to the
-    address on another host. Without a ticket, that host does not take part in this.
-    """
-    return own < min(others) if others else not is_elsewhere

@@ -1,0 +1,134 @@
+"""Says who has an address that is unique by routes, and when its routes may go, which frees it (use.py).
+
+No ring owns such an address. The daemon reads routes and tickets from the kernel, and asks here at each step:
+
+    unused ── may_choose ──▶ candidate ── has_won ──▶ held ── release, or leftovers ──▶ unused
+
+Its lease then has to pass the rules for all holders (holders.py).
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping
+from typing import NamedTuple
+
+from ringipam.errors import InUseError, NotReadyError
+from ringipam.model.address import TICKETS, address_text
+from ringipam.model.lease import Lease
+from ringipam.model.tickets import Ticket, encoded, read_ticket
+
+LOST = (
+    "this host has lost its lease, but keeps its route. What has the address here needs no claim until this host"
+    " restarts; `ringipam status` says how to free it"
+)
+
+
+class Seen(NamedTuple):
+    """What the kernel says of an address after the wait."""
+
+    numbers: Collection[int]
+    """Those of all its tickets."""
+    is_elsewhere: bool
+    """A route leads to just this address on another host."""
+    is_foreign: bool
+    """A route leads to its part of the subnet."""
+    leads_to_holder: bool
+    """The holder is running, and all these routes lead to it."""
+
+
+def may_choose(address: int, held: Collection[int], published: Collection[int], virtual: Collection[int] = ()) -> bool:
+    """Whether this host may ask for an address to which no route leads. `held` and `published` are encoded."""
+    return not (address in virtual or encoded(address) in held or encoded(address) in published)
+
+
+def against_claim(address: int, *, group: str = "", is_lost: bool = False) -> InUseError:
+    """The error for a claim of an address that this host may not choose."""
+    if group:
+        return InUseError(f"{address_text(address)} is an address of the group {group}")
+    return InUseError(f"{address_text(address)} is in use: {LOST if is_lost else 'a route leads to it'}")
+
+
+def is_taken_without_ticket(own: int, arrived: set[int | None]) -> bool:
+    """Whether a route (None) has arrived during the wait, and no other ticket.
+
+    That counts even if the route is gone again: its routing daemon may have withdrawn it, as it prefers ours.
+    """
+    return arrived - {own} == {None}
+
+
+def has_won(own: int, seen: Seen) -> bool:
+    """Whether a candidate gets its address. If somebody has deleted its ticket, other hosts may have chosen that."""
+    if own not in seen.numbers or (seen.is_foreign and not seen.leads_to_holder):
+        return False
+    return may_keep(own, {*seen.numbers} - {own}, seen.is_elsewhere and not seen.leads_to_holder)
+
+
+def may_keep(own: int, others: Collection[int], is_elsewhere: bool) -> bool:
+    """Whether a host may keep an address after it has waited for the routes of others.
+
+    The wait is at least twice the time that a route takes to the other hosts. So of two hosts that did not see each
+    other's ticket when they chose the address, both see both tickets now. `is_elsewhere` says that a route leads to the
+    address on another host. Without a ticket, that host does not take part in this.
+    """
+    return own < min(others) if others else not is_elsewhere
+
+
+def against_repeat(lease: Lease, own: Ticket, numbers: Collection[int]) -> NotReadyError | None:
+    """Why a holder does not get its address again. Its lease may have been released, and come back from a replica."""
+    if all(Ticket(own.address, number).held == own for number in numbers):
+        return None
+    return NotReadyError(
+        f"{lease.id} has {lease.address}, which another host or container has taken too: release it here to get"
+        " another address, or see `ringipam status` on the hosts"
+    )
+
+
+def check_not_lost(lease: Lease, *, is_in_range: bool) -> None:
+    """Raise an error if another host has got the address of a claim. In a range, a refused claim is a conflict."""
+    if lease.is_outrun:
+        raise InUseError(was_outrun(lease.at, lease.id))
+    if lease.also_on and not is_in_range:
+        raise InUseError(was_refused(lease))
+
+
+def leftovers(
+    there: Collection[int],
+    held: Mapping[int, Ticket],
+    returning: Collection[int],
+    ended: Collection[Ticket],
+    *,
+    may_learn: bool,
+) -> tuple[list[int], list[int]]:
+    """Return the routes to delete, which a crash or a failed withdrawal has left, and the unexplained addresses.
+
+    `there` are the routes of this host. Each leftover address has a ticket, which is deleted last. With `may_learn`,
+    further leases can become known.
+    """
+    addresses = {encoded(at): at for at in there if at not in TICKETS.range}
+    own = {ticket.route for ticket in held.values()}
+    replaced = held.keys() | set(map(encoded, returning))
+    unused, unexplained = [], []
+    for left in filter(None, (read_ticket(at) for at in there if at not in own)):
+        has_won = left != left.held and left.held.route in there
+        address = None if has_won or left.address in held else addresses.get(left.address)
+        if left.held not in ended and left.address not in replaced:
+            if may_learn:
+                continue
+            if address is not None and left == left.held:
+                unexplained.append(address)
+                continue
+        unused += [left.route] if address is None else [address, left.route]
+    return unused, unexplained
+
+
+def was_outrun(address: int, holder: str) -> str:
+    return (
+        f"{address_text(address)} of {holder} was taken while this host was off, and {holder} must not use it: see"
+        f" `ringipam why {address_text(address)}`. Free it there, or give {holder} another address and release this one"
+        ". Once a range contains it, it stays refused until you release it here too"
+    )
+
+
+def was_refused(claim: Lease) -> str:
+    hosts = ", ".join(claim.also_on.split())
+    return f"a repeated claim of {claim.id} is refused, as {claim.address} is in use on {hosts} too"
