@@ -103,6 +103,10 @@ class Driver:
     def in_conflict(self) -> int:
         return self._peer.state.possession.in_conflict.size
 
+    @property
+    def has_former_server(self) -> bool:
+        return self._peer.state.shared.has_former_server
+
     def handle(self, event: Event) -> None:
         """Pass an event to the peer. Raises PeerError if the peer rejects a message."""
         self._step(event)

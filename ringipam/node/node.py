@@ -149,6 +149,11 @@ class Node(DualStack):
         """How many addresses are in conflict. The number may not be on disk yet, so users must not see it."""
         return self._backend.in_conflict if isinstance(self._backend, Driver) else 0
 
+    @property
+    def has_former_server(self) -> bool:
+        """Whether the members wait for the end of a DHCP server that a former peer of this host had."""
+        return isinstance(self._backend, Driver) and self._backend.has_former_server
+
     async def perform(self, kind: type[Verb], /, **arguments: Any) -> Any:
         return kind.result(await kind.operation.parse(arguments).send(self.ask))
 

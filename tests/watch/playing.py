@@ -106,8 +106,8 @@ class FakeEngine:
             return 200, json.dumps(listed).encode()
         if self.holding is not None:
             await self.holding.wait()
-        container = path.split("/")[2]
-        if container not in self.states:
+        container = next((one for one in self.states if one.startswith(path.split("/")[2])), None)
+        if container is None:
             return 404, b'{"message":"No such container"}'
         return 200, json.dumps({"Id": container, "State": {"Status": self.states[container]}}).encode()
 

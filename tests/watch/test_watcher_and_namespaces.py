@@ -57,18 +57,20 @@ def put_into_a_process(book: FakeNode, processes: Path) -> None:
     shown.write_text("".join(f"     |-- {one.address}\n        /32 host LOCAL\n" for one in book.leases.values()))
 
 
+@pytest.mark.parametrize("holder", [C, C[:12]])
 async def test_without_events_a_stopped_container_is_refused_the_address_that_its_sidecar_has(
-    clock: MockClock, engine: FakeEngine, book: FakeNode, processes: Path
+    clock: MockClock, engine: FakeEngine, book: FakeNode, processes: Path, holder: str
 ) -> None:
     engine.instead["/events"] = (200, b"")
     async with watching(book, engine) as watcher:
-        await started(engine, watcher)
+        engine.states[C] = "running"
+        await allocate(watcher, holder)
         put_into_a_process(book, processes)
-        await allocate(watcher, C)  # it is running
+        await allocate(watcher, holder)  # it is running
         engine.states[C] = "exited"
 
         with pytest.raises(InUseError, match="stop its sidecars"):
-            await allocate(watcher, C)
+            await allocate(watcher, holder)
 
 
 async def test_while_an_engine_is_down_only_its_own_containers_are_refused_an_address_in_use(
@@ -101,3 +103,13 @@ async def test_a_claim_that_is_refused_for_a_sidecar_does_not_reach_the_node(
             await watcher.ask(claim)
 
     assert claim not in [call.args[0] for call in asked.call_args_list]
+
+
+async def test_a_socket_that_cannot_be_looked_at_fails_no_request(
+    clock: MockClock, book: FakeNode, tmp_path: Path
+) -> None:
+    async with open_watcher(book, [tmp_path / ("x" * 300)], tmp_path) as watcher:
+        await allocate(watcher, C)
+        await allocate(watcher, C)
+
+    assert held(book) == {C}

@@ -277,6 +277,7 @@ class Rejoins(Part):
             self.effects.change(PutMeta("returns to", self.possession.cluster))
             self.history.accounted.update((self.me, *self.history.former))
             self.history.store_accounted()
+            self.shared.store_had_dhcp()
             if self.history.sought:
                 self.history.store_sought()
 

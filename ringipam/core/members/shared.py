@@ -245,6 +245,10 @@ class SharedDocuments:
         served = self.pools.with_dhcp()
         self.pools.set(self.plan.pool, self.group_at)
         if served - self.pools.with_dhcp():
+            self.store_had_dhcp()
+
+    def store_had_dhcp(self) -> None:
+        if self.pools.had_dhcp:
             self._effects.change(PutMeta(HAD_DHCP, json.encode(list(self.pools.had_dhcp)).decode()))
 
     def pass_server_on(self, successor: str) -> None:

@@ -221,10 +221,8 @@ class ByRoutesAsker:
         """Publish an address, wait for the routes of others, and store the lease if this host may keep it."""
         if isinstance(verb, ClaimAddress) and (group := self._virtual.get(verb.address)):
             raise against_claim(verb.address, group=group)
-        tries, due_s = 0, since_s + verb.timeout_ms / 1000
-        if verb.settle_ms:  # the caller has left time for further tries, but does not know that a pool waits longer
-            due_s += TRIES_PER_REQUEST * (source.settle_s - verb.settle_ms / 1000)
-        while not tries or trio.current_time() < due_s:
+        tries = 0
+        while not tries or trio.current_time() < since_s + await self._timeout_s(verb, source):
             tries += 1
             address = self._pick(verb, source)
             if address is None:
@@ -251,6 +249,12 @@ class ByRoutesAsker:
                     raise
                 source = source._replace(parts=difference(source.parts, only))
         raise RequestTimeoutError(f"{tries} addresses of {source.subnet} were taken by other hosts at the same moment")
+
+    async def _timeout_s(self, verb: Single, source: Scope) -> float:
+        """The caller has left time for further tries, but does not know that a pool waits longer."""
+        now = await self._source(verb) or source  # the plan may be new
+        longer_s = now.settle_s - verb.settle_ms / 1000 if verb.settle_ms else 0
+        return verb.timeout_ms / 1000 + TRIES_PER_REQUEST * longer_s
 
     def _pick(self, verb: Single, source: Scope) -> int | None:
         """A route to a container that has the address already, such as the one of `ptp`, is no other user."""

@@ -73,14 +73,20 @@ class DhcpKeeper:
 
     async def run(self) -> None:
         """Keep the entries until cancelled. Without a server, only end what was left."""
-        if not (self._server or self._note.exists() or self._own.is_dir()):  # the note is lost with the data
-            return
+        if self._server or self._note.exists() or self._own.is_dir():  # the note is lost with the data
+            await self._keep_and_stop()
+        while True:  # a disk from before this host had a server learns of that only from the members
+            await trio.sleep(LOOK_S)
+            if self._host.node.has_former_server:
+                await self._keep_and_stop()
+
+    async def _keep_and_stop(self) -> None:
         try:
             await self._keep()
         finally:
             await self._stop()
-            for relay in self._relays.values():
-                relay.close()
+            while self._relays:
+                self._relays.popitem()[1].close()
 
     async def _keep(self) -> None:
         done, problems, has_begun, look_s = 0, dict[int, str](), False, 0.0

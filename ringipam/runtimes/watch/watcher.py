@@ -20,6 +20,7 @@ import time
 from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager, suppress
 from itertools import chain, repeat
+from os.path import exists
 from pathlib import Path
 from typing import NoReturn
 
@@ -166,7 +167,7 @@ class _Watch:
     def _may_have_ended(self, holder: str) -> bool:
         if self._has_list and self._has_events:
             return self._present.get(holder) in self._ended
-        return HOLDER.fullmatch(holder) is not None and (self._engine.path.is_socket() or self._has_shown(holder))
+        return HOLDER.fullmatch(holder) is not None and (exists(self._engine.path) or self._has_shown(holder))
 
     def _has_shown(self, holder: str) -> bool:
         return holder in self._present or self._sightings.has(self._engine.path, holder)

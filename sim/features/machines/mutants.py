@@ -189,4 +189,23 @@ TESTED = (
         "A server begins although a host that was cut off a moment ago has not heard of it.",
         Edit(Notice.publish, "set(new) if self.members.others() else set()", "set()"),
     ),
+    caught_by_tests(
+        "S30",
+        "server-ends-with-its-peer",
+        "After a rejoin, nobody asks a server that still offers its former entries.",
+        Edit(Rejoins._begin_anew, "self.shared.pass_server_on(successor)", "pass"),
+    ),
+    caught_by_tests(
+        "S30",
+        "server-goes-on-in-another-ring",
+        "After a rejoin, a server offers addresses before all members know of it.",
+        Edit(Dhcp._wanted, " or self.shared.has_former_server", ""),
+        Edit(Dhcp._publish, "if self.shared.has_former_server:", "if False:"),
+    ),
+    caught_by_tests(
+        "S38",
+        "former-pools-are-forgotten",
+        "After a restart, the address of a machine whose pool has lost DHCP is free at once.",
+        Edit(SharedDocuments.store_had_dhcp, "if self.pools.had_dhcp:", "if False:"),
+    ),
 )

@@ -29,7 +29,7 @@ def test_it_waits_as_long_as_the_pool_says() -> None:
         assert world.run_until(lambda: host.peer.state.use.is_learning, 5_000)
         async with daemon(world, "h2") as asker, trio.open_nursery() as nursery:
             nursery.start_soon(pass_time, world, 60)
-            await asker.ask(Allocate("c", POOL.subnet, 60_000, settle_ms=1_000))
+            await asker.ask(Allocate("c", POOL.subnet, 60_000, settle_ms=1))
             assert trio.current_time() >= POOL.settle
 
     in_own_network(play)

@@ -52,12 +52,16 @@ def test_s30_the_other_ring_releases_no_machine_before_a_server_that_hangs_has_e
     assert answer(world, "h1", Release("machine:m1")).leases
 
 
-def test_a_server_begins_again_in_the_other_ring() -> None:
+def test_s30_a_server_begins_in_the_other_ring_only_once_all_its_members_know() -> None:
     servers = served_by_h4()
     answer(servers.world, "h1", WITH_DHCP)
-
+    servers.world.crash("h3")
     give_up(servers.world)
     answer(servers.world, "h1", PutMachine("m1", MAC))
+    servers.world.run_for(30_000)
+    assert servers.offers["h4"] == {}
+
+    servers.world.restart("h3")
     servers.world.run_for(30_000)
 
     assert servers.offers["h4"] == {ADDRESS: MAC}
