@@ -457,9 +457,12 @@ class Confirmations(Part):
             return NotReadyError(f"{task.title}: no host serves {where} by DHCP: launch one with --dhcp own")
         silent = [self.members.title(peer) for peer in self._members() if peer not in {*task.confirmed, *task.refused}]
         reasons = [f"{self.members.title(peer)} {reason}" for peer, reason in task.refused.items()]
+        if not (reasons or silent):  # a server is asked also if it is on this host, or on one that is leaving
+            servers = (peer for peer in self._servers.of(task.change.lease) if peer not in task.confirmed)
+            silent = [f"the DHCP server of {name_of(peer)}" for peer in servers]
         if silent:
             reasons.append(f"{', '.join(silent)} did not answer")
-        return NotReadyError(f"{task.title}: {'; '.join(reasons)}. Repeat the request")
+        return NotReadyError(f"{task.title}: {'; '.join(reasons) or 'time ran out'}. Repeat the request")
 
 
 def _hash(peers: Sequence[str]) -> bytes:

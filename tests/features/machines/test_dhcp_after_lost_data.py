@@ -41,6 +41,33 @@ def test_it_ends_although_the_next_daemon_has_no_data(tmp_path: Path, lacks: str
         until("nothing is offered", lambda: not nic.boot(), 10)
 
 
+def test_a_disk_from_before_a_host_had_a_server_does_not_keep_machines_from_being_removed(tmp_path: Path) -> None:
+    with Lab(tmp_path, 2, POOL) as lab:
+        other, host = lab.hosts
+        serve(lab, [])
+        until("it has the plan", lambda: POOL in host.cli("export"))
+        old = host.view("status")["peer"]["uid"]
+        host.stop()
+        shutil.copytree(host.data, tmp_path / "old")
+        host.launch("--dhcp", "own", *lab.peers_of(host))
+        until("the other knows its server", lambda: other.view("machines")["servers"], 60)
+        machine(host, "add", "m1", "--mac", "02:00:5e:00:00:01")
+        address_of(host, "m1")
+        host.cli("claim", "copied-at-once", host.cli("allocate", "copied-at-once", "--pool", "metal").strip())
+        host.stop()
+        for directory in host.data, host.socket.with_suffix(".dhcp"):
+            shutil.rmtree(directory)
+        (tmp_path / "old").rename(host.data)
+
+        host.launch(*lab.peers_of(host))
+        until("it is a new peer", lambda: host.view("status")["peer"]["uid"] != old, 60)
+        removal = *RINGIPAM, "remove-peer", "--socket", str(host.socket), f"{host.name}.{old}", "--off", "--yes"
+        until("the old one is removed", lambda: subprocess.run(removal, check=False).returncode == 0, 60)
+
+        until("no server counts", lambda: not other.view("machines")["servers"], 30)
+        machine(other, "remove", "m1")
+
+
 def test_it_starts_anew_if_its_directory_is_deleted_while_the_daemon_is_running(tmp_path: Path) -> None:
     with Lab(tmp_path, 1, POOL) as lab:
         (host,) = lab.hosts

@@ -7,7 +7,6 @@ from test_holder_rings import give_up, two_rings
 
 from ringipam.api.cluster import Apply
 from ringipam.api.leases import ClaimAddress, Release
-from ringipam.errors import RingIpamError
 from ringipam.features.machines.requests import PutMachine
 from ringipam.model.plan import Plan, Pool
 from sim.features.machines.daemon import POOL, SPAN, Servers
@@ -40,7 +39,7 @@ def test_s30_the_other_ring_releases_no_machine_before_a_server_that_hangs_has_e
     world = servers.world
     servers.hang = True
     give_up(world)
-    assert isinstance(answer(world, "h1", Release("machine:m1")), RingIpamError)
+    assert "DHCP server" in answer(world, "h1", Release("machine:m1")).message
     assert servers.offers["h4"] == {ADDRESS: MAC}
 
     servers.hang = False
