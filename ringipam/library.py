@@ -5,8 +5,6 @@ from __future__ import annotations
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, asynccontextmanager
 
-import trio
-
 from ringipam import features
 from ringipam.host import open_network
 from ringipam.model.config import Config
@@ -27,18 +25,16 @@ async def open_node(
     cannot be used or belongs to another peer. At the end of the block, all decisions are made durable, and pending
     requests get NotReadyError.
     """
-    failure: BaseException | None = None
+    async with node.ungrouped(_looking_around(config, environment, log)) as running:
+        yield running
+
+
+@asynccontextmanager
+async def _looking_around(config: Config, environment: Environment, log: Log) -> AsyncIterator[node.Node]:
     async with node.open_node(config, environment, log, features.rules()) as running, AsyncExitStack() as stack:
         try:
             await stack.enter_async_context(open_network(running, only_looks=True))
         except* OSError:  # a sandbox may forbid netlink
             log.warning("%s", BLIND)
             running.warning_sources.append(lambda: [BLIND])
-        try:
-            yield running
-        except trio.Cancelled:
-            raise
-        except BaseException as error:
-            failure = error
-    if failure is not None:  # raised here, as a nursery would wrap it in a group
-        raise failure
+        yield running

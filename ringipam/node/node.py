@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import logging
 from collections.abc import AsyncIterator, Callable, Sequence
-from contextlib import asynccontextmanager, suppress
+from contextlib import AbstractAsyncContextManager, asynccontextmanager, suppress
 from itertools import count
 from typing import Any
 
@@ -55,7 +55,8 @@ async def open_node(
         credentials = await environment.in_thread(Credentials, config, environment.wall_s)
         listeners = await open_listeners(config.listen_on)
         try:
-            async with _running(Node(config, disk, listeners, credentials, environment, log, features), stored) as node:
+            node = Node(config, disk, listeners, credentials, environment, log, features)
+            async with ungrouped(_running(node, stored)):
                 yield node
         finally:
             for listener in listeners:
@@ -77,21 +78,29 @@ async def _identified(config: Config, disk: Disk, environment: Environment) -> S
 
 
 @asynccontextmanager
-async def _running(node: Node, stored: Stored) -> AsyncIterator[Node]:
+async def ungrouped(opened: AbstractAsyncContextManager[Node]) -> AsyncIterator[Node]:
+    """Raise an error of the block only once `opened` is closed, as its nurseries would wrap that in a group."""
     failure: BaseException | None = None
-    async with trio.open_nursery() as nursery:
-        await nursery.start(node.run, stored)
+    async with opened as node:
         try:
             yield node
         except trio.Cancelled:
             raise
         except BaseException as error:
             failure = error
+    if failure is not None:
+        raise failure
+
+
+@asynccontextmanager
+async def _running(node: Node, stored: Stored) -> AsyncIterator[Node]:
+    async with trio.open_nursery() as nursery:
+        await nursery.start(node.run, stored)
+        try:
+            yield node
         finally:
             await node.close()
             nursery.cancel_scope.cancel()
-    if failure is not None:  # raised here, as the nursery would wrap it in a group
-        raise failure
 
 
 class Node(DualStack):
