@@ -48,6 +48,8 @@ OLDER_THAN_S = 60.0
 OLDER_THAN_S_MAX = 366 * 86_400.0
 COPIES_MAX = 9
 ROUTES = ("direct", "export", "off")
+DHCP_NOTE = "dhcp-hostsdir"
+"""This file of the data directory names the directory in which the daemon has last written entries for dnsmasq."""
 DHCP_OWN = "own"
 LOG_FORMATS = ("text", "json")
 WATCHED = ("/var/run/docker.sock", "/run/podman/podman.sock")

@@ -123,7 +123,7 @@ def test_remove_peer_says_what_was_taken_over(run: Run, book: FakeNode) -> None:
     done = run("remove-peer", "host2", "host4.77c1", "--off", "--yes")
 
     assert (done.status, done.out) == (0, "removed host2, host4.77c1: 64 addresses taken over\n")
-    assert book.asked == [
+    assert [verb for verb in book.asked if isinstance(verb, RemovePeers)] == [
         RemovePeers(("host2", "host4.77c1"), 30_000, dry_run=True),
         RemovePeers(("host2", "host4.77c1"), 30_000, off=True),
     ]

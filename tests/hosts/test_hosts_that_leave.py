@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import json
+import shlex
 import signal
+import subprocess
 from collections.abc import Callable
 
 import pytest
-from lab import Lab, assert_no_address_twice, leases_of, rings_equal, until
+from lab import RINGIPAM, Lab, assert_no_address_twice, leases_of, rings_equal, until
 
 pytestmark = pytest.mark.root
 
@@ -74,3 +76,28 @@ def test_a_leaver_that_is_killed_half_way_goes_on_after_its_restart(make_lab: Ca
     for host in (h1, h3):
         assert host.allocate(f"{host.name}-after")
     assert assert_no_address_twice(lab.hosts) == 4
+
+
+def test_a_printer_that_was_claimed_on_a_host_is_named_when_that_leaves_or_is_removed(
+    make_lab: Callable[..., Lab],
+) -> None:
+    lab = make_lab(2)
+    h1, h2 = lab.hosts
+    lab.launch_all("--init", "consensus=2")
+    h2.allocate("container")
+    (plan := h2.directory / "plan").write_text('[pool.kept]\ncidr = "10.33.0.0/24"\nmanaged = false\n')
+    h2.cli("apply", str(plan), "--yes")
+    h2.cli("claim", "switch", "10.33.0.9/24")
+    h2.cli("claim", "printer", "10.34.0.9/24")
+    until("h1 has a copy", lambda: "1 of 2: h1" in h2.cli("status"))
+    assert "claim it on another host" in h2.fails("leave", "--yes")[1]
+    h2.stop()
+    until("h2 is missed", lambda: h1.alive() == 0, 30)
+
+    def advice(*options: str) -> str:
+        command = *RINGIPAM, "remove-peer", "--socket", str(h1.socket), "h2", *options
+        return subprocess.run(command, capture_output=True, text=True, check=True).stderr
+
+    assert "these claims end: printer (10.34.0.9). " in advice("--dry-run")
+    h1.cli(*shlex.split(advice("--off", "--yes").splitlines()[-1])[1:])
+    assert h1.cli("lookup", "printer").strip() == "10.34.0.9/24"

@@ -30,7 +30,7 @@ from ringipam.core.wire.members import Standing
 from ringipam.core.wire.rounds import LeaveConfirmed, LeaveNotice
 from ringipam.errors import FencedError, NotReadyError, PeerError, RequestError, RequestTimeoutError
 from ringipam.model.address import Range, address_text
-from ringipam.model.lease import ACTIVE, BLOCK, Lease, is_configured_spare, is_gateway_id, spare_pool
+from ringipam.model.lease import ACTIVE, BLOCK, STATIC, Lease, is_configured_spare, is_gateway_id, spare_pool
 
 SEGMENTS_MAX = 10_000
 GIFTS_MAX = 256
@@ -130,9 +130,11 @@ class Leaving(Part):
             spare = next((f". For a spare address, {step}" for step in map(instead_of_release, leases) if step), "")
             has_networks = any(lease.via and lease.class_ == BLOCK for lease in leases)
             networks = ". First remove Docker's networks: each keeps an address of its block" if has_networks else ""
+            has_claims = any(lease.class_ == STATIC and not lease.via for lease in leases)
+            claims = ". If a device goes on to use one, claim it on another host right afterwards" if has_claims else ""
             raise RequestError(
                 f"{len(leases)} leases are held here: {named}{more}; stop those containers and release them, or"
-                f" --drop-leases if they are gone already{networks}{spare}"
+                f" --drop-leases if they are gone already{claims}{networks}{spare}"
             )
 
     def _check_recovered(self) -> None:

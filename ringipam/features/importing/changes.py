@@ -10,6 +10,7 @@ from typing import Any, NamedTuple
 
 from sortedcontainers import SortedDict
 
+from ringipam.core.ring.intervals import difference
 from ringipam.errors import RequestError
 from ringipam.features.importing.found import Choices, Entry, Found, FoundGroup, Remark, Subnet, as_name
 from ringipam.features.importing.requests import Claim, KeptLease, NewMachine
@@ -196,9 +197,12 @@ class _Decision:
         issued = (one for one in self._cluster.leases if one.at not in listed and one.class_ in ISSUED)
         used = {cidr for lease in issued for cidr in candidates.of(lease.at)}
         for cidr, subnet in sorted(subnets.items(), key=lambda item: (item[0].size, item[0].start)):
-            if any(pool.range.covers(cidr.range) for pool in self._in_pools.of(cidr.start)):
-                continue
-            if why := self._against_pool(cidr, used):
+            if around := [self._pools[one] for one in self._in_pools.of(cidr.start) if one.range.covers(cidr.range)]:
+                name, pool = around[0]
+                if pool.subnet != cidr and difference([cidr.issuable], pool.never_issued):
+                    text = f"{cidr} becomes no pool, and the pool {name} issues it: if it is in use, exclude it there"
+                    self._changes.notes.append(Remark(subnet.place, text))
+            elif why := self._against_pool(cidr, used):
                 self._changes.notes.append(Remark(subnet.place, f"{cidr} becomes no pool: {why}"))
             else:
                 self._add_pool(subnet)

@@ -23,7 +23,7 @@ from ringipam.host.upkeep import answer_to, logger, running
 from ringipam.kernel.addresses import present_addresses
 from ringipam.kernel.links import link_name
 from ringipam.model.address import Cidr, address_text, enclosing, parse_address, to_address
-from ringipam.model.config import DHCP_OWN
+from ringipam.model.config import DHCP_NOTE, DHCP_OWN
 from ringipam.model.lease import network as network_of
 from ringipam.model.plan import DHCP_LEASE_S, Pool
 
@@ -57,7 +57,7 @@ class DhcpKeeper:
         self._hosts = Hosts(own if server in (None, DHCP_OWN) else Path(server))
         self._leases = own / ".leases"
         """The file with the leases of our own server."""
-        self._note = host.config.data_dir / "dhcp-hostsdir"
+        self._note = host.config.data_dir / DHCP_NOTE
         """Names the directory that was used last, so that its entries can be removed."""
         self._relays: dict[Cidr, Relay] = {}
         """One in each network of this host in which it can serve."""

@@ -29,7 +29,7 @@ from ringipam.kernel.addresses import SPARE, present_addresses
 from ringipam.kernel.netlink import Netlink
 from ringipam.kernel.routes import routes
 from ringipam.model.address import Cidr, address_text, parse_cidr
-from ringipam.model.config import DATABASE, SYSTEM_DATA, SYSTEM_SOCKET
+from ringipam.model.config import DATABASE, DHCP_NOTE, SYSTEM_DATA, SYSTEM_SOCKET
 from ringipam.terminal.arguments import require_yes
 from ringipam.terminal.output import print_answer
 from ringipam.terminal.progress import waits_for_daemon
@@ -115,6 +115,14 @@ def _what_stays(*, is_member: bool) -> Iterator[str]:
         spares = [address_text(one.interface.address) for one in present_addresses(netlink) if one.tag == SPARE]
     if spares:
         yield f"these spare addresses stay on their interfaces until you delete them or reboot: {', '.join(spares)}"
+    with suppress(FileNotFoundError):
+        entries = (SYSTEM_DATA / DHCP_NOTE).read_text(errors="replace").replace("\0", "")
+        ends_with_daemon = entries == str(SYSTEM_SOCKET.with_suffix(".dhcp")) and service.daemon_process() is not None
+        if entries and not ends_with_daemon:
+            yield (
+                f"a dnsmasq that reads {entries} goes on to offer the addresses of machines: before this host is"
+                " removed, stop it and delete the files ringipam-* there"
+            )
 
 
 def _has_routed_holders(managed: list[Cidr]) -> bool:

@@ -31,12 +31,12 @@ def test_a_lease_that_was_restored_here_cannot_have_been_released_elsewhere() ->
     assert look_at(daemon, []).doubts == {}
 
 
-def decided(file: Path, text: str, *leases: Lease) -> Changes:
+def decided(file: Path, text: str, *leases: Lease, **pools: dict) -> Changes:
     """What an import on h1 would do in a cluster with these leases."""
     file.write_text(text)
     daemon, choices, ranges = MagicMock(name="the daemon of h1"), Choices(MagicMock()), [{"range": "10.32.0.0/12"}]
     daemon.status.return_value = {"peer": {"name": "h1"}, "peers": {"alive": 0}, "ranges": ranges, "subnet": ""}
-    daemon.plan.return_value = {"plan": {}, "version": ""}
+    daemon.plan.return_value = {"plan": {"pool": pools}, "version": ""}
     daemon.perform.return_value = LeaseList(leases)
     return decide(read(str(file), None, choices), look_at(daemon, []), choices)
 
@@ -90,3 +90,12 @@ def test_the_containers_of_a_docker_network_have_a_label_for_reconcile(tmp_path:
     [step] = decided(tmp_path / "file", json.dumps([network | containers])).steps
 
     assert step.claim.labels == {"docker-network": "shop"}
+
+
+@pytest.mark.parametrize("keeps", [{}, {"managed": False}, {"exclude": ["10.32.0.16/29"]}])
+def test_a_subnet_whose_addresses_a_larger_pool_issues_is_named(tmp_path: Path, keeps: dict) -> None:
+    text = "Prefix,Description\n10.32.0.16/29,VPN clients"
+
+    changes = decided(tmp_path / "file", text, lan={"cidr": "10.32.0.0/24", **keeps})
+
+    assert ("the pool lan issues it" in str(changes.notes)) == (not keeps)

@@ -213,4 +213,7 @@ def test_uninstall_without_a_daemon_cannot_leave_and_names_what_stays(make: Make
 
     assert "--no-leave" in h1.refuses("uninstall")
     assert "--drop-leases" in h1.refuses("uninstall", "--no-leave", "--delete-data")
-    assert "198.51.100.7" in str(h1.json("uninstall", "--no-leave")["warnings"])
+    h1.shell("printf /srv/entries > /var/lib/ringipam/dhcp-hostsdir")
+    warnings = str(h1.json("uninstall", "--no-leave")["warnings"])
+    assert "198.51.100.7" in warnings
+    assert "a dnsmasq that reads /srv/entries" in warnings

@@ -26,6 +26,7 @@ TITLES = {
 NAME_TITLES = ("hostname", "dnsname", "fqdn", "name", "host", "devicename", "servername", "machine", "server", "device")
 """The first that a table has counts: for phpIPAM, a device is the switch."""
 NAME = re.compile(r"(?=.*[A-Za-z])[\w.-]+")
+MAY_BE_ADDRESS = re.compile(r"([0-9]{1,3}\.){3}|[0-9a-fA-F]{4}:")
 SAMPLED = 500
 NONE = "none"
 EMPTY = frozenset(("", "-", "--", "---", "–", "—", "n/a", "N/A"))
@@ -98,8 +99,13 @@ def recognise(titles: list[str], rows: Sequence[list[str]], place: str, choices:
             answer = choices.ask(f"{place}: which column has the {role}", f"--column {role}=COLUMN", answers)
             roles[role] = _named(columns, width, answer, place)
     used = {at for found in roles.values() for at in found}
-    columns.further = [at for at in range(width) if at not in used and contents["address"](values[at])]
+    columns.further = [at for at in range(width) if at not in used and _has_host(rows, at)]
     return columns
+
+
+def _has_host(rows: Sequence[list[str]], at: int) -> bool:
+    """Whether any cell of a column is an address. Few servers may have a second one, and several can share it."""
+    return any(map(_is_host, filter(MAY_BE_ADDRESS.match, {row[at] for row in rows if at < len(row)})))
 
 
 def _contents(*, has_titles: bool) -> dict[str, Callable[[list[str]], bool]]:
