@@ -106,6 +106,12 @@ class VirtualAddresses(Users):
         has_no_holder = self.has_no_holder(name, address)
         return not (self.use.must_search(address, address + 1) or self.use.stranger(address)) and has_no_holder
 
+    def search_anew(self, group: Group) -> None:
+        """The host of a group has changed. The former one may have answered: release 65d34e1 notes no first start."""
+        for address, *_ in group.placed:
+            if address in self.strangers.taken and self.ranges.of(address) is None:
+                self.strangers.want([address], urgent=True)
+
     def _note_searched(self, configured: frozenset[int]) -> None:
         """Tell all hosts which addresses outside the ranges a group had, so that they take them over at once."""
         for name, group in self.shared.plan.group.items():

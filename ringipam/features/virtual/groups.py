@@ -490,6 +490,7 @@ class Groups(Part):
             holder = self.me if self.has(name) else self._holder(name)
             if self.seen.get(name, ("", 0))[0] != holder:
                 self.seen[name] = holder, self.effects.now
+                self._virtual.search_anew(self._settings[name])
 
 
 def _support_ms(group: Group) -> int:

@@ -7,13 +7,16 @@ from typing import Any
 
 import pytest
 from solo import Solo, ip
-from test_addresses_of_strangers import NEAR, Network
+from test_addresses_of_strangers import NEAR, PRINTER, Network
+from test_weave_defects import B
 
 from ringipam.api.cluster import Apply
 from ringipam.api.leases import ClaimAddress
 from ringipam.core.space.strangers import AGAIN_MS, VALID_MS
+from ringipam.core.wire.gossip import Members
+from ringipam.core.wire.members import Health, Member, Serving
 from ringipam.errors import InUseError
-from ringipam.features.virtual.requests import KeepGroups
+from ringipam.features.virtual.requests import KeepGroups, ShowGroups
 from ringipam.model.address import parse_cidr
 from ringipam.model.plan import Group, Plan
 
@@ -83,3 +86,17 @@ def test_an_address_that_its_group_had_some_time_ago_is_searched_like_any_other(
     network.look()
 
     assert isinstance(network.answer(Apply(both)), InUseError)
+
+
+def test_the_answer_of_a_host_of_an_earlier_release_does_not_count_once_it_has_given_the_group_up() -> None:
+    network, address = Network(solo := Solo(), near=(parse_cidr("192.0.2.0/24"),)), ip("192.0.2.50")
+    network.answer(Apply(Plan(group={"web": Group(("192.0.2.50/24",), mode="available")})))
+    network.look({address: PRINTER})
+    solo.link(B)
+
+    for version, holds in enumerate([("web",), ()], 5):
+        network.strangers = {address} if holds else set()
+        solo.receive(B, Members((Member(B, "", version, Health.ALIVE, (), serving=Serving(holds)),), ()))
+        solo.answer(ShowGroups())
+        network.look()
+        assert bool(solo.peer.state.use.stranger(address)) == bool(holds)
