@@ -5,15 +5,16 @@ from __future__ import annotations
 from dataclasses import replace
 
 import pytest
+from holders import allocate_all, answer
 from solo import Solo
 
-from ringipam.api.cluster import AddRange, Prime
+from ringipam.api.cluster import AddRange, Prime, RemovePeers
 from ringipam.api.leases import Allocate, Leased
 from ringipam.api.views import ShowStatus
 from ringipam.core.wire.rounds import AskRemoval
 from ringipam.errors import NotReadyError, OutOfRangeError, RequestError
 from ringipam.model.address import parse_cidr, parse_range
-from ringipam.model.config import Config
+from ringipam.model.config import Config, parse_init
 from sim.cluster import World
 
 OTHER = "other.00000000bbbb"
@@ -86,3 +87,21 @@ def test_an_allocation_that_follows_at_once_on_a_new_range_waits_until_that_is_i
     world.run_for(1_000)
 
     assert isinstance(asked.answer, Leased), asked.answer
+
+
+def test_status_does_not_ask_for_a_witness_once_the_new_peer_owns_addresses() -> None:
+    world = World(hosts=2, init="consensus=2", address_range="10.0.0.0/28", copies=1, checked=False)
+    answer(world, "h1", Allocate("first", None, 10_000))
+    world.run_for(5_000)
+    host = world.hosts["h1"]
+    old = host.settings.peer
+    world.crash("h1")
+    world.lose_disk(host, parse_init("observer", host.settings.dial))
+    world.restart("h1")
+    world.run_for(20_000)
+    assert "second member" in answer(world, "h1", ShowStatus())["reason"]
+    allocate_all(world, "h2")
+
+    answer(world, "h1", RemovePeers((old,), 30_000, off=True))
+
+    assert "second member" not in answer(world, "h1", ShowStatus())["reason"]

@@ -101,6 +101,8 @@ class Obstacles:
     def _expected_answer(self, peer: str, wanted: Range) -> str:
         """What a reachable owner would answer, judging by its last refusal and the free space that it reported."""
         refusal = self._searches.refusals.get((peer, wanted))
+        if refusal is Denial.NO_WITNESS and self._state.me in self._state.possession.ring.owners():
+            refusal = None  # an owner needs no witness
         within = self._state.ranges.of(wanted.start)
         # A report covers the whole range, not a part of it. A refused prefetch does not mean that nothing is free.
         part_only = within is None or not wanted.covers(within.issuable)

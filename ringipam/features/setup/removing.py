@@ -142,9 +142,10 @@ def _release(leases: list[Lease]) -> None:
 def _leave(options: Namespace) -> None:
     waits_for_daemon(partial(Client, SYSTEM_SOCKET))
     with Client(SYSTEM_SOCKET) as daemon:
-        first = [lease for lease in daemon.leases() if lease.id == HOLDER]
-        with suppress(NotFoundError):
-            daemon.release(HOLDER)
+        leases = daemon.leases()
+        has_containers = any(lease.class_ == "container" and lease.id != HOLDER for lease in leases)
+        first = [] if has_containers else [one for one in leases if one.id == HOLDER]  # `leave` refuses, or drops all
+        _release(first)
         try:
             daemon.leave(options.drop_leases, options.timeout)
         except RingIpamError as error:

@@ -79,7 +79,9 @@ def test_a_first_host_a_second_one_on_a_terminal_and_back(make: Make) -> None:
     assert h2.shell("stat -c %U /etc/ringipam/password /var/lib/ringipam/ringipam.db") == "ringipam\nringipam\n"
 
     result(h2.start("allocate", "c1", "--json"))
+    before = result(h2.start("list", "--json"))
     assert "c1" in h2.refuses("uninstall")
+    assert result(h2.start("list", "--json")) == before
     assert h2.status()["leases"] == 2
     h2.shell("""printf '[pool.lan]\\ncidr = "10.70.0.0/24"\\nmanaged = false' > /mnt/plan""")
     h2.json("apply", "/mnt/plan")
