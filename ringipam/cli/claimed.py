@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import shlex
+import sys
 from collections.abc import Collection
 from contextlib import suppress
 
@@ -11,38 +12,49 @@ from msgspec import ValidationError, convert
 from ringipam.api.leases import Leases
 from ringipam.client.blocking import Client
 from ringipam.errors import RingIpamError
-from ringipam.model.lease import STATIC, Lease, is_nameless
+from ringipam.model.address import Range
+from ringipam.model.lease import EXPOSED, STATIC, Lease, is_nameless
 from ringipam.model.plan import Plan
 
 NAMED_MAX = 20
 
 
-def claimed_on(daemon: Client, peers: Collection[str]) -> list[Lease]:
-    """Return what copies know of the claims on these peers, apart from addresses that the plan keeps."""
+def warn_of_claims(daemon: Client, peers: Collection[str]) -> list[Lease]:
+    """Print and return what copies know of the claims on these peers, apart from addresses that the plan keeps."""
     hosts = {peer.rpartition(".")[0] for peer in peers}
-    with suppress(RingIpamError, ValidationError):  # advice must not prevent a removal
-        listed = daemon.perform(Leases, cluster=True, class_=STATIC).leases
-        if claimed := [lease for lease in listed if lease.host in hosts and not lease.via]:
-            # Only a host that has come back as a new peer knows which of its leases it has restored.
-            returned = {peer["name"] for peer in daemon.peers()["peers"] if peer["state"] == "alive"}
-            here = {lease.at for lease in daemon.perform(Leases, class_=STATIC).leases}
-            kept = [span for pool in convert(daemon.plan()["plan"], Plan).pool.values() for span in pool.never_issued]
-            ending = (lease for lease in claimed if lease.host not in returned and lease.at not in here)
-            return [lease for lease in ending if all(lease.at not in span for span in kept)]
+    claimed = [lease for lease in _claims(daemon, cluster=True) if lease.host in hosts]
+    if claimed:
+        here, kept = {lease.at for lease in _claims(daemon, cluster=False)}, _never_issued(daemon)
+        claimed = [lease for lease in claimed if lease.at not in here and all(lease.at not in span for span in kept)]
+    if claimed:
+        named = ", ".join(f"{lease.id} ({lease.address})" for lease in claimed[:NAMED_MAX])
+        more = f" and {len(claimed) - NAMED_MAX} more" if claimed[NAMED_MAX:] else ""
+        print(
+            f"these claims end, unless their host has restored them as a new peer: {named}{more}. If a device goes on"
+            " to use one, exclude it in the address plan",
+            file=sys.stderr,
+        )
+    return claimed
+
+
+def advise_claims(daemon: Client, claimed: list[Lease]) -> None:
+    """Print a command for each one that has ended, as the removal has deleted the copies."""
+    stay = {lease.lease for lease in _claims(daemon, cluster=True)} if claimed else set()
+    if ended := [lease for lease in claimed if lease.lease not in stay]:
+        print("claims have ended. Repeat those of devices that go on, before others get them in 30 s:", file=sys.stderr)
+    for lease in ended:
+        holder = "_" if is_nameless(lease) else shlex.quote(lease.id)
+        print(f"  ringipam claim {holder} {lease.interface}", file=sys.stderr)
+
+
+def _claims(daemon: Client, *, cluster: bool) -> list[Lease]:
+    with suppress(RingIpamError):  # advice must not prevent a removal
+        listed = daemon.perform(Leases, cluster=cluster, class_=STATIC).leases
+        return [lease for lease in listed if lease.class_ == STATIC and not lease.via and lease.id != EXPOSED]
     return []
 
 
-def warning_before(claimed: list[Lease]) -> str:
-    named = ", ".join(f"{lease.id} ({lease.address})" for lease in claimed[:NAMED_MAX])
-    more = f" and {len(claimed) - NAMED_MAX} more" if claimed[NAMED_MAX:] else ""
-    return f"these claims end: {named}{more}. If a device goes on to use one, first exclude it in the address plan"
-
-
-def advice_after(claimed: list[Lease]) -> str:
-    """It names all of them, as the removal has deleted the copies."""
-    commands = (
-        shlex.join(["ringipam", "claim", "_" if is_nameless(one) else one.id, one.interface]) for one in claimed
-    )
-    return "\n  ".join(
-        ["claims have ended. Repeat those of devices that go on, before others get them in 30 s:", *commands]
-    )
+def _never_issued(daemon: Client) -> list[Range]:
+    with suppress(RingIpamError, ValidationError):  # the daemon may be of another release
+        return [span for pool in convert(daemon.plan()["plan"], Plan).pool.values() for span in pool.never_issued]
+    return []

@@ -6,7 +6,8 @@ import sys
 from argparse import Namespace
 from typing import Any
 
-from ringipam.cli.claimed import advice_after, claimed_on, warning_before
+from ringipam.cli.claimed import advise_claims, warn_of_claims
+from ringipam.errors import RequestError
 from ringipam.model.address import parse_range
 from ringipam.model.lease import age_text
 from ringipam.terminal.arguments import (
@@ -98,9 +99,9 @@ def _remove(options: Namespace) -> None:
     if not options.dry_run:
         require_yes(options, f"remove {', '.join(options.peers)}")
     plan = daemon.remove_peers(*options.peers, force=options.force, dry_run=True)
-    claimed = claimed_on(daemon, plan["would_remove"])
-    if claimed and (options.dry_run or not options.yes):
-        print(warning_before(claimed), file=sys.stderr)
+    if "hosts" not in plan:
+        raise RequestError("the daemon is still of the first release: use its own command, or restart it to upgrade it")
+    claimed = warn_of_claims(daemon, plan["would_remove"])
     if options.dry_run:
         print_answer(options, plan, _planned(plan))
         return
@@ -114,8 +115,7 @@ def _remove(options: Namespace) -> None:
         question += " If not, or if a host that does not answer got space from there, addresses will be used twice."
     confirm(options, f"{question} Continue")
     done = daemon.remove_peers(*options.peers, off=off, force=options.force, timeout=options.timeout)
-    if claimed:
-        print(advice_after(claimed), file=sys.stderr)
+    advise_claims(daemon, claimed)
     if options.json:
         print_json(done)
         return

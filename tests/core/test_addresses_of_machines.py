@@ -6,7 +6,7 @@ import pytest
 from holders import answer, apply, leased
 from solo import ip
 
-from ringipam.api.cluster import RemovePeers
+from ringipam.api.cluster import Leave, Rejoin, RemovePeers
 from ringipam.api.host import CheckGateway, GatewayAllowed
 from ringipam.api.leases import Allocate, ClaimAddress, Leased, Release
 from ringipam.core.members.shared import HAD_DHCP
@@ -83,6 +83,18 @@ def test_nor_does_a_host_that_has_started_after_the_pool_was_removed(knows: bool
     assert isinstance(answer(world, "h3", CheckGateway(lease.at)), InUseError)
     world.run_for(OFFERED_MS)
     assert isinstance(answer(world, "h3", CheckGateway(lease.at)), GatewayAllowed)
+
+
+def test_a_host_that_rejoins_remembers_which_pools_had_dhcp() -> None:
+    world = begin(1).world
+    apply(world, "h1")
+    world.run_for(5_000)
+
+    assert isinstance(answer(world, "h3", Leave(20_000)), dict)
+    assert isinstance(answer(world, "h3", Rejoin()), dict)
+    world.run_for(5_000)
+
+    assert SPAN.start in world.hosts["h3"].peer.state.pools.had_dhcp
 
 
 def test_it_rests_anew_after_a_restart() -> None:

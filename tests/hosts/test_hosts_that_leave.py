@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import shlex
+import shutil
 import signal
 import subprocess
 from collections.abc import Callable
@@ -78,8 +79,9 @@ def test_a_leaver_that_is_killed_half_way_goes_on_after_its_restart(make_lab: Ca
     assert assert_no_address_twice(lab.hosts) == 4
 
 
+@pytest.mark.parametrize("is_reinstalled", [False, True])
 def test_a_printer_that_was_claimed_on_a_host_is_named_when_that_leaves_or_is_removed(
-    make_lab: Callable[..., Lab],
+    make_lab: Callable[..., Lab], is_reinstalled: bool
 ) -> None:
     lab = make_lab(2)
     h1, h2 = lab.hosts
@@ -91,13 +93,18 @@ def test_a_printer_that_was_claimed_on_a_host_is_named_when_that_leaves_or_is_re
     h2.cli("claim", "printer", "10.34.0.9/24")
     until("h1 has a copy", lambda: "1 of 2: h1" in h2.cli("status"))
     assert "claim it on another host" in h2.fails("leave", "--yes")[1]
+    old = h2.peer
     h2.stop()
     until("h2 is missed", lambda: h1.alive() == 0, 30)
+    if is_reinstalled:
+        shutil.rmtree(h2.data)
+        h2.launch("--copies", "0", "--init", "observer", h1.endpoint)  # it restores nothing, as after a reboot
+        until("h2 is back", lambda: h1.alive() == 1, 30)
 
     def advice(*options: str) -> str:
-        command = *RINGIPAM, "remove-peer", "--socket", str(h1.socket), "h2", *options
+        command = *RINGIPAM, "remove-peer", "--socket", str(h1.socket), old, *options
         return subprocess.run(command, capture_output=True, text=True, check=True).stderr
 
-    assert "these claims end: printer (10.34.0.9). " in advice("--dry-run")
+    assert "new peer: printer (10.34.0.9). " in advice("--dry-run")
     h1.cli(*shlex.split(advice("--off", "--yes").splitlines()[-1])[1:])
     assert h1.cli("lookup", "printer").strip() == "10.34.0.9/24"

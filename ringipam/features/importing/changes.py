@@ -187,7 +187,7 @@ class _Decision:
 
     def _add_pools(self, entries: Sequence[Entry]) -> None:
         """Make an unmanaged pool of each subnet that nothing else uses, so that its devices outlive this host."""
-        subnets = self._declared()
+        subnets = dict(declared := self._declared())
         for entry in entries:
             cidr = enclosing(entry.address, entry.prefix_len or 0)
             lease = self._leases.get(entry.address)
@@ -199,7 +199,7 @@ class _Decision:
         for cidr, subnet in sorted(subnets.items(), key=lambda item: (item[0].size, item[0].start)):
             if around := [self._pools[one] for one in self._in_pools.of(cidr.start) if one.range.covers(cidr.range)]:
                 name, pool = around[0]
-                if pool.subnet != cidr and difference([cidr.issuable], pool.never_issued):
+                if cidr in declared and pool.subnet != cidr and difference([cidr.issuable], pool.never_issued):
                     text = f"{cidr} becomes no pool, and the pool {name} issues it: if it is in use, exclude it there"
                     self._changes.notes.append(Remark(subnet.place, text))
             elif why := self._against_pool(cidr, used):

@@ -297,8 +297,8 @@ def test_what_cannot_be_taken_over_is_listed_with_line_and_reason(
     ("text", "note"),
     [
         ("name,ip,iLO\na,10.41.0.5/24,10.41.1.5\n", "again with --column address=iLO"),
-        ("name,ip,iLO\na,10.41.0.5/24,10.41.1.5\nb,10.41.0.6/24,none\n", "again with --column address=iLO"),
-        ("name,ip,VIP\na,10.41.0.5/24,10.41.1.5\nb,10.41.0.6/24,10.41.1.5\n", "again with --column address=VIP"),
+        ("name,ip,iLO\na,10.41.0.5/24,10.41.1.5\nb,10.41.0.6/24,none\n", "iLO is left out, such as '10.41.1.5'"),
+        ("name,ip,VIP\na,10.41.0.5/24,10.41.1.5\nb,10.41.0.6/24,10.41.1.5\n", "it needs a row of its own"),
         ("ip,name\n10.41.0.5/24,Smith, John\n", "'John' is left out"),
         ("ip,gateway\n10.41.0.5/24,10.41.0.1\n10.41.0.6/24,10.41.0.2\n", "gets no gateway"),
         ("dhcp-range=10.41.0.9,static\naddn-hosts=/etc/more\n", "import /etc/more too"),

@@ -26,7 +26,7 @@ TITLES = {
 NAME_TITLES = ("hostname", "dnsname", "fqdn", "name", "host", "devicename", "servername", "machine", "server", "device")
 """The first that a table has counts: for phpIPAM, a device is the switch."""
 NAME = re.compile(r"(?=.*[A-Za-z])[\w.-]+")
-MAY_BE_ADDRESS = re.compile(r"([0-9]{1,3}\.){3}|[0-9a-fA-F]{4}:")
+MAY_BE_ADDRESS = re.compile(r"(?!0\.)([0-9]{1,3}\.){3}|[0-9a-fA-F]{4}:")
 SAMPLED = 500
 NONE = "none"
 EMPTY = frozenset(("", "-", "--", "---", "–", "—", "n/a", "N/A"))
@@ -42,6 +42,8 @@ class Columns:
     roles: dict[str, list[int]] = field(default_factory=dict)
     further: list[int] = field(default_factory=list)
     """Columns of addresses that have no role."""
+    strays: dict[int, str] = field(default_factory=dict)
+    """Other columns without a role → an address in them. Few servers may have a second one, or several share it."""
 
     def cells(self, role: str, row: Sequence[str]) -> list[str]:
         """Return the cells of a role that are not empty."""
@@ -99,13 +101,15 @@ def recognise(titles: list[str], rows: Sequence[list[str]], place: str, choices:
             answer = choices.ask(f"{place}: which column has the {role}", f"--column {role}=COLUMN", answers)
             roles[role] = _named(columns, width, answer, place)
     used = {at for found in roles.values() for at in found}
-    columns.further = [at for at in range(width) if at not in used and _has_host(rows, at)]
+    columns.further = [at for at in range(width) if at not in used and contents["address"](values[at])]
+    rest = (at for at in range(len(titles)) if at not in used and at not in columns.further)
+    columns.strays = {at: host for at in rest if (host := _first_host(rows, at))}
     return columns
 
 
-def _has_host(rows: Sequence[list[str]], at: int) -> bool:
-    """Whether any cell of a column is an address. Few servers may have a second one, and several can share it."""
-    return any(map(_is_host, filter(MAY_BE_ADDRESS.match, {row[at] for row in rows if at < len(row)})))
+def _first_host(rows: Sequence[list[str]], at: int) -> str:
+    cells = dict.fromkeys(row[at] for row in rows if at < len(row))
+    return next(filter(_is_host, filter(MAY_BE_ADDRESS.match, cells)), "")
 
 
 def _contents(*, has_titles: bool) -> dict[str, Callable[[list[str]], bool]]:

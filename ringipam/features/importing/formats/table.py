@@ -147,6 +147,9 @@ class _Section:
             advice = f"import the file again with --column address={shlex.quote(title)}"
             advice += " --column mac=none" if columns.roles.get("mac") else ""
             self._found.note(self._top, f"the addresses in the column {title} are not taken over: {advice}")
+        for at, cell in columns.strays.items():
+            advice = "if that is in use in the cluster's ranges, it needs a row of its own"
+            self._found.note(self._top, f"the column {columns.title(at)} is left out, such as {cell[:80]!r}: {advice}")
 
     def _ask_about(self, place: str, row: list[str]) -> None:
         """Asked outside of `attempt`, as a missing answer ends the import."""

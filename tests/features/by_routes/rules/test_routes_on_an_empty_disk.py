@@ -5,11 +5,13 @@ from __future__ import annotations
 import pytest
 import trio
 from holders import answer
+from msgspec.structs import replace
 from test_holder_routes import daemon, in_own_network, pass_time
 from test_replicas import world_of
 
 from ringipam.api.cluster import Apply
 from ringipam.api.leases import Allocate
+from ringipam.model.address import IPV4, address_text
 from ringipam.model.config import parse_init
 from ringipam.model.plan import Plan, Pool
 
@@ -36,14 +38,16 @@ def test_it_waits_as_long_as_the_pool_says() -> None:
 
 
 @pytest.mark.root
-def test_a_plan_that_arrives_during_the_wait_prolongs_it() -> None:
+@pytest.mark.parametrize("tries", [1, 2])
+def test_a_plan_that_arrives_during_the_wait_prolongs_it(tries: int) -> None:
     async def play() -> None:
         world = world_of(2, checked=False)
         async with daemon(world, "h2") as asker:
             async with trio.open_nursery() as nursery:
-                nursery.start_soon(asker.ask, Allocate("c", POOL.subnet, 60_000, settle_ms=12_000))
+                nursery.start_soon(asker.ask, Allocate("c", POOL.subnet, 20_000, settle_ms=12_000))
                 await trio.sleep(8)
-                answer(world, "h2", Apply(Plan(pool={"edge": POOL})))
-            assert int(trio.current_time()) == POOL.settle
+                lost = tuple(address_text(IPV4 | chosen) for chosen in asker.holdings.held if tries > 1)
+                answer(world, "h2", Apply(Plan(pool={"edge": replace(POOL, exclude=lost)})))
+            assert int(trio.current_time()) == tries * POOL.settle
 
     in_own_network(play)
