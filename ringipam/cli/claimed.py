@@ -20,18 +20,18 @@ NAMED_MAX = 20
 
 
 def warn_of_claims(daemon: Client, peers: Collection[str]) -> list[Lease]:
-    """Print and return what copies know of the claims on these peers, apart from addresses that the plan keeps."""
+    """Return what copies know of the claims on these peers. Print those whose addresses would be issued."""
     hosts = {peer.rpartition(".")[0] for peer in peers}
     claimed = [lease for lease in _claims(daemon, cluster=True) if lease.host in hosts]
-    if claimed:
-        here, kept = {lease.at for lease in _claims(daemon, cluster=False)}, _never_issued(daemon)
-        claimed = [lease for lease in claimed if lease.at not in here and all(lease.at not in span for span in kept)]
-    if claimed:
-        named = ", ".join(f"{lease.id} ({lease.address})" for lease in claimed[:NAMED_MAX])
-        more = f" and {len(claimed) - NAMED_MAX} more" if claimed[NAMED_MAX:] else ""
+    if not claimed:
+        return []
+    here, kept = {lease.at for lease in _claims(daemon, cluster=False)}, _never_issued(daemon)
+    if issued := [lease for lease in claimed if lease.at not in here and all(lease.at not in span for span in kept)]:
+        named = ", ".join(f"{lease.id} ({lease.address})" for lease in issued[:NAMED_MAX])
+        more = f" and {len(issued) - NAMED_MAX} more (`ringipam list --cluster`)" if issued[NAMED_MAX:] else ""
         print(
             f"these claims end, unless their host has restored them as a new peer: {named}{more}. If a device goes on"
-            " to use one, exclude it in the address plan",
+            " to use one, exclude it in the address plan: others get it 30 s after the removal",
             file=sys.stderr,
         )
     return claimed
@@ -41,7 +41,7 @@ def advise_claims(daemon: Client, claimed: list[Lease]) -> None:
     """Print a command for each one that has ended, as the removal has deleted the copies."""
     stay = {lease.lease for lease in _claims(daemon, cluster=True)} if claimed else set()
     if ended := [lease for lease in claimed if lease.lease not in stay]:
-        print("claims have ended. Repeat those of devices that go on, before others get them in 30 s:", file=sys.stderr)
+        print("claims have ended. Repeat those of devices that go on, on a host of their pool:", file=sys.stderr)
     for lease in ended:
         holder = "_" if is_nameless(lease) else shlex.quote(lease.id)
         print(f"  ringipam claim {holder} {lease.interface}", file=sys.stderr)

@@ -35,6 +35,10 @@ from ringipam.model.lease import ACTIVE, BLOCK, STATIC, Lease, is_configured_spa
 SEGMENTS_MAX = 10_000
 GIFTS_MAX = 256
 """Ranges given away in one step, which limits the size of messages."""
+CLAIMED = (
+    ". If a device goes on to use a claimed address, such as that of {}, exclude it in the address plan before the"
+    " release, and claim it on another host afterwards"
+)
 LEASES_NAMED = 5
 LEFT = "this host has left the ring: stop its daemon; `ringipam rejoin` instead would make it a new member"
 
@@ -130,8 +134,7 @@ class Leaving(Part):
             spare = next((f". For a spare address, {step}" for step in map(instead_of_release, leases) if step), "")
             has_networks = any(lease.via and lease.class_ == BLOCK for lease in leases)
             networks = ". First remove Docker's networks: each keeps an address of its block" if has_networks else ""
-            has_claims = any(lease.class_ == STATIC and not lease.via for lease in leases)
-            claims = ". If a device goes on to use one, claim it on another host right afterwards" if has_claims else ""
+            claims = next((CLAIMED.format(one.id) for one in leases if one.class_ == STATIC and not one.via), "")
             raise RequestError(
                 f"{len(leases)} leases are held here: {named}{more}; stop those containers and release them, or"
                 f" --drop-leases if they are gone already{claims}{networks}{spare}"
