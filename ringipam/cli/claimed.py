@@ -20,18 +20,18 @@ NAMED_MAX = 20
 
 
 def warn_of_claims(daemon: Client, peers: Collection[str]) -> list[Lease]:
-    """Return what copies know of the claims on these peers. Print those whose addresses would be issued."""
+    """Return what copies know of the claims on these peers. Print those outside the pools for devices."""
     hosts = {peer.rpartition(".")[0] for peer in peers}
     claimed = [lease for lease in _claims(daemon, cluster=True) if lease.host in hosts]
     if not claimed:
         return []
-    here, kept = {lease.at for lease in _claims(daemon, cluster=False)}, _never_issued(daemon)
-    if issued := [lease for lease in claimed if lease.at not in here and all(lease.at not in span for span in kept)]:
-        named = ", ".join(f"{lease.id} ({lease.address})" for lease in issued[:NAMED_MAX])
-        more = f" and {len(issued) - NAMED_MAX} more (`ringipam list --cluster`)" if issued[NAMED_MAX:] else ""
+    here, kept = {lease.at for lease in _claims(daemon, cluster=False)}, _unmanaged(daemon)
+    if ending := [lease for lease in claimed if lease.at not in here and all(lease.at not in span for span in kept)]:
+        named = ", ".join(f"{lease.id} ({lease.address})" for lease in ending[:NAMED_MAX])
+        more = f" and {len(ending) - NAMED_MAX} more (`ringipam list --cluster`)" if ending[NAMED_MAX:] else ""
         print(
             f"these claims end, unless their host has restored them as a new peer: {named}{more}. If a device goes on"
-            " to use one, exclude it in the address plan: others get it 30 s after the removal",
+            " to use one, let the address plan exclude it before the removal, and claim it again afterwards",
             file=sys.stderr,
         )
     return claimed
@@ -54,7 +54,7 @@ def _claims(daemon: Client, *, cluster: bool) -> list[Lease]:
     return []
 
 
-def _never_issued(daemon: Client) -> list[Range]:
+def _unmanaged(daemon: Client) -> list[Range]:
     with suppress(RingIpamError, ValidationError):  # the daemon may be of another release
-        return [span for pool in convert(daemon.plan()["plan"], Plan).pool.values() for span in pool.never_issued]
+        return [one.subnet.range for one in convert(daemon.plan()["plan"], Plan).pool.values() if not one.managed]
     return []
