@@ -28,9 +28,9 @@ from ringipam.core.space.objections import Objections
 from ringipam.core.space.possession import Possession
 from ringipam.core.space.ranges import Ranges
 from ringipam.core.space.resolutions import Resolutions
+from ringipam.core.space.routed import rivals
 from ringipam.core.space.strangers import Strangers
 from ringipam.core.space.use import Use
-from ringipam.features.by_routes.rules import Records
 from sim.mutants.mutant import Edit, caught_by_tests
 
 
@@ -101,13 +101,13 @@ TESTED = (
         "S32",
         "routes-ignore-brought-leases",
         "An address is chosen by routes although a member has brought a lease of it.",
-        Edit(Records._found, "(not one.ticket or ", "("),
+        Edit(rivals, "(not one.ticket or ", "("),
     ),
     caught_by_tests(
         "S32",
         "routes-ignore-members",
         "An address is chosen by routes although a member that answers has it.",
-        Edit(Records._found, " or one.lease in theirs", ""),
+        Edit(rivals, " or one.lease in reported", ""),
     ),
     caught_by_tests(
         "S34",

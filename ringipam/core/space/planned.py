@@ -1,4 +1,4 @@
-"""Says whether an address plan may give an address to a group, or name it as the gateway of a pool (safety.md S37)."""
+"""Says whether the groups, gateways and pools of an address plan may use their addresses (safety.md S33, S37)."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from ringipam.core.space.holders import Holders
 from ringipam.errors import InUseError
 from ringipam.model.address import address_text, enclosing
 from ringipam.model.lease import Lease, lasting_class
-from ringipam.model.plan import Plan
+from ringipam.model.plan import Plan, Pool
 
 
 class Planned(Holders):
@@ -37,3 +37,10 @@ def against_plan(leases: Iterable[Lease], use: str, *, is_virtual: bool) -> InUs
             text = f"{lease.address} cannot be {use}: {lease.id} on {lease.host} has it"
             return InUseError(text, holder={"id": lease.id, "host": lease.host})
     return None
+
+
+def check_in_no_block(name: str, pool: Pool, leases: Iterable[Lease]) -> None:
+    """Refuse a pool to a runtime that will name only its subnet. That would name a block which covers it (S33)."""
+    for lease in leases:
+        if lease.span.covers(pool.subnet.range):
+            raise InUseError(f"the pool {name} lies in the block {lease.block} of {lease.id}")

@@ -4,23 +4,37 @@ No ring owns such an address. The daemon reads routes and tickets from the kerne
 
     unused ── may_choose ──▶ candidate ── has_won ──▶ held ── release, or leftovers ──▶ unused
 
-Its lease then has to pass the rules for all holders (holders.py).
+Its lease then has to pass the rules for all holders (holders.py), and no member may have one too (`rivals`). A lease
+that is read from the disk or a replica holds its address only as `resumption` says.
 """
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Iterable, Mapping
+from enum import Enum, auto
 from typing import NamedTuple
 
 from ringipam.errors import InUseError, NotReadyError
 from ringipam.model.address import TICKETS, address_text
-from ringipam.model.lease import Lease
-from ringipam.model.tickets import Ticket, encoded, read_ticket
+from ringipam.model.lease import STATIC, Lease
+from ringipam.model.tickets import Record, Ticket, encoded, read_ticket
 
 LOST = (
     "this host has lost its lease, but keeps its route. What has the address here needs no claim until this host"
     " restarts; `ringipam status` says how to free it"
 )
+ALSO_ON_MAX = 3
+"""A label has room for three host names."""
+
+
+class Resumption(Enum):
+    """What a stored lease is worth to a daemon that has not taken its address itself."""
+
+    HELD = auto()
+    CANDIDATE = auto()
+    """Its routes were gone, so others may have the address. It has to win again."""
+    SUPERSEDED = auto()
+    """It is from an old copy. The routes are those of a later decision, and must outlive it."""
 
 
 class Seen(NamedTuple):
@@ -71,6 +85,45 @@ def may_keep(own: int, others: Collection[int], is_elsewhere: bool) -> bool:
     address on another host. Without a ticket, that host does not take part in this.
     """
     return own < min(others) if others else not is_elsewhere
+
+
+def rivals(
+    leases: Iterable[Lease], reported: Collection[str], own: str, *, was_off: bool, is_outrun: bool
+) -> list[Lease]:
+    """Return those leases of an address that keep the one with the number `own`, or a new one, from using it.
+
+    A host that is silent and whose routes are gone may be off. So a lease with a ticket counts only if its host has
+    `reported` it: a replica can list leases that have ended. A claim that was outrun keeps new holders out, but not the
+    one that has outrun it. If both are marked, that is the later one.
+    """
+    if was_off:
+        leases = [one for one in leases if not one.is_outrun or (is_outrun and one.lease > own)]
+    return [one for one in leases if one.lease != own and (not one.ticket or one.lease in reported)]
+
+
+def objectors(claim: Lease, others: Iterable[Lease], silent: Collection[str]) -> list[str]:
+    """Return the hosts that contradict a claim. One that has done so counts until it answers otherwise."""
+    awaited = (host for host in claim.also_on.split() if host in silent)
+    return sorted(list(dict.fromkeys((*awaited, *(one.host for one in others))))[:ALSO_ON_MAX])
+
+
+def has_stayed(record: Record, boot: str, withdrawn: Collection[Ticket]) -> bool:
+    """Whether neither a restart of the host nor its daemon has removed the routes of a lease."""
+    return record.boot == boot and record.ticket not in withdrawn
+
+
+def resumption(ticket: Ticket, published: Collection[Ticket], won: Collection[int], *, stayed: bool) -> Resumption:
+    """`published` are the tickets of this host as held ones, and `won` the encoded addresses of the decided ones."""
+    if ticket in published:
+        return Resumption.HELD
+    if ticket.address in won:
+        return Resumption.SUPERSEDED
+    return Resumption.HELD if stayed else Resumption.CANDIDATE
+
+
+def ends_if_outrun(lease: Lease) -> bool:
+    """Whether a lease ends if it cannot win again. The holder of a claim may use its address without asking."""
+    return lease.class_ != STATIC
 
 
 def against_repeat(lease: Lease, own: Ticket, numbers: Collection[int]) -> NotReadyError | None:

@@ -26,13 +26,17 @@ from msgspec.structs import replace
 
 from ringipam.api.leases import Leased, Leases, Release
 from ringipam.core.space.routed import (
+    Resumption,
     against_claim,
     against_repeat,
+    ends_if_outrun,
+    has_stayed,
     has_won,
     is_taken_without_ticket,
     leftovers,
     may_choose,
     may_keep,
+    resumption,
     was_outrun,
     was_refused,
 )
@@ -276,8 +280,7 @@ class Holdings:
             self.table.delete(replaced[0].route)
 
     def _has_stayed(self, record: Record) -> bool:
-        """Whether neither a restart of the host nor this daemon has removed the routes of a lease."""
-        return record.boot == self._boot and record.ticket not in self._failed
+        return has_stayed(record, self._boot, self._failed)
 
     def _keep(self, lease: Lease, record: Record) -> None:
         """Go on with a lease from before the start. Its ticket stays the same, so this host is still the first one."""
@@ -364,11 +367,10 @@ class Holdings:
             is_taking = address in self._returning or encoded(address) in self.held
             if record.ticket in self._ended or (known is None and is_taking):
                 continue  # it was released meanwhile, or is being stored
-            is_withdrawn = known is None and record.ticket not in published
-            if is_withdrawn and encoded(address) in won:
-                # The lease is from an old copy. The routes are those of a later decision, and must outlive it.
+            worth = resumption(record.ticket, published, won, stayed=self._has_stayed(record))
+            if known is None and worth is Resumption.SUPERSEDED:
                 self._failed.add(record.ticket)
-            elif is_withdrawn and not self._has_stayed(record):  # others may have it
+            elif known is None and worth is Resumption.CANDIDATE:
                 self._returning.add(address)
                 nursery.start_soon(self._take_again, lease, record)
             elif known is None or known.lease != lease.lease:
@@ -414,7 +416,7 @@ class Holdings:
                         self._outrun.pop(lease.at, None)
                         self._unchecked.add(lease.lease)
                         return
-                if lease.class_ != STATIC:
+                if ends_if_outrun(lease):
                     await self._asker.ask(Release(lease.id, lease=lease.lease))
                     logger.warning("%s of %s was taken by another host while this one was off", lease.address, lease.id)
                 elif not lease.is_outrun:

@@ -12,6 +12,7 @@ from ringipam.core.leases.finder import Vacancy, in_use, is_address
 from ringipam.core.leases.repeated import relabelled
 from ringipam.core.part import Part, Verbs
 from ringipam.core.peer import Peer
+from ringipam.core.space.routed import objectors, rivals
 from ringipam.core.state import State
 from ringipam.core.waiting import Waiting
 from ringipam.core.wire.members import Standing
@@ -22,8 +23,6 @@ from ringipam.model.lease import ALSO_ON, STATIC, Lease, lasting_class
 
 ASK_MS = 1_000
 """How long the members have to say whether they have an address."""
-ALSO_ON_MAX = 3
-"""A label has room for three host names."""
 
 
 def parts(peer: Peer, stored: Stored) -> list[Part]:
@@ -103,22 +102,14 @@ class Records(Part):
             self._explaining.find_with_hosts(verb.address, ASK_MS, partial(self._found, request, verb))
 
     def _found(self, request: int, verb: RecordLease, leases: list[Lease], theirs: set[str], silent: set[str]) -> None:
-        """A host that is silent and whose routes are gone may be off. Its addresses with a ticket are free then.
-
-        So a lease with a ticket counts only if its host reports it: a replica can list leases that have ended.
-        A claim that was outrun keeps new holders out, but not the one that has outrun it. If both are marked, that is
-        the later one. A claim remembers the hosts that have contradicted it, until they answer otherwise.
-        """
+        """Answer a dry run, and let a claim remember who has contradicted it."""
         own = self.leases.by_number.get(verb.lease)
-        is_marked = own is not None and own.is_outrun
-        if verb.was_off:
-            leases = [one for one in leases if not one.is_outrun or (is_marked and one.lease > verb.lease)]
-        others = [one for one in leases if one.lease != verb.lease and (not one.ticket or one.lease in theirs)]
+        others = rivals(leases, theirs, verb.lease, was_off=verb.was_off, is_outrun=own is not None and own.is_outrun)
         refusal = in_use(verb.address, others[0].id, others[0].host) if others else None
         awaited: tuple[str, ...] = ()
         if own is not None and own.class_ == STATIC:
             awaited = tuple(host for host in own.also_on.split() if host in silent)
-            hosts = sorted(list(dict.fromkeys((*awaited, *(one.host for one in others))))[:ALSO_ON_MAX])
+            hosts = objectors(own, others, silent)
             if own.also_on.split() != hosts:
                 self.use.relabel(own.changed({ALSO_ON: " ".join(hosts)}))
             refusal = refusal and ContestedError(refusal.message, **refusal.details)

@@ -14,6 +14,7 @@ import trio
 from msgspec.structs import replace
 
 from ringipam.api.leases import Allocate, AllocateBlock, ClaimAddress, Leased, LeaseList, Leases
+from ringipam.core.space.planned import check_in_no_block
 from ringipam.errors import InUseError, NoSpaceError, RequestError, RingIpamError
 from ringipam.model.address import Cidr, address_text, parse_address
 from ringipam.model.lease import ANONYMOUS, NAMED, ROLE, SHARED_GATEWAY, VIA, Lease, is_own_gateway
@@ -110,11 +111,9 @@ class Driver:
             )
 
     async def _subnet_of(self, name: str) -> str:
-        """Return the subnet of a pool of the address plan. Containers would get addresses of a block that covers it."""
+        """Return the subnet of a pool of the address plan."""
         pool = await planned_pool(self._asker, name)
-        for lease in await recovered_leases(self._asker, TIMEOUT_MS):
-            if lease.span.covers(pool.subnet.range):
-                raise InUseError(f"the pool {name} lies in the block {lease.block} of {lease.id}")
+        check_in_no_block(name, pool, await recovered_leases(self._asker, TIMEOUT_MS))
         return pool.cidr
 
     async def _block(self, holder: str, wanted: Sequence[tuple[Cidr, int]]) -> Lease:
