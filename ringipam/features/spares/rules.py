@@ -55,6 +55,8 @@ CONFIRM_S = 20
 """How long a host may take to confirm that a reserved address works. Then it gives the address up."""
 RETRY_MS = 30_000
 """How long it then waits before it takes another one."""
+RECOVERY_MS = 10_000
+"""How long a daemon that starts waits at most for the lost leases of the addresses on its interfaces."""
 RELEASE_AFTER_S = 600
 """After this time, an unused address of a pool that no longer exists is given up."""
 

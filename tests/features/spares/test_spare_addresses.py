@@ -18,11 +18,11 @@ import pytest
 from lab import Host, Lab, entering, fill, leases_of, run, until
 
 from ringipam.features.virtual.host import LEFTOVER_S
-from ringipam.kernel.addresses import SPARE, add_address, delete_address, present_addresses
+from ringipam.kernel.addresses import FOREVER, SPARE, add_address, delete_address, present_addresses, put_address
 from ringipam.kernel.links import set_down, set_up
 from ringipam.kernel.namespaces import inside
 from ringipam.kernel.netlink import Netlink
-from ringipam.model.address import address_text
+from ringipam.model.address import address_text, parse_address
 
 pytestmark = pytest.mark.root
 
@@ -243,6 +243,26 @@ def test_an_address_that_a_service_uses_without_a_lease_is_the_hosts_own(tmp_pat
 
         host.cli("claim", "web", f"{address}/24")
         assert address in on_interfaces(host)
+
+
+def test_a_claimed_address_stays_on_its_interface_after_a_lost_disk(tmp_path: Path) -> None:
+    claimed, leftover = "192.168.77.131", "192.168.77.132"
+    with Lab(tmp_path, 2, "192.168.77.128/29") as lab:
+        first, host = lab.hosts
+        lab.launch_all()
+        host.cli("claim", "web", f"{claimed}/24")
+        until("it is copied", lambda: host.view("status")["copies"]["hosts"])
+        time.sleep(2)
+        host.stop()
+        shutil.rmtree(host.data)
+        with inside(host.namespace, Netlink) as netlink:
+            for address in claimed, leftover:
+                put_address(netlink, 1, parse_address(address), 32, FOREVER, tag=SPARE)
+
+        host.launch("--init", "observer", first.address)
+
+        until("the other one is removed", lambda: leftover not in on_interfaces(host), 30)
+        assert on_interfaces(host) == {claimed}
 
 
 def test_a_host_that_only_votes_now_says_that_it_cannot_remove_its_spare_addresses(tmp_path: Path) -> None:
