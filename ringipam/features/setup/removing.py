@@ -78,6 +78,10 @@ def _departure(options: Namespace, dialogue: Dialogue) -> Iterator[Step]:
         is_last = not any(peer["state"] == "alive" and peer["linked"] for peer in peers)  # their data may be gone
         has_last_users = is_last and any(lease.class_ != "group" and lease.id != HOLDER for lease in leases)
         is_member = bool(status["cluster"]) and has_others and status["state"] != "left"
+        if is_member and status["state"] == "fenced" and not options.no_leave:
+            raise RequestError(
+                f"a fenced host cannot leave, so mend that first, or give --no-leave: {status['reason']}"
+            )
     elif is_member and not options.no_leave:
         raise RequestError(
             "the daemon is not running, so this host cannot leave its ring: start it with `ringipam setup`, or give"

@@ -12,7 +12,7 @@ import struct
 import subprocess
 import time
 from collections.abc import Callable, Iterator
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 from pathlib import Path
 
 from ringipam.errors import RequestError, RequestTimeoutError
@@ -151,14 +151,18 @@ def stop() -> None:
 
 
 def _data_is_free() -> bool:
+    """A daemon locks both, as somebody may delete the file, and not every file system locks directories."""
+    return not (_is_locked(SYSTEM_DATA / LOCK) or _is_locked(SYSTEM_DATA))
+
+
+def _is_locked(path: Path) -> bool:
     try:
-        with (SYSTEM_DATA / LOCK).open() as lock:
+        with ExitStack() as opened:
+            opened.callback(os.close, lock := os.open(path, os.O_RDONLY))
             fcntl.flock(lock, fcntl.LOCK_SH | fcntl.LOCK_NB)
-    except FileNotFoundError:
-        pass
-    except BlockingIOError:
-        return False
-    return True
+    except OSError as error:
+        return isinstance(error, BlockingIOError)
+    return False
 
 
 def _wait(verb: str, is_done: Callable[[], bool]) -> None:

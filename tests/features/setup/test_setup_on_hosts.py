@@ -203,6 +203,24 @@ def test_uninstall_drops_an_address_by_routes_only_if_it_is_told_to(make: Make) 
     assert "192.0.2." in h1.shell("ip route")
 
 
+def test_uninstall_on_a_removed_host_changes_nothing_and_says_how_to_go_on(make: Make) -> None:
+    _, (h1, h2) = make(2)
+    h1.json("setup", "--password-file", "/mnt/password")
+    h2.json("setup", h1.address, "--password-file", "/mnt/password")
+    h2.shell(CLOSED)
+    until("h2 is silent", lambda: h1.status()["peers"]["dead"], 60)
+    h1.json("remove-peer", "h2", "--off")
+    h2.shell("nft flush ruleset")
+    until("h2 is fenced", lambda: h2.status()["state"] == "fenced", 60)
+    before = result(h2.start("list", "--json"))
+
+    assert "--no-leave" in h2.refuses("uninstall", "--dry-run")
+    assert "--no-leave" in h2.refuses("uninstall")
+
+    assert result(h2.start("list", "--json")) == before
+    assert h2.json("uninstall", "--no-leave")["changed"]
+
+
 def test_uninstall_without_a_daemon_cannot_leave_and_names_what_stays(make: Make) -> None:
     lab, (h1,) = make(1)
     h1.json("setup", "--password-file", "/mnt/password")
