@@ -104,6 +104,12 @@ TESTED = (
         Edit(rivals, "(not one.ticket or ", "("),
     ),
     caught_by_tests(
+        "S27",
+        "numbers-follow-the-clock-back",
+        "After the clock was set back, a lease counts as older than one that has ended before it.",
+        Edit(Recovery.start, "self.history.ended_up_to", '""'),
+    ),
+    caught_by_tests(
         "S32",
         "routes-ignore-members",
         "An address is chosen by routes although a member that answers has it.",

@@ -190,7 +190,10 @@ def test_a_replica_that_was_missed_is_fetched_if_the_partition_has_ended_by_a_se
 
 
 @pytest.mark.parametrize("between", ["a restart", "a loss of data"])
-def test_a_late_replica_brings_back_a_lease_that_was_made_after_the_clock_was_set_back(between: str) -> None:
+@pytest.mark.parametrize("holder", ["late", "early"])
+def test_a_late_replica_brings_back_a_lease_that_was_made_after_the_clock_was_set_back(
+    between: str, holder: str
+) -> None:
     world = world_of(copies=3, address_range="10.0.0.0/27", checked=False)
     clock = world.hosts["h2"].clock
     clock.set(world.loop.now, step_ms=7_200_000)
@@ -207,7 +210,7 @@ def test_a_late_replica_brings_back_a_lease_that_was_made_after_the_clock_was_se
     else:
         lose(world, "empty", Stored())
         world.network.cut_between(["h1", "h4"], ["h2", "h3"])
-    (late,) = allocate(world, "h2", ["late"])
+    (late,) = allocate(world, "h2", [holder])
     world.run_for(5_000)
     world.crash("h2")
     world.network.mend_all()

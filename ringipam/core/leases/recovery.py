@@ -68,6 +68,7 @@ class Recovery(Part):
 
     def start(self) -> None:
         self.rng.continue_after(self.leases.last)
+        self.rng.continue_after(self.history.ended_up_to)
         self.history.begin()
         if not self.settings.copies:
             self.history.recover(needed=False)
@@ -375,8 +376,8 @@ class Recovery(Part):
             # Other labels than those of CNI, such as the state of a spare address, are current here.
             if (both := self._merged(own, lease, is_newer=BOOT in own.labels)) is not own:
                 self.use.relabel(both)
-        # After a clock was set back, new numbers are only greater than those of the leases that have not ended.
-        # A partial replica can still have many that have.
+        # With an old disk or release and a clock that was set back, new numbers are only greater than those of the
+        # leases that have not ended. A partial replica can still have many that have.
         had = (one.lease for one in leases if one.lease == sought.after or one.lease in self.leases.by_number)
         after = sought.after if is_partial else min(sought.after, max(had, default=""))
         if missing := [lease for lease in leases if self._is_missing(peer, lease, after)]:

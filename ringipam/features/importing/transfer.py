@@ -256,8 +256,8 @@ def _check_machines(daemon: Client, changes: Changes) -> None:
 def _undo(daemon: Client, cluster: Cluster, changes: Changes, earlier: set[str], began_s: int) -> str:
     """Remove what the import has begun to make, and what exists now. Its answers do not tell that: one may be lost.
 
-    Leases with the numbers in `earlier` stay. So do those from before `began_s`: a host that has lost its data can get
-    them back at any time. Returns a sentence that says what remains.
+    Leases with the numbers in `earlier` stay. So do those that are not dated between `began_s` and now: a host that has
+    lost its data can get them back at any time, and its clock may have been ahead. Returns what remains, as a sentence.
     """
     wanted = {(step.claim.id, step.claim.address) for step in changes.steps}
 
@@ -266,7 +266,8 @@ def _undo(daemon: Client, cluster: Cluster, changes: Changes, earlier: set[str],
         return lease.lease not in earlier and lease.host == cluster.host and (holder, lease.interface) in wanted
 
     found = list(filter(is_made, daemon.leases()))
-    made = [MadeLease(lease.id, lease.lease) for lease in found if lease.since.timestamp() >= began_s]
+    now_s = daemon.import_obstacles()["now"]
+    made = [MadeLease(lease.id, lease.lease) for lease in found if began_s <= lease.since.timestamp() <= now_s]
     older = ". Some of its addresses have older leases, which stay" if len(made) < len(found) else ""
     for _, leases in _batches(made, "undoing addresses"):
         daemon.undo_batch(leases=leases)

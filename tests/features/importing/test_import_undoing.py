@@ -5,10 +5,12 @@ from __future__ import annotations
 import signal
 import time
 from argparse import Namespace
+from datetime import timedelta
 from pathlib import Path
 from typing import Any
 
 import pytest
+from msgspec.structs import replace
 from running import Run
 from test_import_cluster import SAMPLES, Launch
 
@@ -31,15 +33,20 @@ def test_undoing_keeps_what_was_claimed_while_the_question_was_open(
     assert {lease.id for lease in client.leases()} == {"printer", "other"}
 
 
+@pytest.mark.parametrize("ahead_h", [0, 2])
 def test_undoing_keeps_a_lease_that_has_come_back_from_a_replica_meanwhile(
-    launch: Launch, run: Run, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    ahead_h: int, launch: Launch, run: Run, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     _, client = launch()
     (tmp_path / "file").write_text("ip,name\n10.34.0.5/24,printer\n10.34.0.6/24,camera\n10.34.0.7/24,nas\n")
     listed = Client.leases
 
+    def list_with_its_date(daemon: Client) -> list[Lease]:
+        ahead = timedelta(hours=ahead_h)
+        return [replace(one, since=one.since + ahead) if one.id == "printer" else one for one in listed(daemon)]
+
     def list_without_the_printer(daemon: Client) -> list[Lease]:
-        monkeypatch.setattr(Client, "leases", listed)
+        monkeypatch.setattr(Client, "leases", list_with_its_date)
         return [lease for lease in listed(daemon) if lease.id != "printer"]
 
     def hesitate(*_: object) -> None:
