@@ -104,10 +104,13 @@ def rootfs_tar() -> bytes:
             link = tarfile.TarInfo(f"bin/{name}")
             link.type, link.linkname = tarfile.SYMTYPE, "busybox"
             tar.addfile(link)
-        for name in ("proc", "sys", "dev", "etc", "tmp"):
+        for name in ("proc", "sys", "dev", "etc", "tmp", "run", "var"):
             directory = tarfile.TarInfo(name)
             directory.type, directory.mode = tarfile.DIRTYPE, 0o755
             tar.addfile(directory)
+        link = tarfile.TarInfo("var/run")  # as in Debian. containerd names namespaces by this path
+        link.type, link.linkname = tarfile.SYMTYPE, "../run"
+        tar.addfile(link)
     return made.getvalue()
 
 

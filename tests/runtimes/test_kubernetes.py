@@ -94,7 +94,9 @@ def leased(cluster: Cluster) -> set[str]:
         json.loads(cluster.kubectl(*DAEMONS, "exec", daemon, "--", "ringipam", "list", "--json"))["leases"]
         for daemon in cluster.names("pods", *DAEMONS)
     ]
-    return {lease["address"] for leases in found for lease in leases if "ringipam.pod" in lease["labels"]}
+    of_pods = [lease for leases in found for lease in leases if "ringipam.pod" in lease["labels"]]
+    assert all("ringipam.netns-id" in lease["labels"] for lease in of_pods), "only a DEL would end these"
+    return {lease["address"] for lease in of_pods}
 
 
 def from_pod(cluster: Cluster, pod: Pod) -> Fetch:
