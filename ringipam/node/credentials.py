@@ -64,6 +64,8 @@ class Credentials:
             logged = warnings
             await trio.sleep(CHECK_INTERVAL_S)
             await self._rotated.look(in_thread)
+            if self._doubt and (pair := self.pair) is not None:  # the clock may have been corrected
+                self._doubt = tls.refusal_reason(pair)
 
     def _read(self, replacing: bool) -> tls.Contexts | None:
         pair = tls.contexts(self._config)

@@ -112,6 +112,22 @@ def trust(a: Credentials, b: Credentials) -> bool:
     return tls.refusal_reason((a.pair[0], b.pair[1])) is None and tls.refusal_reason((b.pair[0], a.pair[1])) is None
 
 
+async def test_the_warning_of_a_clock_that_is_behind_ends_by_itself(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(credentials_module, "CHECK_INTERVAL_S", 0.02)
+    monkeypatch.setattr(tls, "VALID_FROM", datetime.now(UTC) + timedelta(seconds=5))
+    credentials = host(tmp_path, "from the future")
+    assert "not yet valid" in str(credentials.warnings())
+
+    with trio.fail_after(30):
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(credentials.watch, at_once)
+            while credentials.warnings():
+                await trio.sleep(0.1)
+            nursery.cancel_scope.cancel()
+
+
 async def test_a_cluster_changes_its_password_host_by_host_and_any_two_can_connect_at_any_moment(
     tmp_path: Path,
 ) -> None:
