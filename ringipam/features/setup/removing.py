@@ -70,13 +70,14 @@ def _departure(options: Namespace, dialogue: Dialogue) -> Iterator[Step]:
             waits_for_daemon(partial(Client, SYSTEM_SOCKET))
             status, peers = daemon.status(), daemon.peers()["peers"]
             leases = daemon.leases()
+            is_last = not any(peer["state"] == "alive" and peer["linked"] for peer in peers)  # their data may be gone
+            last_known = daemon.leases(cluster=status["state"] != "left") if is_last and options.delete_data else []
         has_others = any(peer["state"] not in ("left", "removed") for peer in peers)
         by_routes = [lease for lease in leases if lease.ticket]
         managed = [parse_cidr(one["range"]) for one in status["ranges"]]
         may_have_leases = status["leases"] > sum(lease.id == HOLDER for lease in leases)
         # `status` does not count users, machines and devices, which outlive every host but the last.
-        is_last = not any(peer["state"] == "alive" and peer["linked"] for peer in peers)  # their data may be gone
-        has_last_users = is_last and any(lease.class_ != "group" and lease.id != HOLDER for lease in leases)
+        has_last_users = any(lease.class_ != "group" and lease.id != HOLDER for lease in last_known)
         is_member = bool(status["cluster"]) and has_others and status["state"] != "left"
         if is_member and status["state"] == "fenced" and not options.no_leave:
             raise RequestError(

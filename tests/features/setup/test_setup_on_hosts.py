@@ -203,12 +203,14 @@ def test_uninstall_drops_an_address_by_routes_only_if_it_is_told_to(make: Make) 
     assert "192.0.2." in h1.shell("ip route")
 
 
-def test_uninstall_on_a_removed_host_changes_nothing_and_says_how_to_go_on(make: Make) -> None:
+def test_uninstall_beside_a_silent_host_or_on_a_removed_one_changes_nothing_and_says_how_to_go_on(make: Make) -> None:
     _, (h1, h2) = make(2)
     h1.json("setup", "--password-file", "/mnt/password")
     h2.json("setup", h1.address, "--password-file", "/mnt/password")
+    result(h2.start("allocate", "user:ann", "--json"))
     h2.shell(CLOSED)
     until("h2 is silent", lambda: h1.status()["peers"]["dead"], 60)
+    assert "--drop-leases" in h1.refuses("uninstall", "--no-leave", "--delete-data"), "only h1 may know the user"
     h1.json("remove-peer", "h2", "--off")
     h2.shell("nft flush ruleset")
     until("h2 is fenced", lambda: h2.status()["state"] == "fenced", 60)
