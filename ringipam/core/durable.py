@@ -41,7 +41,7 @@ class PutMeta(_Change):
     """A single value: `peer`, `cluster`, `boots`, `commit`, `epoch`, `fenced`, `lost`, `successor`, `former`,
     `continues`, `recovering`, `given up`, `returns to`, `dial`, `brought`, `taken`, `issued after`, `promised range`,
     `copied to`, `connected`, `forgotten`, `formerly`, `sought`, `accounted`, `reached`, `peers left behind`,
-    `first wait`, `doubted at`, `ended up to`, or one for each of many things, such as `rival LEASE`."""
+    `first wait`, `doubted at`, or one for each of many things, such as `rival LEASE`."""
 
     key: str
     value: str

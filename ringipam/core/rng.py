@@ -15,13 +15,6 @@ _PAIRS = tuple(high + low for high in _ALPHABET for low in _ALPHABET)
 _LENGTH = 16
 _CHANCE_BITS = 35
 _SKIPPED = 15 * _GAMMA
-_CEILING_LENGTH = 8
-"""So many characters of a number stay the same for 32 ms."""
-
-
-def ceiling(number: str) -> str:
-    """An upper bound for a result of `Rng.number`, and for those of the same moment; "" for any other text."""
-    return number[:_CEILING_LENGTH].ljust(_LENGTH, _ALPHABET[-1]) if len(number) == _LENGTH else ""
 
 
 class Rng:

@@ -28,7 +28,7 @@ from ringipam.core.space.objections import Objections
 from ringipam.core.space.possession import Possession
 from ringipam.core.space.ranges import Ranges
 from ringipam.core.space.resolutions import Resolutions
-from ringipam.core.space.routed import rivals
+from ringipam.core.space.routed import competing
 from ringipam.core.space.strangers import Strangers
 from ringipam.core.space.use import Use
 from sim.mutants.mutant import Edit, caught_by_tests
@@ -101,19 +101,19 @@ TESTED = (
         "S32",
         "routes-ignore-brought-leases",
         "An address is chosen by routes although a member has brought a lease of it.",
-        Edit(rivals, "(not one.ticket or ", "("),
+        Edit(competing, "(not one.ticket or ", "("),
     ),
     caught_by_tests(
         "S27",
-        "numbers-follow-the-clock-back",
+        "ended-lease-replaces-a-later-one",
         "After the clock was set back, a lease counts as older than one that has ended before it.",
-        Edit(Recovery.start, "self.history.ended_up_to", '""'),
+        Edit(Recovery._is_missing, " if one.lease not in copied", ""),
     ),
     caught_by_tests(
         "S32",
         "routes-ignore-members",
         "An address is chosen by routes although a member that answers has it.",
-        Edit(rivals, " or one.lease in reported", ""),
+        Edit(competing, " or one.lease in reported", ""),
     ),
     caught_by_tests(
         "S34",

@@ -220,6 +220,27 @@ def test_a_late_replica_brings_back_a_lease_that_was_made_after_the_clock_was_se
     assert_kept(world, late)
 
 
+def test_a_lease_of_an_earlier_peer_whose_clock_was_ahead_does_not_replace_that_of_a_later_one() -> None:
+    world = world_of(copies=3, address_range="10.0.0.0/27", checked=False)
+    clock = world.hosts["h2"].clock
+    world.crash("h2")
+    clock.set(world.loop.now, step_ms=7_200_000)
+    restart(world, "h2")
+    world.network.cut_between(["h1", "h4"], ["h2", "h3"])
+    for step_ms, apart in (-7_200_000, ["h3"]), (0, ["h1", "h4"]):
+        (last,) = allocate(world, "h2", ["web"])
+        world.run_for(5_000)
+        world.crash("h2")
+        clock.set(world.loop.now, step_ms=step_ms)
+        world.network.mend_all()
+        world.network.cut_between(apart, [name for name in world.hosts if name not in apart])
+        lose(world, "empty", Stored())
+    world.network.mend_all()
+    world.run_for(40_000)
+
+    assert_kept(world, last)
+
+
 @pytest.mark.parametrize("after_ms", range(0, 2_000, 400))
 def test_a_replica_that_was_changed_before_it_was_compared_is_the_newest_after_a_restart(after_ms: int) -> None:
     world = world_of(hosts=3, checked=False)

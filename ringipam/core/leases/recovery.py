@@ -68,7 +68,6 @@ class Recovery(Part):
 
     def start(self) -> None:
         self.rng.continue_after(self.leases.last)
-        self.rng.continue_after(self.history.ended_up_to)
         self.history.begin()
         if not self.settings.copies:
             self.history.recover(needed=False)
@@ -370,20 +369,30 @@ class Recovery(Part):
         sought = self.history.sought.get(peer)
         if leases is None or sought is None or self.history.fenced:
             return
+        copied = self._from_replicas(leases)
         self._seek(peer, answered, leases=() if is_partial else leases)
         for lease in leases:
             own = self.leases.by_number.get(lease.lease, lease)
             # Other labels than those of CNI, such as the state of a spare address, are current here.
             if (both := self._merged(own, lease, is_newer=BOOT in own.labels)) is not own:
                 self.use.relabel(both)
-        # With an old disk or release and a clock that was set back, new numbers are only greater than those of the
-        # leases that have not ended. A partial replica can still have many that have.
+        # After a clock was set back, new numbers are only greater than those of the leases that have not ended.
+        # A partial replica can still have many that have.
         had = (one.lease for one in leases if one.lease == sought.after or one.lease in self.leases.by_number)
         after = sought.after if is_partial else min(sought.after, max(had, default=""))
-        if missing := [lease for lease in leases if self._is_missing(peer, lease, after)]:
+        if missing := [lease for lease in leases if self._is_missing(peer, lease, after, copied)]:
             self._restore(_Fetched(peer, missing, {}, is_late=True), lambda: None)
 
-    def _is_missing(self, peer: str, lease: Lease, after: str) -> bool:
+    def _from_replicas(self, leases: Iterable[Lease]) -> set[str]:
+        """The leases here with the same ids that earlier replicas have brought.
+
+        They prove no restart of a container, as their numbers can be from a clock that was ahead.
+        """
+        own = (one for holder in {lease.id for lease in leases} for one in self.leases.of(holder))
+        found = ((one.lease, self.history.sought.get(self.possession.ring.at(one.at).owner)) for one in own)
+        return {number for number, sought in found if sought is not None and number <= sought.after}
+
+    def _is_missing(self, peer: str, lease: Lease, after: str, copied: set[str]) -> bool:
         """Whether a lease is still needed, after this host has worked without it. Up to `after`, it knew all leases.
 
         A spare address was taken down unless a socket uses it, so only a mark says that something still needs it. An
@@ -394,7 +403,8 @@ class Recovery(Part):
             is_hidden = any(one.lease < lease.lease or self._was_old(peer) for one in self.use.held(*lease.span))
             is_needed = lease.marked or (is_hidden and lease.state == ACTIVE and lease.lease > after)
             return bool(is_needed) and lease.lease not in self.leases.by_number
-        return lease.lease > after and not self._is_outdated(lease, self.leases.of(lease.id))
+        later = (one for one in self.leases.of(lease.id) if one.lease not in copied)
+        return lease.lease > after and not self._is_outdated(lease, later)
 
     def _is_outdated(self, lease: Lease, later: Iterable[Lease]) -> bool:
         """Whether its container has got another address in its place. Outside the ranges, the routes decide."""

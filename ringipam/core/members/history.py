@@ -17,7 +17,6 @@ from ringipam.core.durable import DropMeta, PutMeta, PutPosition, Stored
 from ringipam.core.effects import Effects
 from ringipam.core.leases.rivals import Rivals
 from ringipam.core.members.commits import ROLLED_BACK, CommitHistory
-from ringipam.core.rng import ceiling
 from ringipam.core.settings import name_of
 from ringipam.core.wire.limits import COUNTER_MAX
 from ringipam.core.wire.links import Position
@@ -29,8 +28,6 @@ COPY_MS = 5_000
 """A copy that is running dials the members again within this time, and they report it again."""
 ISSUED_AFTER = "issued after"
 """The key in `meta` of `History.issued_after`."""
-ENDED_UP_TO = "ended up to"
-"""The key in `meta` of `History.ended_up_to`."""
 DOUBTED_AT = "doubted at"
 """The key in `meta` of `History.doubted_at`."""
 SOUGHT = "sought"
@@ -121,9 +118,6 @@ class History:
         self.issued_after = stored.meta.get(ISSUED_AFTER, "")
         """The last lease from before the data became doubtful; "" once all members have confirmed it. If it is
         old, this host has answered with later leases without knowing that (core/leases/recovery.py)."""
-        self.ended_up_to = stored.meta.get(ENDED_UP_TO, "")
-        """No lease that has ended here had a greater number. Replicas may still list them, and a recovery orders leases
-        by number. So new ones must be greater, also after the clock was set back (S27)."""
         self.doubted_at = int(stored.meta.get(DOUBTED_AT, self.commits.at_start))
         """The last commit from before the data became doubtful. An old disk can have made many since."""
         self.was_current = False
@@ -243,11 +237,6 @@ class History:
             self._effects.retry_requests = True
             by_itself = "not every host has confirmed in time that this host's data is current: it is taken to be"
             self._effects.log("info", f"{by} confirms that this host's data is current" if by else by_itself)
-
-    def store_ended(self, number: str) -> None:
-        if bound := ceiling(number):
-            self.ended_up_to = bound
-            self._effects.change(PutMeta(ENDED_UP_TO, bound))
 
     def add_former(self, peers: Iterable[str]) -> None:
         """This host has leases at addresses of these former peers of its own."""

@@ -265,7 +265,6 @@ class Rejoins(Part):
         successor = self.history.successor
         self.effects.change(BeginAnew(successor))
         self.shared.pass_server_on(successor)
-        self.history.store_ended(self.history.ended_up_to)
         source, in_conflict = self.me if same_ring else successor, Intervals()
         for rival in rivals:
             self.history.rivals.add(rival)

@@ -4,7 +4,7 @@ No ring owns such an address. The daemon reads routes and tickets from the kerne
 
     unused ── may_choose ──▶ candidate ── has_won ──▶ held ── release, or leftovers ──▶ unused
 
-Its lease then has to pass the rules for all holders (holders.py), and no member may have one too (`rivals`). A lease
+Its lease then has to pass the rules for all holders (holders.py), and no member may have one too (`competing`). A lease
 that is read from the disk or a replica holds its address only as `resumption` says.
 """
 
@@ -87,7 +87,7 @@ def may_keep(own: int, others: Collection[int], is_elsewhere: bool) -> bool:
     return own < min(others) if others else not is_elsewhere
 
 
-def rivals(
+def competing(
     leases: Iterable[Lease], reported: Collection[str], own: str, *, was_off: bool, is_outrun: bool
 ) -> list[Lease]:
     """Return those leases of an address that keep the one with the number `own`, or a new one, from using it.
@@ -101,7 +101,7 @@ def rivals(
     return [one for one in leases if one.lease != own and (not one.ticket or one.lease in reported)]
 
 
-def objectors(claim: Lease, others: Iterable[Lease], silent: Collection[str]) -> list[str]:
+def contradicting(claim: Lease, others: Iterable[Lease], silent: Collection[str]) -> list[str]:
     """Return the hosts that contradict a claim. One that has done so counts until it answers otherwise."""
     awaited = (host for host in claim.also_on.split() if host in silent)
     return sorted(list(dict.fromkeys((*awaited, *(one.host for one in others))))[:ALSO_ON_MAX])

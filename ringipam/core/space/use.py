@@ -232,8 +232,6 @@ class Use(Gateways):
 
     def _drop(self, lease: Lease) -> None:
         self._leases.remove(lease)
-        if lease.lease > self._history.ended_up_to:
-            self._history.store_ended(lease.lease)
         self._effects.change(DropLease(lease.lease))
 
     def _take(self, lease: Lease) -> None:

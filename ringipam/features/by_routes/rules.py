@@ -12,7 +12,7 @@ from ringipam.core.leases.finder import Vacancy, in_use, is_address
 from ringipam.core.leases.repeated import relabelled
 from ringipam.core.part import Part, Verbs
 from ringipam.core.peer import Peer
-from ringipam.core.space.routed import objectors, rivals
+from ringipam.core.space.routed import competing, contradicting
 from ringipam.core.state import State
 from ringipam.core.waiting import Waiting
 from ringipam.core.wire.members import Standing
@@ -104,12 +104,14 @@ class Records(Part):
     def _found(self, request: int, verb: RecordLease, leases: list[Lease], theirs: set[str], silent: set[str]) -> None:
         """Answer a dry run, and let a claim remember who has contradicted it."""
         own = self.leases.by_number.get(verb.lease)
-        others = rivals(leases, theirs, verb.lease, was_off=verb.was_off, is_outrun=own is not None and own.is_outrun)
+        others = competing(
+            leases, theirs, verb.lease, was_off=verb.was_off, is_outrun=own is not None and own.is_outrun
+        )
         refusal = in_use(verb.address, others[0].id, others[0].host) if others else None
         awaited: tuple[str, ...] = ()
         if own is not None and own.class_ == STATIC:
             awaited = tuple(host for host in own.also_on.split() if host in silent)
-            hosts = objectors(own, others, silent)
+            hosts = contradicting(own, others, silent)
             if own.also_on.split() != hosts:
                 self.use.relabel(own.changed({ALSO_ON: " ".join(hosts)}))
             refusal = refusal and ContestedError(refusal.message, **refusal.details)

@@ -42,6 +42,7 @@ BATCH = 500
 BATCH_SIZE_MAX = 400_000
 """In bytes. The daemon takes bodies of 512 KB."""
 SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
+UNDATED = ". Some of its addresses have older leases, which stay (or its own, if the clock was set back meanwhile)"
 NOTHING = "Nothing was imported"
 REMAINS = "a part of the import may remain: repeat the command to complete it, or with --dry-run to see what is missing"
 
@@ -268,7 +269,7 @@ def _undo(daemon: Client, cluster: Cluster, changes: Changes, earlier: set[str],
     found = list(filter(is_made, daemon.leases()))
     now_s = daemon.import_obstacles()["now"]
     made = [MadeLease(lease.id, lease.lease) for lease in found if began_s <= lease.since.timestamp() <= now_s]
-    older = ". Some of its addresses have older leases, which stay" if len(made) < len(found) else ""
+    older = UNDATED if len(made) < len(found) else ""
     for _, leases in _batches(made, "undoing addresses"):
         daemon.undo_batch(leases=leases)
     if not (changes.pools or changes.machines or changes.groups):

@@ -160,8 +160,11 @@ def _is_locked(path: Path) -> bool:
         with ExitStack() as opened:
             opened.callback(os.close, lock := os.open(path, os.O_RDONLY))
             fcntl.flock(lock, fcntl.LOCK_SH | fcntl.LOCK_NB)
-    except OSError as error:
-        return isinstance(error, BlockingIOError)
+    except BlockingIOError:
+        return True
+    except OSError:
+        if path.is_file():
+            raise
     return False
 
 

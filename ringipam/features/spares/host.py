@@ -32,6 +32,7 @@ from ringipam.model.lease import (
     RESERVED,
     SPARE,
     STATE,
+    STATIC,
     Lease,
     LeaseFilter,
     is_configured_spare,
@@ -182,7 +183,8 @@ class SpareKeeper:
         """An address without a lease is removed. If that is a claim and comes back, nobody puts it there again."""
         there = {one.interface.address for one in self._host.table.read() if one.tag == kernel.SPARE}
         for lease in await leases_of(self._host.node) if there else ():
-            there.difference_update(range(*lease.span) if lease.state else [lease.at])
+            if lease.state or lease.class_ == STATIC:
+                there.difference_update(range(*lease.span))
         if there:
             with suppress(NotReadyError):
                 await recovered_leases(self._host.node, RECOVERY_MS)

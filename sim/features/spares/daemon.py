@@ -14,7 +14,7 @@ from ringipam.errors import RingIpamError
 from ringipam.features.spares.requests import KeepSpares, SparesToKeep
 from ringipam.features.spares.rules import RECOVERY_MS
 from ringipam.model.address import address_text, parse_cidr
-from ringipam.model.lease import ACTIVE, RESERVED, STANDBY, STATE, UNALLOCATED, UNMANAGED, spare_pool
+from ringipam.model.lease import ACTIVE, RESERVED, STANDBY, STATE, STATIC, UNALLOCATED, UNMANAGED, spare_pool
 from ringipam.model.plan import Plan, Pool
 from sim.checkers import Checker, Violation
 from sim.cluster import Request, World
@@ -95,7 +95,8 @@ class Interfaces(Checker):
         if not isinstance(peer, Peer) or self._looked.get(host.name) == host.life:
             return False
         if key not in self._begin_ms:
-            has_lost = any(peer.state.leases.covering(at) is None for at in self.on[host.name])
+            leases = map(peer.state.leases.covering, self.on[host.name])
+            has_lost = not all(one is not None and (one.state or one.class_ == STATIC) for one in leases)
             self._begin_ms[key] = now + RECOVERY_MS if has_lost else now
         return now < self._begin_ms[key] and peer.listings.is_recovering()
 
