@@ -193,3 +193,26 @@ def test_a_replica_from_before_that_backup_brings_no_lease_back() -> None:
     world.run_for(40_000)
 
     assert leases_on(world, "h2") == {"stays", "last"}
+
+
+def test_a_claim_comes_back_also_if_the_replica_of_an_earlier_peer_is_read_first() -> None:
+    world = world_of(3, checked=False)
+
+    def set_other_clocks(step_ms: int) -> None:
+        for name in "h1", "h3":
+            world.crash(name)
+            world.hosts[name].clock.set(world.loop.now, step_ms=step_ms)
+            world.restart(name)
+            world.run_for(10_000)
+
+    set_other_clocks(7_200_000)
+    (db,) = allocate(world, "h2", ["db"])
+    world.run_for(5_000)
+    lose_disk(world, 20_000)
+    set_other_clocks(-7_200_000)
+    leased(answer(world, "h2", ClaimAddress("db", db.at, db.prefix_len, 5_000)))
+    world.run_for(5_000)
+
+    lose_disk(world, 30_000)
+
+    assert [lease.class_ for lease in world.hosts["h2"].disk.durable.leases.values()] == ["static"]

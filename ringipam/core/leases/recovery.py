@@ -253,6 +253,9 @@ class Recovery(Part):
             self._rejoins.restore(result)
             return
         restored, former, lost = result()
+        for lease in restored:  # the replica of an earlier peer may have come first, without a claim or a mark
+            if self.leases.by_number.get(lease.lease, lease) != lease:
+                self.use.relabel(lease)
         new = [lease for lease in restored if self.leases.at(lease.at) is None]
         for lease in new:
             self.use.begin(lease)
