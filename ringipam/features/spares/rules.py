@@ -75,6 +75,7 @@ class Spares(Part):
         self._ids = self._stored_ids()
         """The holders of spare addresses, also without a lease, and those that the daemon was asked to create."""
         self._restores = self.history.restores
+        self._began_s = self.effects.now / 1000
         self._ending: set[str] = set()
         """Leases that are given up as soon as their addresses are no longer configured."""
         self._seen: set[str] = set()
@@ -249,8 +250,10 @@ class Spares(Part):
         return lease.at in kept[1] and length == kept[0].block
 
     def _age_s(self, lease: Lease) -> float:
-        """Return for how long an address has been in its state."""
-        return self.effects.now / 1000 - lease.state_since.timestamp()
+        """Return for how long an address has been in its state. With a date in the future, that is since the start."""
+        now_s, since_s = self.effects.now / 1000, lease.state_since.timestamp()
+        is_ahead = since_s > max(now_s, self.effects.date().timestamp())
+        return now_s - (self._began_s if is_ahead else since_s)
 
     # ── the state ────────────────────────────────────────────────────────────────────────────────
 

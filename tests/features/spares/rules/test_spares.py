@@ -375,6 +375,22 @@ def test_a_host_that_leaves_gives_a_used_address_away_only_once_it_is_off_the_in
     assert not interfaces.on["h1"]
 
 
+def test_a_host_whose_clock_was_set_back_gives_up_its_addresses_to_leave() -> None:
+    world = World(hosts=3, copies=1, checked=False, quarantine_ms=0)
+    interfaces = Interfaces(world, world.stream("strangers"))
+    interfaces.strangers.clear()
+    answer(world, "h1", Prime(10_000))
+    answer(world, "h1", Apply(Plan(pool={"public": POOL})))
+    world.run_for(10_000)
+    world.crash("h1")
+    world.hosts["h1"].clock.set(world.loop.now, step_ms=-7_200_000)
+    world.restart("h1")
+    world.run_for(10_000)
+    assert interfaces.on["h1"]
+
+    assert isinstance(answer(world, "h1", Leave(20_000)), dict)
+
+
 def test_a_host_that_is_leaving_does_not_promise_to_keep_an_address() -> None:
     world = World(hosts=3, copies=1, checked=False)
     interfaces = Interfaces(world, world.stream("strangers"))
