@@ -32,7 +32,8 @@ class Resumption(Enum):
 
     HELD = auto()
     CANDIDATE = auto()
-    """Its routes were gone, so others may have the address. It has to win again."""
+    """Its routes were gone, so others may have the address. It has to win again, also without a reboot: it may have
+    been released, and come back from a replica."""
     SUPERSEDED = auto()
     """It is from an old copy. The routes are those of a later decision, and must outlive it."""
 
@@ -112,18 +113,19 @@ def has_stayed(record: Record, boot: str, withdrawn: Collection[Ticket]) -> bool
     return record.boot == boot and record.ticket not in withdrawn
 
 
-def resumption(ticket: Ticket, published: Collection[Ticket], won: Collection[int], *, stayed: bool) -> Resumption:
+def resumption(ticket: Ticket, published: Collection[Ticket], won: Collection[int]) -> Resumption:
     """`published` are the tickets of this host as held ones, and `won` the encoded addresses of the decided ones."""
     if ticket in published:
         return Resumption.HELD
-    if ticket.address in won:
-        return Resumption.SUPERSEDED
-    return Resumption.HELD if stayed else Resumption.CANDIDATE
+    return Resumption.SUPERSEDED if ticket.address in won else Resumption.CANDIDATE
 
 
-def ends_if_outrun(lease: Lease) -> bool:
-    """Whether a lease ends if it cannot win again. The holder of a claim may use its address without asking."""
-    return lease.class_ != STATIC
+def ends_if_outrun(lease: Lease, *, stayed: bool) -> bool:
+    """Whether a lease ends if it cannot win again.
+
+    The holder of a claim may use its address without asking, and that of a lease which has `stayed` may be running.
+    """
+    return not (lease.class_ == STATIC or stayed or lease.is_outrun)
 
 
 def against_repeat(lease: Lease, own: Ticket, numbers: Collection[int]) -> NotReadyError | None:
@@ -176,9 +178,9 @@ def leftovers(
 
 def was_outrun(address: int, holder: str) -> str:
     return (
-        f"{address_text(address)} of {holder} was taken while this host was off, and {holder} must not use it: see"
-        f" `ringipam why {address_text(address)}`. Free it there, or give {holder} another address and release this one"
-        ". Once a range contains it, it stays refused until you release it here too"
+        f"{address_text(address)} of {holder} was taken while this host was off or had no route to it, and {holder}"
+        f" must not use it: see `ringipam why {address_text(address)}`. Free it there, or give {holder} another"
+        " address and release this one. Once a range contains it, it stays refused until you release it here too"
     )
 
 

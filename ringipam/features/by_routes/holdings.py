@@ -11,6 +11,7 @@ ticket is the one that was published before, so this host is still the first one
 
 A claim whose address was taken while this host was off is *outrun*. Its holder may use the address without asking, and
 only the lease shows that. So it stays, marked and without routes, and each comparison tries to take the address again.
+So does any lease whose routes were gone without a reboot, as its container may be running.
 A claim that has its routes back is *refused* while a member has the address too. Its lease names such members.
 """
 
@@ -136,9 +137,7 @@ class Holdings:
         if lease.at not in self.leased and self._has_stayed(record) and record.ticket not in self._ended:
             # It was restored a moment ago. The routes may be those of a later decision of this host.
             self._check_alone(lease, record.ticket)
-            self._keep(lease, record)
-            self._restore_routes([lease.at])
-            self._look_for_conflicts()
+            await self._resume(lease, record)
         if lease.at not in self.leased:
             if lease.at in self._outrun:
                 raise InUseError(was_outrun(lease.at, lease.id))
@@ -147,6 +146,16 @@ class Holdings:
             raise InUseError(came_later(lease.at, lease.id))
         self._check_alone(lease, self.held[encoded(lease.at)])
         return self.leased[lease.at]
+
+    async def _resume(self, lease: Lease, record: Record) -> None:
+        """Go on with a lease ahead of the next comparison. No other ticket names its address."""
+        numbers = self.table.numbers().get(record.ticket.address, ())
+        if resumption(record.ticket, [record.ticket] if numbers else [], ()) is Resumption.HELD:
+            self._keep(lease, record)
+            self._restore_routes([lease.at])
+        else:
+            self._returning.add(lease.at)
+            await self._take_again(lease, record)
 
     async def _ask_members(self, lease: Lease) -> None:
         """Raise InUseError if a member has the address of a lease too, or had it and is silent."""
@@ -367,7 +376,7 @@ class Holdings:
             is_taking = address in self._returning or encoded(address) in self.held
             if record.ticket in self._ended or (known is None and is_taking):
                 continue  # it was released meanwhile, or is being stored
-            worth = resumption(record.ticket, published, won, stayed=self._has_stayed(record))
+            worth = resumption(record.ticket, published, won)
             if known is None and worth is Resumption.SUPERSEDED:
                 self._failed.add(record.ticket)
             elif known is None and worth is Resumption.CANDIDATE:
@@ -398,7 +407,7 @@ class Holdings:
         self._ended.clear()
 
     async def _take_again(self, lease: Lease, record: Record) -> None:
-        """Take an address again after a restart of the host. If another host has it now, only a claim stays.
+        """Take an address again whose routes were gone. If another host has it now, the lease ends or is outrun.
 
         If a range contains it by now, the ring has kept it for this host, whatever routes lead there. A claim that was
         outrun before stays so, as its rival may have no routes any more.
@@ -416,7 +425,7 @@ class Holdings:
                         self._outrun.pop(lease.at, None)
                         self._unchecked.add(lease.lease)
                         return
-                if ends_if_outrun(lease):
+                if ends_if_outrun(lease, stayed=self._has_stayed(record)):
                     await self._asker.ask(Release(lease.id, lease=lease.lease))
                     logger.warning("%s of %s was taken by another host while this one was off", lease.address, lease.id)
                 elif not lease.is_outrun:

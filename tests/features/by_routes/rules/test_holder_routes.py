@@ -192,7 +192,7 @@ def test_a_container_that_asks_at_once_after_the_loss_has_its_address_again() ->
 
 @pytest.mark.root
 @pytest.mark.parametrize("is_first", [True, False])
-def test_routes_that_were_lost_with_the_data_are_back_with_the_lease(is_first: bool) -> None:
+def test_routes_that_were_lost_with_the_data_are_back_once_no_other_host_has_the_address(is_first: bool) -> None:
     """Another host has taken the address meanwhile, or had it before both could reach each other."""
 
     async def play() -> None:
@@ -207,8 +207,13 @@ def test_routes_that_were_lost_with_the_data_are_back_with_the_lease(is_first: b
         publish_elsewhere(web.at, before._replace(number=before.number + (1 if is_first else -1)))
         async with daemon(world, "h2") as asker:
             await pass_time(world, 30)
-            assert {web.at, before.route} <= routed(PROTOCOL)
-            assert any("restart web" in text for text in asker.holdings.warnings()) is not is_first
+            assert not routed(), "the lease may have ended, and its route would cut the other holder off"
+            assert "web must not use it" in asker.holdings.warnings()[0]
+
+            run_ip(f"route flush proto {BIRD}", f"-6 route flush proto {BIRD}")
+            await pass_time(world, 15)
+            assert web.at in routed()
+            assert not asker.holdings.warnings()
 
     in_own_network(play)
 

@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 from contextlib import suppress
+from math import inf
 
 import pytest
 from holders import answer
 from test_holder_routes import (
+    BIRD,
     daemon,
     flush,
     in_own_network,
@@ -15,6 +17,7 @@ from test_holder_routes import (
     pass_time,
     publish_elsewhere,
     routed,
+    run_ip,
     site,
 )
 from test_losses_in_a_row import backup_returns_after_a_lost_disk, lose_disk
@@ -22,6 +25,7 @@ from test_replicas import leases_on, world_of
 
 from ringipam.api.leases import Allocate, ClaimAddress, Leased, Reconcile, Release
 from ringipam.errors import NotReadyError
+from ringipam.features.by_routes.requests import RecordLease
 from ringipam.model.tickets import read_record
 
 
@@ -81,8 +85,9 @@ def test_an_old_disk_keeps_the_lease_that_it_makes_while_it_waits_to_become_a_ne
 
 @pytest.mark.root
 @pytest.mark.parametrize("disk", ["old", "lost twice"])
+@pytest.mark.parametrize("shown_by", ["a ticket", "a route", "a member"])
 def test_a_released_lease_that_comes_back_from_a_replica_is_not_returned_if_another_host_has_the_address(
-    disk: str,
+    disk: str, shown_by: str
 ) -> None:
     async def play() -> None:
         world = site()
@@ -105,7 +110,13 @@ def test_a_released_lease_that_comes_back_from_a_replica_is_not_returned_if_anot
             await pass_time(world, 20)
         assert web.at not in routed()
         first = read_record(web.at, web.ticket).ticket
-        publish_elsewhere(web.at, first._replace(number=first.number + 1))
+        if shown_by == "a ticket":
+            publish_elsewhere(web.at, first._replace(number=first.number + 1))
+        elif shown_by == "a route":
+            run_ip(f"route add {web.address} via 10.99.0.2 proto {BIRD} metric 32")
+        else:
+            other = RecordLease("", "other", web.at, 25, "container", web.labels, is_new=False)
+            assert isinstance(answer(world, "h3", other), Leased)
 
         if disk == "old":
             world.network.mend_all()
@@ -113,9 +124,7 @@ def test_a_released_lease_that_comes_back_from_a_replica_is_not_returned_if_anot
             lose_data(world, "h2")
         async with daemon(world, "h2") as asker:
             await pass_time(world, 30)
-            with pytest.raises(NotReadyError, match="another host"):
-                await lease(asker, "web")
-            await asker.ask(Release("web"))
+            assert web.at not in routed(), "that would cut the other holder off"
             assert (await lease(asker, "web")).at != web.at
 
     in_own_network(play)
@@ -231,5 +240,30 @@ def test_a_backup_brings_back_no_lease_that_the_peer_in_between_has_released() -
         async with daemon(world, "h2"):
             await pass_time(world, 30)
             assert web.at not in routed(), "another host may have it"
+
+    in_own_network(play)
+
+
+@pytest.mark.root
+@pytest.mark.parametrize("is_taken", [False, True])
+def test_a_lease_without_routes_that_is_asked_for_as_it_comes_back_has_to_win_again(is_taken: bool) -> None:
+    async def play() -> None:
+        world = site()
+        async with daemon(world, "h2") as asker:
+            web = await lease(asker, "web")
+            await pass_time(world, 5)
+        flush()
+        if is_taken:
+            run_ip(f"route add {web.address} via 10.99.0.2 proto {BIRD} metric 32")
+        world.network.cut_between(["h2"], ["h1", "h3", "h4"])
+        lose_data(world, "h2")
+
+        async with daemon(world, "h2") as asker:
+            await asker.holdings.wait_until_known(inf)
+            world.network.mend_all()
+            assert world.run_until(lambda: leases_on(world, "h2") == {"web"}, 30_000)
+
+            assert ((await lease(asker, "web")).at == web.at) is not is_taken
+            assert (web.at in routed()) is not is_taken
 
     in_own_network(play)
