@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import gc
 import json
 import sys
 import time
@@ -22,6 +23,8 @@ Writer = Callable[["Verdict"], None]
 
 TWICE = 20
 """Every TWICE-th seed is run a second time and must give the same digest."""
+COLLECTED = 7
+"""Earlier worlds are freed before one seed of so many. The collector would wait until they fill gigabytes."""
 
 
 @dataclass(slots=True)
@@ -66,6 +69,8 @@ def judge(plan: Plan) -> tuple[Verdict, str]:
 
     It writes no files, as it may run on another machine.
     """
+    if plan.seed % COLLECTED == 0:
+        gc.collect()
     run_ = Run(plan)
     result = run_.complete()
     twice = plan.seed % TWICE == 0
