@@ -171,7 +171,7 @@ class Lease(Struct, frozen=True, gc=False):
 
     @property
     def is_outrun(self) -> bool:
-        """Whether it is a claim without routes, as another host has taken its address."""
+        """Whether it stays without routes, as another host has taken its address."""
         return OUTRUN in self.ticket.split(" ")
 
     @property

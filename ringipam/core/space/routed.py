@@ -32,8 +32,10 @@ class Resumption(Enum):
 
     HELD = auto()
     CANDIDATE = auto()
-    """Its routes were gone, so others may have the address. It has to win again, also without a reboot: it may have
-    been released, and come back from a replica."""
+    """Its routes were gone, so others may have the address. It has to win again."""
+    DOUBTED = auto()
+    """Its routes are gone without a reboot. Its holder may be running, or it has ended and come back from a replica.
+    It is held again unless a ticket, a route to just this address or a member shows another user."""
     SUPERSEDED = auto()
     """It is from an old copy. The routes are those of a later decision, and must outlive it."""
 
@@ -94,7 +96,7 @@ def competing(
     """Return those leases of an address that keep the one with the number `own`, or a new one, from using it.
 
     A host that is silent and whose routes are gone may be off. So a lease with a ticket counts only if its host has
-    `reported` it: a replica can list leases that have ended. A claim that was outrun keeps new holders out, but not the
+    `reported` it: a replica can list leases that have ended. A lease that was outrun keeps new holders out, but not the
     one that has outrun it. If both are marked, that is the later one.
     """
     if was_off:
@@ -113,11 +115,13 @@ def has_stayed(record: Record, boot: str, withdrawn: Collection[Ticket]) -> bool
     return record.boot == boot and record.ticket not in withdrawn
 
 
-def resumption(ticket: Ticket, published: Collection[Ticket], won: Collection[int]) -> Resumption:
+def resumption(ticket: Ticket, published: Collection[Ticket], won: Collection[int], *, stayed: bool) -> Resumption:
     """`published` are the tickets of this host as held ones, and `won` the encoded addresses of the decided ones."""
     if ticket in published:
         return Resumption.HELD
-    return Resumption.SUPERSEDED if ticket.address in won else Resumption.CANDIDATE
+    if ticket.address in won:
+        return Resumption.SUPERSEDED
+    return Resumption.DOUBTED if stayed else Resumption.CANDIDATE
 
 
 def ends_if_outrun(lease: Lease, *, stayed: bool) -> bool:
@@ -139,7 +143,7 @@ def against_repeat(lease: Lease, own: Ticket, numbers: Collection[int]) -> NotRe
 
 
 def check_not_lost(lease: Lease, *, is_in_range: bool) -> None:
-    """Raise an error if another host has got the address of a claim. In a range, a refused claim is a conflict."""
+    """Raise an error if another host has got the address of a lease. In a range, a refused claim is a conflict."""
     if lease.is_outrun:
         raise InUseError(was_outrun(lease.at, lease.id))
     if lease.also_on and not is_in_range:

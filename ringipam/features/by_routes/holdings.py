@@ -1,4 +1,4 @@
-"""Publishes the routes of this host's addresses, and keeps leases and routes in agreement (docs/edge.md).
+"""Keeps the leases and routes of this host in agreement, over restarts and lost data (docs/edge.md).
 
 Other hosts take an address as soon as no route leads to it. The kernel keeps the routes while this process or its data
 is gone, and forgets them when the host restarts. So a route is removed only if one of these is known:
@@ -17,23 +17,17 @@ A claim that has its routes back is *refused* while a member has the address too
 
 from __future__ import annotations
 
-import secrets
-import time
-from collections.abc import Callable, Collection, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable
 from contextlib import suppress
 
 import trio
 from msgspec.structs import replace
 
-from ringipam.api.leases import Leased, Leases, Release
+from ringipam.api.leases import Leases, Release
 from ringipam.core.space.routed import (
     Resumption,
-    against_claim,
     against_repeat,
     ends_if_outrun,
-    has_stayed,
-    has_won,
-    is_taken_without_ticket,
     leftovers,
     may_choose,
     may_keep,
@@ -41,52 +35,38 @@ from ringipam.core.space.routed import (
     was_outrun,
     was_refused,
 )
-from ringipam.errors import InUseError, NotFoundError, NotReadyError, RequestTimeoutError, RingIpamError, StoreError
-from ringipam.features.by_routes.choices import longest_wait_s, replaced_tickets
-from ringipam.features.by_routes.requests import ContestedError, LeaseChecked, RecordLease, is_on_container
+from ringipam.errors import InUseError, NotFoundError, NotReadyError, RequestTimeoutError, RingIpamError
+from ringipam.features.by_routes.choices import replaced_tickets
+from ringipam.features.by_routes.publisher import CHECK_S, Publisher, record_of, recorded_again
+from ringipam.features.by_routes.requests import ContestedError, LeaseChecked, RecordLease
 from ringipam.features.by_routes.table import Table, route_to
 from ringipam.features.by_routes.wording import came_later, has_not_answered, without_lease
-from ringipam.host.upkeep import PlanReader, answer_to, going_on, logger
+from ringipam.host.upkeep import answer_to, going_on, logger
 from ringipam.kernel.netlink import Netlink
-from ringipam.kernel.routes import RouteChanges, add_route, put_route, routes
-from ringipam.model.address import Cidr, Range
-from ringipam.model.lease import NO_LABELS, OUTRUN, STATIC, TICKET, Lease
+from ringipam.kernel.routes import RouteChanges, routes
+from ringipam.model.address import Cidr
+from ringipam.model.lease import OUTRUN, STATIC, TICKET, Lease
 from ringipam.model.plan import SETTLE_S, TRIES_PER_REQUEST
-from ringipam.model.tickets import Record, Ticket, encoded, new_ticket, read_record, read_ticket
+from ringipam.model.tickets import Record, Ticket, encoded, read_ticket
 from ringipam.server.questions import ranges
 from ringipam.server.routes import Asker
 
-CHECK_S = 1.0
 COMPARE_S = 10.0
 """How often leases and routes are compared."""
 RECOVERY_S = 10.0
 """How long requests wait after a start until this host knows its leases, if the routes show that some are missing."""
 
 
-class Holdings:
+class Holdings(Publisher):
     def __init__(self, asker: Asker, boot: str, *, is_able: bool) -> None:
+        super().__init__(asker, boot)
         self.is_able = is_able
         """Whether the daemon may change routes."""
-        self.table: Table
-        self.held: dict[int, Ticket] = {}
-        """Encoded address → the ticket that this host has published."""
-        self.leased: dict[int, Lease] = {}
-        self._asker = asker
-        self._plan = PlanReader(asker)
-        self._boot = boot
-        self._needed, self._ready, self._closing = trio.Event(), trio.Event(), trio.Event()
-        self._replaced: dict[int, tuple[Ticket, float]] = {}
-        """Address → the ticket with which this host has won it or given it up, and until when that stays."""
+        self._needed, self._ready = trio.Event(), trio.Event()
         self._returning: set[int] = set()
-        """Addresses that this host is taking again after its restart."""
-        self._unchecked: set[str] = set()
-        """Leases about which the members are asked at the next request, as they were taken again."""
-        self._checks = 0
-        """The number of new leases about which the members are being asked."""
-        self._ended: set[Ticket] = set()
-        """Tickets whose leases were released, or which were given up, since the last comparison."""
-        self._failed: set[Ticket] = set()
-        """Tickets that were withdrawn after a failure or before a loss of data. Leases may name them all the same."""
+        """Addresses that this host is taking again, as their routes were gone."""
+        self._undecided: set[str] = set()
+        """Leases for which that has neither succeeded nor lost, for example as the disk fails."""
         self.unexplained: list[int] = []
         """Addresses whose routes are published here, although no lease is known."""
         self._unleased: list[int] = []
@@ -95,15 +75,8 @@ class Holdings:
         """Is told of them after each comparison. The ring looks at no routes, and may get a range there (S37)."""
         self.is_alone: Callable[[], bool] = lambda: True
         """Whether no other daemon runs on this host. Otherwise an unknown ticket may be that of a candidate there."""
-        self._conflicts: dict[int, str] = {}
-        """Address → its holder here, if another host had it first."""
         self._outrun: dict[int, str] = {}
-        """Address → the holder of a claim that is outrun."""
-        self._refused: dict[int, Lease] = {}
-        """Address → a claim that is refused."""
-        self._compare_s = 0.0
-
-    # ── for requests ─────────────────────────────────────────────────────────────────────────────
+        """Address → the holder of a lease that is outrun."""
 
     async def wait_until_known(self, due_s: float) -> None:
         """Wait until this host knows its addresses. Raises RequestTimeoutError."""
@@ -133,7 +106,7 @@ class Holdings:
             if not self.has(before):
                 return None  # it was released meanwhile
             self._unchecked.discard(lease.lease)
-        record = _record(lease)
+        record = record_of(lease)
         if lease.at not in self.leased and self._has_stayed(record) and record.ticket not in self._ended:
             # It was restored a moment ago. The routes may be those of a later decision of this host.
             self._check_alone(lease, record.ticket)
@@ -141,6 +114,11 @@ class Holdings:
         if lease.at not in self.leased:
             if lease.at in self._outrun:
                 raise InUseError(was_outrun(lease.at, lease.id))
+            if lease.lease in self._undecided:  # its holder may still use the address
+                self.compare_soon()
+                raise NotReadyError(
+                    f"this host could not take {lease.address} again: repeat the request, or see its log"
+                )
             return None
         if lease.at in self._conflicts:
             raise InUseError(came_later(lease.at, lease.id))
@@ -149,8 +127,7 @@ class Holdings:
 
     async def _resume(self, lease: Lease, record: Record) -> None:
         """Go on with a lease ahead of the next comparison. No other ticket names its address."""
-        numbers = self.table.numbers().get(record.ticket.address, ())
-        if resumption(record.ticket, [record.ticket] if numbers else [], ()) is Resumption.HELD:
+        if record.ticket.address in self.table.numbers():
             self._keep(lease, record)
             self._restore_routes([lease.at])
         else:
@@ -170,140 +147,10 @@ class Holdings:
         with suppress(RingIpamError):
             await self._ask_members(claim)
 
-    def has(self, lease: Lease) -> bool:
-        """Whether the routes of a lease are still published with its ticket."""
-        return lease.at in self.leased and self.leased[lease.at].ticket == lease.ticket
-
     def _check_alone(self, lease: Lease, own: Ticket) -> None:
         if refusal := against_repeat(lease, own, self.table.numbers().get(own.address, ())):
             self.table.forget()  # in case that ticket is gone
             raise refusal
-
-    async def take(self, wanted: RecordLease, settle_s: float) -> Leased | None:
-        """Return the lease of an address, or None if another host keeps it. Raises InUseError."""
-        address, table = wanted.address, self.table
-        ticket = new_ticket(address, int(time.time()), secrets.randbits(32))
-        self.held[ticket.address] = ticket
-        network_changes, arrived = table.network_changes, table.arrivals.setdefault(ticket.address, set())
-        try:
-            try:
-                add_route(table.netlink, route_to(ticket.route))
-                # A process that was killed while it took the address again may have left a route without a ticket.
-                (put_route if wanted.lease else add_route)(table.netlink, route_to(address))
-            except FileExistsError:  # the route to the address is not that of this request, so it stays
-                del self.held[ticket.address]
-                table.delete(ticket.route)
-                return None
-            settle_s = await self._wait_for_others(address, settle_s)
-            if wanted.lease:  # a member may have got the address while this host was off, and its routes can be late
-                await answer_to(self._asker, replace(wanted, dry_run=True, was_off=True))
-            is_running = bool(wanted.lease) or is_on_container(wanted)
-            seen = table.seen(address, wanted.prefix_len, network_changes, is_running=is_running)
-            if is_taken_without_ticket(ticket.number, arrived):
-                # Our ticket keeps all hosts from choosing the address until that route is back.
-                self._replaced[address] = self.held.pop(ticket.address), trio.current_time() + settle_s
-                table.delete(address)
-                raise against_claim(address)
-            if not has_won(ticket.number, seen):
-                self._withdraw(address)
-                return None
-            labels = {**wanted.labels, TICKET: str(Record(ticket.held, self._boot, settle_s))}
-            answer = await answer_to(self._asker, replace(wanted, labels=labels))
-            assert isinstance(answer, Leased)
-            self.leased[address] = answer.lease
-            self._publish_decision(address, ticket, settle_s)
-        except BaseException as error:
-            if isinstance(error, StoreError | OSError):
-                self._failed.add(ticket.held)
-            self._withdraw(address)
-            raise
-        finally:
-            table.arrivals.pop(ticket.address, None)
-        if not wanted.lease:
-            await self._check_members(answer.lease)
-        return answer
-
-    async def _wait_for_others(self, address: int, settle_s: float) -> float:
-        """Wait for their routes, and return for how long. A plan that arrives meanwhile can prolong that."""
-        waited_s = 0.0
-        while waited_s < settle_s:
-            with trio.move_on_after(settle_s - waited_s):
-                await self._closing.wait()
-                raise NotReadyError("this host is shutting down: repeat the request")
-            pools = (await self._plan.read()).pool
-            waited_s, settle_s = settle_s, longest_wait_s(settle_s, Range(address, address + 1), pools)
-        return settle_s
-
-    async def _check_members(self, lease: Lease) -> None:
-        """Release a new lease and raise InUseError if a member has stored one of its address, too.
-
-        Their tickets may not have got through. Each asks after it has stored its lease, so at least one sees the other.
-        """
-        self._checks += 1
-        try:
-            await answer_to(self._asker, replace(recorded_again(lease), dry_run=True))
-        except BaseException:
-            self._unchecked.add(lease.lease)  # if the release fails, lease and routes stay
-            with trio.CancelScope(shield=True), suppress(RingIpamError):
-                await self._asker.ask(Release(lease.id, lease=lease.lease))
-                self.end([lease])
-            raise
-        finally:
-            self._checks -= 1
-
-    def end(self, leases: Iterable[Lease]) -> None:
-        """Withdraw the routes of leases that were released."""
-        for lease in leases:
-            if lease.ticket:
-                self._ended.add(_record(lease).ticket)
-                if lease.at in self.leased and self.leased[lease.at].lease == lease.lease:
-                    self._withdraw(lease.at)
-                else:  # it was restored a moment ago, is being taken again, or another holder has the address
-                    self.compare_soon()
-
-    def compare_soon(self) -> None:
-        self._compare_s = 0.0
-
-    async def close(self) -> None:
-        """Refuse the requests that wait for the routes of others, and let those end that wait for the members."""
-        self._closing.set()
-        with trio.move_on_after(2 * CHECK_S):  # the disk may hang
-            while self._checks or len(self.held) > len(self.leased):
-                await trio.sleep(CHECK_S / 100)
-
-    # ── routes ───────────────────────────────────────────────────────────────────────────────────
-
-    def _withdraw(self, address: int) -> None:
-        if lease := self.leased.pop(address, None):
-            self._unchecked.discard(lease.lease)
-        self._conflicts.pop(address, None)
-        self._refused.pop(address, None)
-        if ticket := self.held.pop(encoded(address), None):
-            self._ended.add(ticket.held)
-            with going_on():
-                self._delete_replaced(address)
-                self.table.delete(address, ticket.route)
-
-    def _delete_replaced(self, address: int) -> None:
-        if replaced := self._replaced.pop(address, None):
-            self.table.delete(replaced[0].route)
-
-    def _has_stayed(self, record: Record) -> bool:
-        return has_stayed(record, self._boot, self._failed)
-
-    def _keep(self, lease: Lease, record: Record) -> None:
-        """Go on with a lease from before the start. Its ticket stays the same, so this host is still the first one."""
-        self.held[record.ticket.address], self.leased[lease.at] = record.ticket, lease
-
-    def _restore_routes(self, addresses: Iterable[int], there: Collection[int] = ()) -> None:
-        for address in addresses:
-            for wanted in {address, self.held[encoded(address)].route}.difference(there):
-                put_route(self.table.netlink, route_to(wanted))
-
-    def _note_deleted(self, address: int, ticket: Ticket | None) -> None:
-        is_ours = address in self.leased if ticket is None else self.held.get(ticket.address) == ticket
-        if is_ours:
-            self.compare_soon()
 
     async def run(self) -> None:
         """Keep leases and routes in agreement until cancelled. The routes stay while the daemon is down."""
@@ -340,7 +187,7 @@ class Holdings:
     async def _known_leases(self) -> tuple[dict[int, tuple[Lease, Record]], bool]:
         """Return the leases with a ticket by address, and whether further ones may become known."""
         answer = await answer_to(self._asker, Leases())
-        return {one.at: (one, _record(one)) for one in answer.leases if one.ticket}, answer.recovering
+        return {one.at: (one, record_of(one)) for one in answer.leases if one.ticket}, answer.recovering
 
     async def _compare(self, nursery: trio.Nursery, learn_until_s: float) -> None:
         """Restore lost routes, and remove those that nobody uses."""
@@ -376,16 +223,17 @@ class Holdings:
             is_taking = address in self._returning or encoded(address) in self.held
             if record.ticket in self._ended or (known is None and is_taking):
                 continue  # it was released meanwhile, or is being stored
-            worth = resumption(record.ticket, published, won)
+            worth = resumption(record.ticket, published, won, stayed=self._has_stayed(record))
             if known is None and worth is Resumption.SUPERSEDED:
                 self._failed.add(record.ticket)
-            elif known is None and worth is Resumption.CANDIDATE:
+            elif known is None and worth is not Resumption.HELD:
                 self._returning.add(address)
                 nursery.start_soon(self._take_again, lease, record)
             elif known is None or known.lease != lease.lease:
                 self._keep(lease, record)
         outrun = (lease for at, (lease, _) in leases.items() if lease.is_outrun or at in self._outrun)
         self._outrun = {lease.at: lease.id for lease in outrun if lease.at not in self.leased}
+        self._undecided &= {lease.lease for at, (lease, _) in leases.items() if at not in self.leased}
         self._ready.set()
         self._restore_routes(self.leased, there)
         self._remove_leftovers(there, may_learn=may_learn)
@@ -409,10 +257,11 @@ class Holdings:
     async def _take_again(self, lease: Lease, record: Record) -> None:
         """Take an address again whose routes were gone. If another host has it now, the lease ends or is outrun.
 
-        If a range contains it by now, the ring has kept it for this host, whatever routes lead there. A claim that was
+        If a range contains it by now, the ring has kept it for this host, whatever routes lead there. A lease that was
         outrun before stays so, as its rival may have no routes any more.
         """
         wanted = recorded_again(lease, {key: value for key, value in lease.labels.items() if key != TICKET})
+        self._undecided.add(lease.lease)
         try:
             with going_on():
                 if any(lease.at in one.range for one in await ranges(self._asker)):
@@ -421,10 +270,12 @@ class Holdings:
                         self.compare_soon()  # which publishes its routes, unless it was released meanwhile
                     return
                 with suppress(InUseError):
-                    if await self._win_back(wanted, record.settle_s):
+                    is_doubted = self._has_stayed(record) and lease.at not in self._outrun
+                    if await (self._go_on(lease, record) if is_doubted else self._win_back(wanted, record.settle_s)):
                         self._outrun.pop(lease.at, None)
                         self._unchecked.add(lease.lease)
                         return
+                self._undecided.discard(lease.lease)
                 if ends_if_outrun(lease, stayed=self._has_stayed(record)):
                     await self._asker.ask(Release(lease.id, lease=lease.lease))
                     logger.warning("%s of %s was taken by another host while this one was off", lease.address, lease.id)
@@ -437,8 +288,22 @@ class Holdings:
         if lease.at not in self._outrun:  # first, as the disk may be full
             self._outrun[lease.at] = lease.id
             logger.warning("%s", was_outrun(lease.at, lease.id))
-        marked = {**lease.labels, TICKET: str(_record(lease)._replace(boot=OUTRUN))}
+            if encoded(lease.at) not in self.held:  # perhaps only the ticket was gone
+                self.table.delete(lease.at)
+        marked = {**lease.labels, TICKET: str(record_of(lease)._replace(boot=OUTRUN))}
         await self._asker.ask(recorded_again(lease, marked))
+
+    async def _go_on(self, lease: Lease, record: Record) -> bool:
+        """Publish a doubted lease with its old ticket, unless another user shows. That needs no wait and no commit."""
+        with suppress(ContestedError):  # such a claim keeps its routes, and is refused
+            await self._ask_members(lease)
+        is_unused = may_choose(lease.at, self.held, self.table.numbers())
+        if not (is_unused and self.table.leads_only_here(lease.at, route_to(lease.at).destination.prefix_len)):
+            return False
+        self._keep(lease, record)
+        self._restore_routes([lease.at])
+        self.compare_soon()  # it may have been released meanwhile
+        return True
 
     async def _win_back(self, wanted: RecordLease, settle_s: float) -> bool:
         """Take an address unless another host has it. A try also fails if somebody deletes its ticket meanwhile."""
@@ -453,16 +318,6 @@ class Holdings:
             if await self.take(wanted, settle_s):
                 return True
         return False
-
-    def _publish_decision(self, address: int, ticket: Ticket, settle_s: float) -> None:
-        """Replace the ticket of a candidate that has won. Once it is told, its routes must stay without the lease.
-
-        The old ticket stays until the new one has arrived everywhere. Its deletion could arrive first, and a host that
-        decides just then would see neither.
-        """
-        put_route(self.table.netlink, route_to(ticket.held.route))
-        self.held[ticket.address] = ticket.held
-        self._replaced[address] = ticket, trio.current_time() + settle_s
 
     def _look_for_conflicts(self) -> None:
         """Notice that a host that could not be reached has the same address, and had it first."""
@@ -487,12 +342,3 @@ class Holdings:
     def shown(self, name: str) -> list[tuple[Cidr, str]]:
         """The addresses that this host publishes, with its name. Those whose lease was lost are among them."""
         return [(route_to(at).destination, name) for at in sorted({*self.leased, *self._unleased})]
-
-
-def recorded_again(lease: Lease, labels: Mapping[str, str] = NO_LABELS) -> RecordLease:
-    """Return the request that stores a lease with other labels. A dry run needs none."""
-    return RecordLease(lease.lease, lease.id, lease.at, lease.prefix_len, lease.class_, labels)
-
-
-def _record(lease: Lease) -> Record:
-    return read_record(lease.at, lease.ticket)

@@ -42,7 +42,8 @@ from ringipam.errors import (
     RingIpamError,
 )
 from ringipam.features.by_routes.choices import Scope, Single, source_of
-from ringipam.features.by_routes.holdings import Holdings, recorded_again
+from ringipam.features.by_routes.holdings import Holdings
+from ringipam.features.by_routes.publisher import recorded_again
 from ringipam.features.by_routes.requests import ContestedError, LeaseChecked, RecordLease, is_on_container
 from ringipam.features.by_routes.table import is_routed, routed
 from ringipam.host import Host

@@ -252,8 +252,9 @@ class Spares(Part):
     def _age_s(self, lease: Lease) -> float:
         """Return for how long an address has been in its state. With a date in the future, that is since the start."""
         now_s, since_s = self.effects.now / 1000, lease.state_since.timestamp()
-        is_ahead = since_s > max(now_s, self.effects.date().timestamp())
-        return now_s - (self._began_s if is_ahead else since_s)
+        if since_s > self.effects.date().timestamp() and since_s > now_s:
+            return now_s - self._began_s
+        return max(0.0, now_s - since_s)
 
     # ── the state ────────────────────────────────────────────────────────────────────────────────
 

@@ -11,7 +11,7 @@ from test_holder_routes import Node, daemon, flush, in_own_network, pass_time, p
 from ringipam.api.cluster import AddRange, RemovePeers
 from ringipam.api.leases import Allocate, AllocateAll, ClaimAddress, Leases, Release
 from ringipam.errors import InUseError, StoreError
-from ringipam.features.by_routes.holdings import recorded_again
+from ringipam.features.by_routes.publisher import recorded_again
 from ringipam.features.by_routes.requests import RecordLease
 from ringipam.features.by_routes.table import route_to
 from ringipam.kernel.netlink import Netlink

@@ -6,6 +6,7 @@ from contextlib import suppress
 from math import inf
 
 import pytest
+import trio
 from holders import answer
 from test_holder_routes import (
     BIRD,
@@ -26,7 +27,11 @@ from test_replicas import leases_on, world_of
 from ringipam.api.leases import Allocate, ClaimAddress, Leased, Reconcile, Release
 from ringipam.errors import NotReadyError
 from ringipam.features.by_routes.requests import RecordLease
+from ringipam.kernel.routes import PROTOCOL
+from ringipam.model.address import parse_address
 from ringipam.model.tickets import read_record
+
+CLAIM = ClaimAddress("web", parse_address("10.60.0.9"), 25, 20_000, settle_ms=100)
 
 
 @pytest.mark.root
@@ -246,7 +251,7 @@ def test_a_backup_brings_back_no_lease_that_the_peer_in_between_has_released() -
 
 @pytest.mark.root
 @pytest.mark.parametrize("is_taken", [False, True])
-def test_a_lease_without_routes_that_is_asked_for_as_it_comes_back_has_to_win_again(is_taken: bool) -> None:
+def test_a_lease_without_routes_that_is_asked_for_as_it_comes_back_gives_way_to_another_user(is_taken: bool) -> None:
     async def play() -> None:
         world = site()
         async with daemon(world, "h2") as asker:
@@ -265,5 +270,41 @@ def test_a_lease_without_routes_that_is_asked_for_as_it_comes_back_has_to_win_ag
 
             assert ((await lease(asker, "web")).at == web.at) is not is_taken
             assert (web.at in routed()) is not is_taken
+
+    in_own_network(play)
+
+
+@pytest.mark.root
+@pytest.mark.parametrize("route", ["blackhole 10.60.0.0/26", f"10.60.0.9 via 10.99.0.2 proto {BIRD} metric 32"])
+def test_a_lease_whose_ticket_was_deleted_gives_way_only_to_a_route_to_just_its_address(route: str) -> None:
+    async def play() -> None:
+        world = site()
+        async with daemon(world, "h2") as asker:
+            await asker.ask(CLAIM)
+        run_ip(f"-6 route flush proto {PROTOCOL}", f"route add {route}")
+
+        async with daemon(world, "h2") as asker:
+            await pass_time(world, 2)
+
+            assert len(routed()) == (2 if "blackhole" in route else 0)
+
+    in_own_network(play)
+
+
+@pytest.mark.root
+def test_a_claim_stays_if_the_daemon_stops_while_it_takes_the_address_again() -> None:
+    async def play() -> None:
+        world = site()
+        async with daemon(world, "h2", "earlier") as asker:
+            await asker.ask(CLAIM)
+        flush()
+
+        async with daemon(world, "h2") as asker:
+            await trio.sleep(0.05)
+            await asker.holdings.close()
+            with pytest.raises(NotReadyError):
+                await asker.ask(CLAIM)
+
+        assert leases_on(world, "h2") == {"web"}
 
     in_own_network(play)
