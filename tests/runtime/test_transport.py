@@ -303,6 +303,8 @@ async def test_a_peer_that_reads_nothing_holds_up_nobody() -> None:
 
 async def test_a_peer_that_floods_holds_up_nobody_and_keeps_its_link(secured: tls.Contexts | None) -> None:
     async with side(secured) as a, side(secured) as b, side(secured) as c, linked(a, c) as (near, far):
+        c.transport.send(far, HELLO)  # or the dialler gives up after 3 s
+        await a.until(Received)
 
         async def flood() -> None:
             while True:
