@@ -99,7 +99,7 @@ class Dial(Struct, frozen=True, gc=False):
     address: str
 
 
-class Reply(Struct, frozen=True, gc=False):
+class Reply(Struct, frozen=True):  # needs the collector: the traceback of an error leads back here
     request: int
     answer: Answer
 
