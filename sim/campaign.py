@@ -24,7 +24,7 @@ Writer = Callable[["Verdict"], None]
 TWICE = 20
 """Every TWICE-th seed is run a second time and must give the same digest."""
 COLLECTED = 7
-"""Earlier worlds are freed before one seed of so many. The collector would wait until they fill gigabytes."""
+"""Earlier worlds are freed before one seed of so many, as the simulator lets the collector run only rarely."""
 
 
 @dataclass(slots=True)

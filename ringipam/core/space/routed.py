@@ -31,11 +31,9 @@ class Resumption(Enum):
     """What a stored lease is worth to a daemon that has not taken its address itself."""
 
     HELD = auto()
-    CANDIDATE = auto()
-    """Its routes were gone, so others may have the address. It has to win again."""
     DOUBTED = auto()
-    """Its routes are gone without a reboot. Its holder may be running, or it has ended and come back from a replica.
-    It is held again unless a ticket, a route to just this address or a member shows another user."""
+    """Its routes are gone, so others may have the address, and it has to win again. If it `has_stayed`, its holder may
+    be running: then it is held unless a ticket, a route to just this address or a member shows another user."""
     SUPERSEDED = auto()
     """It is from an old copy. The routes are those of a later decision, and must outlive it."""
 
@@ -104,9 +102,8 @@ def competing(
     return [one for one in leases if one.lease != own and (not one.ticket or one.lease in reported)]
 
 
-def contradicting(claim: Lease, others: Iterable[Lease], silent: Collection[str]) -> list[str]:
-    """Return the hosts that contradict a claim. One that has done so counts until it answers otherwise."""
-    awaited = (host for host in claim.also_on.split() if host in silent)
+def contradicting(awaited: Iterable[str], others: Iterable[Lease]) -> list[str]:
+    """Return the hosts that contradict a claim. One that has done so is `awaited` until it answers otherwise."""
     return sorted(list(dict.fromkeys((*awaited, *(one.host for one in others))))[:ALSO_ON_MAX])
 
 
@@ -115,13 +112,13 @@ def has_stayed(record: Record, boot: str, withdrawn: Collection[Ticket]) -> bool
     return record.boot == boot and record.ticket not in withdrawn
 
 
-def resumption(ticket: Ticket, published: Collection[Ticket], won: Collection[int], *, stayed: bool) -> Resumption:
+def resumption(ticket: Ticket, published: Collection[Ticket], won: Collection[int]) -> Resumption:
     """`published` are the tickets of this host as held ones, and `won` the encoded addresses of the decided ones."""
     if ticket in published:
         return Resumption.HELD
     if ticket.address in won:
         return Resumption.SUPERSEDED
-    return Resumption.DOUBTED if stayed else Resumption.CANDIDATE
+    return Resumption.DOUBTED
 
 
 def ends_if_outrun(lease: Lease, *, stayed: bool) -> bool:

@@ -223,10 +223,10 @@ class Holdings(Publisher):
             is_taking = address in self._returning or encoded(address) in self.held
             if record.ticket in self._ended or (known is None and is_taking):
                 continue  # it was released meanwhile, or is being stored
-            worth = resumption(record.ticket, published, won, stayed=self._has_stayed(record))
+            worth = resumption(record.ticket, published, won)
             if known is None and worth is Resumption.SUPERSEDED:
                 self._failed.add(record.ticket)
-            elif known is None and worth is not Resumption.HELD:
+            elif known is None and worth is Resumption.DOUBTED:
                 self._returning.add(address)
                 nursery.start_soon(self._take_again, lease, record)
             elif known is None or known.lease != lease.lease:
@@ -270,8 +270,8 @@ class Holdings(Publisher):
                         self.compare_soon()  # which publishes its routes, unless it was released meanwhile
                     return
                 with suppress(InUseError):
-                    is_doubted = self._has_stayed(record) and lease.at not in self._outrun
-                    if await (self._go_on(lease, record) if is_doubted else self._win_back(wanted, record.settle_s)):
+                    may_run = self._has_stayed(record) and lease.at not in self._outrun
+                    if await (self._go_on(lease, record) if may_run else self._win_back(wanted, record.settle_s)):
                         self._outrun.pop(lease.at, None)
                         self._unchecked.add(lease.lease)
                         return

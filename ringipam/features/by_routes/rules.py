@@ -111,7 +111,7 @@ class Records(Part):
         awaited: tuple[str, ...] = ()
         if own is not None and own.class_ == STATIC:
             awaited = tuple(host for host in own.also_on.split() if host in silent)
-            hosts = contradicting(own, others, silent)
+            hosts = contradicting(awaited, others)
             if own.also_on.split() != hosts:
                 self.use.relabel(own.changed({ALSO_ON: " ".join(hosts)}))
             refusal = refusal and ContestedError(refusal.message, **refusal.details)
