@@ -60,13 +60,17 @@ class RuntimeLeases:
             self._keep(lease, "a namespace behind a veth")
         return {lease.at for lease in found}
 
-    async def in_use_or_behind_veths(self, leases: Sequence[Lease]) -> set[int]:
-        """Return the addresses of `leases` that are still in a namespace, as a process or a veth shows."""
+    async def unused(self, leases: Sequence[Lease]) -> list[Lease]:
+        """Return those whose address neither a process nor a veth shows in a namespace.
+
+        Only these may be released without a request. Engines forget containers, and labels can come from an old disk.
+        """
         used = await self.in_use(leases)
-        return used | await self.behind_veths([lease for lease in leases if lease.at not in used])
+        used |= await self.behind_veths([lease for lease in leases if lease.at not in used])
+        return [lease for lease in leases if lease.at not in used]
 
     async def still_used(self, released: set[int]) -> tuple[set[int], set[int]]:
-        """Like `in_use_or_behind_veths`, for addresses whose leases have ended.
+        """Search like `unused`, for addresses whose leases have ended.
 
         Returns those in use, and those that the caller has to look for again, as a search has failed.
         """

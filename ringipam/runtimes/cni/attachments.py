@@ -73,7 +73,7 @@ class Attachments(RuntimeLeases):
         if errors:
             raise errors[0]
 
-    async def used_elsewhere(self, leases: Iterable[Lease], netns: str, *, may_stay: bool = False) -> list[Lease]:
+    async def used_elsewhere(self, leases: Sequence[Lease], netns: str, *, may_stay: bool = False) -> list[Lease]:
         """Return the leases whose address is still in their namespace, unless that is the one at `netns`.
 
         A main plugin removes an interface only from the namespace that its call names. The address is compared, as the
@@ -89,8 +89,8 @@ class Attachments(RuntimeLeases):
         used = {one.at for one in of_this_boot if await self._is_used_where_it_was(one, netns, cleared, searches)}
         if not cleared:
             used |= {one.at for one in of_this_boot if await self._may_run_unseen(one, searches)}
-            used |= await self.in_use([one for one in of_this_boot if one.at not in used])
-        return [lease for lease in of_this_boot if lease.at in used]
+            used |= await self.in_use([one for one in leases if one.at not in used])
+        return [lease for lease in leases if lease.at in used]
 
     async def outliving_del(self, leases: Sequence[Lease], netns: str, *, may_stay: bool = False) -> list[Lease]:
         """Return the leases whose address stays after a DEL. Those that only a veth keeps are noted in `pending_del`.
@@ -98,7 +98,7 @@ class Attachments(RuntimeLeases):
         Veths count unless the main plugin can remove the interface: `ptp` does that only after the release.
         """
         used = await self.used_elsewhere(leases, netns, may_stay=may_stay)
-        rest = [one for one in leases if one not in used and one.labels.get(BOOT, "") == self.boot]
+        rest = [one for one in leases if one not in used]
         if netns and not may_stay:
             rest = [one for one in rest if await self._has_left(one, netns)]
         connected = await self.behind_veths(rest)

@@ -291,9 +291,7 @@ class Plugin:
         ours = [lease for lease in await self._leases.of() if lease.labels.get(NETWORK) == network.name]
         unlisted = [lease for lease in ours if (lease.id, lease.labels.get(INTERFACE)) not in valid]
         unlisted = [lease for lease in unlisted if ASKED_FOR not in lease.labels]
-        stale = await self._leases.without_container(unlisted)
-        connected = await self._leases.behind_veths(stale)
-        stale = [lease for lease in stale if lease.at not in connected]
+        stale = await self._leases.unused(await self._leases.without_container(unlisted))
         for container in sorted({lease.id for lease in stale}):
             async with self._leases.locks.of(container):
                 unchanged = [lease for lease in await self._leases.of(container) if lease in stale]

@@ -14,8 +14,6 @@ recorded the boot id, and the network namespace if it could identify that for su
 
     * If the kernel reuses the number of the namespace, the container seems to be running, never gone.
     * If the path names a process, the lease stays while that runs, in whatever namespace but the host's.
-    * The lease stays while any process has its address. One from an old disk can name an earlier namespace.
-    * It also stays while a veth leads to a namespace with its address, which an open socket is enough to keep.
     * If /proc does not show every thread (those of other users, hidepid), nothing is released.
     * An ADD records a namespace only if the daemon sees the process that executed the plugin, and the path leads to
       the same namespace from there. A daemon in its own process namespace would see no containers at all.
@@ -23,6 +21,9 @@ recorded the boot id, and the network namespace if it could identify that for su
       such as a container, does not release the lease.
 (c) A lease whose DEL has come, but a veth still led to its address. That needs no view of processes.
     An ADD takes the DEL back.
+
+A lease from an old disk can name an earlier boot or namespace. So it always stays while any process has its address, or
+a veth leads to a namespace with it, which an open socket is enough to keep.
 
 The container may be added again between the decision and the release. So the release holds the container's lock, names
 the lease by its number, requires that nothing in it has changed, and checks the namespace once more.
@@ -73,10 +74,9 @@ class Reaper:
         present = [lease for lease in leases if self._can_judge(lease)]
         gone = await self._leases.without_container(present) if present else []
         due = self._abandoned.update(gone, self._check_interval_s)
-        used = await self._leases.in_use_or_behind_veths(due)
-        due = [lease for lease in due if lease.at not in used]
         if trio.current_time() >= self._after_s:
             due += [lease for lease in leases if self._is_of_earlier_boot(lease)]
+        due = await self._leases.unused(due)
         return [*[lease for lease in due if await self._release(lease)], *await self._finish_deletions(leases)]
 
     async def _finish_deletions(self, leases: list[Lease]) -> list[Lease]:

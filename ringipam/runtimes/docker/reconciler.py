@@ -186,10 +186,8 @@ class Reconciler:
     async def _release_forgotten(self, unknown: Sequence[Lease]) -> None:
         """Release what Docker has not known in any check of the last `GRACE_S` seconds, and no container has."""
         due = self._abandoned.update(unknown, GRACE_S)
-        in_use = await self._leases.in_use_or_behind_veths([lease for lease in due if lease.role == ENDPOINT])
-        for lease in due:
-            if lease.role == ENDPOINT and lease.at in in_use:
-                continue
+        endpoints = await self._leases.unused([lease for lease in due if lease.role == ENDPOINT])
+        for lease in (*endpoints, *(one for one in due if one.role != ENDPOINT)):
             if lease.role in GATEWAYS:
                 asked_s = self._driver.gateways.get((lease.block, lease.at), -GRACE_S)
                 if trio.current_time() - asked_s < GRACE_S or not await self._is_unshared(lease):

@@ -181,7 +181,7 @@ class _Watch:
             why, state = LEFT_BEHIND, await self._engine.state(self._present.get(lease.id, lease.id))
         if not (state.status in STOPPED if state else self._has_shown(lease.id)):
             return ""
-        return why if why == NO_ANSWER or await self._leases.in_use_or_behind_veths([lease]) else ""  # which logs it
+        return why if why == NO_ANSWER or not await self._leases.unused([lease]) else ""  # which logs it
 
     def asked(self, holder: str) -> None:
         """Note that an address is requested for `holder`."""
@@ -364,7 +364,7 @@ class _Watch:
         """Return whether something still runs in the network of a container that has ended."""
         if container in await self._engine.joined_networks():
             return True
-        return bool(await self._leases.in_use_or_behind_veths(leases))
+        return len(await self._leases.unused(leases)) < len(leases)
 
     async def _leases_of(self, container: str) -> list[Lease]:
         return [lease for name in _names(container) for lease in await self._leases.of(name)]
