@@ -59,7 +59,9 @@ MUTANTS = (
     _mutant(
         "takeover-keeps-old-claims",
         "After a takeover, a late change by the former owner still replaces the adopted lease.",
-        Edit(Possession._apply_change, "self._register.put(change._replace(claim=new, lease=lease))", "pass"),
+        Edit(
+            Possession._apply_change, "self._register.restamp(change._replace(lease=lease), new, change.number)", "pass"
+        ),
     ),
     _mutant(
         "outcome-tells-only-what-was-taken",

@@ -553,13 +553,14 @@ async def test_thousands_of_leases_are_looked_through(cni: Host) -> None:
 
 @pytest.mark.root
 async def test_dels_of_ended_containers_share_their_searches_of_all_processes(
-    cni: Host, monkeypatch: pytest.MonkeyPatch
+    cni: Host, monkeypatch: pytest.MonkeyPatch, request: pytest.FixtureRequest
 ) -> None:
     """After a restart of the daemon, every ADD waits for the stored DELs."""
     containers = [f"c{number}" for number in range(20)]
     for name in containers:
         with started("unshare", "--net") as container:
-            await cni("ADD", conf(ipam=TWO), container=name, netns=f"/proc/{container.pid}/ns/net")
+            await cni("ADD", conf(ipam=TWO), container=name, netns=(path := f"/proc/{container.pid}/ns/net"))
+            request.addfinalizer(keep_number(path).close)
             container.kill()
     listed: list[object] = []
 

@@ -18,6 +18,7 @@ OTHERS = sorted(name for name in FILES if name != DECIDES)
 CHANGES = {
     "space": {"add", "remove", "remove_all", "rest", "wake"},
     "leases": {"add", "remove", "replace"},
+    "register": {"put"},
 }
 """The methods that change which addresses are free, and who has them."""
 RECORDS = {"PutLease", "DropLease"}
@@ -65,13 +66,22 @@ REFUSE_TOO = {
 """File → how many refusals it has, and why they are not in the one place."""
 
 
-def test_no_further_place_refuses_an_address_as_in_use() -> None:
-    found = Counter(
+def calls(*names: str) -> Counter[str]:
+    """File → how often it calls one of these functions or classes."""
+    return Counter(
         str(path.relative_to(ROOT))
         for path in ROOT.rglob("*.py")
         for node in ast.walk(ast.parse(path.read_text()))
-        if isinstance(node, ast.Call) and getattr(node.func, "id", "") in ("InUseError", "in_use")
+        if isinstance(node, ast.Call) and getattr(node.func, "id", "") in names
     )
+
+
+def test_no_further_place_refuses_an_address_as_in_use() -> None:
+    found = calls("InUseError", "in_use")
 
     assert found.keys() >= REFUSE
     assert {name: found[name] for name in found.keys() - REFUSE} == {name: one[0] for name, one in REFUSE_TOO.items()}
+
+
+def test_only_the_features_that_ask_the_core_put_an_address_on_an_interface() -> None:
+    assert calls("put_address") == {"features/spares/host.py": 1, "features/virtual/host.py": 1}

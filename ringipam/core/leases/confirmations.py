@@ -200,7 +200,7 @@ class Confirmations(Part):
         is_new = task.change is None and not task.release
         again = is_new and all(other.change != known for other in self._tasks)
         if is_changed := again or known.claim != claim or known.lease != self.register.changes[address].lease:
-            self.register.put(known._replace(claim=claim, number=known.number + 1))
+            self.register.restamp(known, claim, known.number + 1)
             if self._stopped.pop(address, None) == known.number and task.release:
                 self._stopped[address] = known.number + 1  # a second release may join this one
             known = self.register.changes[address]
@@ -261,7 +261,7 @@ class Confirmations(Part):
 
         With a new change for each of them, requests that follow each other closely would never end.
         """
-        self.register.put(change._replace(number=change.number + 1))
+        self.register.restamp(change, change.claim, change.number + 1)
         for task in [task for task in self._tasks if task.change == change]:
             if task in self._tasks:
                 self._advance(task)

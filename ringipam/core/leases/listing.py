@@ -138,7 +138,7 @@ class Listings(Part):
         if (where := self._where(verb)) != EVERY_LEASE:
             own = list(filter(where.predicate(), own))
         if not verb.cluster:
-            self.effects.reply(request, LeaseList(tuple(own), recovering=verb.id is None and self.is_recovering()))
+            self.effects.reply(request, LeaseList(tuple(own), recovering=verb.id is None and self.use.is_recovering()))
             return
         others = self.members.others()
         reachable = [peer for peer in others if self.members.reachable(peer)]
@@ -148,11 +148,6 @@ class Listings(Part):
         for peer in reachable:
             self.fetch(peer, peer, partial(self._take, request, peer), where)
         self.find(partial(self._use_replicas, request))
-
-    def is_recovering(self) -> bool:
-        """Whether leases of this host may become known that it does not have now."""
-        is_empty = not self.possession.cluster and not self.leases  # a ring that it was in may find it again
-        return is_empty or self.history.unconfirmed or self.history.recovering or self.history.lost_data
 
     def _where(self, verb: Leases) -> LeaseFilter:
         """The conditions of a request, with the addresses of its pool and the time instead of the age."""

@@ -10,6 +10,7 @@ from sortedcontainers import SortedDict
 
 from ringipam.core.durable import DropMeta, PutMeta, PutRegistration, Stored
 from ringipam.core.effects import Effects
+from ringipam.core.wire.claims import Claim
 from ringipam.core.wire.leases import Registration
 from ringipam.model.address import ALL_ADDRESSES, Range
 from ringipam.model.lease import Lease, machine_of
@@ -73,6 +74,10 @@ class Register:
         self._effects.change(PutRegistration(change))
         self._effects.registered.add(change.address)
         return True
+
+    def restamp(self, change: Registration, claim: Claim, number: int) -> None:
+        """Store a change again as a newer one. Only `Use` gives an address another holder, or none."""
+        self.put(change._replace(claim=claim, number=number))
 
     def note_only_here(self, address: int) -> None:
         self.only_here.add(address)

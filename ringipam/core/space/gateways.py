@@ -1,4 +1,4 @@
-"""Says whether a host may take a gateway that CNI names. Hosts can share that, so it has no lease (safety.md S37)."""
+"""Says whether a host may take a named gateway. Hosts can share that, so it needs no lease (safety.md S37)."""
 
 from __future__ import annotations
 
@@ -163,6 +163,19 @@ class Gateways(Planned):
     def offered_against_gateway(self, address: int) -> Registration | None:
         """Like `offered_to_another`, unless a host has that gateway already: a newcomer also counts old removals."""
         return None if self.is_gateway_already(address) else self.offered_to_another(address, "")
+
+
+def may_share(address: int, leases: Iterable[Lease]) -> bool:
+    """Whether a host may use a gateway that another one has leased under the same id, with these leases on all hosts.
+
+    A user must have named it. One that a host has chosen is only its own.
+    """
+    return not any(is_own_gateway(lease) for lease in leases if lease.at == address)
+
+
+def ends_with_its_network(gateway: Lease, *, is_in_block: bool, is_alone: bool) -> bool:
+    """Other hosts may use a shared gateway without a lease of their own. So it stays until `ringipam release`."""
+    return is_own_gateway(gateway) or is_in_block or is_alone
 
 
 def _is_in_container(lease: Lease) -> bool:

@@ -239,7 +239,7 @@ class Possession:
                 if lease.class_ == "machine" and lease.mac and change.claim.epoch < old.epoch:
                     # The takeover before has missed it. No server may offer it until its owner confirms it (S30).
                     lease = lease.changed({MAC_LABEL: "", WITHHELD: lease.mac})
-                self._register.put(change._replace(claim=new, lease=lease))
+                self._register.restamp(change._replace(lease=lease), new, change.number)
         if new.owner != self._me:
             if mine:
                 self.follower.lost(start, end)

@@ -32,10 +32,25 @@ class Resumption(Enum):
 
     HELD = auto()
     DOUBTED = auto()
-    """Its routes are gone, so others may have the address, and it has to win again. If it `has_stayed`, its holder may
-    be running: then it is held unless a ticket, a route to just this address or a member shows another user."""
+    """Its routes are gone, so others may have the address (`way_back`)."""
     SUPERSEDED = auto()
     """It is from an old copy. The routes are those of a later decision, and must outlive it."""
+
+
+class WayBack(Enum):
+    """How a doubted lease gets its routes back."""
+
+    AT_ONCE = auto()
+    """A range contains it by now. The ring has kept it for this host, whatever routes lead there."""
+    NEVER = auto()
+    """It was outrun before that range was added. Its rival may have no routes any more."""
+    WITH_OLD_TICKET = auto()
+    """Its holder may be running. So it goes on unless a ticket, a route to just it or a member shows another user."""
+    BY_WINNING = auto()
+    """It needs a new ticket, like a new holder."""
+    AFTER_ALL_MEMBERS = auto()
+    """It was outrun, and tries to win only if no member is silent. Otherwise its route would cut off a holder that has
+    none, and a mere reboot would cost that holder its address."""
 
 
 class Seen(NamedTuple):
@@ -119,6 +134,14 @@ def resumption(ticket: Ticket, published: Collection[Ticket], won: Collection[in
     if ticket.address in won:
         return Resumption.SUPERSEDED
     return Resumption.DOUBTED
+
+
+def way_back(*, is_in_range: bool, is_outrun: bool, stayed: bool) -> WayBack:
+    if is_outrun:
+        return WayBack.NEVER if is_in_range else WayBack.AFTER_ALL_MEMBERS
+    if is_in_range:
+        return WayBack.AT_ONCE
+    return WayBack.WITH_OLD_TICKET if stayed else WayBack.BY_WINNING
 
 
 def ends_if_outrun(lease: Lease, *, stayed: bool) -> bool:

@@ -26,6 +26,7 @@ from msgspec.structs import replace
 from ringipam.api.leases import Leases, Release
 from ringipam.core.space.routed import (
     Resumption,
+    WayBack,
     against_repeat,
     ends_if_outrun,
     leftovers,
@@ -34,11 +35,12 @@ from ringipam.core.space.routed import (
     resumption,
     was_outrun,
     was_refused,
+    way_back,
 )
 from ringipam.errors import InUseError, NotFoundError, NotReadyError, RequestTimeoutError, RingIpamError
 from ringipam.features.by_routes.choices import replaced_tickets
 from ringipam.features.by_routes.publisher import CHECK_S, Publisher, record_of, recorded_again
-from ringipam.features.by_routes.requests import ContestedError, LeaseChecked, RecordLease
+from ringipam.features.by_routes.requests import ContestedError, LeaseChecked
 from ringipam.features.by_routes.table import Table, route_to
 from ringipam.features.by_routes.wording import came_later, has_not_answered, without_lease
 from ringipam.host.upkeep import answer_to, going_on, logger
@@ -255,23 +257,24 @@ class Holdings(Publisher):
         self._ended.clear()
 
     async def _take_again(self, lease: Lease, record: Record) -> None:
-        """Take an address again whose routes were gone. If another host has it now, the lease ends or is outrun.
-
-        If a range contains it by now, the ring has kept it for this host, whatever routes lead there. A lease that was
-        outrun before stays so, as its rival may have no routes any more.
-        """
-        wanted = recorded_again(lease, {key: value for key, value in lease.labels.items() if key != TICKET})
+        """Take an address again whose routes were gone. If another host has it now, the lease ends or is outrun."""
         self._undecided.add(lease.lease)
         try:
             with going_on():
-                if any(lease.at in one.range for one in await ranges(self._asker)):
-                    if lease.at not in self._outrun:
-                        self._keep(lease, record)
-                        self.compare_soon()  # which publishes its routes, unless it was released meanwhile
+                way = way_back(
+                    is_in_range=any(lease.at in one.range for one in await ranges(self._asker)),
+                    is_outrun=lease.at in self._outrun,
+                    stayed=self._has_stayed(record),
+                )
+                if way is WayBack.NEVER:
+                    return
+                if way is WayBack.AT_ONCE:
+                    self._keep(lease, record)
+                    self.compare_soon()  # which publishes its routes, unless it was released meanwhile
                     return
                 with suppress(InUseError):
-                    may_run = self._has_stayed(record) and lease.at not in self._outrun
-                    if await (self._go_on(lease, record) if may_run else self._win_back(wanted, record.settle_s)):
+                    goes_on = way is WayBack.WITH_OLD_TICKET
+                    if await (self._go_on(lease, record) if goes_on else self._win_back(lease, record.settle_s, way)):
                         self._outrun.pop(lease.at, None)
                         self._unchecked.add(lease.lease)
                         return
@@ -305,13 +308,14 @@ class Holdings(Publisher):
         self.compare_soon()  # it may have been released meanwhile
         return True
 
-    async def _win_back(self, wanted: RecordLease, settle_s: float) -> bool:
+    async def _win_back(self, lease: Lease, settle_s: float, way: WayBack) -> bool:
         """Take an address unless another host has it. A try also fails if somebody deletes its ticket meanwhile."""
+        wanted = recorded_again(lease, {key: value for key, value in lease.labels.items() if key != TICKET})
         address, table = wanted.address, self.table
-        if address in self._outrun:  # our route would cut off a holder that has none, again and again
+        if way is WayBack.AFTER_ALL_MEMBERS:
             answer = await answer_to(self._asker, replace(wanted, dry_run=True, was_off=True))
             if isinstance(answer, LeaseChecked) and answer.silent:
-                return False  # its holder would lose the address with a mere reboot
+                return False
         for _ in range(TRIES_PER_REQUEST):
             if not (may_choose(address, (), table.numbers()) and table.leads_only_here(address, wanted.prefix_len)):
                 break

@@ -11,7 +11,6 @@ from functools import partial
 
 from ringipam.core.durable import Stored
 from ringipam.core.leases.lasting import Lasting
-from ringipam.core.leases.listing import Listings
 from ringipam.core.part import Part, Verbs
 from ringipam.core.peer import Peer
 from ringipam.core.ring.intervals import difference
@@ -28,15 +27,14 @@ CHECK_MS = 5
 
 
 def parts(peer: Peer, stored: Stored) -> list[Part]:
-    return [Ground(peer.state, peer.searches, peer.lasting, peer.listings)]
+    return [Ground(peer.state, peer.searches, peer.lasting)]
 
 
 class Ground(Part):
-    def __init__(self, state: State, searches: Searches, lasting: Lasting, listings: Listings) -> None:
+    def __init__(self, state: State, searches: Searches, lasting: Lasting) -> None:
         super().__init__(state)
         self._searches = searches
         self._lasting = lasting
-        self._listings = listings
         self._gathering: Waiting[list[Waiter]] = Waiting(state, lambda _: None, self._stop)
         self._timer = self.timers.new(self._check)
 
@@ -50,7 +48,7 @@ class Ground(Part):
         copies, others = self.settings.copies > 0, bool(self.members.others())
         # A host that has met nobody, although others own addresses, cannot tell whether it had leases before.
         needs_ring = bool(self.possession.cluster or self.settings.ranges or self.settings.dial)
-        recovering = self._listings.is_recovering() or (needs_ring and not (others or self.possession.complete()))
+        recovering = self.use.is_recovering() or (needs_ring and not (others or self.possession.complete()))
         held = self.register.held_within() if verb.devices_of else ()
         devices = [str(one.address) for one in held if is_device(one) and one.host == verb.devices_of]
         obstacle = self._lasting.obstacle()

@@ -3,15 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Iterable, Mapping
-from contextlib import asynccontextmanager, suppress
+from contextlib import asynccontextmanager
 from typing import NamedTuple
 
 import trio
 
 from ringipam.api.leases import Allocate, AllocateBlock, Leases
-from ringipam.errors import NotReadyError, RingIpamError
+from ringipam.errors import RingIpamError
 from ringipam.features.spares.requests import AddressesReport, KeepSpares, ShowSpares, SpareReport
-from ringipam.features.spares.rules import RECOVERY_MS
 from ringipam.host import Host
 from ringipam.host.upkeep import answer_to, going_on, logger, running
 from ringipam.kernel import addresses as kernel
@@ -32,7 +31,6 @@ from ringipam.model.lease import (
     RESERVED,
     SPARE,
     STATE,
-    STATIC,
     Lease,
     LeaseFilter,
     is_configured_spare,
@@ -40,7 +38,6 @@ from ringipam.model.lease import (
     time_text,
 )
 from ringipam.model.marks import BY_HAND
-from ringipam.server.questions import leases_of, recovered_leases
 
 KEEP_S = 0.5
 """How soon a server on a spare address is noticed."""
@@ -172,22 +169,10 @@ class SpareKeeper:
     async def run(self) -> None:
         """Keep the addresses until cancelled. They stay while the daemon is down, as services use them."""
         with Netlink(NETLINK_SOCK_DIAG) as self._sockets:
-            with going_on():
-                await self._await_lost_leases()
             while True:
                 with going_on():
                     await self._keep()
                 await trio.sleep(KEEP_S if self._places else IDLE_S)
-
-    async def _await_lost_leases(self) -> None:
-        """An address without a lease is removed. If that is a claim and comes back, nobody puts it there again."""
-        there = {one.interface.address for one in self._host.table.read() if one.tag == kernel.SPARE}
-        for lease in await leases_of(self._host.node) if there else ():
-            if lease.state or lease.class_ == STATIC:
-                there.difference_update(range(*lease.span))
-        if there:
-            with suppress(NotReadyError):
-                await recovered_leases(self._host.node, RECOVERY_MS)
 
     async def _keep(self) -> None:
         """Report what became of the places, and make the kernel agree with the answer."""

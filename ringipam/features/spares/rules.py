@@ -19,7 +19,7 @@ from ringipam.core.part import Part, Verbs
 from ringipam.core.peer import Peer
 from ringipam.core.state import State
 from ringipam.core.wire.members import Standing
-from ringipam.errors import NotFoundError, RequestError
+from ringipam.errors import NotFoundError, NotReadyError, RequestError
 from ringipam.features.spares.requests import KeepSpares, SparesToKeep, UseSpare
 from ringipam.model.address import Range, address_text
 from ringipam.model.lease import (
@@ -123,6 +123,8 @@ class Spares(Part):
 
     def _keep(self, request: int, verb: KeepSpares) -> None:
         """Note what the daemon has seen, and answer which addresses it configures, and which it should lease."""
+        if verb.used is None and self._is_starting() and self.use.may_get_back(verb.configured):
+            raise NotReadyError("this host may have lost leases of its spare addresses, and waits for them")
         able = self.members.me.standing is Standing.MEMBER and not self.history.fenced
         self._kept = {
             name: (pool, pool.subnet.range)
@@ -150,6 +152,9 @@ class Spares(Part):
         self.effects.reply(
             request, SparesToKeep(places=places, tests=tests, wanted=self._wanted(by_pool), claimed=claimed)
         )
+
+    def _is_starting(self) -> bool:
+        return self.effects.now < 1000 * self._began_s + RECOVERY_MS
 
     def _is_up(self, lease: Lease, seen: KeepSpares) -> bool:
         """Whether a lease is on its interface. A part of a restored block may be there by a later lease (S27)."""

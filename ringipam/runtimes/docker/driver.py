@@ -14,10 +14,11 @@ import trio
 from msgspec.structs import replace
 
 from ringipam.api.leases import Allocate, AllocateBlock, ClaimAddress, Leased, LeaseList, Leases
+from ringipam.core.space.gateways import may_share
 from ringipam.core.space.planned import check_in_no_block
 from ringipam.errors import InUseError, NoSpaceError, RequestError, RingIpamError
 from ringipam.model.address import Cidr, address_text, parse_address
-from ringipam.model.lease import ANONYMOUS, NAMED, ROLE, SHARED_GATEWAY, VIA, Lease, is_own_gateway
+from ringipam.model.lease import ANONYMOUS, NAMED, ROLE, SHARED_GATEWAY, VIA, Lease
 from ringipam.runtimes.docker import pools
 from ringipam.runtimes.docker.parents import DockerParents
 from ringipam.runtimes.docker.pools import DockerPool, PoolRequest, parse_pool_id
@@ -246,10 +247,9 @@ class Driver:
             self.gateways[key] = trio.current_time()
 
     async def _is_shared(self, pool: DockerPool, address: int) -> bool:
-        """Return whether a gateway was named by a user. One that a host has chosen is only its own."""
         answer = await self._asker.ask(Leases(pool.gateway_holder, cluster=True))
         assert isinstance(answer, LeaseList)
-        return not any(is_own_gateway(lease) for lease in answer.leases if lease.at == address)
+        return may_share(address, answer.leases)
 
     async def _leased(self, verb: Allocate | AllocateBlock | ClaimAddress) -> Lease:
         answer = await self._asker.ask(verb)

@@ -17,12 +17,13 @@ from pathlib import Path
 
 import trio
 
+from ringipam.core.space.gateways import ends_with_its_network
 from ringipam.errors import InUseError, OutOfRangeError, RingIpamError
 from ringipam.model.address import Cidr, address_text
 from ringipam.model.lease import Lease
 from ringipam.node.store.files import replace_file
 from ringipam.runtimes.apiclient import ApiError
-from ringipam.runtimes.docker.driver import BLOCK, ENDPOINT, GATEWAY, GATEWAYS, POOL, Driver, Gateway
+from ringipam.runtimes.docker.driver import BLOCK, ENDPOINT, GATEWAYS, POOL, Driver, Gateway
 from ringipam.runtimes.docker.pools import LOCAL, DockerPool, may_be_subnet, subnet_with
 from ringipam.runtimes.engine import Engine, Network, Snapshot
 from ringipam.runtimes.leases import AbandonedLeases
@@ -189,23 +190,17 @@ class Reconciler:
         endpoints = await self._leases.unused([lease for lease in due if lease.role == ENDPOINT])
         for lease in (*endpoints, *(one for one in due if one.role != ENDPOINT)):
             if lease.role in GATEWAYS:
+                is_unshared = await self._is_unshared(lease)  # first, as a new network can ask meanwhile
                 asked_s = self._driver.gateways.get((lease.block, lease.at), -GRACE_S)
-                if trio.current_time() - asked_s < GRACE_S or not await self._is_unshared(lease):
+                if not is_unshared or trio.current_time() - asked_s < GRACE_S:
                     continue
             _log.info("released %s: no container or network of Docker uses it any more", lease.interface)
             await self._leases.release(lease)
             self._driver.unused_blocks.discard(lease.id)
 
     async def _is_unshared(self, gateway: Lease) -> bool:
-        """Return whether no other host can use this gateway.
-
-        Other hosts may use a shared gateway without a lease of their own. So on a ring of several hosts it stays leased
-        until `ringipam release` frees it.
-        """
-        if gateway.role == GATEWAY or "#" in gateway.labels.get(POOL, ""):  # no other host uses a block
-            return True
-        status = await status_of(self._leases.asker)
-        return not any(status["peers"].values())
+        is_alone = not any((await status_of(self._leases.asker))["peers"].values())
+        return ends_with_its_network(gateway, is_in_block="#" in gateway.labels.get(POOL, ""), is_alone=is_alone)
 
     # ── claiming ─────────────────────────────────────────────────────────────────────────────────
 

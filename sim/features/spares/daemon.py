@@ -8,13 +8,11 @@ from typing import Any
 from ringipam.api.cluster import Apply, Leave, Prime, RemovePeers
 from ringipam.api.leases import Allocate
 from ringipam.core.durable import Change, DropLease, PutLease
-from ringipam.core.peer import Peer
 from ringipam.core.rng import Rng
 from ringipam.errors import RingIpamError
 from ringipam.features.spares.requests import KeepSpares, SparesToKeep
-from ringipam.features.spares.rules import RECOVERY_MS
 from ringipam.model.address import address_text, parse_cidr
-from ringipam.model.lease import ACTIVE, RESERVED, STANDBY, STATE, STATIC, UNALLOCATED, UNMANAGED, spare_pool
+from ringipam.model.lease import ACTIVE, RESERVED, STANDBY, STATE, UNALLOCATED, UNMANAGED, spare_pool
 from ringipam.model.plan import Plan, Pool
 from sim.checkers import Checker, Violation
 from sim.cluster import Request, World
@@ -63,8 +61,6 @@ class Interfaces(Checker):
         """Host → reserved address → when its test ends."""
         self._waiting: dict[str, int] = {}
         self._looked: dict[str, int] = {}
-        self._begin_ms: dict[tuple[str, int], int] = {}
-        """Host and life → until when its daemon waits for lost leases."""
         world.watch(self)
         for number, name in enumerate(world.hosts):
             world.loop.after(number, self._keep, name)
@@ -81,7 +77,7 @@ class Interfaces(Checker):
     def _keep(self, name: str) -> None:
         world, host, now = self.world, self.world.hosts[name], self.world.loop.now
         world.loop.after(KEEP_MS, self._keep, name)
-        if not host.up or self._waiting.get(name) == host.life or self._awaits_lost_leases(host):
+        if not host.up or self._waiting.get(name) == host.life:
             return
         self._waiting[name] = host.life
         over = {at for at, end in self._tried[name].items() if end <= now}
@@ -90,22 +86,14 @@ class Interfaces(Checker):
         used = frozenset(self.used[name]) if self._looked.get(name) == host.life else None
         world.ask(name, KeepSpares(frozenset(self.on[name]), confirmed, used, foreign))
 
-    def _awaits_lost_leases(self, host: Host) -> bool:
-        peer, now, key = host.peer, self.world.loop.now, (host.name, host.life)
-        if not isinstance(peer, Peer) or self._looked.get(host.name) == host.life:
-            return False
-        if key not in self._begin_ms:
-            leases = map(peer.state.leases.covering, self.on[host.name])
-            has_lost = not all(one is not None and (one.state or one.class_ == STATIC) for one in leases)
-            self._begin_ms[key] = now + RECOVERY_MS if has_lost else now
-        return now < self._begin_ms[key] and peer.listings.is_recovering()
-
     def answered(self, request: Request) -> None:
         answer: Any = request.answer
-        if not isinstance(request.verb, KeepSpares) or not isinstance(answer, SparesToKeep):
+        if not isinstance(request.verb, KeepSpares):
             return
         name, now = request.host, self.world.loop.now
         self._waiting.pop(name, None)
+        if not isinstance(answer, SparesToKeep):
+            return
         self._looked[name] = self.world.hosts[name].life
         places = {first: state for first, _, state, _ in answer.places}
         left = (self.on[name] - places.keys()) & self.used[name]

@@ -16,8 +16,10 @@ from ringipam.api.cluster import Apply, RemovePeers
 from ringipam.api.leases import Allocate, AllocateBlock, ClaimAddress, Release
 from ringipam.api.views import ShowConflicts, ShowStatus
 from ringipam.core.durable import Stored
-from ringipam.errors import InUseError
+from ringipam.errors import InUseError, NotReadyError
 from ringipam.features.spares.requests import KeepSpares, UseSpare
+from ringipam.features.spares.rules import RECOVERY_MS
+from ringipam.model.config import parse_init
 from ringipam.model.lease import ACTIVE, STANDBY, STATE, Lease, spare_id
 from ringipam.model.plan import Plan, Pool
 from sim.cluster import World
@@ -367,3 +369,17 @@ def test_a_spare_address_without_its_lease_stays_named_when_its_host_gets_the_ne
 
     answer(world, "h1", Release("c1"))
     assert spare.at in [first for first, *_ in answer(world, "h1", KeepSpares(frozenset([spare.at]))).places]
+
+
+def test_an_address_without_a_lease_stays_until_a_recovery_has_had_its_time() -> None:
+    world = world_of(checked=False)
+    spare = leased(world, "h2", Allocate(spare_id("ready", 1), None, 5_000, "spare", READY))
+    world.crash("h2")
+    world.network.cut_between(["h2"], ["h1", "h3", "h4"])
+    world.lose_disk(world.hosts["h2"], parse_init("observer", world.hosts["h2"].settings.dial))
+    world.restart("h2")
+
+    assert isinstance(answer(world, "h2", KeepSpares(frozenset({spare.at}))), NotReadyError)
+    assert answer(world, "h2", KeepSpares(frozenset())).places == [], "a host without such addresses does not wait"
+    world.run_for(RECOVERY_MS + 2_000)
+    assert answer(world, "h2", KeepSpares(frozenset({spare.at}))).places == []
