@@ -28,6 +28,7 @@ from ringipam.core.space.objections import Objections
 from ringipam.core.space.possession import Possession
 from ringipam.core.space.ranges import Ranges
 from ringipam.core.space.resolutions import Resolutions
+from ringipam.core.space.restoring import Restoring
 from ringipam.core.space.routed import competing
 from ringipam.core.space.strangers import Strangers
 from ringipam.core.space.use import Use
@@ -107,7 +108,7 @@ TESTED = (
         "S27",
         "ended-lease-replaces-a-later-one",
         "After the clock was set back, a lease counts as older than one that has ended before it.",
-        Edit(Recovery._is_missing, " if one.lease not in copied", ""),
+        Edit(Restoring.is_missing, " if one.lease not in copied", ""),
     ),
     caught_by_tests(
         "S32",
@@ -143,7 +144,7 @@ TESTED = (
         "S27",
         "leases-in-conflict-are-not-restored",
         "Recovery leaves out every lease whose address another host owns.",
-        Edit(Recovery._restorable, "one.writer == peer and ", ""),
+        Edit(Restoring.restorable, "one.writer == peer and ", ""),
     ),
     caught_by_tests(
         "S27",
@@ -250,7 +251,7 @@ TESTED = (
         "S27",
         "replica-of-a-clone-replaces-leases",
         "A host drops the leases of its running containers, as the replica that its clone has written lacks them.",
-        Edit(Recovery._restorable, " or self.history.was_current", ""),
+        Edit(Restoring.restorable, " or self.history.was_current", ""),
     ),
     caught_by_tests(
         "S37",
@@ -414,7 +415,7 @@ TESTED = (
         "S27",
         "user-proves-a-release",
         "Recovery drops the lease of a container, as the old disk has given its address to a user.",
-        Edit(Recovery._restorable, " or not was_old", " or True"),
+        Edit(Restoring.restorable, " or not was_old", " or True"),
     ),
     caught_by_tests(
         "S27",

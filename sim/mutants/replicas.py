@@ -10,6 +10,7 @@ from ringipam.core.members.history import History
 from ringipam.core.members.scopes import Scopes
 from ringipam.core.members.spreading import Spreading
 from ringipam.core.space.holders import Holders
+from ringipam.core.space.restoring import Restoring
 from sim.mutants.mutant import Edit, caught_by_tests
 
 _mutant = partial(caught_by_tests, "S27")
@@ -44,7 +45,7 @@ MUTANTS = (
     _mutant(
         "restores-what-others-own",
         "A host takes over a lease whose address its former peer had granted to another host.",
-        Edit(Recovery._restorable, "return not granted and ", "return "),
+        Edit(Restoring.restorable, "return not granted and ", "return "),
     ),
     _mutant(
         "old-data-replaces-replicas",
@@ -64,7 +65,7 @@ MUTANTS = (
     _mutant(
         "later-peer-knew-all",
         "The replica of a later peer replaces leases of an old disk that it never had.",
-        Edit(Recovery._fetched, "self._unknown_to(peer, leases)", "set()"),
+        Edit(Recovery._fetched, "self._rules.unknown_to(peer, leases)", "set()"),
     ),
     _mutant(
         "answer-outruns-gossip",
@@ -94,7 +95,7 @@ MUTANTS = (
     _mutant(
         "old-grant-proves-a-release",
         "A host drops a lease of a late replica, as its old disk has granted the address.",
-        Edit(Recovery._restorable, "granted &= not (is_late and was_old)", "pass"),
+        Edit(Restoring.restorable, "granted &= not (is_late and was_old)", "pass"),
     ),
     _mutant(
         "confirms-leases-of-a-running-peer",

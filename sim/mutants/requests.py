@@ -7,11 +7,11 @@ from ringipam.core.leases.allocator import Allocator
 from ringipam.core.leases.book import matches
 from ringipam.core.leases.finder import Finder
 from ringipam.core.leases.listing import Listings
-from ringipam.core.leases.releases import orphaned
 from ringipam.core.members.history import History
 from ringipam.core.members.routing import Router
 from ringipam.core.peer import Peer
 from ringipam.core.space.donor import Donor
+from ringipam.core.space.ending import orphaned
 from ringipam.core.space.search import Searches
 from sim.mutants.mutant import Edit, Mutant, Shown
 

@@ -9,6 +9,7 @@ from ringipam.core.members.rejoin import Rejoins
 from ringipam.core.members.spreading import Spreading
 from ringipam.core.space.holders import Holders
 from ringipam.core.space.resolutions import Resolutions
+from ringipam.core.space.restoring import Restoring
 from ringipam.core.space.strangers import Strangers
 from ringipam.core.space.use import Use
 from sim.mutants.mutant import Edit, Mutant, Shown, one_user
@@ -69,7 +70,7 @@ MUTANTS = (
         "S27",
         "A host with an old disk drops the leases that it has made before it knew that.",
         ("RecoveryKeepsWhatWasTold",),
-        (Edit(Recovery._restorable, " or lease.lease > latest", ""),),
+        (Edit(Restoring.restorable, " or lease.lease > latest", ""),),
         shown=Shown(6, seconds=80),
         features=True,
     ),

@@ -9,7 +9,7 @@ import sys
 
 from container_model import Violation, run
 
-from ringipam.core.leases import releases
+from ringipam.core.space.ending import orphaned
 from ringipam.runtimes.cni import plugin
 from ringipam.runtimes.cni.attachments import Attachments
 from ringipam.runtimes.cni.plugin import Plugin
@@ -132,7 +132,7 @@ MUTANTS = (
         "docs/integrating.md, reconcile",
         "`reconcile` frees what was leased after its list was made.",
         RULE,
-        (Edit(releases.orphaned, "lease.since.timestamp() * 1000 <= made_ms", "True"),),
+        (Edit(orphaned, "lease.since.timestamp() * 1000 <= made_ms", "True"),),
         Shown(16),
     ),
     Mutant(
@@ -140,7 +140,7 @@ MUTANTS = (
         "docs/integrating.md, reconcile",
         "`reconcile` frees leases of CNI and Docker, which its list does not name.",
         RULE,
-        (Edit(releases.orphaned, "and not lease.via", ""),),
+        (Edit(orphaned, "and not lease.via", ""),),
         Shown(5),
     ),
 )

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import ast
+import re
 from collections import Counter
 from collections.abc import Iterator
 from pathlib import Path
@@ -85,3 +86,11 @@ def test_no_further_place_refuses_an_address_as_in_use() -> None:
 
 def test_only_the_features_that_ask_the_core_put_an_address_on_an_interface() -> None:
     assert calls("put_address") == {"features/spares/host.py": 1, "features/virtual/host.py": 1}
+
+
+def test_no_feature_judges_by_possession_or_conflicts() -> None:
+    """They may read who owns an address. The two that read more only show it."""
+    reads = re.compile(r"\bpossession\.(?!cluster|ring|complete)\w")
+    found = {name for name in OTHERS if name.startswith("features/") and reads.search((ROOT / name).read_text())}
+
+    assert found <= {"features/page/atlas.py", "features/importing/rules.py"}

@@ -2,24 +2,19 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
-
 from msgspec.structs import replace
 
 from ringipam.api.leases import LeaseList, Reconcile, Release
 from ringipam.core.leases.allocator import Allocator
 from ringipam.core.leases.book import matches, no_such_lease
 from ringipam.core.leases.lasting import Lasting
-from ringipam.core.leases.wording import holder_to_end, instead_of_release
+from ringipam.core.leases.wording import holder_to_end
 from ringipam.core.part import Part, Verbs
 from ringipam.core.space.demand import Demand
+from ringipam.core.space.ending import check_not_attached, check_not_configured, orphaned
 from ringipam.core.state import State
-from ringipam.errors import NotReadyError, RequestError
-from ringipam.model.lease import ACTIVE, STANDBY, Lease, is_nameless, lasting_class, not_listed, spare_pool
-
-SINCE_MS = 999
-"""`since` is in whole seconds, so a lease may be younger by this much."""
-
+from ringipam.errors import NotReadyError
+from ringipam.model.lease import Lease, lasting_class
 
 QUARANTINE_CHECK_MS = 1_000
 """The interval of checks for ended rests, so that one commit covers many addresses."""
@@ -53,18 +48,16 @@ class Releases(Part):
         if not (leases or rivals) and (lasting_class(verb.id) or self.register.of_all(verb.id, held=True)):
             verb = replace(verb, id=holder_to_end(self, verb.id))
             for lease in self.register.of(verb.id):
-                if matches(lease, verb) and (users := self.shared.machines_with(lease.at)):
-                    first = f"`ringipam machine detach {users[0]} {lease.address}`"
-                    raise RequestError(f"{lease.address} is used by the machines {', '.join(users)}: first run {first}")
+                if matches(lease, verb):
+                    check_not_attached(lease, self.shared.machines_with(lease.at))
             self._check_brought(verb)
             self._lasting.release(request, verb)
             return
         if not (leases or rivals):
             raise no_such_lease(verb)
         for lease in leases:
-            if (state := lease.state) in (STANDBY, ACTIVE) and spare_pool(lease.id):
-                step = instead_of_release(lease) or "this host gives it up when it has one too many"
-                raise RequestError(f"{lease.address} is {state}: {step}")
+            if lease.state:
+                check_not_configured(lease)
         for rival in rivals:
             self.history.rivals.end(rival)
         for lease in leases:
@@ -111,24 +104,3 @@ class Releases(Part):
         self.effects.warnings.pop(f"outside {lease.address}", None)
         if self.use.end(lease) and (self._allocator.requests.open or self._demand.is_short):
             self.effects.retry_requests = True
-
-
-def orphaned(leases: Iterable[Lease], verb: Reconcile, now_ms: int) -> list[Lease]:
-    """The leases that `verb` releases: those of containers that are not in its list; O(number of leases).
-
-    These stay:
-    - leases younger than `older_than_ms`, as their container may have started after the list was made
-    - leases without an id (`ANONYMOUS`), which no list can name
-    - claimed addresses and blocks, which somebody chose on purpose
-    - leases with the label `ringipam.via`, which the integration that made them releases
-    """
-    made_ms = now_ms - verb.older_than_ms - (SINCE_MS if verb.older_than_ms else 0)
-    return [
-        lease
-        for lease in not_listed(leases, verb.live)
-        if lease.class_ == "container"
-        and not lease.via
-        and not is_nameless(lease)
-        and lease.labels.items() >= verb.labels.items()
-        and lease.since.timestamp() * 1000 <= made_ms
-    ]

@@ -309,14 +309,6 @@ class Holders:
         is_empty = not self._possession.cluster and not self._leases  # a ring that it was in may find it again
         return is_empty or self._history.unconfirmed or self._history.recovering or self._history.lost_data
 
-    def may_get_back(self, spares: Iterable[int]) -> bool:
-        """Whether a recovery may bring the lease of one of these configured spare addresses.
-
-        They stay on their interfaces until then. If the lease is a claim, nobody would put the address there again.
-        """
-        leases = map(self._leases.covering, spares)
-        return self.is_recovering() and not all(one and (one.state or one.class_ == STATIC) for one in leases)
-
     def may_resume(self, lease: Lease, *, was_up: bool) -> bool:
         """Whether this host may put the address of a lease on an interface again, without a request."""
         return not self.awaited(lease, was_up=was_up) and self.may_return(lease)

@@ -48,9 +48,9 @@ class WayBack(Enum):
     """Its holder may be running. So it goes on unless a ticket, a route to just it or a member shows another user."""
     BY_WINNING = auto()
     """It needs a new ticket, like a new holder."""
-    AFTER_ALL_MEMBERS = auto()
-    """It was outrun, and tries to win only if no member is silent. Otherwise its route would cut off a holder that has
-    none, and a mere reboot would cost that holder its address."""
+    AFTER_ASKING = auto()
+    """It was outrun, and asks the members before it tries to win, or its route would cut off a holder that has none.
+    Those that have contradicted a claim must answer, or a mere reboot would cost their holder its address."""
 
 
 class Seen(NamedTuple):
@@ -138,7 +138,7 @@ def resumption(ticket: Ticket, published: Collection[Ticket], won: Collection[in
 
 def way_back(*, is_in_range: bool, is_outrun: bool, stayed: bool) -> WayBack:
     if is_outrun:
-        return WayBack.NEVER if is_in_range else WayBack.AFTER_ALL_MEMBERS
+        return WayBack.NEVER if is_in_range else WayBack.AFTER_ASKING
     if is_in_range:
         return WayBack.AT_ONCE
     return WayBack.WITH_OLD_TICKET if stayed else WayBack.BY_WINNING

@@ -312,7 +312,7 @@ class Holdings(Publisher):
         """Take an address unless another host has it. A try also fails if somebody deletes its ticket meanwhile."""
         wanted = recorded_again(lease, {key: value for key, value in lease.labels.items() if key != TICKET})
         address, table = wanted.address, self.table
-        if way is WayBack.AFTER_ALL_MEMBERS:
+        if way is WayBack.AFTER_ASKING:
             answer = await answer_to(self._asker, replace(wanted, dry_run=True, was_off=True))
             if isinstance(answer, LeaseChecked) and answer.silent:
                 return False

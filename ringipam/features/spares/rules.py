@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping
 from datetime import UTC, datetime
+from functools import partial
 from itertools import chain
 
 from msgspec.structs import replace
@@ -17,6 +18,7 @@ from ringipam.core.leases.releases import Releases
 from ringipam.core.members.history import still_asks
 from ringipam.core.part import Part, Verbs
 from ringipam.core.peer import Peer
+from ringipam.core.space.spare import SpareUse
 from ringipam.core.state import State
 from ringipam.core.wire.members import Standing
 from ringipam.errors import NotFoundError, NotReadyError, RequestError
@@ -32,11 +34,9 @@ from ringipam.model.lease import (
     SINCE,
     STANDBY,
     STATE,
-    STATIC,
     UNALLOCATED,
     UNMANAGED,
     Lease,
-    as_claimed,
     spare_id,
     spare_pool,
     time_text,
@@ -70,6 +70,7 @@ class Spares(Part):
 
     def __init__(self, state: State, allocator: Allocator, releases: Releases) -> None:
         super().__init__(state)
+        self._rules = SpareUse(state)
         self._allocator = allocator
         self._releases = releases
         self._ids = self._stored_ids()
@@ -123,7 +124,7 @@ class Spares(Part):
 
     def _keep(self, request: int, verb: KeepSpares) -> None:
         """Note what the daemon has seen, and answer which addresses it configures, and which it should lease."""
-        if verb.used is None and self._is_starting() and self.use.may_get_back(verb.configured):
+        if verb.used is None and self._is_starting() and self._rules.may_get_back(verb.configured):
             raise NotReadyError("this host may have lost leases of its spare addresses, and waits for them")
         able = self.members.me.standing is Standing.MEMBER and not self.history.fenced
         self._kept = {
@@ -138,9 +139,10 @@ class Spares(Part):
             by_pool.setdefault(spare_pool(lease.id), []).append(lease)
         for name, leases in by_pool.items():
             self._end_surplus(name, leases)
-        self._seen = {one.lease for one in self._all() if self._is_up(one, verb) or one.lease in self._seen}
+        is_up = partial(self._rules.is_up, configured=verb.configured)
+        self._seen = {one.lease for one in self._all() if is_up(one) or one.lease in self._seen}
         # After its removal, a host that was off must not bring addresses back that others have now.
-        down = {one.lease for one in self._all() if not (self._is_up(one, verb) or self._may_resume(one))}
+        down = {one.lease for one in self._all() if not (is_up(one) or self._may_resume(one))}
         self._down = set() if self.history.on_hold or self.use.is_learning else down
         places = [
             (lease.at, lease.block.size if lease.class_ == BLOCK else 1, lease.state, spare_pool(lease.id))
@@ -148,7 +150,7 @@ class Spares(Part):
             if lease.lease not in self._ending and lease.state != UNMANAGED and lease.lease not in down
         ]
         tests = {name: pool.tested for name, pool in self.pools.all.items() if pool.standby}
-        claimed = sorted(filter(self._is_claimed, verb.configured))
+        claimed = sorted(filter(self._rules.is_claimed, verb.configured))
         self.effects.reply(
             request, SparesToKeep(places=places, tests=tests, wanted=self._wanted(by_pool), claimed=claimed)
         )
@@ -156,20 +158,8 @@ class Spares(Part):
     def _is_starting(self) -> bool:
         return self.effects.now < 1000 * self._began_s + RECOVERY_MS
 
-    def _is_up(self, lease: Lease, seen: KeepSpares) -> bool:
-        """Whether a lease is on its interface. A part of a restored block may be there by a later lease (S27)."""
-        if lease.at not in seen.configured or self.possession.possesses_ignoring_hold(*lease.span):
-            return lease.at in seen.configured
-        pool = self.pools.all.get(spare_pool(lease.id))
-        return all(at in seen.configured for at in range(*lease.span) if pool is None or at in pool.subnet.issuable)
-
     def _may_resume(self, lease: Lease) -> bool:
         return self.use.may_resume(lease, was_up=lease.lease in self._seen)
-
-    def _is_claimed(self, address: int) -> bool:
-        """Whether a service has claimed an address that was a spare one. It keeps it on the interface."""
-        lease = self.leases.at(address) or self.register.at(address)
-        return lease is not None and as_claimed(lease).class_ == STATIC and lease.host == self.settings.name
 
     def _advance(self, lease: Lease, seen: KeepSpares) -> None:
         """Change the state of an address if what the daemon has seen demands it."""
@@ -188,13 +178,13 @@ class Spares(Part):
         elif state == RESERVED and address in seen.confirmed:
             self._change(lease, STANDBY)
         elif state == RESERVED and (
-            self._age_s(lease) >= CONFIRM_S or not self._fits(lease) or self._is_doubtful(lease, seen)
+            self._age_s(lease) >= CONFIRM_S or not self._fits(lease) or self._rules.is_doubtful(lease, seen.configured)
         ):
             self._ending.add(lease.lease)
             self._retry_ms[spare_pool(lease.id)] = self.effects.now + RETRY_MS
         elif state == STANDBY and is_used:
             self._change(lease, ACTIVE)
-        elif state == STANDBY and self._is_doubtful(lease, seen):
+        elif state == STANDBY and self._rules.is_doubtful(lease, seen.configured):
             self._ending.add(self._change(lease, RESERVED).lease)
         elif state == ACTIVE and not is_used and seen.used is not None:
             self._change(lease, STANDBY)
@@ -237,14 +227,6 @@ class Spares(Part):
                     ready += 1
                     found.append((holder, name, pool.block))
         return found
-
-    def _is_doubtful(self, lease: Lease, seen: KeepSpares) -> bool:
-        """Whether somebody else may use an address, too. Then this host gives it up, unless a service uses it.
-
-        A replica can name an address that this host gave up and issued just before it lost its data (S27).
-        """
-        is_only_copied = not self._is_up(lease, seen) and self.use.owned_by_former_peer(lease.at)
-        return is_only_copied or self.possession.in_conflict.first(*lease.span) is not None
 
     def _fits(self, lease: Lease) -> bool:
         """Whether an address is one of those that its pool has now."""

@@ -1,17 +1,4 @@
-"""Decides which virtual addresses a group may use on this host, and knows which are configured here (safety.md V6).
-
-Inside the cluster's ranges, a group uses an address only while it has a lasting lease of it:
-
-    nobody ── claim ──▶ leased ── the plan changes ──▶ ending ── every host has it down ──▶ nobody
-
-* An address that joins a group comes up once it is leased. The others of the group stay up.
-* An address that leaves a group is marked as *ending*. Each host that learns that takes it down, and confirms it to the
-  owner then. Until every member has, or was removed, it stays leased.
-* In mode `available`, a group can be up on several hosts that cannot reach each other. A label of the lease says so. To
-  change it to `majority`, every member has to confirm too, as the group may still be up somewhere without the voters.
-
-Outside the ranges nobody leases addresses, so the network and the members are asked before the first start.
-"""
+"""Knows which virtual addresses are configured here, and confirms that they are down (core/space/virtual.py)."""
 
 from __future__ import annotations
 
@@ -23,14 +10,13 @@ from ringipam.core.durable import PutMeta, Stored
 from ringipam.core.leases.users import Users
 from ringipam.core.settings import name_of
 from ringipam.core.space.strangers import SEARCHED
+from ringipam.core.space.virtual import CHANGING, GroupUse
 from ringipam.core.state import State
 from ringipam.core.timers import Timer
 from ringipam.model.address import address_text
 from ringipam.model.lease import ENDING, MODE, Lease, group_id
 from ringipam.model.plan import AVAILABLE, MAJORITY, Group
 
-CHANGING = "changing to majority"
-"""The mode of a lease until every member has confirmed that the group is not up there without the voters."""
 INTRODUCED = "introduced"
 """The key in `meta` that says whether the members know this host. It is "" for a newcomer."""
 UNKNOWN_MS = 5_000
@@ -58,9 +44,7 @@ def was_introduced(stored: Stored) -> bool:
 class VirtualAddresses(Users):
     def __init__(self, state: State, *, is_introduced: bool = True) -> None:
         super().__init__(state)
-        self._is_introduced = is_introduced
-        self.has_no_holder: Callable[[str, int], bool] = lambda _, __: True
-        """Returns whether the members know no holder of a group's address outside the ranges (first_start.py)."""
+        self.rules = GroupUse(state, is_introduced=is_introduced)
         self._known_ms = self.effects.now + UNKNOWN_MS
         self._waits: list[_Wait] = []
         self._unleased_ms: dict[int, int] = {}
@@ -70,41 +54,15 @@ class VirtualAddresses(Users):
 
     def usable(self, name: str, group: Group) -> list[tuple[int, int]]:
         """The addresses that a group may use here, with their prefix lengths, if it may be up on this host."""
-        return [(address, length) for address, length, _ in group.placed if self._may_use(name, group, address)]
-
-    def _may_use(self, name: str, group: Group, address: int) -> bool:
-        if self.ranges.of(address) is None:
-            if address in self.use.configured:
-                return self.leases.at(address) is None
-            return not self.ranges.may_contain(address) and self._is_free_outside(name, address)
-        lease = self.register.at(address)
-        if lease is None:  # a range was added here while the address was up: it stays up, and is leased soon
-            return address in self.use.configured and self.leases.at(address) is None
-        if lease.id != group_id(name) or lease.is_ending:
-            return False
-        if group.mode == AVAILABLE and not self._is_introduced:
-            return False  # nobody would wait for this host before the lease ends
-        mode = lease.mode  # "" if an earlier release has made the lease
-        if (not mode and group.mode == AVAILABLE) or (mode in (AVAILABLE, CHANGING) and group.mode != AVAILABLE):
-            return address in self.use.configured
-        return mode in ("", group.mode or MAJORITY)
+        return [(address, length) for address, length, _ in group.placed if self.rules.may_use(name, group, address)]
 
     def barred(self) -> dict[str, str]:
         """Group → why this host cannot have it yet. The others must know that, or they would hand it over."""
         return {
             name: "it is new, and has reached no member that owns addresses"
-            for name, group in (() if self._is_introduced else self.shared.plan.group.items())
+            for name, group in (() if self.rules.is_introduced else self.shared.plan.group.items())
             if group.mode == AVAILABLE and any(self.ranges.of(at) is not None for at, *_ in group.placed)
         }
-
-    def _is_free_outside(self, name: str, address: int) -> bool:
-        """Whether nobody else uses an address outside the ranges. Once a group had it, that is not asked again."""
-        if self.use.held(address, address + 1):
-            return False
-        if self.strangers.is_groups(address):
-            return True
-        has_no_holder = self.has_no_holder(name, address)
-        return not (self.use.must_search(address, address + 1) or self.use.stranger(address)) and has_no_holder
 
     def search_anew(self, group: Group) -> None:
         """The host of a group has changed. The former one may have answered: release 65d34e1 notes no first start."""
@@ -154,8 +112,7 @@ class VirtualAddresses(Users):
         return group.mode != AVAILABLE and any(one.mode in (AVAILABLE, CHANGING) for one in leases)
 
     def must_stop(self, lease: Lease) -> list[str]:
-        stops = lease.is_ending or lease.mode == CHANGING
-        return [self.me, *self.members.others()] if stops else []
+        return self.rules.must_stop(lease)
 
     # ── what is configured ───────────────────────────────────────────────────────────────────────
 
@@ -173,15 +130,15 @@ class VirtualAddresses(Users):
 
         All members know the owners of addresses. So this host has to be one, or to have heard one.
         """
-        if self._is_introduced or not self.shared.plan.group:
+        if self.rules.is_introduced or not self.shared.plan.group:
             return
         heard = {self.me, *self.history.heard, *self.members.heard_ms}
         if any(owner in heard and not self.members.gone(owner) for owner in self.possession.ring.owners()):
-            self._is_introduced = True
+            self.rules.is_introduced = True
             self.effects.change(PutMeta(INTRODUCED, "1"))
 
     def enter(self) -> None:
-        if not self._is_introduced:
+        if not self.rules.is_introduced:
             self.effects.change(PutMeta(INTRODUCED, ""))  # in the record in which it gets its ring
 
     def start(self) -> None:

@@ -1,4 +1,4 @@
-"""Ends the leases of addresses that have left their group, on the host that owns the address (addresses.py)."""
+"""Ends the leases of addresses that have left their group, on the host that owns the address."""
 
 from __future__ import annotations
 
@@ -6,10 +6,10 @@ from functools import partial
 
 from ringipam.core.leases.lasting import Lasting
 from ringipam.core.part import Part
+from ringipam.core.space.virtual import GroupUse
 from ringipam.core.state import State
 from ringipam.errors import RingIpamError
 from ringipam.model.lease import group_id
-from ringipam.model.plan import AVAILABLE, MAJORITY
 
 UNUSED_MS = 60_000
 """A group that was just created may not be known here yet, although another host has leased its addresses."""
@@ -20,6 +20,7 @@ class GroupLeases(Part):
     def __init__(self, state: State, lasting: Lasting) -> None:
         super().__init__(state)
         self._lasting = lasting
+        self._rules = GroupUse(state)
         self._unused_ms: dict[int, int] = {}
         """Leased address that its group does not have any more → since when this host knows that."""
         self._ending: set[int] = set()
@@ -29,18 +30,10 @@ class GroupLeases(Part):
         self.timers.every(CHECK_MS, self._check)
 
     def _check(self) -> None:
-        unused = {
-            lease.at: lease
-            for lease in self.register.held_within()
-            if lease.class_ == "group"
-            and group_id(self.shared.group_at.get(lease.at, "")) != lease.id
-            and self.possession.may_end_leases(lease.at)
-        }
+        unused = self._rules.left_by_groups()
         for lease in list(unused.values()):
-            heir = self.shared.group_at.get(lease.at, "")
-            able = heir and self.possession.possesses(lease.at, lease.at + 1)
-            if able and self.shared.plan.group[heir].mode != AVAILABLE and lease.mode == MAJORITY:
-                self._lasting.pass_on(lease, group_id(heir))  # the voters decide where it is up
+            if heir := self._rules.heir_of(lease):
+                self._lasting.pass_on(lease, group_id(heir))
                 del unused[lease.at]
         is_known = self.shared.compared or not self.members.others()
         self._unused_ms = {at: self._unused_ms.get(at, self.effects.now) for at in unused if is_known}

@@ -29,7 +29,7 @@ def parts(peer: Peer, stored: Stored) -> list[Part]:
         return group is not None and (groups.has(name) or groups.best(name, group) == state.me)
 
     first_start = FirstStart(state, peer.explaining, is_next)
-    virtual.has_no_holder = first_start.is_free
+    virtual.rules.has_no_holder = first_start.is_free
     return [
         *(virtual, FirstVoters(state, peer.election), voters, supporter, groups, modes, first_start),
         GroupReports(state, groups, voters, virtual, first_start),

@@ -23,7 +23,7 @@ TESTED = (
         "D6",
         "used-address-is-released",
         "Somebody else can release an address that a service uses.",
-        Edit(Releases.release, "in (STANDBY, ACTIVE)", "in ()"),
+        Edit(Releases.release, "check_not_configured(lease)", "pass"),
     ),
     caught_by_tests(
         "D6",
@@ -48,7 +48,7 @@ TESTED = (
         "D6",
         "removed-host-brings-addresses-back",
         "A host that was removed while it was off configures addresses that others have now.",
-        Edit(Spares._keep, "(self._is_up(one, verb) or ", "(True or "),
+        Edit(Spares._keep, "(is_up(one) or ", "(True or "),
     ),
     caught_by_tests(
         "D7",

@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING, Any, Literal
 
 from ringipam.api.leases import ClaimAddress
 from ringipam.core.rng import Rng
+from ringipam.core.space.virtual import CHANGING
 from ringipam.features.virtual import leases, voters
-from ringipam.features.virtual.addresses import CHANGING
 from ringipam.features.virtual.requests import Drain, GroupsToKeep, KeepGroups, MoveGroup
 from ringipam.model.address import Range, address_text
 from ringipam.model.lease import MODE, group_id

@@ -7,6 +7,7 @@ from ringipam.core.members.leaving import Leaving
 from ringipam.core.members.scopes import Scopes
 from ringipam.core.space.holders import Holders
 from ringipam.core.space.pools import Pools
+from ringipam.core.space.virtual import GroupUse
 from ringipam.features.virtual.addresses import VirtualAddresses
 from ringipam.features.virtual.groups import Groups
 from ringipam.features.virtual.support import Supporter
@@ -178,7 +179,7 @@ MUTANTS = (
         3,
         "A group uses an address that is not leased to it.",
         Edit(
-            VirtualAddresses._may_use,
+            GroupUse.may_use,
             "return address in self.use.configured and self.leases.at(address) is None",
             "return True",
         ),
@@ -187,7 +188,7 @@ MUTANTS = (
         "free-before-it-is-down",
         62,
         "An address that left its group is free although members may still have it up.",
-        Edit(VirtualAddresses.must_stop, "lease.is_ending or", "False and"),
+        Edit(GroupUse.must_stop, "lease.is_ending or", "False and"),
     ),
     one_user(
         "containers-get-virtual-addresses",
@@ -286,6 +287,6 @@ TESTED = (
         "S37",
         "late-plan-asks-nobody",
         "A plan that arrives late brings a group up over a container by routes.",
-        Edit(VirtualAddresses._is_free_outside, " and has_no_holder", ""),
+        Edit(GroupUse._is_free_outside, " and has_no_holder", ""),
     ),
 )

@@ -1,0 +1,48 @@
+"""Says which leases a release or a `reconcile` may end (use.py)."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+
+from ringipam.api.leases import Reconcile
+from ringipam.core.leases.wording import instead_of_release
+from ringipam.errors import RequestError
+from ringipam.model.lease import ACTIVE, STANDBY, Lease, is_nameless, not_listed, spare_pool
+
+SINCE_MS = 999
+"""`since` is in whole seconds, so a lease may be younger by this much."""
+
+
+def check_not_attached(lease: Lease, machines: Sequence[str]) -> None:
+    """Raise an error if machines use the address of a user."""
+    if machines:
+        first = f"`ringipam machine detach {machines[0]} {lease.address}`"
+        raise RequestError(f"{lease.address} is used by the machines {', '.join(machines)}: first run {first}")
+
+
+def check_not_configured(lease: Lease) -> None:
+    """Raise an error for a spare address that is on its interface."""
+    if lease.state in (STANDBY, ACTIVE) and spare_pool(lease.id):
+        step = instead_of_release(lease) or "this host gives it up when it has one too many"
+        raise RequestError(f"{lease.address} is {lease.state}: {step}")
+
+
+def orphaned(leases: Iterable[Lease], verb: Reconcile, now_ms: int) -> list[Lease]:
+    """The leases that `verb` releases: those of containers that are not in its list; O(number of leases).
+
+    These stay:
+    - leases younger than `older_than_ms`, as their container may have started after the list was made
+    - leases without an id (`ANONYMOUS`), which no list can name
+    - claimed addresses and blocks, which somebody chose on purpose
+    - leases with the label `ringipam.via`, which the integration that made them releases
+    """
+    made_ms = now_ms - verb.older_than_ms - (SINCE_MS if verb.older_than_ms else 0)
+    return [
+        lease
+        for lease in not_listed(leases, verb.live)
+        if lease.class_ == "container"
+        and not lease.via
+        and not is_nameless(lease)
+        and lease.labels.items() >= verb.labels.items()
+        and lease.since.timestamp() * 1000 <= made_ms
+    ]

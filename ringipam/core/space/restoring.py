@@ -1,0 +1,127 @@
+"""Says which leases of a replica or an old disk still have holders (use.py, safety.md S27)."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterable
+from typing import NamedTuple
+
+from msgspec.structs import replace
+
+from ringipam.core.leases.book import exclude_each_other, takes_place_of
+from ringipam.core.leases.repeated import merged
+from ringipam.core.part import Part
+from ringipam.core.ring.ring import Ring
+from ringipam.core.settings import name_of
+from ringipam.core.state import State
+from ringipam.model.address import ALL_ADDRESSES
+from ringipam.model.lease import ACTIVE, BLOCK, Lease, spare_pool
+
+
+class Fetched(NamedTuple):
+    """The leases of a former peer that are to be restored."""
+
+    peer: str
+    leases: list[Lease]
+    kept: dict[str, Lease]
+    """The leases of an old disk that stay although these lack them, by number, each in its latest known form."""
+    replaces: bool = False
+    is_late: bool = False
+
+
+class Restoring(Part):
+    def __init__(self, state: State) -> None:
+        super().__init__(state)
+        self.old_ring = Ring(ALL_ADDRESSES)
+        """The ring of an old disk. The leases of a newer replica were made after the grants in it."""
+
+    def restorable(self, fetched: Fetched) -> tuple[list[Lease], list[Lease]]:
+        """The leases of a replica and those that this host made later, none of which excludes another; and those that
+        were left out although a container may have them.
+
+        The replica may lack the last second, in which `peer` can have released an address, and granted it to another
+        host or issued it to a user. Such leases are left out. Others are kept even if somebody else has the address, as
+        is what this host issued later, so that a conflict becomes known. Only a replica that is newer than an old disk
+        `replaces` the earlier leases there. It does not if this process had current data: then the replica is that of a
+        clone, or the running machine was put back together with its containers.
+        """
+        peer, leases, kept, replaces, is_late = fetched
+        latest = self.history.issued_after or max((lease.lease for lease in leases), default="")
+        keeps_all = not replaces or self.history.was_current
+        own = [lease for lease in self.leases if keeps_all or lease.lease > latest or lease.lease in kept]
+        # Of a block that was made again, the first number stays: the containers of both are younger than that.
+        blocks = {(lease.id, lease.span): lease.lease for lease in leases if lease.class_ == BLOCK}
+        own = [replace(lease, lease=blocks.get((lease.id, lease.span), lease.lease)) for lease in own]
+        copied = kept | {lease.lease: lease for lease in leases}
+        own = [self.merged(lease, copied.get(lease.lease, lease), is_newer=replaces) for lease in own]
+
+        # An old disk gives a user the address of a lease that it has forgotten, so that proves no release. Nor does a
+        # grant, once the ring of that disk is no longer known.
+        was_old = self._was_old(peer)
+
+        def is_current(lease: Lease) -> bool:
+            earlier = self.old_ring.columns(*lease.span)[1] if replaces else ()
+            claims = [one for one in self.possession.ring.columns(*lease.span)[1] if one not in earlier]
+            granted = any(one.writer == peer and name_of(one.owner) != self.settings.name for one in claims)
+            granted &= not (is_late and was_old)
+            lasting = (one for one in self.register.within(*lease.span) if one.held and one.claim.owner == peer)
+            later = (one.lease for one in lasting if one.lease.lease >= lease.lease)  # a claim can become a device
+            proofs = (one for one in later if one.lease == lease.lease or not was_old)
+            return not granted and not any(exclude_each_other(lease, one) for one in proofs)
+
+        numbers = {lease.lease for lease in own}
+
+        def is_rival(lease: Lease) -> bool:
+            found = (other for other in self.use.held(*lease.span) if other.lease in numbers)
+            return any(exclude_each_other(lease, other) for other in found)
+
+        known = [lease for lease in leases if lease.lease not in numbers and is_current(lease)]
+        last = {lease.at: lease for lease in known}  # twins write to one replica, so it can have an address twice
+        rivals = [lease for lease in known if is_rival(lease) or last[lease.at] is not lease]
+        left_out = {lease.lease for lease in rivals}
+        return [*(lease for lease in known if lease.lease not in left_out), *own], rivals
+
+    def _was_old(self, peer: str) -> bool:
+        return peer == self.me or peer in self.history.accounted
+
+    def merged(self, own: Lease, copied: Lease, *, is_newer: bool) -> Lease:
+        return merged(own, copied, is_newer=is_newer, was_asked_for=own.lease in self.leases.asked)
+
+    def unknown_to(self, peer: str, leases: list[Lease]) -> set[str]:
+        """The leases of an old disk that a later peer with these leases may not have got back before it failed."""
+        if not self.history.fenced or peer == self.me or self.members.gone(self.me):
+            return set()
+        latest = self.history.issued_after
+        got_back = (one.lease for one in leases if one.lease <= latest or self.old_ring.at(one.at).owner == self.me)
+        last, of = max(got_back, default=""), defaultdict[str, list[Lease]](list)
+        for lease in leases:
+            of[lease.id].append(lease)
+        return {one.lease for one in self.leases if one.lease > last and not self._is_outdated(one, of[one.id])}
+
+    def from_replicas(self, leases: Iterable[Lease]) -> set[str]:
+        """The leases here with the same ids that earlier replicas have brought.
+
+        They prove no restart of a container, as their numbers can be from a clock that was ahead.
+        """
+        own = (one for holder in {lease.id for lease in leases} for one in self.leases.of(holder))
+        found = ((one.lease, self.history.sought.get(self.possession.ring.at(one.at).owner)) for one in own)
+        return {number for number, sought in found if sought is not None and number <= sought.after}
+
+    def is_missing(self, peer: str, lease: Lease, after: str, copied: set[str]) -> bool:
+        """Whether a lease is still needed, after this host has worked without it. Up to `after`, it knew all leases.
+
+        A spare address was taken down unless a socket uses it, so only a mark says that something still needs it. An
+        older replica can have had the lease without its mark. If a socket may still use it and another lease has its
+        address, it is needed to show that conflict. A later one proves its end, unless an old disk has made that.
+        """
+        if spare_pool(lease.id):
+            is_hidden = any(one.lease < lease.lease or self._was_old(peer) for one in self.use.held(*lease.span))
+            is_needed = lease.marked or (is_hidden and lease.state == ACTIVE and lease.lease > after)
+            return bool(is_needed) and lease.lease not in self.leases.by_number
+        later = (one for one in self.leases.of(lease.id) if one.lease not in copied)
+        return lease.lease > after and not self._is_outdated(lease, later)
+
+    def _is_outdated(self, lease: Lease, later: Iterable[Lease]) -> bool:
+        """Whether its container has got another address in its place. Outside the ranges, the routes decide."""
+        is_by_routes = bool(lease.ticket) and self.ranges.of(lease.at) is None
+        return is_by_routes or any(takes_place_of(one, lease) for one in later)

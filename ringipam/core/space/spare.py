@@ -1,0 +1,38 @@
+"""Says whether a spare address may stay on the interface on which it is configured (use.py)."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable
+
+from ringipam.core.part import Part
+from ringipam.model.lease import STATIC, Lease, as_claimed, spare_pool
+
+
+class SpareUse(Part):
+    def may_get_back(self, spares: Iterable[int]) -> bool:
+        """Whether a recovery may bring the lease of one of these configured spare addresses.
+
+        They stay on their interfaces until then. If the lease is a claim, nobody would put the address there again.
+        """
+        leases = map(self.leases.covering, spares)
+        return self.use.is_recovering() and not all(one and (one.state or one.class_ == STATIC) for one in leases)
+
+    def is_up(self, lease: Lease, configured: Collection[int]) -> bool:
+        """Whether a lease is on its interface. A part of a restored block may be there by a later lease (S27)."""
+        if lease.at not in configured or self.possession.possesses_ignoring_hold(*lease.span):
+            return lease.at in configured
+        pool = self.pools.all.get(spare_pool(lease.id))
+        return all(at in configured for at in range(*lease.span) if pool is None or at in pool.subnet.issuable)
+
+    def is_claimed(self, address: int) -> bool:
+        """Whether a service has claimed an address that was a spare one. It keeps it on the interface."""
+        lease = self.leases.at(address) or self.register.at(address)
+        return lease is not None and as_claimed(lease).class_ == STATIC and lease.host == self.settings.name
+
+    def is_doubtful(self, lease: Lease, configured: Collection[int]) -> bool:
+        """Whether somebody else may use an address, too. Then this host gives it up, unless a service uses it.
+
+        A replica can name an address that this host gave up and issued just before it lost its data (S27).
+        """
+        is_only_copied = not self.is_up(lease, configured) and self.use.owned_by_former_peer(lease.at)
+        return is_only_copied or self.possession.in_conflict.first(*lease.span) is not None

@@ -1,0 +1,82 @@
+"""Says when a group may use an address, and when that passes on or may be free again (use.py, safety.md V6).
+
+Inside the cluster's ranges, a group uses an address only while it has a lasting lease of it:
+
+    nobody ── claim ──▶ leased ── the plan changes ──▶ ending ── every host has it down ──▶ nobody
+
+* An address that joins a group comes up once it is leased. The others of the group stay up.
+* An address that leaves a group is marked as *ending*. Each host that learns that takes it down, and confirms it to the
+  owner then. Until every member has, or was removed, it stays leased.
+* In mode `available`, a group can be up on several hosts that cannot reach each other. A label of the lease says so. To
+  change it to `majority`, every member has to confirm too, as the group may still be up somewhere without the voters.
+
+Outside the ranges nobody leases addresses, so the network and the members are asked before the first start.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from ringipam.core.part import Part
+from ringipam.core.state import State
+from ringipam.model.lease import Lease, group_id
+from ringipam.model.plan import AVAILABLE, MAJORITY, Group
+
+CHANGING = "changing to majority"
+"""The mode of a lease until every member has confirmed that the group is not up there without the voters."""
+
+
+class GroupUse(Part):
+    def __init__(self, state: State, *, is_introduced: bool = True) -> None:
+        super().__init__(state)
+        self.is_introduced = is_introduced
+        """Whether the members know this host."""
+        self.has_no_holder: Callable[[str, int], bool] = lambda _, __: True
+        """Returns whether the members know no holder of a group's address outside the ranges."""
+
+    def may_use(self, name: str, group: Group, address: int) -> bool:
+        if self.ranges.of(address) is None:
+            if address in self.use.configured:
+                return self.leases.at(address) is None
+            return not self.ranges.may_contain(address) and self._is_free_outside(name, address)
+        lease = self.register.at(address)
+        if lease is None:  # a range was added here while the address was up: it stays up, and is leased soon
+            return address in self.use.configured and self.leases.at(address) is None
+        if lease.id != group_id(name) or lease.is_ending:
+            return False
+        if group.mode == AVAILABLE and not self.is_introduced:
+            return False  # nobody would wait for this host before the lease ends
+        mode = lease.mode  # "" if an earlier release has made the lease
+        if (not mode and group.mode == AVAILABLE) or (mode in (AVAILABLE, CHANGING) and group.mode != AVAILABLE):
+            return address in self.use.configured
+        return mode in ("", group.mode or MAJORITY)
+
+    def _is_free_outside(self, name: str, address: int) -> bool:
+        """Whether nobody else uses an address outside the ranges. Once a group had it, that is not asked again."""
+        if self.use.held(address, address + 1):
+            return False
+        if self.strangers.is_groups(address):
+            return True
+        has_no_holder = self.has_no_holder(name, address)
+        return not (self.use.must_search(address, address + 1) or self.use.stranger(address)) and has_no_holder
+
+    def must_stop(self, lease: Lease) -> list[str]:
+        """The members that have to confirm that the address is down there."""
+        stops = lease.is_ending or lease.mode == CHANGING
+        return [self.me, *self.members.others()] if stops else []
+
+    def left_by_groups(self) -> dict[int, Lease]:
+        """The leases that this host has to end or pass on, by address, as their groups have lost it by the plan."""
+        return {
+            lease.at: lease
+            for lease in self.register.held_within()
+            if lease.class_ == "group"
+            and group_id(self.shared.group_at.get(lease.at, "")) != lease.id
+            and self.possession.may_end_leases(lease.at)
+        }
+
+    def heir_of(self, lease: Lease) -> str:
+        """The group that gets such a lease at once, or "". In mode `majority`, the voters decide where it is up."""
+        heir = self.shared.group_at.get(lease.at, "")
+        able = heir and self.possession.possesses(lease.at, lease.at + 1)
+        return heir if able and self.shared.plan.group[heir].mode != AVAILABLE and lease.mode == MAJORITY else ""
