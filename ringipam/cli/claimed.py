@@ -22,10 +22,10 @@ NAMED_MAX = 20
 def warn_of_claims(daemon: Client, peers: Collection[str]) -> list[Lease]:
     """Return what copies know of the claims on these peers. Print those outside the pools for devices."""
     hosts = {peer.rpartition(".")[0] for peer in peers}
-    claimed = [lease for lease in _claims(daemon, cluster=True) if lease.host in hosts]
+    claimed = [lease for lease in _claims(daemon, cluster=True) or () if lease.host in hosts]
     if not claimed:
         return []
-    here, kept = {lease.at for lease in _claims(daemon, cluster=False)}, _unmanaged(daemon)
+    here, kept = {lease.at for lease in _claims(daemon, cluster=False) or ()}, _unmanaged(daemon)
     if ending := [lease for lease in claimed if lease.at not in here and all(lease.at not in span for span in kept)]:
         named = ", ".join(f"{lease.id} ({lease.address})" for lease in ending[:NAMED_MAX])
         more = f" and {len(ending) - NAMED_MAX} more (`ringipam list --cluster`)" if ending[NAMED_MAX:] else ""
@@ -39,19 +39,21 @@ def warn_of_claims(daemon: Client, peers: Collection[str]) -> list[Lease]:
 
 def advise_claims(daemon: Client, claimed: list[Lease]) -> None:
     """Print a command for each one that has ended, as the removal has deleted the copies."""
-    stay = {lease.lease for lease in _claims(daemon, cluster=True)} if claimed else set()
+    listed = _claims(daemon, cluster=True) if claimed else []
+    stay = {lease.lease for lease in listed or ()}
     if ended := [lease for lease in claimed if lease.lease not in stay]:
-        print("claims have ended. Repeat those of devices that go on, on a host of their pool:", file=sys.stderr)
+        state = "may have ended (`ringipam list --cluster` has failed)" if listed is None else "have ended"
+        print(f"claims {state}. Repeat those of devices that go on, on a host of their pool:", file=sys.stderr)
     for lease in ended:
         holder = "_" if is_nameless(lease) else shlex.quote(lease.id)
         print(f"  ringipam claim {holder} {lease.interface}", file=sys.stderr)
 
 
-def _claims(daemon: Client, *, cluster: bool) -> list[Lease]:
+def _claims(daemon: Client, *, cluster: bool) -> list[Lease] | None:
     with suppress(RingIpamError):  # advice must not prevent a removal
         listed = daemon.perform(Leases, cluster=cluster, class_=STATIC).leases
         return [lease for lease in listed if lease.class_ == STATIC and not lease.via and lease.id != EXPOSED]
-    return []
+    return None
 
 
 def _unmanaged(daemon: Client) -> list[Range]:
