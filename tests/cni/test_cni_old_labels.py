@@ -2,17 +2,38 @@
 
 from __future__ import annotations
 
+import subprocess
+from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
-import trio
 from calling import Host, conf, open_host, started
+from test_cni_leftovers import next_lease
 
-from ringipam.runtimes.cni import plugin
+from ringipam.runtimes.cni import leftovers, plugin
 
 pytestmark = pytest.mark.root
 
 NETWORK = conf("1.1.0", ipam={"subnet": "10.1.229.0/24"})
+
+
+@contextmanager
+def running_with(lease):
+    """A container to which no veth leads, as with macvlan."""
+    with started("unshare", "--net") as process:
+        try:
+            for command in (("link", "set", "lo", "up"), ("address", "add", lease.interface, "dev", "lo")):
+                subprocess.run(["nsenter", f"--net=/proc/{process.pid}/ns/net", "ip", *command], check=True)
+            yield
+        finally:
+            process.kill()
+
+
+async def stored(directory: Path):
+    async with open_host(directory) as cni:
+        await cni("ADD", NETWORK)
+        [lease] = await cni.leases()
+    return lease
 
 
 async def collect(cni: Host) -> None:
@@ -33,19 +54,11 @@ async def delete(cni: Host) -> None:
 )
 async def test_a_lease_stays_while_a_process_has_its_address(tmp_path: Path, monkeypatch, end, boot: str) -> None:
     monkeypatch.setattr(plugin, "ENDING_S", 0.01)
-    async with open_host(tmp_path) as cni:
-        await cni("ADD", NETWORK)
-        [lease] = await cni.leases()
+    lease = await stored(tmp_path)
     async with open_host(tmp_path, boot=boot) as cni:
-        process = started("unshare", "--net")
-        try:
-            for command in (("link", "set", "lo", "up"), ("address", "add", lease.interface, "dev", "lo")):
-                await trio.run_process(["nsenter", f"--net=/proc/{process.pid}/ns/net", "ip", *command])
+        with running_with(lease):
             await end(cni)
             assert await cni.leases() == [lease]
-        finally:
-            process.kill()
-            process.wait()
         await end(cni)
         assert await cni.leases() == []
 
@@ -53,9 +66,7 @@ async def test_a_lease_stays_while_a_process_has_its_address(tmp_path: Path, mon
 @pytest.mark.parametrize("end", [collect, reap, delete])
 async def test_a_lease_of_an_earlier_boot_stays_while_a_veth_leads_to_it(tmp_path: Path, monkeypatch, end) -> None:
     monkeypatch.setattr(plugin, "ENDING_S", 0.01)
-    async with open_host(tmp_path) as cni:
-        await cni("ADD", NETWORK)
-        [lease] = await cni.leases()
+    lease = await stored(tmp_path)
     behind = {lease.at}
     monkeypatch.setattr("ringipam.runtimes.leases.addresses_behind_veths", behind.copy)
     async with open_host(tmp_path, boot="boot-2") as cni:
@@ -64,3 +75,22 @@ async def test_a_lease_of_an_earlier_boot_stays_while_a_veth_leads_to_it(tmp_pat
         behind.clear()
         await end(cni)
         assert await cni.leases() == []
+
+
+async def test_a_second_namespace_does_not_get_the_address_of_an_earlier_boot(tmp_path: Path) -> None:
+    lease = await stored(tmp_path)
+    async with open_host(tmp_path, boot="boot-2") as cni:
+        with running_with(lease):
+            assert "still in its former network namespace" in (await cni("ADD", NETWORK)).text
+        assert (await cni("ADD", NETWORK)).address == lease.interface
+
+
+async def test_an_address_of_an_earlier_boot_that_outlives_its_del_is_leased_again(tmp_path: Path, monkeypatch) -> None:
+    monkeypatch.setattr(leftovers, "REMOVAL_S", 0.01)
+    lease = await stored(tmp_path)
+    async with open_host(tmp_path, boot="boot-2") as cni:
+        with running_with(lease):
+            await cni("DEL", NETWORK)
+            assert (await next_lease(cni)).at == lease.at
+            assert await cni.reaper().check() == []
+        assert len(await cni.reaper().check()) == 1

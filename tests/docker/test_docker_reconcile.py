@@ -457,3 +457,25 @@ async def test_a_gateway_given_back_is_looked_at_soon(tmp_path: Path, monkeypatc
             while await host.held():
                 await trio.sleep(0.01)
         nursery.cancel_scope.cancel()
+
+
+@pytest.mark.usefixtures("no_grace")
+async def test_the_block_and_gateway_of_a_forgotten_network_stay_with_its_last_container(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async with hosting(tmp_path) as host:
+        pool = await host.driver.request_pool(PoolRequest("local", "", "", None, False))
+        await host.gateway(str(pool), "")
+        address = await host.give("", str(pool))
+        behind = {lease.at for lease in await host.node.leases() if lease.id == address}
+        monkeypatch.setattr("ringipam.runtimes.leases.addresses_behind_veths", behind.copy)
+        host.api.networks[1]["IPAM"]["Config"] = [{"Subnet": str(pool.subnet)}]
+        await host.look()
+
+        host.api.networks = [BUILT_IN]
+        await host.look()
+        assert len(await host.held()) == 3
+
+        behind.clear()
+        await host.look()
+        assert not await host.held()

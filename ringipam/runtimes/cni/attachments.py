@@ -49,6 +49,10 @@ class Attachments(RuntimeLeases):
         }
         return {VIA: "cni", NETWORK: network, INTERFACE: call.interface, **fitting}
 
+    def is_of_this_boot(self, lease: Lease) -> bool:
+        """Otherwise its labels name no namespace that exists. Its container can run all the same, after an old disk."""
+        return lease.labels.get(BOOT, "") == self.boot
+
     async def held(self, call: Call, network: str) -> list[Lease]:
         """Return the leases of the attachment that a call is about."""
         return [
@@ -85,7 +89,7 @@ class Attachments(RuntimeLeases):
         A runtime deletes the namespace at `netns` only after its DEL, so the mount of that does not count.
         """
         searches, cleared = self._namespaces.begun, "" if may_stay else netns
-        of_this_boot = [one for one in leases if one.labels.get(BOOT, "") == self.boot]
+        of_this_boot = [one for one in leases if self.is_of_this_boot(one)]
         used = {one.at for one in of_this_boot if await self._is_used_where_it_was(one, netns, cleared, searches)}
         if not cleared:
             used |= {one.at for one in of_this_boot if await self._may_run_unseen(one, searches)}
@@ -100,7 +104,7 @@ class Attachments(RuntimeLeases):
         used = await self.used_elsewhere(leases, netns, may_stay=may_stay)
         rest = [one for one in leases if one not in used]
         if netns and not may_stay:
-            rest = [one for one in rest if await self._has_left(one, netns)]
+            rest = [one for one in rest if self.is_of_this_boot(one) and await self._has_left(one, netns)]
         connected = await self.behind_veths(rest)
         delayed = [one for one in rest if one.at in connected]
         self.pending_del.update(one.lease for one in delayed)

@@ -16,7 +16,7 @@ import trio
 from ringipam.api.leases import ClaimAddress
 from ringipam.errors import InUseError, OutOfRangeError, RingIpamError
 from ringipam.host.upkeep import answer_to
-from ringipam.model.attachment import ASKED_FOR, BOOT, NETNS_ID
+from ringipam.model.attachment import ASKED_FOR, NETNS_ID
 from ringipam.model.lease import TICKET, Lease
 from ringipam.model.plan import SETTLE_S, TRIES_PER_REQUEST
 from ringipam.runtimes.cni.attachments import Attachments
@@ -41,10 +41,7 @@ class Leftovers:
     def note(self, leases: Iterable[Lease]) -> None:
         """A DEL has released these leases, or has tried to."""
         for lease in leases:
-            if (
-                lease.labels.get(NETNS_ID) != self._leases.host_netns
-                and lease.labels.get(BOOT, "") == self._leases.boot
-            ):
+            if lease.labels.get(NETNS_ID) != self._leases.host_netns:
                 self._released[lease.lease] = lease
                 self._has_news.set()
 
@@ -72,11 +69,12 @@ class Leftovers:
             _log.exception("looking at the container %s after its DEL failed", lease.id)
 
     async def _lease_again(self, lease: Lease) -> None:
-        namespace, asker = lease.labels.get(NETNS_ID, ""), self._leases.asker
+        is_current, asker = self._leases.is_of_this_boot(lease), self._leases.asker
+        namespace = lease.labels.get(NETNS_ID, "") if is_current else ""
         async with self._leases.locks.of(lease.id):
             inside = await trio.to_thread.run_sync(self._leases.machine.addresses_in, namespace) if namespace else ()
             has_process = str(lease.address) in inside
-            if not has_process and lease.at not in await self._leases.still_behind_veths({lease.at}):
+            if not has_process and not await self._is_elsewhere(lease.at, in_any_process=not is_current):
                 return
             # The release may have failed. Or a new container has the address, and the number of the namespace.
             leased = (one for one in await leases_of(asker) if one.at == lease.at)
@@ -88,6 +86,11 @@ class Leftovers:
             if not has_process:
                 self._leases.pending_del.add(answer.lease.lease)
         _log.warning("leased %s again: the container %s still has it after its DEL", lease.address, lease.id)
+
+    async def _is_elsewhere(self, address: int, *, in_any_process: bool) -> bool:
+        if in_any_process:
+            return any(await self._leases.still_used({address}))
+        return bool(await self._leases.still_behind_veths({address}))
 
 
 def _claim_of(lease: Lease, *, is_by_routes: bool) -> ClaimAddress:

@@ -174,7 +174,7 @@ class Plugin:
         if not held:
             return
         # A lease by routes is returned before a recovery, so its labels may be those of an old disk.
-        seen = await self._leases.in_use([one for one in held if one.ticket])
+        seen = await self._leases.in_use([one for one in held if one.ticket or not self._leases.is_of_this_boot(one)])
         if used := [one for one in held if one.at in seen] or await self._leases.used_elsewhere(held, call.netns):
             raise CniError(
                 ATTACHED,
