@@ -30,6 +30,8 @@ from ringipam.model.address import IPV4, Cidr, Range, family_of, parse_cidr
 
 PROTOCOL = 201
 """Marks our routes: `ip route show proto 201`. No routing daemon uses this number."""
+ROUTE_TABLE = 192
+"""The protocol number of the routes of `route-table`, by which routing daemons select them."""
 BY_HAND = 4
 """Routes of the kernel and of operators have protocol numbers up to this one."""
 METRIC = 6783

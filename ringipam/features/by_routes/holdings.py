@@ -3,7 +3,8 @@
 Other hosts take an address as soon as no route leads to it. The kernel keeps the routes while this process or its data
 is gone, and forgets them when the host restarts. So a route is removed only if one of these is known:
 
-- The lease was released, or has ended on a host that knows all its leases.
+- The lease was released. One that a recovery drops may only be missing in a replica.
+- The lease is gone, and so were its routes before this process published them again.
 - The ticket is that of a candidate: the request was never answered.
 
 Any other route without a lease is *unexplained*, and stays. Other hosts may still know the lease. When it is back, its
@@ -45,8 +46,9 @@ from ringipam.features.by_routes.table import Table, route_to
 from ringipam.features.by_routes.wording import came_later, has_not_answered, without_lease
 from ringipam.host.upkeep import answer_to, going_on, logger
 from ringipam.kernel.netlink import Netlink
-from ringipam.kernel.routes import RouteChanges, routes
+from ringipam.kernel.routes import PROTOCOL, ROUTE_TABLE, RouteChanges, routes
 from ringipam.model.address import Cidr
+from ringipam.model.attachment import CALL
 from ringipam.model.lease import OUTRUN, STATIC, TICKET, Lease
 from ringipam.model.plan import SETTLE_S, TRIES_PER_REQUEST
 from ringipam.model.tickets import Record, Ticket, encoded, read_ticket
@@ -125,6 +127,7 @@ class Holdings(Publisher):
         if lease.at in self._conflicts:
             raise InUseError(came_later(lease.at, lease.id))
         self._check_alone(lease, self.held[encoded(lease.at)])
+        self._may_end.discard(lease.at)
         return self.leased[lease.at]
 
     async def _resume(self, lease: Lease, record: Record) -> None:
@@ -198,6 +201,9 @@ class Holdings(Publisher):
         there = {
             one.destination.start for one in routes(self.table.netlink) if one.destination.size == 1 and not one.device
         }
+        if self._lost and self.is_alone():
+            with going_on():
+                self._restore_lost(there)
         now = trio.current_time()
         if not self._ready.is_set():  # the process before may have decided a moment ago
             for address, ticket in replaced_tickets(there).items():
@@ -217,9 +223,8 @@ class Holdings(Publisher):
                 self.on_unexplained(self._unleased)
                 return  # soon this host knows whether the leases or the routes are right
         self._compare_s = now + (CHECK_S if may_learn else COMPARE_S)
-        for lease in before:
-            if not is_recovering and lease.at not in leases and self.leased.get(lease.at) is lease:
-                self._withdraw(lease.at)
+        if not is_recovering:
+            self._note_missing(lease for lease in before if lease.at not in leases)
         for address, (lease, record) in leases.items():
             known = self.leased.get(address)
             is_taking = address in self._returning or encoded(address) in self.held
@@ -241,6 +246,13 @@ class Holdings(Publisher):
         self._remove_leftovers(there, may_learn=may_learn)
         await self._note_refusals(nursery, [lease for lease, _ in leases.values()])
 
+    def _note_missing(self, leases: Iterable[Lease]) -> None:
+        for lease in (one for one in leases if self.leased.get(one.at) is one):
+            if lease.at in self._may_end:
+                self._withdraw(lease.at)
+            else:
+                self._forget(lease.at)
+
     async def _note_refusals(self, nursery: trio.Nursery, leases: Iterable[Lease]) -> None:
         refused = {lease.at: lease for lease in leases if lease.also_on and lease.at in self.leased}
         managed = await ranges(self._asker) if refused else ()  # there, `conflicts` shows both holders
@@ -253,6 +265,8 @@ class Holdings(Publisher):
         if unused and not self.is_alone():
             unused, _ = leftovers(there, self.held, self._returning, self._ended, may_learn=True)
         self.on_unexplained(self._unleased if may_learn else self.unexplained)
+        won = {one.address: one for one in filter(None, map(read_ticket, there)) if one == one.held}
+        self._lost = {at: won[encoded(at)] for at in self.unexplained} if self.unexplained and self.is_alone() else {}
         self.table.delete(*unused)
         self._ended.clear()
 
@@ -270,6 +284,7 @@ class Holdings(Publisher):
                     return
                 if way is WayBack.AT_ONCE:
                     self._keep(lease, record)
+                    self._may_end.add(lease.at)
                     self.compare_soon()  # which publishes its routes, unless it was released meanwhile
                     return
                 with suppress(InUseError):
@@ -277,6 +292,7 @@ class Holdings(Publisher):
                     if await (self._go_on(lease, record) if goes_on else self._win_back(lease, record.settle_s, way)):
                         self._outrun.pop(lease.at, None)
                         self._unchecked.add(lease.lease)
+                        self._may_end.add(lease.at)
                         return
                 self._undecided.discard(lease.lease)
                 if ends_if_outrun(lease, stayed=self._has_stayed(record)):
@@ -301,7 +317,8 @@ class Holdings(Publisher):
         with suppress(ContestedError):  # such a claim keeps its routes, and is refused
             await self._ask_members(lease)
         is_unused = may_choose(lease.at, self.held, self.table.numbers())
-        if not (is_unused and self.table.leads_only_here(lease.at, route_to(lease.at).destination.prefix_len)):
+        own = (PROTOCOL, ROUTE_TABLE) if CALL in lease.labels else (PROTOCOL,)
+        if not (is_unused and self.table.leads_only_here(lease.at, route_to(lease.at).destination.prefix_len, own)):
             return False
         self._keep(lease, record)
         self._restore_routes([lease.at])

@@ -40,6 +40,7 @@ from ringipam.errors import (
     RequestError,
     RequestTimeoutError,
     RingIpamError,
+    StoreError,
 )
 from ringipam.features.by_routes.choices import Scope, Single, source_of
 from ringipam.features.by_routes.holdings import Holdings
@@ -108,12 +109,25 @@ class ByRoutesAsker:
                 verb = replace(verb, has_ticket=encoded(verb.address) in self.holdings.table.numbers())
             case AllocateBlock(pool=pool) if pool and pool in await self._planned():
                 raise RequestError(f"the pool {pool} has no blocks, as its addresses are unique by routes")
+            case Release() | Reconcile(dry_run=False):
+                return await self._end(verb)
+            case Leave(drop_leases=True) | Rejoin(drop_leases=True, dry_run=False):
+                self.holdings.expect_end()
+            case _:
+                pass
         answer = await self._asker.ask(verb)
-        if isinstance(verb, Release) or (isinstance(verb, Reconcile) and not verb.dry_run):
-            assert isinstance(answer, LeaseList)
-            self.holdings.end(answer.leases)
-        elif isinstance(verb, Leave | Rejoin):
+        if isinstance(verb, Leave | Rejoin):
             self.holdings.compare_soon()  # leases may have been dropped
+        return answer
+
+    async def _end(self, verb: Release | Reconcile) -> Answer:
+        try:
+            answer = await self._asker.ask(verb)
+        except (StoreError, trio.Cancelled):  # it may be stored all the same
+            self.holdings.expect_end(verb.id if isinstance(verb, Release) else None)
+            raise
+        assert isinstance(answer, LeaseList)
+        self.holdings.end(answer.leases)
         return answer
 
     async def _planned(self) -> dict[str, Pool]:

@@ -50,6 +50,10 @@ class Publisher:
         """Tickets whose leases were released, or which were given up, since the last comparison."""
         self._failed: set[Ticket] = set()
         """Tickets that were withdrawn after a failure or before a loss of data. Leases may name them all the same."""
+        self._may_end: set[int] = set()
+        """Addresses whose routes go if their lease is missing: a request may have ended it, or they were gone."""
+        self._lost: dict[int, Ticket] = {}
+        """Address → its ticket, if this daemon keeps both without a lease."""
         self._conflicts: dict[int, str] = {}
         """Address → its holder here, if another host had it first."""
         self._refused: dict[int, Lease] = {}
@@ -153,6 +157,11 @@ class Publisher:
                 else:  # it was restored a moment ago, is being taken again, or another holder has the address
                     self.compare_soon()
 
+    def expect_end(self, holder: str | None = None) -> None:
+        """A request may have ended leases of a holder, or of anybody, and has not named them."""
+        self._may_end.update(at for at, lease in self.leased.items() if holder in (None, lease.id))
+        self.compare_soon()
+
     def compare_soon(self) -> None:
         self._compare_s = 0.0
 
@@ -163,12 +172,17 @@ class Publisher:
             while self._checks or len(self.held) > len(self.leased):
                 await trio.sleep(CHECK_S / 100)
 
-    def _withdraw(self, address: int) -> None:
+    def _forget(self, address: int) -> Ticket | None:
+        """Leave the routes of an address alone, and return its ticket."""
         if lease := self.leased.pop(address, None):
             self._unchecked.discard(lease.lease)
         self._conflicts.pop(address, None)
         self._refused.pop(address, None)
-        if ticket := self.held.pop(encoded(address), None):
+        self._may_end.discard(address)
+        return self.held.pop(encoded(address), None)
+
+    def _withdraw(self, address: int) -> None:
+        if ticket := self._forget(address):
             self._ended.add(ticket.held)
             with going_on():
                 self._delete_replaced(address)
@@ -190,9 +204,17 @@ class Publisher:
             for wanted in {address, self.held[encoded(address)].route}.difference(there):
                 put_route(self.table.netlink, route_to(wanted))
 
+    def _restore_lost(self, there: set[int]) -> None:
+        """An operator frees such an address by deleting its route. If the ticket is gone, that was something else."""
+        for address, ticket in self._lost.items():
+            if ticket.route not in there and ticket not in self._ended and ticket.address not in self.held:
+                for wanted in ticket.route, address:
+                    put_route(self.table.netlink, route_to(wanted))
+                    there.add(wanted)
+
     def _note_deleted(self, address: int, ticket: Ticket | None) -> None:
         is_ours = address in self.leased if ticket is None else self.held.get(ticket.address) == ticket
-        if is_ours:
+        if is_ours or address in self._lost:
             self.compare_soon()
 
 

@@ -122,11 +122,11 @@ class Table:
         parts = parts_elsewhere(self.netlink, enclosing(address, prefix_len))
         return any(part.size > 1 and address in part for part in parts)
 
-    def leads_only_here(self, address: int, prefix_len: int) -> bool:
+    def leads_only_here(self, address: int, prefix_len: int, own: Collection[int] = (PROTOCOL,)) -> bool:
         """Whether all routes to a leased address, or to its part of the subnet, are ours or lead to its holder."""
         way = way_to(self.netlink, address)
         return all(
-            route.protocol == PROTOCOL or _leads_to_a_holder(route, is_local=way is not None and way.is_local)
+            route.protocol in own or _leads_to_a_holder(route, is_local=way is not None and way.is_local)
             for route in routes(self.netlink, 0, [family_number(address)])
             if address in route.destination.range
             and (route.destination.prefix_len > prefix_len or route.destination.size == 1)

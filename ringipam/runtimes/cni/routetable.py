@@ -22,9 +22,9 @@ import trio
 from ringipam.api.leases import Leased
 from ringipam.errors import RequestError
 from ringipam.kernel.netlink import Netlink
-from ringipam.kernel.routes import Route, delete_route, put_route, way_to
+from ringipam.kernel.routes import ROUTE_TABLE, Route, delete_route, put_route, way_to
 from ringipam.model.address import Cidr, Range, enclosing, family_of, parse_interface, parse_subnet
-from ringipam.model.attachment import BOOT, SET
+from ringipam.model.attachment import BOOT, CALL, SET
 from ringipam.model.lease import VIA
 from ringipam.runtimes.cni import results
 from ringipam.runtimes.cni.attachments import Attachments
@@ -35,10 +35,6 @@ from ringipam.runtimes.cni.ranges import AddressRange, Ipam
 from ringipam.runtimes.cni.requested import split_args
 from ringipam.server.questions import leases_of, planned_pools
 
-CALL = "ringipam.call"
-"""The label of these leases. No two ADDs have the same value."""
-PROTOCOL = 192
-"""The protocol number of the routes of `route-table`, by which routing daemons select them."""
 WITHOUT_INPUT = b'{"cniVersion": "0.4.0", "name": "route-table"}'
 
 
@@ -150,7 +146,7 @@ def _span(args: Mapping[str, str], subnet: Cidr, named: int | None) -> Range:
 
 def _route(address: int, link: int = 0) -> Route:
     """Return the route of `route-table`. Its metric is the kernel's default, so it wins against that of the lease."""
-    return Route(Cidr(address, 32 if family_of(address) == 4 else 128), link, None, PROTOCOL, 0)
+    return Route(Cidr(address, 32 if family_of(address) == 4 else 128), link, None, ROUTE_TABLE, 0)
 
 
 def _put(route: Route) -> None:
