@@ -43,7 +43,7 @@ def dump(run: Run, result: Result) -> str:
         "seconds": plan.seconds,
         "copies": plan.copies,
         **({"released": plan.released} if plan.released else {}),
-        **({"features": True} if plan.features else {}),
+        **({"features": True, "swarm": plan.faults == "swarm"} if plan.features else {}),
         "mutant": plan.mutant or None,
         "without": list(plan.without),
         "violation": result.violation,
@@ -79,7 +79,7 @@ def _plan(data: object) -> Plan:
         hosts=_number(data, "hosts", HOSTS_MAX, least=1),
         seconds=_number(data, "seconds", SECONDS_MAX, least=2),
         copies=_number(data, "copies", HOSTS_MAX, least=0) if "copies" in data else 0,
-        faults="saved",
+        faults="swarm" if "swarm" in data and _flag(data, "swarm") else "saved",  # which adds regrets.py
         only=tuple(_fault(fault) for fault in _list(data["faults"], "faults", dict)),
         asks=None if requests is None else tuple(_ask(ask) for ask in _list(requests, "requests", dict)),
         without=_names(data, "without"),

@@ -139,6 +139,15 @@ def test_a_saved_run_is_the_same_run_with_drawn_and_with_written_requests(tmp_pa
     assert run(load(tmp_path / "written")).digest == second.digest
 
 
+def test_a_saved_run_with_all_features_has_its_unheard_removal(tmp_path: Path) -> None:
+    """That is no fault, so the list of faults does not bring it back."""
+    drawn = Run(Plan(9_400_507, seconds=20, features=True))
+    first = drawn.complete()
+    save(tmp_path / "run", drawn, first)
+
+    assert run(load(tmp_path / "run")).digest == first.digest
+
+
 def spoil(*path: str | int, to: object) -> Callable[[dict[str, Any]], None]:
     def change(data: dict[str, Any]) -> None:
         part: Any = data
