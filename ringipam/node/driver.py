@@ -104,6 +104,10 @@ class Driver:
         return self._peer.state.possession.in_conflict.size
 
     @property
+    def recoveries(self) -> tuple[str, int]:
+        return self._peer.state.me, self._peer.state.history.restores
+
+    @property
     def has_former_server(self) -> bool:
         return self._peer.state.shared.has_former_server
 

@@ -159,6 +159,11 @@ class Node(DualStack):
         return self._backend.in_conflict if isinstance(self._backend, Driver) else 0
 
     @property
+    def recoveries(self) -> object:
+        """Changes when this host may have got leases from a replica."""
+        return self._backend.recoveries if isinstance(self._backend, Driver) else None
+
+    @property
     def has_former_server(self) -> bool:
         """Whether the members wait for the end of a DHCP server that a former peer of this host had."""
         return isinstance(self._backend, Driver) and self._backend.has_former_server

@@ -79,6 +79,8 @@ class Holdings(Publisher):
         """Is told of them after each comparison. The ring looks at no routes, and may get a range there (S37)."""
         self.is_alone: Callable[[], bool] = lambda: True
         """Whether no other daemon runs on this host. Otherwise an unknown ticket may be that of a candidate there."""
+        self.recoveries: Callable[[], object] = object
+        """Its result changes when leases may have come from a replica. That is cheaper than listing all."""
         self._outrun: dict[int, str] = {}
         """Address → the holder of a lease that is outrun."""
 
@@ -179,13 +181,14 @@ class Holdings(Publisher):
 
     async def _until_needed(self) -> None:
         """Wait until this host has such addresses, or somebody asks for one. Most hosts never do."""
+        looked_at = object()
         while not self._needed.is_set():
             with going_on():
-                leases, is_recovering = await self._known_leases()
-                if leases or any(read_ticket(route.destination.start) for route in routes(self.table.netlink)):
-                    return
-                if not is_recovering:
-                    await self._needed.wait()
+                if (recoveries := self.recoveries()) != looked_at:
+                    leases, _ = await self._known_leases()
+                    if leases or any(read_ticket(route.destination.start) for route in routes(self.table.netlink)):
+                        return
+                    looked_at = recoveries
             with trio.move_on_after(COMPARE_S):
                 await self._needed.wait()
 
@@ -214,7 +217,9 @@ class Holdings(Publisher):
         published = {ticket.held for ticket in tickets}
         won = {ticket.address for ticket in tickets & published}
         others = {ticket.address for ticket in tickets} - self.held.keys()
-        self._unleased = [at for at in there - leases.keys() if encoded(at) in others and not read_ticket(at)]
+        worths = {at: resumption(record.ticket, published, won) for at, (_, record) in leases.items()}
+        current = {at for at, worth in worths.items() if worth is not Resumption.SUPERSEDED}
+        self._unleased = [at for at in there - current if encoded(at) in others and not read_ticket(at)]
         may_learn = is_recovering and now < learn_until_s
         if may_learn and not self._ready.is_set():
             recorded = {record.ticket for _, record in leases.values()}
@@ -230,10 +235,9 @@ class Holdings(Publisher):
             is_taking = address in self._returning or encoded(address) in self.held
             if record.ticket in self._ended or (known is None and is_taking):
                 continue  # it was released meanwhile, or is being stored
-            worth = resumption(record.ticket, published, won)
-            if known is None and worth is Resumption.SUPERSEDED:
+            if known is None and address not in current:
                 self._failed.add(record.ticket)
-            elif known is None and worth is Resumption.DOUBTED:
+            elif known is None and worths[address] is Resumption.DOUBTED:
                 self._returning.add(address)
                 nursery.start_soon(self._take_again, lease, record)
             elif known is None or known.lease != lease.lease:

@@ -69,6 +69,7 @@ async def open_host(host: Host) -> AsyncIterator[None]:
     holdings = Holdings(host.asker, BOOT_ID.read_text().partition("-")[0], is_able=may_change_routes())
     host.asker = ByRoutesAsker(host.asker, holdings, partial(host.node.may_have_pool, "routes"))
     holdings.on_unexplained = host.surroundings.keep
+    holdings.recoveries = lambda: host.node.recoveries
     holdings.is_alone = host.presence.is_alone
     host.warn_by(holdings.warnings)
     host.published_routes.append(partial(holdings.shown, host.config.name))

@@ -8,7 +8,7 @@ from test_losses_in_a_row import lose_disk
 from test_replicas import leases_on
 
 from ringipam.api.cluster import Leave, RemovePeers
-from ringipam.api.leases import Allocate, Reconcile, Release
+from ringipam.api.leases import Allocate, ClaimAddress, Reconcile, Release
 from ringipam.errors import StoreError
 from ringipam.model.address import parse_cidr
 
@@ -69,6 +69,52 @@ def test_those_of_a_lost_lease_come_back_if_another_program_deletes_all_routes()
 
             assert routed() == before != set()
             assert asker.holdings.warnings()
+
+    in_own_network(play)
+
+
+def test_those_of_a_later_holder_count_as_published_beside_the_lease_of_an_old_replica() -> None:
+    """Once a range contains an address, any route to it is deleted that does not."""
+
+    async def play() -> None:
+        world = site()
+        async with daemon(world, "h2") as asker:
+            old = await lease(asker, "old")
+            await pass_time(world, 5)
+            world.network.cut_between(["h2"], ["h1", "h3", "h4"])
+            await asker.ask(Release("old"))
+            await asker.ask(ClaimAddress("new", old.at, 25, 20_000, settle_ms=100))
+        world.crash("h2")
+        world.run_for(30_000)
+        world.network.mend_all()
+        lose_disk(world, 20_000)
+
+        async with daemon(world, "h2") as asker:
+            await pass_time(world, 15)
+            assert leases_on(world, "h2") == {"old"}
+            assert [prefix.start for prefix, _ in asker.holdings.shown("h2")] == [old.at]
+
+    in_own_network(play)
+
+
+def test_a_lease_that_is_restored_long_after_the_start_gets_its_routes() -> None:
+    async def play() -> None:
+        world = site()
+        earlier = world.hosts["h2"].disk.read()
+        async with daemon(world, "h2") as asker:
+            web = await lease(asker, "web")
+            await pass_time(world, 5)
+        flush()
+        world.crash("h2")
+        world.went_back(world.hosts["h2"], earlier, "its disk was put back")
+        world.network.cut_between(["h2"], ["h1", "h3", "h4"])
+        world.restart("h2")
+
+        async with daemon(world, "h2"):
+            await pass_time(world, 15)
+            world.network.mend_all()
+            await pass_time(world, 45)
+            assert web.at in routed()
 
     in_own_network(play)
 
