@@ -45,6 +45,10 @@ async def reap(cni: Host) -> None:
     await cni.reaper().check()
 
 
+async def delete_by_a_path_that_is_gone(cni: Host) -> None:
+    assert (await cni("DEL", NETWORK, netns="/run/no-such-namespace")).done
+
+
 async def delete(cni: Host) -> None:
     assert (await cni("DEL", NETWORK, netns="")).done
 
@@ -63,7 +67,7 @@ async def test_a_lease_stays_while_a_process_has_its_address(tmp_path: Path, mon
         assert await cni.leases() == []
 
 
-@pytest.mark.parametrize("end", [collect, reap, delete])
+@pytest.mark.parametrize("end", [collect, reap, delete, delete_by_a_path_that_is_gone])
 async def test_a_lease_of_an_earlier_boot_stays_while_a_veth_leads_to_it(tmp_path: Path, monkeypatch, end) -> None:
     monkeypatch.setattr(plugin, "ENDING_S", 0.01)
     lease = await stored(tmp_path)

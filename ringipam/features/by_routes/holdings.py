@@ -199,8 +199,9 @@ class Holdings(Publisher):
 
     async def _compare(self, nursery: trio.Nursery, learn_until_s: float) -> None:
         """Restore lost routes, and remove those that nobody uses."""
-        before = list(self.leased.values())
+        before, unanswered = list(self.leased.values()), set(self._unanswered)
         leases, is_recovering = await self._known_leases()
+        self._unanswered -= unanswered & leases.keys()
         there = {
             one.destination.start for one in routes(self.table.netlink) if one.destination.size == 1 and not one.device
         }
@@ -252,10 +253,11 @@ class Holdings(Publisher):
 
     def _note_missing(self, leases: Iterable[Lease]) -> None:
         for lease in (one for one in leases if self.leased.get(one.at) is one):
-            if lease.at in self._may_end:
+            if lease.at in self._may_end or lease.at in self._unanswered:
                 self._withdraw(lease.at)
             else:
                 self._forget(lease.at)
+                self._unleased.append(lease.at)
 
     async def _note_refusals(self, nursery: trio.Nursery, leases: Iterable[Lease]) -> None:
         refused = {lease.at: lease for lease in leases if lease.also_on and lease.at in self.leased}

@@ -113,7 +113,7 @@ class ByRoutesAsker:
             case Release() | Reconcile(dry_run=False):
                 return await self._end(verb)
             case Leave(drop_leases=True) | Rejoin(drop_leases=True, dry_run=False):
-                self.holdings.expect_end()
+                self.holdings.expect_drop()
             case _:
                 pass
         answer = await self._asker.ask(verb)
@@ -125,7 +125,7 @@ class ByRoutesAsker:
         try:
             answer = await self._asker.ask(verb)
         except (StoreError, trio.Cancelled):  # it may be stored all the same
-            self.holdings.expect_end(verb.id if isinstance(verb, Release) else None)
+            self.holdings.note_failed_release(verb.id if isinstance(verb, Release) else None)
             raise
         assert isinstance(answer, LeaseList)
         self.holdings.end(answer.leases)

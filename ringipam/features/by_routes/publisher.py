@@ -51,7 +51,9 @@ class Publisher:
         self._failed: set[Ticket] = set()
         """Tickets that were withdrawn after a failure or before a loss of data. Leases may name them all the same."""
         self._may_end: set[int] = set()
-        """Addresses whose routes go if their lease is missing: a request may have ended it, or they were gone."""
+        """Addresses whose routes go if their lease is missing: an operator drops all leases, or they were gone."""
+        self._unanswered: set[int] = set()
+        """Likewise until the next comparison, as a release has failed that may be stored all the same."""
         self._lost: dict[int, Ticket] = {}
         """Address → its ticket, if this daemon keeps both without a lease."""
         self._conflicts: dict[int, str] = {}
@@ -157,9 +159,12 @@ class Publisher:
                 else:  # it was restored a moment ago, is being taken again, or another holder has the address
                     self.compare_soon()
 
-    def expect_end(self, holder: str | None = None) -> None:
+    def expect_drop(self) -> None:
+        self._may_end.update(self.leased)
+
+    def note_failed_release(self, holder: str | None) -> None:
         """A request may have ended leases of a holder, or of anybody, and has not named them."""
-        self._may_end.update(at for at, lease in self.leased.items() if holder in (None, lease.id))
+        self._unanswered.update(at for at, lease in self.leased.items() if holder in (None, lease.id))
         self.compare_soon()
 
     def compare_soon(self) -> None:
@@ -179,6 +184,7 @@ class Publisher:
         self._conflicts.pop(address, None)
         self._refused.pop(address, None)
         self._may_end.discard(address)
+        self._unanswered.discard(address)
         return self.held.pop(encoded(address), None)
 
     def _withdraw(self, address: int) -> None:
@@ -214,7 +220,7 @@ class Publisher:
 
     def _note_deleted(self, address: int, ticket: Ticket | None) -> None:
         is_ours = address in self.leased if ticket is None else self.held.get(ticket.address) == ticket
-        if is_ours or address in self._lost:
+        if is_ours or address in self._lost or ticket in self._lost.values():
             self.compare_soon()
 
 

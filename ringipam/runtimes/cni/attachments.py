@@ -104,7 +104,7 @@ class Attachments(RuntimeLeases):
         used = await self.used_elsewhere(leases, netns, may_stay=may_stay)
         rest = [one for one in leases if one not in used]
         if netns and not may_stay:
-            rest = [one for one in rest if self.is_of_this_boot(one) and await self._has_left(one, netns)]
+            rest = [one for one in rest if await self._has_left(one, netns)]
         connected = await self.behind_veths(rest)
         delayed = [one for one in rest if one.at in connected]
         self.pending_del.update(one.lease for one in delayed)
@@ -113,7 +113,7 @@ class Attachments(RuntimeLeases):
     async def _has_left(self, lease: Lease, netns: str) -> bool:
         """Whether the namespace of a lease is not at `netns`. A daemon in a container may lack the whole directory."""
         named = await self._at(netns)
-        if (namespace := lease.labels.get(NETNS_ID)) is not None:
+        if (namespace := lease.labels.get(NETNS_ID)) is not None and self.is_of_this_boot(lease):
             return named not in ("", namespace)
         return named is None and await self._at(dirname(netns)) is not None
 

@@ -16,7 +16,7 @@ import trio
 from ringipam.api.leases import ClaimAddress
 from ringipam.errors import InUseError, OutOfRangeError, RingIpamError
 from ringipam.host.upkeep import answer_to
-from ringipam.model.attachment import ASKED_FOR, NETNS_ID
+from ringipam.model.attachment import ASKED_FOR, BOOT, NETNS_ID
 from ringipam.model.lease import TICKET, Lease
 from ringipam.model.plan import SETTLE_S, TRIES_PER_REQUEST
 from ringipam.runtimes.cni.attachments import Attachments
@@ -41,7 +41,8 @@ class Leftovers:
     def note(self, leases: Iterable[Lease]) -> None:
         """A DEL has released these leases, or has tried to."""
         for lease in leases:
-            if lease.labels.get(NETNS_ID) != self._leases.host_netns:
+            has_boot = BOOT in lease.labels or not self._leases.boot  # otherwise the reaper would never end it
+            if has_boot and lease.labels.get(NETNS_ID) != self._leases.host_netns:
                 self._released[lease.lease] = lease
                 self._has_news.set()
 

@@ -188,9 +188,10 @@ class Reconciler:
         """Release what Docker has not known in any check of the last `GRACE_S` seconds, and no container has."""
         due = self._abandoned.update(unknown, GRACE_S)
         endpoints = await self._leases.unused([lease for lease in due if lease.role == ENDPOINT])
-        staying = {lease.at for lease in unknown if lease.role == ENDPOINT} - {lease.at for lease in endpoints}
+        ending = {lease.at for lease in endpoints}
         # A container that goes on still needs the gateway and the block of its network.
-        others = [one for one in due if one.role != ENDPOINT and not any(at in one.block.range for at in staying)]
+        needed = {lease.block for lease in unknown if lease.role == ENDPOINT and lease.at not in ending}
+        others = [lease for lease in due if lease.role != ENDPOINT and lease.block not in needed]
         for lease in (*endpoints, *others):
             if lease.role in GATEWAYS:
                 is_unshared = await self._is_unshared(lease)  # first, as a new network can ask meanwhile

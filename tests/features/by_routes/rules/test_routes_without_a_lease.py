@@ -47,8 +47,12 @@ def test_they_stay_if_a_recovery_drops_the_lease_of_a_directory_that_has_turned_
         async with daemon(world, "h2") as asker:
             await pass_time(world, 3)
             assert web.at in asker.holdings.leased
+            asker.holdings.note_failed_release(None)
+            await pass_time(world, 2)
             world.network.mend_all()
-            await pass_time(world, 60)
+            for _ in range(60):
+                await pass_time(world, 1)
+                assert asker.holdings.shown("h2")
 
             assert leases_on(world, "h2") == {"later"}
             assert web.at in routed()
@@ -57,14 +61,15 @@ def test_they_stay_if_a_recovery_drops_the_lease_of_a_directory_that_has_turned_
     in_own_network(play)
 
 
-def test_those_of_a_lost_lease_come_back_if_another_program_deletes_all_routes() -> None:
+@pytest.mark.parametrize("delete", [flush, lambda: run_ip("-6 route flush proto 201")], ids=["all", "tickets"])
+def test_those_of_a_lost_lease_come_back_if_another_program_deletes_them(delete) -> None:
     async def play() -> None:
         world = site()
         await lost(world)
         async with daemon(world, "h2") as asker:
             await pass_time(world, 15)
             before = routed()
-            flush()
+            delete()
             await pass_time(world, 2)
 
             assert routed() == before != set()
