@@ -13,7 +13,7 @@ from playing import FakeEngine
 from test_watcher import LONG, C, D, allocate, held, started, watching
 from trio.testing import MockClock
 
-from ringipam.api.leases import ClaimAddress
+from ringipam.api.leases import AllocateBlock, ClaimAddress, Leased
 from ringipam.errors import InUseError
 from ringipam.model.address import address_text
 from ringipam.runtimes.watch.watcher import open_watcher
@@ -113,3 +113,28 @@ async def test_a_socket_that_cannot_be_looked_at_fails_no_request(
         await allocate(watcher, C)
 
     assert held(book) == {C}
+
+
+async def test_a_stopped_container_is_refused_the_block_that_its_sidecar_uses(
+    clock: MockClock, engine: FakeEngine, book: FakeNode, processes: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def with_blocks(verb, ask=book.ask):
+        return Leased(block, new=False) if isinstance(verb, AllocateBlock) else await ask(verb)
+
+    behind: set[int] = set()
+    monkeypatch.setattr("ringipam.runtimes.leases.addresses_behind_veths", behind.copy)
+    monkeypatch.setattr(book, "ask", with_blocks)
+    async with watching(book, engine) as watcher:
+        await started(engine, watcher)
+        ((key, lease),) = book.leases.items()
+        book.leases[key] = block = replace(lease, class_="block", address=lease.subnet.network_address)
+        behind.add(block.at + 2)
+        again = AllocateBlock(C, block.prefix_len, None, 5_000)
+        await watcher.ask(again)  # it is running
+
+        await engine.happen(C, "die", "exited")
+        await trio.sleep(LONG)
+        with pytest.raises(InUseError, match="stop its sidecars"):
+            await watcher.ask(again)
+        behind.clear()
+        await watcher.ask(again)

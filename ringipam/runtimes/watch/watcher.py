@@ -26,7 +26,7 @@ from typing import NoReturn
 
 import trio
 
-from ringipam.api.leases import Allocate, AllocateAll, ClaimAddress, leased_in
+from ringipam.api.leases import Allocate, AllocateAll, AllocateBlock, ClaimAddress, leased_in
 from ringipam.api.request import Answer, Verb
 from ringipam.errors import InUseError, RingIpamError
 from ringipam.model.lease import SHORT_ID_LENGTH, Lease
@@ -121,10 +121,10 @@ class Watcher:
             watch.asked(holder)
 
 
-def _requests(verb: Verb) -> list[Allocate | ClaimAddress]:
-    """Return the requests for single addresses in a verb."""
+def _requests(verb: Verb) -> list[Allocate | AllocateBlock | ClaimAddress]:
+    """Return the requests for addresses or blocks in a verb."""
     requests = verb.requests if isinstance(verb, AllocateAll) else [verb]
-    return [request for request in requests if isinstance(request, (Allocate, ClaimAddress))]
+    return [request for request in requests if isinstance(request, (Allocate, AllocateBlock, ClaimAddress))]
 
 
 class _Watch:
@@ -174,7 +174,7 @@ class _Watch:
 
     async def _left_behind(self, lease: Lease) -> str:
         """Return the refusal if the next start of a container may give its address to a second namespace, or ""."""
-        if lease.via or not self._may_have_ended(lease.id) or not any(await self._leases.still_used({lease.at})):
+        if lease.via or not self._may_have_ended(lease.id) or not await self._may_be_used(lease):
             return ""
         why, state = NO_ANSWER, None
         with trio.move_on_after(RETRY_S), suppress(ApiError, OSError):  # the event of its start may be late or lost
@@ -182,6 +182,11 @@ class _Watch:
         if not (state.status in STOPPED if state else self._has_shown(lease.id)):
             return ""
         return why if why == NO_ANSWER or not await self._leases.unused([lease]) else ""  # which logs it
+
+    async def _may_be_used(self, lease: Lease) -> bool:
+        if lease.span.size > 1:
+            return not await self._leases.unused([lease])
+        return any(await self._leases.still_used({lease.at}))  # which logs nothing
 
     def asked(self, holder: str) -> None:
         """Note that an address is requested for `holder`."""
