@@ -479,3 +479,35 @@ async def test_the_block_and_gateway_of_a_forgotten_network_stay_with_its_last_c
         behind.clear()
         await host.look()
         assert not await host.held()
+
+
+@pytest.mark.parametrize("restarts", [False, True])
+async def test_the_gateway_of_a_block_stays_for_a_network_that_names_its_subnet(tmp_path: Path, restarts: bool) -> None:
+    async with hosting(tmp_path) as host:
+        block = await host.driver.request_pool(PoolRequest("local", "", "", None, False))
+        named = await host.driver.request_pool(PoolRequest("local", str(block.subnet), "", None, False))
+        [gateway] = {await host.driver.request_address(str(pool), gateway=True) for pool in (block, named)}
+        host.api.networks[1]["IPAM"]["Config"] = [{"Subnet": str(block.subnet)}]
+        if restarts:
+            host.driver.named.clear()
+            host.api.networks.append(host.api.networks[1])
+            await host.look()
+            host.api.networks.pop()
+
+        await host.driver.release_address(str(block), gateway.partition("/")[0])
+        await host.driver.release_pool(str(block))
+        await host.look()
+
+        assert await host.held() == {f"gateway:{block.subnet}"}
+
+
+async def test_status_names_a_gateway_that_somebody_else_has_got(tmp_path: Path) -> None:
+    async with hosting(tmp_path) as host:
+        await host.node.claim("other", f"{GATEWAY}/24")
+        await host.look()
+        [notice] = host.reconciler.notices()
+        assert f"{GATEWAY} of 10.32.5.0/24 is in use by other" in notice
+
+        await host.node.release("other")
+        await host.look()
+        assert host.reconciler.notices() == []

@@ -57,6 +57,8 @@ class Driver:
         """Set when Docker has started, or has named or released a gateway. The reconciler then compares soon."""
         self.unused_blocks: set[str] = set()
         """Ids of the blocks from which no address was requested yet."""
+        self.named: set[Cidr] = set()
+        """Subnets that a network has named. If one is a block too, both networks have one gateway."""
         self._offers = Counter[Cidr]()
         """How often Docker has got the subnet of a pool of the plan, since it last took or released that."""
         self.gateways: dict[Gateway, float] = {}
@@ -151,6 +153,8 @@ class Driver:
             await self.parents.learn(pool.subnet)
         if gateway:
             del self._offers[pool.subnet]
+            if pool.block is None:
+                self.named.add(pool.subnet)
             address = await self._planned_gateway(pool) if address is None else address
             if address is None:
                 return await self._own_gateway(pool)
@@ -199,9 +203,9 @@ class Driver:
     async def release_address(self, pool_id: str, text: str) -> None:
         """Release an address that Docker got from this pool. Other leases of the address stay.
 
-        A gateway is released at once only if the pool is a block. Otherwise the reconciler decides: another network on
-        this host may use it, as Docker also releases the gateway of a network that it refuses because its subnet is
-        taken. Other hosts may use a shared gateway without a lease of their own.
+        A gateway is released at once only if the pool is a block that no other network names. Otherwise the reconciler
+        decides: another network on this host may use it, as Docker also releases the gateway of a network that it
+        refuses because its subnet is taken. Other hosts may use a shared gateway without a lease of their own.
         """
         pool = parse_pool_id(pool_id)
         address = parse_address(text)
@@ -217,7 +221,7 @@ class Driver:
         for lease in await self.leases.of(pool.gateway_holder):
             if lease.at == address:
                 self.released_gateways.add(key)  # after a restart it is not in `gateways` yet
-                if pool.block is None:
+                if pool.block is None or pool.subnet in self.named:
                     self.changed.set()
                 else:
                     self.gateways.pop(key, None)

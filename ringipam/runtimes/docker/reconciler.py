@@ -10,6 +10,7 @@ plugin.
 from __future__ import annotations
 
 import logging
+from collections import Counter
 from collections.abc import Sequence
 from contextlib import suppress
 from itertools import product
@@ -44,6 +45,7 @@ HOLD_S = 10.0
 """How often gateways are claimed again, as the host with the lease may be removed."""
 LOOK_S = 10.0
 """How soon a look follows a release. It is shorter than the rest of a released address."""
+DISPUTED = "the gateway of a Docker network is leased to something else: %s"
 
 _log = logging.getLogger(__name__)
 
@@ -66,6 +68,9 @@ class Reconciler:
         self._held: dict[Gateway, DockerPool] = {}
         self.other_engine_notice = ""
         """Notice for the operator while another engine answers than the one whose containers have the leases."""
+
+    def notices(self) -> list[str]:
+        return [*filter(None, [self.other_engine_notice]), *(DISPUTED % why for why in sorted(self._disputed))]
 
     async def run(self) -> None:
         """Compare until cancelled. What fails is tried again."""
@@ -118,6 +123,8 @@ class Reconciler:
         self._concerned |= bool(leases)
         snapshot = await self._look()
         self._concerned = True
+        networks = Counter(subnet for network in self._ours(snapshot) for subnet in network.gateways)
+        self._driver.named.update(subnet for subnet, count in networks.items() if count > 1)  # from before the start
         if self._driver.parents is not None:
             await self._driver.parents.refresh()
         try:
@@ -255,7 +262,7 @@ class Reconciler:
             except InUseError as error:
                 disputed.add(error.message)
                 if error.message not in self._disputed:
-                    _log.warning("the gateway of a Docker network is leased to something else: %s", error.message)
+                    _log.warning(DISPUTED, error.message)
             except RingIpamError as error:
                 _log.info("a gateway of Docker is not held here yet: %s", error.message)
         self._disputed = disputed

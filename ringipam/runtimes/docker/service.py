@@ -64,6 +64,6 @@ async def open_docker(asker: Asker, config: Config, search_on: SearchOn = search
             nursery.start_soon(server.serve, [Endpoint(listener, Plugin(driver).handle)])
             if config.docker_api != NONE:
                 nursery.start_soon(reconciler.run)
-            yield lambda: [reconciler.other_engine_notice] if reconciler.other_engine_notice else []
+            yield reconciler.notices
             await server.drain(DRAIN_S)
             nursery.cancel_scope.cancel()
