@@ -7,7 +7,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
-from calling import Host, conf, open_host, started
+from calling import Host, conf, keep_number, open_host, started
 from test_cni_leftovers import next_lease
 
 from ringipam.runtimes.cni import leftovers, plugin
@@ -98,3 +98,16 @@ async def test_an_address_of_an_earlier_boot_that_outlives_its_del_is_leased_aga
             assert (await next_lease(cni)).at == lease.at
             assert await cni.reaper().check() == []
         assert len(await cni.reaper().check()) == 1
+
+
+async def test_the_del_of_an_earlier_namespace_leaves_the_lease_of_the_restarted_container(cni: Host, netns) -> None:
+    """That DEL was stored on an old disk, which knows nothing of the later ADD."""
+    await cni("ADD", NETWORK, netns=netns.path)
+    [lease] = await cni.leases()
+    with keep_number(netns.path):
+        netns.remove()
+        with running_with(lease):
+            assert (await cni("DEL", NETWORK, netns=netns.path)).done
+            assert await cni.reaper().check() == []
+            assert await cni.leases() == [lease]
+        assert await cni.reaper().check() == [lease]

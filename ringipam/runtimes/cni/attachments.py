@@ -31,7 +31,7 @@ class Attachments(RuntimeLeases):
         self.processes = machine.processes()
         """The process namespace from which containers are seen."""
         self.pending_del: set[str] = set()
-        """The numbers of the leases that outlive their DEL only because of a veth. The reaper ends them after that."""
+        """The numbers of the leases that outlive their DEL because of a veth or an unknown namespace (reaper.py)."""
         self._namespaces = SharedSearch(lambda: trio.to_thread.run_sync(self.machine.in_use))
 
     def labels(self, call: Call, network: str, args: Mapping[str, str], namespace: str) -> dict[str, str]:
@@ -97,16 +97,18 @@ class Attachments(RuntimeLeases):
         return [lease for lease in leases if lease.at in used]
 
     async def outliving_del(self, leases: Sequence[Lease], netns: str, *, may_stay: bool = False) -> list[Lease]:
-        """Return the leases whose address stays after a DEL. Those that only a veth keeps are noted in `pending_del`.
+        """Return the leases whose address stays after a DEL. It is repeated for those in `pending_del`.
 
         Veths count unless the main plugin can remove the interface: `ptp` does that only after the release.
         """
         used = await self.used_elsewhere(leases, netns, may_stay=may_stay)
         rest = [one for one in leases if one not in used]
+        found: set[int] = set()
         if netns and not may_stay:
             rest = [one for one in rest if await self._has_left(one, netns)]
-        connected = await self.behind_veths(rest)
-        delayed = [one for one in rest if one.at in connected]
+            found = await self.in_use(rest)  # the DEL and the labels can both be from an old disk
+        found |= await self.behind_veths([one for one in rest if one.at not in found])
+        delayed = [one for one in rest if one.at in found]
         self.pending_del.update(one.lease for one in delayed)
         return used + delayed
 

@@ -19,8 +19,8 @@ recorded the boot id, and the network namespace if it could identify that for su
       the same namespace from there. A daemon in its own process namespace would see no containers at all.
     * For the same reason an ADD records the daemon's process namespace. A daemon that was restarted in another one,
       such as a container, does not release the lease.
-(c) A lease whose DEL has come, but a veth still led to its address. That needs no view of processes.
-    An ADD takes the DEL back.
+(c) A lease whose DEL has come, but a veth or another namespace still showed its address. That needs no view of all
+    processes. An ADD takes the DEL back.
 
 A lease from an old disk can name an earlier boot or namespace. So it always stays while any process has its address, or
 a veth leads to a namespace with it, which an open socket is enough to keep.
@@ -80,14 +80,14 @@ class Reaper:
         return [*[lease for lease in due if await self._release(lease)], *await self._finish_deletions(leases)]
 
     async def _finish_deletions(self, leases: list[Lease]) -> list[Lease]:
-        """Repeat each DEL that a veth has delayed. Returns the leases that are released."""
+        """Repeat each DEL that was delayed. Returns the leases that are released."""
         released = []
         for lease in [one for one in leases if one.lease in self._leases.pending_del]:
             async with self._leases.locks.of(lease.id):
                 is_unchanged = lease.lease in self._leases.pending_del and lease in await self._leases.of(lease.id)
                 is_unused = is_unchanged and not await self._leases.outliving_del([lease], "")
                 if is_unused and await self._leases.release(lease):
-                    _log.info("released %s of the container %s: no veth leads to it any more", lease.address, lease.id)
+                    _log.info("released %s of the container %s: no namespace has it any more", lease.address, lease.id)
                     released.append(lease)
         return released
 
