@@ -89,7 +89,7 @@ def test_only_the_features_that_ask_the_core_put_an_address_on_an_interface() ->
 
 
 def test_no_feature_judges_by_possession_or_conflicts() -> None:
-    """They may read who owns an address. The two that read more only show it."""
+    """They may read who owns an address. The page and `import` also read the conflicts, for their reports."""
     reads = re.compile(r"\bpossession\.(?!cluster|ring|complete)\w")
     found = {name for name in OTHERS if name.startswith("features/") and reads.search((ROOT / name).read_text())}
 
