@@ -345,7 +345,8 @@ class Views(Part):
             advice = f"{name} has the address of {held.id} {how}: give one of them another address"
             yield ConflictReport.of(Range(*held.span), [held], held.since, advice, used_by=str(Need(name, OWN)))
         for address, need in self.strangers.needed.items():
-            if need.use == OWN and (lease := self.use.beside_host(address)) is not None:
+            lease = self.use.beside_host(address) if need.use == OWN else None
+            if lease is not None and not self.strangers.has_got_back(address):
                 advice = f"{need.host} has the address of {lease.id} itself: give one of them another address"
                 yield ConflictReport.of(Range(address, address + 1), [lease], lease.since, advice, used_by=str(need))
 

@@ -68,6 +68,11 @@ MUTANTS = (
         Edit(Recovery._fetched, "self._rules.unknown_to(peer, leases)", "set()"),
     ),
     _mutant(
+        "no-commit-lost-so-current",
+        "A data directory that turns up again is confirmed without the leases of the peer in between.",
+        Edit(Spreading._confirm, " and not self._may_lack_leases()", ""),
+    ),
+    _mutant(
         "answer-outruns-gossip",
         "A gateway from an old replica is used before a member's news of its next holder arrives.",
         Edit(Replication.find, "tell_ahead(self, asker, message)", "pass"),

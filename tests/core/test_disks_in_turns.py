@@ -10,7 +10,8 @@ from holders import answer, in_doubt, leased
 from test_replicas import SOON_MS, allocate, world_of
 
 from ringipam.api.cluster import RemovePeers
-from ringipam.api.leases import Allocate, Release
+from ringipam.api.host import LookAround
+from ringipam.api.leases import Allocate, ClaimAddress, Leased, Release
 from ringipam.api.views import ShowConflicts
 from ringipam.core.durable import Stored
 from ringipam.errors import NotReadyError
@@ -23,11 +24,12 @@ class Data(NamedTuple):
     stored: Stored
 
 
-def start_with(world: World, data: Data | None) -> Data:
+def start_with(world: World, data: Data | None, down_ms: int = 0) -> Data:
     """Restart h2 with this data, or with none. Returns the data that it had."""
     host = world.hosts["h2"]
     world.run_for(SOON_MS)
     world.crash("h2")
+    world.run_for(down_ms)
     before = Data(host.settings.peer, host.disk.read())
     if data is None:
         world.lose_disk(host, parse_init("observer", host.settings.dial))
@@ -86,3 +88,42 @@ def test_a_restart_alone_brings_no_doubt(is_cut_off: bool) -> None:
     world.restart("h2")
 
     assert leased(answer(world, "h2", Allocate("web", None, 3_500))) == web
+
+
+@pytest.mark.parametrize("asker", ["h2", "h1"])
+@pytest.mark.parametrize("down_ms", [0, 20_000])
+@pytest.mark.parametrize("verify", [False, True])
+def test_a_directory_that_turns_up_first_gets_the_leases_of_the_peer_in_between(
+    asker: str, down_ms: int, verify: bool
+) -> None:
+    world = world_of(checked=False)
+    host = world.hosts["h2"]
+    (web,) = allocate(world, "h2", ["web"])
+    world.run_for(SOON_MS)
+    world.network.cut_between(["h2"], ["h1", "h3", "h4"])
+    answer(world, "h2", Release("web"))
+    world.run_for(35_000)
+    first = start_with(world, None)
+    world.network.mend_all()
+    world.run_for(20_000)
+    assert allocate(world, "h2", ["web"]) == [web]
+    host.settings = replace(host.settings, verify=verify)
+
+    start_with(world, first, down_ms)
+
+    assert not isinstance(answer(world, asker, ClaimAddress("db", web.at, 24, 15_000)), Leased)
+    assert allocate(world, "h2", ["web"]) == [web]
+
+
+def test_a_lease_that_is_back_is_no_conflict_with_what_the_peer_in_between_has_told() -> None:
+    world = world_of(copies=0, checked=False)
+    (web,) = allocate(world, "h2", ["web"])
+    first = start_with(world, None)
+    for _ in range(20):
+        world.ask("h2", LookAround(kept=frozenset([web.at])))
+        world.run_for(1_000)
+
+    start_with(world, first)
+    world.run_for(20_000)
+
+    assert in_doubt(world, "h2") == []

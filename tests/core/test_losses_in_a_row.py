@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from dataclasses import replace
 from random import Random
 
 import pytest
@@ -117,7 +118,7 @@ def backup_returns_after_a_lost_disk(world: World) -> Callable[[], None]:
     def put_back() -> None:
         world.crash("h2")
         world.lost_peers.add(host.settings.peer)
-        host.settings = settings
+        host.settings = replace(settings, boot_id=host.settings.boot_id)
         lose(world, "old", backup)
 
     return put_back
@@ -216,3 +217,31 @@ def test_a_claim_comes_back_also_if_the_replica_of_an_earlier_peer_is_read_first
     lose_disk(world, 30_000)
 
     assert [lease.class_ for lease in world.hosts["h2"].disk.durable.leases.values()] == ["static"]
+
+
+def reboot_without_data(world: World, *, clock_ms: int = 0) -> None:
+    """h2 gets no leases back, as its containers have ended."""
+    host = world.hosts["h2"]
+    world.crash("h2")
+    world.lose_disk(host, parse_init("observer", host.settings.dial))
+    host.settings = replace(host.settings, boot_id="next")
+    host.clock.set(world.loop.now, step_ms=clock_ms)
+    world.restart("h2")
+    world.run_for(20_000)
+
+
+def test_a_slow_clock_of_the_peer_in_between_costs_the_backup_no_lease() -> None:
+    world = world_of(3, checked=False)
+    allocate(world, "h2", ["early"])
+    world.run_for(120_000)
+    allocate(world, "h2", ["late"])
+    put_back = backup_returns_after_a_lost_disk(world)
+    allocate(world, "h2", ["last"])
+    world.run_for(5_000)
+    reboot_without_data(world, clock_ms=-90_000)
+    allocate(world, "h2", ["new"])
+    world.run_for(5_000)
+
+    put_back()
+
+    assert leases_on(world, "h2") == {"early", "late", "new"}

@@ -62,9 +62,14 @@ class Recovery(Part):
         self._timer.within()
 
     def note_changes(self) -> None:
-        """Begin at once if it has just turned out that the disk is old."""
-        if self.history.lost_data and self._hold_until_ms is None and self._is_needed():
+        """Begin at once if it has just turned out that the disk is old, or that the host has run without it."""
+        if (self.history.lost_data and self._hold_until_ms is None and self._is_needed()) or self._in_between():
             self._timer.within()
+
+    def _in_between(self) -> list[str]:
+        """The peer that has restored the leases of this one, if no search for its own has begun."""
+        peer = self.shared.contents.get(f"{FORMER}{self.me}", "") if self.history.unconfirmed else ""
+        return [peer] if peer in self.members and peer not in self._reported and self._is_unsought(peer) else []
 
     def _is_needed(self) -> bool:
         went_back = self.history.lost_data or (self.history.fenced and self.members.me.standing is Standing.REMOVED)
@@ -72,6 +77,8 @@ class Recovery(Part):
         return bool(needed and self.settings.copies and self.possession.cluster and not self._searching)
 
     def _look(self) -> None:
+        if self._in_between():  # members may not have noticed yet that its links have ended
+            self.history.distrust_for(HOLD_MS)
         self._report_former_peers()
         self._name_former_peers()
         if not self._is_needed():
@@ -95,7 +102,7 @@ class Recovery(Part):
 
         A peer that is alive after all refutes that.
         """
-        for peer in self.history.former:
+        for peer in *self.history.former, *self._in_between():
             if peer not in self._reported and (member := self.members.get(peer)) is not None:
                 self._reported.add(peer)
                 self.members.learn([member._replace(health=Health.DEAD)], self.me)

@@ -216,6 +216,11 @@ class History:
             self.trusts_from_ms = None if verify else self._effects.now + TRUST_MS
         self.heard.clear()
 
+    def distrust_for(self, wait_ms: int) -> None:
+        """This host has run without this data since. Wait longer than usual for the leases of that time."""
+        if self.trusts_from_ms is not None:
+            self.trusts_from_ms = self._effects.now + wait_ms
+
     def expect_report(self, peer: str) -> None:
         """A peer has leases before the first ring. This host will wait for its report, also after a restart (S12)."""
         self.with_leases.add(peer)

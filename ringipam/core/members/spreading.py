@@ -299,8 +299,16 @@ class Spreading(Part):
         awaited = self.history.silent() or self.history.with_leases - self.history.heard  # they may be no members yet
         if self.history.trusts_from_ms is not None and self.effects.now >= self.history.trusts_from_ms:
             self.history.confirm("")
-        elif not awaited and (self.history.heard or not self._knows_nobody):
+        elif not awaited and (self.history.heard or not self._knows_nobody) and not self._may_lack_leases():
             self.history.confirm("every other host")
+
+    def _may_lack_leases(self) -> bool:
+        """Whether a member may know leases of another peer of this host (safety.md S27).
+
+        Data that has lost no commit is still not current if the daemon has run without it since.
+        """
+        own = (peer for peer in self.members.others() if name_of(peer) == self.settings.name)
+        return bool(self.history.unanswered([peer for peer in own if peer not in self.history.heard]))
 
     def _ask_silent(self) -> None:
         """Only time calls this, as a question for each answer would flood the network."""

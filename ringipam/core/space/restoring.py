@@ -15,7 +15,7 @@ from ringipam.core.ring.ring import Ring
 from ringipam.core.settings import name_of
 from ringipam.core.state import State
 from ringipam.model.address import ALL_ADDRESSES
-from ringipam.model.lease import ACTIVE, BLOCK, Lease, spare_pool
+from ringipam.model.lease import ACTIVE, BLOCK, STATIC, Lease, spare_pool
 
 
 class Fetched(NamedTuple):
@@ -91,12 +91,18 @@ class Restoring(Part):
         """The leases of an old disk that a later peer with these leases may not have got back before it failed."""
         if not self.history.fenced or peer == self.me or self.members.gone(self.me):
             return set()
-        latest = self.history.issued_after
-        got_back = (one.lease for one in leases if one.lease <= latest or self.old_ring.at(one.at).owner == self.me)
+        own = self.leases.by_number
+        got_back = (one.lease for one in leases if one.lease in own or self.old_ring.at(one.at).owner == self.me)
         last, of = max(got_back, default=""), defaultdict[str, list[Lease]](list)
         for lease in leases:
             of[lease.id].append(lease)
-        return {one.lease for one in self.leases if one.lease > last and not self._is_outdated(one, of[one.id])}
+        leased = {lease.at for lease in leases}
+
+        def may_be_in_use(lease: Lease) -> bool:
+            """The holder of a claim outlives a reboot, unlike its routes."""
+            return (lease.class_ == STATIC and lease.at not in leased) or not self._is_outdated(lease, of[lease.id])
+
+        return {one.lease for one in self.leases if one.lease > last and may_be_in_use(one)}
 
     def from_replicas(self, leases: Iterable[Lease]) -> set[str]:
         """The leases here with the same ids that earlier replicas have brought.

@@ -232,6 +232,14 @@ class Strangers:
         here = [self._me] if address in self.lost_leases else []
         return [*here, *(peer for peer in others if not self._shared.successor_of(peer))]
 
+    def has_got_back(self, address: int) -> bool:
+        """Whether only former peers of this host name an address as their own, as they had lost its lease."""
+        peers = [peer for peer in (self._me, *self._members.others()) if self.has_told_as_own(peer, address)]
+        were_here = (
+            address in self._shared.lost[peer] and self._shared.successor_of(peer) == self._me for peer in peers
+        )
+        return bool(peers) and all(were_here) and address not in self.own
+
     def hosts_with(self, address: int) -> list[str]:
         """The names of the members that have an address on an interface by themselves now."""
         others = (peer for peer in self._members.others() if self.has_told_as_own(peer, address))

@@ -21,7 +21,7 @@ from test_holder_routes import (
     run_ip,
     site,
 )
-from test_losses_in_a_row import backup_returns_after_a_lost_disk, lose_disk
+from test_losses_in_a_row import backup_returns_after_a_lost_disk, lose_disk, reboot_without_data
 from test_replicas import leases_on, world_of
 
 from ringipam.api.leases import Allocate, ClaimAddress, Leased, Reconcile, Release
@@ -306,5 +306,28 @@ def test_a_claim_stays_if_the_daemon_stops_while_it_takes_the_address_again() ->
                 await asker.ask(CLAIM)
 
         assert leases_on(world, "h2") == {"web"}
+
+    in_own_network(play)
+
+
+@pytest.mark.root
+def test_a_backup_keeps_a_claim_that_the_peer_in_between_has_lost_by_a_reboot() -> None:
+    async def play() -> None:
+        world = site()
+        async with daemon(world, "h2", "earlier") as asker:
+            await asker.ask(CLAIM)
+        put_back = backup_returns_after_a_lost_disk(world)
+        answer(world, "h2", Allocate("last", None, 5_000))
+        world.run_for(5_000)
+        flush()
+        reboot_without_data(world)
+        answer(world, "h2", Allocate("new", None, 5_000))
+        world.run_for(5_000)
+
+        put_back()
+
+        async with daemon(world, "h2"):
+            await pass_time(world, 5)
+            assert CLAIM.address in routed()
 
     in_own_network(play)
