@@ -19,6 +19,7 @@ from ringipam.core.members.rejoin import Rejoins
 from ringipam.core.members.scopes import Scopes
 from ringipam.core.members.spreading import Spreading
 from ringipam.core.settings import Settings
+from ringipam.core.space.beginning import Beginning
 from ringipam.core.space.disputes import Disputes
 from ringipam.core.space.donor import Donor
 from ringipam.core.space.gateways import Gateways
@@ -317,7 +318,7 @@ TESTED = (
         "S33",
         "device-inside-a-block",
         "A claim inside a block becomes a device, which keeps the block from being restored.",
-        Edit(Lasting._can_share, "len(self.use.held(*lease.span)) == 1", "self.register.at(lease.at) is None"),
+        Edit(Beginning.may_share, "len(self.use.held(*lease.span)) == 1", "self.register.at(lease.at) is None"),
     ),
     caught_by_tests(
         "S30",

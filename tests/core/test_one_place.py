@@ -54,12 +54,12 @@ def test_such_decisions_are_found() -> None:
         assert record in found
 
 
-REFUSE = {f"core/space/{name}.py" for name in ("holders", "planned", "gateways", "routed", "use")}
+REFUSE = {f"core/space/{name}.py" for name in ("holders", "planned", "gateways", "routed", "beginning", "use")}
 REFUSE_TOO = {
-    "core/leases/finder.py": (3, "names the holder that the one place has found, here or on the owner"),
+    "core/leases/finder.py": (2, "names the holder that the one place has found, here or on the owner"),
     "core/leases/servers.py": (1, "is about MAC addresses"),
     "features/machines/rules.py": (2, "is about MAC addresses and names"),
-    "features/by_routes/rules.py": (2, "names the holder that the one place has found"),
+    "features/by_routes/rules.py": (1, "names the holder that the one place has found"),
     "features/by_routes/holdings.py": (2, "repeats that a lease has lost by the rules of routed.py"),
     "runtimes/docker/driver.py": (2, "rewords refusals"),
     "runtimes/watch/watcher.py": (1, "reads the namespaces of one holder, which the core does not know"),

@@ -26,6 +26,7 @@ from ringipam.core.leases.lasting import Lasting
 from ringipam.core.members.rejoin import BROUGHT, brought
 from ringipam.core.members.shared import KEPT
 from ringipam.core.part import Part
+from ringipam.core.space.beginning import Beginning
 from ringipam.core.space.disputes import Disputes
 from ringipam.core.space.search import Searches, Waiter
 from ringipam.core.state import State
@@ -54,6 +55,7 @@ class _Asked(NamedTuple):
 class Brought(Part):
     def __init__(self, state: State, stored: Stored, searches: Searches, lasting: Lasting, disputes: Disputes) -> None:
         super().__init__(state)
+        self._rules = Beginning(state)
         self._searches = searches
         self._lasting = lasting
         self._disputes = disputes
@@ -134,7 +136,7 @@ class Brought(Part):
             return False
         self.effects.warnings.pop(f"brought {lease.address}", None)
         asked = self._asked.get(lease.at)
-        if self.possession.possesses(*lease.span) and self._is_free(lease):
+        if self._rules.may_bring(lease):
             self._lasting.issue(lease)
             self._lasting.confirm(lease, self.effects.now + CONFIRM_MS)
         elif self._is_out_of_reach(lease, asked):
@@ -208,11 +210,6 @@ class Brought(Part):
         with suppress(RequestError):  # with too many documents, later hosts keep the lease, too
             self.shared.change({f"{KEPT}{kept.lease}": keeper})
 
-    def _is_free(self, lease: Lease) -> bool:
-        """End the reservation, which counts as a holder, and return whether nobody else has the address."""
-        self.use.end_reservation(lease.at)
-        return self.use.holder(lease.at) is None
-
     def _is_out_of_reach(self, lease: Lease, asked: _Asked | None) -> bool:
         """Whether the owner has refused, cannot be asked, or is this host.
 
@@ -230,17 +227,9 @@ class Brought(Part):
             self._searches.remove_waiter(asked.waiter)
 
     def _insist_on(self, lease: Lease) -> None:
-        """Keep a lease even if somebody else has the address. Then that is a conflict."""
+        """Keep a lease as one of this host, and tell the later hosts of its ring."""
         self.use.end_reservation(lease.at)
         self._publish(lease, f"{self.me}{UNTOLD}")
         self._note_kept(lease)
         # An operator has to release it here, and finds this host in the list.
-        lease = lease if is_device(lease) else replace(lease, host=self.settings.name)
-        rival = self.leases.at(lease.at)
-        if (other := rival or self.leases.block_over(lease.at)) is not None:
-            self.possession.add_conflict(*lease.span, (self.me,), self.me, f"{lease.id} has the address of {other.id}")
-        if rival is None:
-            self.use.begin(lease)
-            self.use.compare_with_lasting(lease)
-        else:
-            self.history.rivals.add(lease)  # it gets its lease when the other one ends
+        self._rules.insist_on(lease if is_device(lease) else replace(lease, host=self.settings.name))

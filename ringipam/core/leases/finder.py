@@ -12,28 +12,25 @@ from ringipam.core.leases.confirmations import NO_COPIES
 from ringipam.core.leases.lasting import Lasting
 from ringipam.core.leases.repeated import asked_again
 from ringipam.core.leases.servers import Servers
-from ringipam.core.leases.silence import GONE_OR_BACK
 from ringipam.core.leases.wording import holder_meant, may_lack_pool
-from ringipam.core.members.history import still_asks
 from ringipam.core.part import Part
 from ringipam.core.ring.intervals import difference
 from ringipam.core.settings import name_of
+from ringipam.core.space.beginning import Beginning
 from ringipam.core.space.demand import Demand
+from ringipam.core.space.holders import in_use
 from ringipam.core.space.obstacles import LEAVING, Obstacles, holders_text
-from ringipam.core.space.routed import check_not_lost
 from ringipam.core.space.search import Searches, Waiter
 from ringipam.core.state import State
 from ringipam.core.wire.members import Standing
 from ringipam.core.wire.space import Denial
-from ringipam.errors import FencedError, InUseError, NoSpaceError, NotReadyError, OutOfRangeError, RequestError
+from ringipam.errors import FencedError, NoSpaceError, NotReadyError, OutOfRangeError, RequestError
 from ringipam.model.address import Cidr, Range, enclosing, parse_address, to_address
 from ringipam.model.lease import (
     ANONYMOUS,
     BLOCK,
     DEVICE,
-    GATEWAY,
     LASTING,
-    TICKET,
     Lease,
     lasting_class,
     machine_of,
@@ -90,6 +87,7 @@ class Finder(Part):
         self, state: State, searches: Searches, demand: Demand, obstacles: Obstacles, lasting: Lasting
     ) -> None:
         super().__init__(state)
+        self._rules = Beginning(state)
         self._searches = searches
         self._demand = demand
         self._obstacles = obstacles
@@ -241,20 +239,10 @@ class Finder(Part):
             if lease.id == machine_of(lease.id):
                 self._servers.check_unique(lease.id.removeprefix("machine:"))
             return Leased(lease, new=False)
-        if self.ranges.of(lease.at) is not None and not self.use.may_return(lease):
-            # A container may be about to start with this address, and another host may have issued it too.
-            if (self.history.on_hold or not self.possession.cluster) and self._must_wait():
-                return None
-            if self.use.may_soon_return(lease):
-                return None
-            raise NotReadyError(f"{lease.id} has {lease.address}, which is in doubt: see `ringipam conflicts`")
-        if TICKET in lease.labels:
-            check_not_lost(lease, is_in_range=self.ranges.of(lease.at) is not None)
-        if lease.id.startswith(GATEWAY) and (silent := self.use.awaited_for_gateway(lease)):
-            raise NotReadyError(
-                f"the gateway {lease.address} is known from a copy that may be old, and this host {still_asks(silent)}:"
-                f" {GONE_OR_BACK}"
-            )
+        if not self._rules.may_repeat(lease):
+            if self.history.fenced:
+                raise self._fenced()
+            return None
         if lease.class_ in LASTING:
             return None  # all hosts will know it in a moment
         self.leases.asked[lease.lease] = self.effects.now  # it may be for a new container with the same id
@@ -272,12 +260,15 @@ class Finder(Part):
     def _must_wait(self, class_: str = "") -> bool:
         """Whether this host cannot issue a new lease of a class yet. Raise an error if it never will."""
         if self.history.fenced:
-            raise FencedError(f"this host issues nothing: {self.history.fenced}")
+            raise self._fenced()
         if self.history.on_hold or not self.possession.cluster:
             return True
         if self.members.me.standing is not MEMBER:
             raise NotReadyError(LEAVING)
         return class_ in LASTING and bool(self._lasting.obstacle())
+
+    def _fenced(self) -> FencedError:
+        return FencedError(f"this host issues nothing: {self.history.fenced}")
 
     def _find_block(self, item: Item, verb: AllocateBlock) -> Leased | Vacancy | None:
         """Find a free block here, else ask other hosts for blocks of theirs, one at a time."""
@@ -291,8 +282,7 @@ class Finder(Part):
         if (exactly := claimed_by(verb)) is not None:
             self.use.check_not_of_another(*exactly)
         if (found := self._free_block(item, verb)) is not None:
-            span = found.address, found.address + found.subnet.size
-            return None if self.use.must_search(*span) or self.use.must_rest(*span) else found
+            return found if self._rules.may_begin_block(found.subnet.range) else None
         if item.blocks is None:
             item.blocks = []
             for source in item.sources:
@@ -311,10 +301,8 @@ class Finder(Part):
         raise NoSpaceError(f"no free block of /{verb.prefix_len} in {where}, here or on a host that can be reached")
 
     def _free_block(self, item: Item, verb: AllocateBlock) -> Vacancy | None:
-        if (exactly := claimed_by(verb)) is not None:
-            is_taken = self.use.held(*exactly) or self.pools.unavailable(exactly)
-            if self.possession.possesses(*exactly) and not is_taken:
-                return Vacancy(exactly.start, Cidr(exactly.start, verb.prefix_len))
+        if (exactly := claimed_by(verb)) is not None and self._rules.is_free_block(exactly):
+            return Vacancy(exactly.start, Cidr(exactly.start, verb.prefix_len))
         for source in item.sources:
             within = source.subnet
             size = 1 << (within.bits - verb.prefix_len)
@@ -340,13 +328,9 @@ class Finder(Part):
             if lease is not None:
                 return self._existing(lease, verb)
         if self.ranges.all and self.ranges.of(verb.address) is None:
-            if self.ranges.may_contain(verb.address):
-                return None  # until this host knows whether that range was added
+            if not self._rules.may_claim_outside(verb.address, is_lasting=bool(item.lasting)):
+                return None
             shown = to_address(verb.address)
-            if item.lasting:
-                raise OutOfRangeError(
-                    f"{shown} lies outside {self.ranges}: users and machines can only claim addresses inside"
-                )
             self.effects.warn(
                 f"outside {shown}", f"{shown} was claimed for {verb.id} outside {self.ranges}: no other host was asked"
             )
@@ -402,11 +386,6 @@ def is_address(holder: str) -> bool:
 
 def _same_labels(lease: Lease, verb: Allocate | ClaimAddress) -> bool:
     return all(lease.labels.get(key) == verb.labels.get(key) for key in verb.same)
-
-
-def in_use(address: int, holder: str, host: str) -> InUseError:
-    text = f"{to_address(address)} is in use by {holder} on {host}"
-    return InUseError(text, holder={"id": holder, "host": host})
 
 
 def _all_subnets_text(item: Item) -> str:

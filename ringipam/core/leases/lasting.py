@@ -19,6 +19,7 @@ from ringipam.core.leases.silence import GONE_OR_BACK
 from ringipam.core.leases.task import IsWanted, OnResult, always
 from ringipam.core.part import Part
 from ringipam.core.settings import name_of
+from ringipam.core.space.beginning import Beginning
 from ringipam.core.state import State
 from ringipam.core.waiting import Waiting
 from ringipam.core.wire.leases import Registration
@@ -47,6 +48,7 @@ SHARE_MS = 2_000
 class Lasting(Part):
     def __init__(self, state: State, confirmations: Confirmations) -> None:
         super().__init__(state)
+        self._rules = Beginning(state)
         self._confirmations = confirmations
         self._servers = Servers(state)
         self._odd: dict[int, int] = {}
@@ -234,20 +236,16 @@ class Lasting(Part):
         for pool in self._unmanaged():
             claimed = self.use.leases_within(*pool.subnet.range)
             found += [replace(one, class_=DEVICE) for one in claimed if self.is_for_device(one, one.at)]
-        for lease in filter(self._can_share, found):
+        for lease in filter(self._rules.may_share, found):
             self.use.share(lease)
             self.confirm(lease, self.effects.now + SHARE_MS)
-
-    def _can_share(self, lease: Lease) -> bool:
-        """A claim inside a block stays with that block, as no lasting lease may lie in one (S33)."""
-        return self.possession.possesses(*lease.span) and len(self.use.held(*lease.span)) == 1
 
     def share_claimed(self, lease: Lease) -> Lease:
         """Return a lease that was claimed again. If it is for a device now, call `confirm` before anybody is told.
 
         A host that is alone answers at once, and shares it later. Its answer would look like that of an ended lease.
         """
-        if self.is_for_device(lease, lease.at) and self._can_share(lease) and self._confirmations.has_members():
+        if self.is_for_device(lease, lease.at) and self._rules.may_share(lease) and self._confirmations.has_members():
             self.use.share(lease := replace(lease, class_=DEVICE))
         return lease
 

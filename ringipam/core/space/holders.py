@@ -403,3 +403,8 @@ def among(addresses: Collection[int], start: int, end: int) -> list[int]:
     if end - start == 1:
         return [start] if start in addresses else []
     return sorted(at for at in addresses if start <= at < end)
+
+
+def in_use(address: int, holder: str, host: str) -> InUseError:
+    text = f"{address_text(address)} is in use by {holder} on {host}"
+    return InUseError(text, holder={"id": holder, "host": host})

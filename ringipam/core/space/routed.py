@@ -10,7 +10,7 @@ that is read from the disk or a replica holds its address only as `resumption` s
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping
 from enum import Enum, auto
 from typing import NamedTuple
 
@@ -69,6 +69,13 @@ class Seen(NamedTuple):
 def may_choose(address: int, held: Collection[int], published: Collection[int], virtual: Collection[int] = ()) -> bool:
     """Whether this host may ask for an address to which no route leads. `held` and `published` are encoded."""
     return not (address in virtual or encoded(address) in held or encoded(address) in published)
+
+
+def may_take_back(
+    address: int, held: Collection[int], published: Collection[int], only_here: Callable[[], bool]
+) -> bool:
+    """As `may_choose`, for a holder that has the address already. `only_here` says that all its routes lead to that."""
+    return may_choose(address, held, published) and only_here()
 
 
 def against_claim(address: int, *, group: str = "", is_lost: bool = False) -> InUseError:
@@ -211,3 +218,7 @@ def was_outrun(address: int, holder: str) -> str:
 def was_refused(claim: Lease) -> str:
     hosts = ", ".join(claim.also_on.split())
     return f"a repeated claim of {claim.id} is refused, as {claim.address} is in use on {hosts} too"
+
+
+def came_later(address: int, holder: str) -> str:
+    return f"{address_text(address)} of {holder} is also used on another host, which had it first: restart {holder}"

@@ -1,4 +1,4 @@
-"""Says whether a spare address may stay on the interface on which it is configured (use.py)."""
+"""Says whether a spare address may stay on its interface, and when it may be free again (use.py)."""
 
 from __future__ import annotations
 
@@ -36,3 +36,8 @@ class SpareUse(Part):
         """
         is_only_copied = not self.is_up(lease, configured) and self.use.owned_by_former_peer(lease.at)
         return is_only_copied or self.possession.in_conflict.first(*lease.span) is not None
+
+
+def may_end(lease: Lease, configured: frozenset[int]) -> bool:
+    """Whether the lease of a spare address or block that this host gives up may end."""
+    return configured.isdisjoint(range(*lease.span))

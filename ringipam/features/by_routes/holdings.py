@@ -20,6 +20,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable
 from contextlib import suppress
+from functools import partial
 
 import trio
 from msgspec.structs import replace
@@ -29,10 +30,11 @@ from ringipam.core.space.routed import (
     Resumption,
     WayBack,
     against_repeat,
+    came_later,
     ends_if_outrun,
     leftovers,
-    may_choose,
     may_keep,
+    may_take_back,
     resumption,
     was_outrun,
     was_refused,
@@ -43,7 +45,7 @@ from ringipam.features.by_routes.choices import replaced_tickets
 from ringipam.features.by_routes.publisher import CHECK_S, Publisher, record_of, recorded_again
 from ringipam.features.by_routes.requests import ContestedError, LeaseChecked
 from ringipam.features.by_routes.table import Table, route_to
-from ringipam.features.by_routes.wording import came_later, has_not_answered, without_lease
+from ringipam.features.by_routes.wording import has_not_answered, without_lease
 from ringipam.host.upkeep import answer_to, going_on, logger
 from ringipam.kernel.netlink import Netlink
 from ringipam.kernel.routes import PROTOCOL, ROUTE_TABLE, RouteChanges, routes
@@ -322,9 +324,9 @@ class Holdings(Publisher):
         """Publish a doubted lease with its old ticket, unless another user shows. That needs no wait and no commit."""
         with suppress(ContestedError):  # such a claim keeps its routes, and is refused
             await self._ask_members(lease)
-        is_unused = may_choose(lease.at, self.held, self.table.numbers())
         own = (PROTOCOL, ROUTE_TABLE) if CALL in lease.labels else (PROTOCOL,)
-        if not (is_unused and self.table.leads_only_here(lease.at, route_to(lease.at).destination.prefix_len, own)):
+        only_here = partial(self.table.leads_only_here, lease.at, route_to(lease.at).destination.prefix_len, own)
+        if not may_take_back(lease.at, self.held, self.table.numbers(), only_here):
             return False
         self._keep(lease, record)
         self._restore_routes([lease.at])
@@ -335,12 +337,13 @@ class Holdings(Publisher):
         """Take an address unless another host has it. A try also fails if somebody deletes its ticket meanwhile."""
         wanted = recorded_again(lease, {key: value for key, value in lease.labels.items() if key != TICKET})
         address, table = wanted.address, self.table
+        only_here = partial(table.leads_only_here, address, wanted.prefix_len)
         if way is WayBack.AFTER_ASKING:
             answer = await answer_to(self._asker, replace(wanted, dry_run=True, was_off=True))
             if isinstance(answer, LeaseChecked) and answer.silent:
                 return False
         for _ in range(TRIES_PER_REQUEST):
-            if not (may_choose(address, (), table.numbers()) and table.leads_only_here(address, wanted.prefix_len)):
+            if not may_take_back(address, (), table.numbers(), only_here):
                 break
             if await self.take(wanted, settle_s):
                 return True

@@ -31,7 +31,7 @@ from ringipam.api.request import Answer, Verb
 from ringipam.api.views import ExplanationReport, Why
 from ringipam.core.leases.repeated import asked_again
 from ringipam.core.ring.intervals import difference
-from ringipam.core.space.routed import against_claim, may_choose
+from ringipam.core.space.routed import against_claim, may_take_back
 from ringipam.errors import (
     InUseError,
     NoSpaceError,
@@ -277,8 +277,8 @@ class ByRoutesAsker:
         table, held = self.holdings.table, self.holdings.held
         address = table.pick(source, held, self._virtual)
         if address is None and isinstance(verb, ClaimAddress) and is_on_container(verb):
-            has_ticket = not may_choose(verb.address, held, table.numbers())
-            if not has_ticket and table.leads_only_here(verb.address, source.subnet.prefix_len):
+            only_here = partial(table.leads_only_here, verb.address, source.subnet.prefix_len)
+            if may_take_back(verb.address, held, table.numbers(), only_here):
                 return verb.address
         return address
 

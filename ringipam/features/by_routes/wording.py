@@ -9,10 +9,6 @@ from ringipam.model.address import address_text
 from ringipam.model.lease import Lease
 
 
-def came_later(address: int, holder: str) -> str:
-    return f"{address_text(address)} of {holder} is also used on another host, which had it first: restart {holder}"
-
-
 def has_not_answered(claim: Lease, hosts: Collection[str]) -> str:
     return (
         f"{claim.address} was in use on {', '.join(hosts)} too, from where no answer comes: bring that back, or remove"

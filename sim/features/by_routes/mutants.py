@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from ringipam.core.members.pledges import Pledges
+from ringipam.core.space.beginning import Beginning
 from ringipam.core.space.routed import may_keep
-from ringipam.features.by_routes.rules import Records
 from sim.mutants.mutant import Edit, caught_by_tests, one_user
 
 MUTANTS = (
@@ -32,6 +32,6 @@ TESTED = (
         "S37",
         "waiting-container-overtakes-apply",
         "A container gets an address by routes after its host has told `apply` that nobody has it.",
-        Edit(Records._record_new, "if not is_on_container(verb):", "if False:"),
+        Edit(Beginning.may_begin_by_routes, "if not is_on_container:", "if False:"),
     ),
 )

@@ -1,0 +1,111 @@
+"""Says whether a block, a repeated request, or a holder from outside the ranges may begin to use addresses (use.py)."""
+
+from __future__ import annotations
+
+from ringipam.core.leases.silence import GONE_OR_BACK
+from ringipam.core.members.history import still_asks
+from ringipam.core.part import Part
+from ringipam.core.space.holders import in_use
+from ringipam.core.space.routed import check_not_lost
+from ringipam.core.wire.members import Standing
+from ringipam.errors import NotFoundError, NotReadyError, OutOfRangeError
+from ringipam.model.address import Range, address_text
+from ringipam.model.lease import GATEWAY, TICKET, Lease
+
+
+class Beginning(Part):
+    def may_repeat(self, lease: Lease) -> bool:
+        """Whether a holder is told a lease of this host again now. Raises an error if waiting does not help."""
+        is_in_range = self.ranges.of(lease.at) is not None
+        if is_in_range and not self.use.may_return(lease):
+            # A container may be about to start with this address, and another host may have issued it too.
+            if self.history.on_hold or not self.possession.cluster or self.use.may_soon_return(lease):
+                return False
+            raise NotReadyError(f"{lease.id} has {lease.address}, which is in doubt: see `ringipam conflicts`")
+        if TICKET in lease.labels:
+            check_not_lost(lease, is_in_range=is_in_range)
+        if lease.id.startswith(GATEWAY) and (silent := self.use.awaited_for_gateway(lease)):
+            raise NotReadyError(
+                f"the gateway {lease.address} is known from a copy that may be old, and this host {still_asks(silent)}:"
+                f" {GONE_OR_BACK}"
+            )
+        return True
+
+    # ── blocks ───────────────────────────────────────────────────────────────────────────────────
+
+    def is_free_block(self, span: Range) -> bool:
+        """Whether a block that a request names is free here."""
+        return self.possession.possesses(*span) and not (self.use.held(*span) or self.pools.unavailable(span))
+
+    def may_begin_block(self, span: Range) -> bool:
+        """Whether a free block is leased now."""
+        return not (self.use.must_search(*span) or self.use.must_rest(*span))
+
+    def may_share(self, lease: Lease) -> bool:
+        """Whether a lease of this host becomes a lasting one. None may lie in a block (S33)."""
+        return self.possession.possesses(*lease.span) and len(self.use.held(*lease.span)) == 1
+
+    # ── holders from another ring (S36) ──────────────────────────────────────────────────────────
+
+    def may_bring(self, lease: Lease) -> bool:
+        """Whether such a holder gets a lasting lease here. Its reservation ends once the address is possessed."""
+        if not self.possession.possesses(*lease.span):
+            return False
+        self.use.end_reservation(lease.at)
+        return self.use.holder(lease.at) is None
+
+    def insist_on(self, lease: Lease) -> None:
+        """Keep a lease even if somebody else has the address. Then that is a conflict."""
+        rival = self.leases.at(lease.at)
+        if (other := rival or self.leases.block_over(lease.at)) is not None:
+            self.possession.add_conflict(*lease.span, (self.me,), self.me, f"{lease.id} has the address of {other.id}")
+        if rival is None:
+            self.use.begin(lease)
+            self.use.compare_with_lasting(lease)
+        else:
+            self.history.rivals.add(lease)  # it gets its lease when the other one ends
+
+    # ── outside the ranges ───────────────────────────────────────────────────────────────────────
+
+    def may_claim_outside(self, address: int, *, is_lasting: bool) -> bool:
+        """Whether an address without a holder is claimed now, without asking anybody. Raises an error if never."""
+        if self.ranges.may_contain(address):
+            return False  # until this host knows whether that range was added
+        if is_lasting:
+            shown = address_text(address)
+            raise OutOfRangeError(
+                f"{shown} lies outside {self.ranges}: users and machines can only claim addresses inside"
+            )
+        return True
+
+    def lease_by_routes(self, address: int, number: str) -> Lease | None:
+        """Return the lease with this number, or None for "". Raises an error if somebody else has the address."""
+        if self.ranges.of(address) is not None:
+            raise OutOfRangeError(f"{address_text(address)} lies inside {self.ranges}, where the ring decides")
+        holder = self.use.holder(address)
+        lease = holder.lease if holder is not None else None
+        if holder is None and self.ranges.may_contain(address):
+            raise NotReadyError(f"{address_text(address)} lies in a range that is being added: try again")
+        if number and (lease is None or lease.lease != number):
+            raise NotFoundError(f"{address_text(address)} was released meanwhile")
+        if holder is not None and not number:
+            raise in_use(address, holder.id, holder.host)
+        return lease
+
+    def may_begin_by_routes(
+        self, address: int, *, is_new: bool, is_named: bool, is_on_container: bool, can_wait: bool
+    ) -> bool:
+        """Whether an address without a holder is leased now. Raises an error if something uses it, or is about to."""
+        if is_new and self.members.me.standing is Standing.LEAVING:  # `leave` has found no holder here
+            raise NotReadyError("nothing was issued: this host is leaving the ring")
+        # It waits for a search, or for the plan, which says how long routes take.
+        waits = can_wait and is_new and (self.use.must_search(address, address + 1) or self.use.is_learning)
+        if is_new and self.history.unconfirmed and not self.history.fenced:  # an old disk can lack a range
+            if not (can_wait or self.history.hold_passes):
+                raise NotReadyError(f"nothing was issued: {self.history.on_hold}")
+            waits = can_wait
+        if not is_on_container:
+            self.use.check_not_expected(address, is_named=is_named)
+        if not waits:
+            self.use.check_no_stranger(address, is_named=is_named, is_new=is_new)
+        return not waits

@@ -1,0 +1,140 @@
+"""In the world with all features, nobody begins to use an address unless core/space has said yes.
+
+`tests/core/test_one_place.py` shows that only that place writes. This compares its answers with what then happens.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable, Iterable
+from pkgutil import resolve_name
+
+import pytest
+
+from ringipam.core.settings import name_of
+from ringipam.core.space.beginning import Beginning
+from ringipam.core.space.restoring import Restoring
+from ringipam.core.space.spare import SpareUse
+from ringipam.core.space.use import Use
+from ringipam.core.space.virtual import GroupUse
+from ringipam.model.address import address_text
+from ringipam.model.lease import BLOCK
+from sim.checkers.base import Checker
+from sim.checkers.use import OFFER
+from sim.gateways import GATEWAY
+from sim.mutants.mutant import Edit, edited
+from sim.plan import Plan
+from sim.run import Run
+
+pytestmark = pytest.mark.feature("virtual", "spares", "machines", "by_routes")
+
+LEASE, GROUP, SPARE = "lease", "group", "spare address"
+RULES: list[tuple[str, type, str, Callable[..., Iterable[int]]]] = [
+    (LEASE, Use, "choose", lambda found, *_: found[:1]),
+    (LEASE, Use, "may_claim", lambda yes, verb: [verb.address] * yes),
+    (LEASE, Beginning, "may_begin_block", lambda yes, span: [span.start] * yes),
+    (LEASE, Beginning, "may_bring", lambda yes, lease: [lease.at] * yes),
+    (LEASE, Beginning, "may_claim_outside", lambda yes, address: [address] * yes),
+    (LEASE, Beginning, "may_begin_by_routes", lambda yes, address: [address] * yes),
+    (LEASE, Restoring, "restorable", lambda found, _: [lease.at for lease in found[0]]),
+    (LEASE, GroupUse, "heir_of", lambda heir, lease: [lease.at] * bool(heir)),
+    (GROUP, GroupUse, "may_use", lambda yes, _, __, address: [address] * yes),
+    (SPARE, Use, "may_resume", lambda yes, lease: range(*lease.span) if yes else ()),
+    (SPARE, SpareUse, "is_up", lambda yes, lease, *_: range(*lease.span) if yes else ()),
+    (OFFER, Use, "against_offer", lambda no, address: [address] * (not no)),
+    (GATEWAY, Use, "against_gateway", lambda no, verb, *_: [verb.address] * (not no)),
+    (GATEWAY, Use, "may_keep_gateway", lambda yes, address: [address] * yes),
+]
+"""What a rule permits, where it is, and to which addresses it has said yes, by its result and arguments."""
+VALID_MS = {LEASE: 0, GROUP: 20_000, SPARE: 20_000, GATEWAY: 20_000, OFFER: 10**9}
+"""A daemon acts after a commit or a pause. A DHCP server that restarts goes on with its offers."""
+
+
+class OnePlaceAgrees(Checker):
+    def __init__(self, run: Run, patch: pytest.MonkeyPatch) -> None:
+        super().__init__(run.world)
+        self.compared: Counter[str] = Counter()
+        self._patch = patch
+        self._yes_ms: dict[tuple[str, str, int], int] = {}
+        for rule in RULES:
+            self._listen(*rule)
+        self._before(Use, "begin", self._leases)
+        self._before(Use, "begin_lasting", lambda use, change: self._leases(use, change.lease))
+        self._before(run.features.uses, "begins", self._uses)
+        # These two decide and write in one call.
+        self._before(Beginning, "insist_on", lambda part, lease: self._note(LEASE, part, [lease.at]))
+        self._before(Use, "end", lambda use, _: self._note(LEASE, use, [one.at for one in use._history.rivals]))
+        run.world.watch(self)
+
+    def _before(self, owner, name, action) -> None:
+        function = getattr(owner, name)
+        self._patch.setattr(owner, name, lambda *arguments: action(*arguments) or function(*arguments))
+
+    def _listen(self, kind, owner, name, permitted) -> None:
+        rule = getattr(owner, name)
+
+        def asked(part, *arguments, **options):
+            result = rule(part, *arguments, **options)
+            self._note(kind, part, permitted(result, *arguments))
+            return result
+
+        self._patch.setattr(owner, name, asked)
+
+    def _note(self, kind, part, addresses) -> None:
+        host = name_of(getattr(part, "use", part)._me)
+        self._yes_ms.update(((kind, host, address), self.world.loop.now) for address in addresses)
+
+    def _leases(self, use, lease) -> None:
+        known = use._register.at(lease.at)
+        if known is None or known.lease != lease.lease:
+            self._compare(LEASE, use._me, lease.at)
+
+    def _uses(self, use) -> None:
+        if use.lease is None:
+            self._compare(use.kind, self.world.hosts[use.host].settings.peer, use.span.start)
+
+    def _compare(self, kind, peer, address) -> None:
+        self.compared[kind] += 1
+        yes_ms = self._yes_ms.get((kind, name_of(peer), address))
+        if yes_ms is None or yes_ms + VALID_MS[kind] < self.world.loop.now:
+            self.fail(f"{address_text(address)} goes to a {kind} on {peer} without a yes")
+
+    def changed(self, host, event, effects, changes) -> None:
+        """No address is free while it has a holder. Those of a block are free for its containers."""
+        state = host.peer.state
+        for lease in (*state.leases, *state.register.held_within()) if not state.history.fenced else ():
+            if lease.class_ != BLOCK and state.use.space.count(*lease.span):
+                self.fail(f"{lease.address} is free on {host.name}, although {lease.id} has it")
+
+
+def compared(seed: int) -> tuple[str, Counter[str]]:
+    """The violation of a run, or "", and how many uses of each kind have begun."""
+    with pytest.MonkeyPatch.context() as patch:
+        run = Run(Plan(seed, copies=2, features=True))
+        checker = OnePlaceAgrees(run, patch)
+        return run.complete().violation or "", checker.compared
+
+
+def test_every_use_begins_with_a_yes_of_the_one_place() -> None:
+    kinds = set()
+    for seed in range(1, 7):
+        if kinds != VALID_MS.keys():
+            violation, counts = compared(seed)
+            assert not violation
+            kinds |= counts.keys()
+
+    assert kinds == VALID_MS.keys()
+
+
+@pytest.mark.parametrize(
+    ("function", "question", "own_answer"),
+    [
+        ("core.leases.finder:Finder._find_possessed", "self.use.may_claim(verb)", "True"),
+        ("features.virtual.addresses:VirtualAddresses.usable", "self.rules.may_use(name, group, address)", "True"),
+        ("features.machines.dhcp:Dhcp._doubt", "self.use.against_offer(address)", '""'),
+        ("features.spares.rules:Spares._keep", "self._may_resume(one)", "True"),
+    ],
+)
+def test_a_feature_that_decides_by_itself_is_noticed(function: str, question: str, own_answer: str) -> None:
+    with edited([Edit(resolve_name(f"ringipam.{function}"), question, own_answer)]):
+        assert any("without a yes" in compared(seed)[0] for seed in range(1, 7))
