@@ -65,7 +65,7 @@ MUTANTS = (
     _mutant(
         "later-peer-knew-all",
         "The replica of a later peer replaces leases of an old disk that it never had.",
-        Edit(Recovery._fetched, "self._rules.unknown_to(peer, leases)", "set()"),
+        Edit(Recovery._fetched, "self._rules.unknown_to(peer, leases, has_rebooted=has_rebooted)", "set()"),
     ),
     _mutant(
         "no-commit-lost-so-current",

@@ -127,3 +127,23 @@ def test_a_lease_that_is_back_is_no_conflict_with_what_the_peer_in_between_has_t
     world.run_for(20_000)
 
     assert in_doubt(world, "h2") == []
+
+
+def test_a_namesake_that_was_heard_running_is_no_peer_in_between() -> None:
+    world = world_of(checked=False)
+    allocate(world, "h2", ["web"])
+    world.run_for(SOON_MS)
+    world.crash("h2")
+    world.run_for(20_000)
+    clone = world.add_host("h9", "observer", ["h1"])
+    clone.settings = replace(clone.settings, peer=clone.settings.peer.replace("h9", "h2"), boot_id="h2")
+    world.restart("h9")
+    world.run_for(20_000)
+    (theirs,) = allocate(world, "h9", ["db"])
+    world.restart("h2")
+    world.run_for(30_000)
+
+    world.network.cut_between(["h9"], ["h1", "h2", "h3", "h4"])
+    world.run_for(40_000)
+
+    assert allocate(world, "h2", ["db"])[0].at != theirs.at

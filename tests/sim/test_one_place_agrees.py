@@ -1,4 +1,4 @@
-"""In the world with all features, nobody begins to use an address unless core/space has said yes.
+"""In the world with all features, a use begins only if core/space says yes, and a lease ends only so or by its holder.
 
 `tests/core/test_one_place.py` shows that only that place writes. This compares its answers with what then happens.
 """
@@ -11,8 +11,13 @@ from pkgutil import resolve_name
 
 import pytest
 
+from ringipam.api.cluster import Leave
+from ringipam.api.leases import Leased, Release
+from ringipam.core.leases.allocator import Allocator
+from ringipam.core.leases.lasting import Lasting
 from ringipam.core.settings import name_of
 from ringipam.core.space.beginning import Beginning
+from ringipam.core.space.ending import Ending
 from ringipam.core.space.restoring import Restoring
 from ringipam.core.space.spare import SpareUse
 from ringipam.core.space.use import Use
@@ -28,7 +33,7 @@ from sim.run import Run
 
 pytestmark = pytest.mark.feature("virtual", "spares", "machines", "by_routes")
 
-LEASE, GROUP, SPARE = "lease", "group", "spare address"
+LEASE, REPEAT, END, GROUP, SPARE = "lease", "repeated answer", "end", "group", "spare address"
 RULES: list[tuple[str, type, str, Callable[..., Iterable[int]]]] = [
     (LEASE, Use, "choose", lambda found, *_: found[:1]),
     (LEASE, Use, "may_claim", lambda yes, verb: [verb.address] * yes),
@@ -38,6 +43,10 @@ RULES: list[tuple[str, type, str, Callable[..., Iterable[int]]]] = [
     (LEASE, Beginning, "may_begin_by_routes", lambda yes, address: [address] * yes),
     (LEASE, Restoring, "restorable", lambda found, _: [lease.at for lease in found[0]]),
     (LEASE, GroupUse, "heir_of", lambda heir, lease: [lease.at] * bool(heir)),
+    (REPEAT, Beginning, "may_repeat", lambda yes, lease: [lease.at] * yes),
+    (END, Ending, "without_holder", lambda leases, _: [lease.at for lease in leases]),
+    (END, SpareUse, "may_end", lambda yes, lease, _: [lease.at] * yes),
+    (END, GroupUse, "due_to_end", lambda addresses, _: addresses),
     (GROUP, GroupUse, "may_use", lambda yes, _, __, address: [address] * yes),
     (SPARE, Use, "may_resume", lambda yes, lease: range(*lease.span) if yes else ()),
     (SPARE, SpareUse, "is_up", lambda yes, lease, *_: range(*lease.span) if yes else ()),
@@ -46,7 +55,7 @@ RULES: list[tuple[str, type, str, Callable[..., Iterable[int]]]] = [
     (GATEWAY, Use, "may_keep_gateway", lambda yes, address: [address] * yes),
 ]
 """What a rule permits, where it is, and to which addresses it has said yes, by its result and arguments."""
-VALID_MS = {LEASE: 0, GROUP: 20_000, SPARE: 20_000, GATEWAY: 20_000, OFFER: 10**9}
+VALID_MS = {LEASE: 0, REPEAT: 0, END: 0, GROUP: 20_000, SPARE: 20_000, GATEWAY: 20_000, OFFER: 10**9}
 """A daemon acts after a commit or a pause. A DHCP server that restarts goes on with its offers."""
 
 
@@ -56,11 +65,15 @@ class OnePlaceAgrees(Checker):
         self.compared: Counter[str] = Counter()
         self._patch = patch
         self._yes_ms: dict[tuple[str, str, int], int] = {}
+        self._ended: list[int] = []
         for rule in RULES:
             self._listen(*rule)
         self._before(Use, "begin", self._leases)
         self._before(Use, "begin_lasting", lambda use, change: self._leases(use, change.lease))
         self._before(run.features.uses, "begins", self._uses)
+        self._before(Allocator, "_store", self._repeats)
+        self._before(Use, "end", lambda _, lease: self._ended.append(lease.at))
+        self._before(Lasting, "end", self._ends_groups)
         # These two decide and write in one call.
         self._before(Beginning, "insist_on", lambda part, lease: self._note(LEASE, part, [lease.at]))
         self._before(Use, "end", lambda use, _: self._note(LEASE, use, [one.at for one in use._history.rivals]))
@@ -68,7 +81,7 @@ class OnePlaceAgrees(Checker):
 
     def _before(self, owner, name, action) -> None:
         function = getattr(owner, name)
-        self._patch.setattr(owner, name, lambda *arguments: action(*arguments) or function(*arguments))
+        self._patch.setattr(owner, name, lambda *args, **options: action(*args) or function(*args, **options))
 
     def _listen(self, kind, owner, name, permitted) -> None:
         rule = getattr(owner, name)
@@ -89,6 +102,20 @@ class OnePlaceAgrees(Checker):
         if known is None or known.lease != lease.lease:
             self._compare(LEASE, use._me, lease.at)
 
+    def _repeats(self, part, _, found) -> None:
+        if isinstance(found, Leased) and found.lease.lease in part.leases.by_number:
+            self._compare(REPEAT, part.me, found.lease.at)
+
+    def _ends_groups(self, _, leases, *__) -> None:
+        """`LastingLeasesLast` watches the other lasting leases."""
+        self._ended += [lease.at for lease in leases if lease.class_ == "group"]
+
+    def stepped(self, host, event, effects) -> None:
+        ended, self._ended = self._ended, []
+        if not isinstance(getattr(event, "verb", None), Release | Leave):
+            for address in ended:
+                self._compare(END, host.settings.peer, address)
+
     def _uses(self, use) -> None:
         if use.lease is None:
             self._compare(use.kind, self.world.hosts[use.host].settings.peer, use.span.start)
@@ -97,7 +124,7 @@ class OnePlaceAgrees(Checker):
         self.compared[kind] += 1
         yes_ms = self._yes_ms.get((kind, name_of(peer), address))
         if yes_ms is None or yes_ms + VALID_MS[kind] < self.world.loop.now:
-            self.fail(f"{address_text(address)} goes to a {kind} on {peer} without a yes")
+            self.fail(f"{kind} of {address_text(address)} on {peer} without a yes")
 
     def changed(self, host, event, effects, changes) -> None:
         """No address is free while it has a holder. Those of a block are free for its containers."""
@@ -115,7 +142,7 @@ def compared(seed: int) -> tuple[str, Counter[str]]:
         return run.complete().violation or "", checker.compared
 
 
-def test_every_use_begins_with_a_yes_of_the_one_place() -> None:
+def test_uses_begin_and_end_with_a_yes_of_the_one_place() -> None:
     kinds = set()
     for seed in range(1, 7):
         if kinds != VALID_MS.keys():
@@ -133,6 +160,9 @@ def test_every_use_begins_with_a_yes_of_the_one_place() -> None:
         ("features.virtual.addresses:VirtualAddresses.usable", "self.rules.may_use(name, group, address)", "True"),
         ("features.machines.dhcp:Dhcp._doubt", "self.use.against_offer(address)", '""'),
         ("features.spares.rules:Spares._keep", "self._may_resume(one)", "True"),
+        ("core.leases.finder:Finder._existing", "self._rules.may_repeat(lease)", "True"),
+        ("features.spares.rules:Spares._advance", "self._rules.may_end(lease, seen.configured)", "True"),
+        ("features.virtual.leases:GroupLeases._check", "self._rules.due_to_end(unused)", "unused"),
     ],
 )
 def test_a_feature_that_decides_by_itself_is_noticed(function: str, question: str, own_answer: str) -> None:

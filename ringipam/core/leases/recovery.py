@@ -177,8 +177,9 @@ class Recovery(Part):
         self._timer.after(INTERVAL_MS if leases is None else 0)
         if leases is None:
             return
-        unknown = self._rules.unknown_to(peer, leases)
         own_replica, source = found.replicas.get(self.me, (None, ""))
+        has_rebooted = own_replica is not None and not self._is_of_this_boot(own_replica)
+        unknown = self._rules.unknown_to(peer, leases, has_rebooted=has_rebooted)
         at_start = self.history.commits.at_start
         has_newer = own_replica is not None and own_replica.commit > at_start and self._is_of_this_boot(own_replica)
         if has_newer and peer != self.me and self.me in self.history.sought:

@@ -11,7 +11,7 @@ from ringipam.core.leases.lasting import Lasting
 from ringipam.core.leases.wording import holder_to_end
 from ringipam.core.part import Part, Verbs
 from ringipam.core.space.demand import Demand
-from ringipam.core.space.ending import check_not_attached, check_not_configured, orphaned
+from ringipam.core.space.ending import Ending, check_not_attached, check_not_configured
 from ringipam.core.state import State
 from ringipam.errors import NotReadyError
 from ringipam.model.lease import Lease, lasting_class
@@ -23,6 +23,7 @@ QUARANTINE_CHECK_MS = 1_000
 class Releases(Part):
     def __init__(self, state: State, allocator: Allocator, demand: Demand, lasting: Lasting) -> None:
         super().__init__(state)
+        self._rules = Ending(state)
         self._allocator = allocator
         self._demand = demand
         self._lasting = lasting
@@ -90,10 +91,7 @@ class Releases(Part):
 
     def reconcile(self, request: int, verb: Reconcile) -> None:
         """Release leases without a holder, in one step, so that no lease made meanwhile is released (S22)."""
-        # After a correction of the clock, the dates do not tell how old the leases are.
-        knows_ages = self.effects.now >= self.effects.corrected_ms + verb.older_than_ms
-        leases = self.leases.not_asked_after(self.effects.now - verb.older_than_ms)
-        found = orphaned(leases, verb, self.effects.now + self.effects.behind_ms) if knows_ages else []
+        found = self._rules.without_holder(verb)
         if not verb.dry_run:
             for lease in found:
                 self.drop(lease)

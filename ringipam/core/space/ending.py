@@ -6,11 +6,21 @@ from collections.abc import Iterable, Sequence
 
 from ringipam.api.leases import Reconcile
 from ringipam.core.leases.wording import instead_of_release
+from ringipam.core.part import Part
 from ringipam.errors import RequestError
 from ringipam.model.lease import ACTIVE, STANDBY, Lease, is_nameless, not_listed, spare_pool
 
 SINCE_MS = 999
 """`since` is in whole seconds, so a lease may be younger by this much."""
+
+
+class Ending(Part):
+    def without_holder(self, verb: Reconcile) -> list[Lease]:
+        """The leases of this host that a `reconcile` releases."""
+        # After a correction of the clock, the dates do not tell how old the leases are.
+        knows_ages = self.effects.now >= self.effects.corrected_ms + verb.older_than_ms
+        leases = self.leases.not_asked_after(self.effects.now - verb.older_than_ms)
+        return orphaned(leases, verb, self.effects.now + self.effects.behind_ms) if knows_ages else []
 
 
 def check_not_attached(lease: Lease, machines: Sequence[str]) -> None:

@@ -87,7 +87,7 @@ class Restoring(Part):
     def merged(self, own: Lease, copied: Lease, *, is_newer: bool) -> Lease:
         return merged(own, copied, is_newer=is_newer, was_asked_for=own.lease in self.leases.asked)
 
-    def unknown_to(self, peer: str, leases: list[Lease]) -> set[str]:
+    def unknown_to(self, peer: str, leases: list[Lease], *, has_rebooted: bool) -> set[str]:
         """The leases of an old disk that a later peer with these leases may not have got back before it failed."""
         if not self.history.fenced or peer == self.me or self.members.gone(self.me):
             return set()
@@ -99,8 +99,9 @@ class Restoring(Part):
         leased = {lease.at for lease in leases}
 
         def may_be_in_use(lease: Lease) -> bool:
-            """The holder of a claim outlives a reboot, unlike its routes."""
-            return (lease.class_ == STATIC and lease.at not in leased) or not self._is_outdated(lease, of[lease.id])
+            """The holder of a claim outlives a reboot, after which that peer has found neither lease nor routes."""
+            is_claimed = has_rebooted and lease.class_ == STATIC and lease.at not in leased
+            return is_claimed or not self._is_outdated(lease, of[lease.id])
 
         return {one.lease for one in self.leases if one.lease > last and may_be_in_use(one)}
 

@@ -37,7 +37,6 @@ class SpareUse(Part):
         is_only_copied = not self.is_up(lease, configured) and self.use.owned_by_former_peer(lease.at)
         return is_only_copied or self.possession.in_conflict.first(*lease.span) is not None
 
-
-def may_end(lease: Lease, configured: frozenset[int]) -> bool:
-    """Whether the lease of a spare address or block that this host gives up may end."""
-    return configured.isdisjoint(range(*lease.span))
+    def may_end(self, lease: Lease, configured: frozenset[int]) -> bool:
+        """Whether the lease of a spare address or block that this host gives up may end."""
+        return configured.isdisjoint(range(*lease.span))

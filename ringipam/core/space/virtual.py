@@ -15,15 +15,17 @@ Outside the ranges nobody leases addresses, so the network and the members are a
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable, Mapping
 
 from ringipam.core.part import Part
 from ringipam.core.state import State
-from ringipam.model.lease import Lease, group_id
+from ringipam.model.lease import ENDING, MODE, Lease, group_id
 from ringipam.model.plan import AVAILABLE, MAJORITY, Group
 
 CHANGING = "changing to majority"
 """The mode of a lease until every member has confirmed that the group is not up there without the voters."""
+UNUSED_MS = 60_000
+"""A group that was just created may not be known here yet, although another host has leased its addresses."""
 
 
 class GroupUse(Part):
@@ -33,6 +35,8 @@ class GroupUse(Part):
         """Whether the members know this host."""
         self.has_no_holder: Callable[[str, int], bool] = lambda _, __: True
         """Returns whether the members know no holder of a group's address outside the ranges."""
+        self._unused_ms: dict[int, int] = {}
+        """Leased address that its group does not have any more → since when this host knows that."""
 
     def may_use(self, name: str, group: Group, address: int) -> bool:
         if self.ranges.of(address) is None:
@@ -80,3 +84,28 @@ class GroupUse(Part):
         heir = self.shared.group_at.get(lease.at, "")
         able = heir and self.possession.possesses(lease.at, lease.at + 1)
         return heir if able and self.shared.plan.group[heir].mode != AVAILABLE and lease.mode == MAJORITY else ""
+
+    def due_to_end(self, unused: Iterable[int]) -> list[int]:
+        """Return those of all such addresses without an heir whose leases may end by now."""
+        is_known, now = self.shared.compared or not self.members.others(), self.effects.now
+        self._unused_ms = {at: self._unused_ms.get(at, now) for at in unused if is_known}
+        return [address for address, since_ms in self._unused_ms.items() if now >= since_ms + UNUSED_MS]
+
+    def labels(self, lease: Lease) -> dict[str, str]:
+        """The changes of labels that the lease of a group needs; an empty value deletes one."""
+        group = self.shared.plan.group.get(lease.id.partition(":")[2])
+        if lease.class_ != "group" or group is None:
+            return {}
+        wanted = {ENDING: "", MODE: group.mode or MAJORITY}
+        return {key: value for key, value in wanted.items() if lease.labels.get(key, "") != value}
+
+    def first_labels(self, lease: Lease) -> dict[str, str]:
+        """Like `labels`, but a change is announced first if it ends a mode in which others may have the address up."""
+        labels = self.labels(lease)
+        return {**labels, MODE: CHANGING} if self.is_second_step(lease, labels) else labels
+
+    def is_second_step(self, lease: Lease, labels: Mapping[str, str]) -> bool:
+        if labels.get(MODE) == MAJORITY:
+            return lease.mode in (AVAILABLE, CHANGING)
+        # Only voters keep the former group away.
+        return labels.get(MODE) == AVAILABLE and lease.mode != AVAILABLE and lease.is_passed

@@ -18,7 +18,7 @@ from ringipam.core.leases.releases import Releases
 from ringipam.core.members.history import still_asks
 from ringipam.core.part import Part, Verbs
 from ringipam.core.peer import Peer
-from ringipam.core.space.spare import SpareUse, may_end
+from ringipam.core.space.spare import SpareUse
 from ringipam.core.state import State
 from ringipam.core.wire.members import Standing
 from ringipam.errors import NotFoundError, NotReadyError, RequestError
@@ -167,7 +167,7 @@ class Spares(Part):
         is_used = bool(lease.marked) or (seen.used is not None and address in seen.used)
         is_used &= self.members.me.standing is not Standing.LEAVING  # the operator has said that nothing uses it
         if state == RESERVED and lease.lease in self._ending:
-            if may_end(lease, seen.configured):
+            if self._rules.may_end(lease, seen.configured):
                 self._release(lease)
             elif is_used:  # a service was faster than the daemon
                 self._ending.discard(lease.lease)

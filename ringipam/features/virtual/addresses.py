@@ -14,8 +14,8 @@ from ringipam.core.space.virtual import CHANGING, GroupUse
 from ringipam.core.state import State
 from ringipam.core.timers import Timer
 from ringipam.model.address import address_text
-from ringipam.model.lease import ENDING, MODE, Lease, group_id
-from ringipam.model.plan import AVAILABLE, MAJORITY, Group
+from ringipam.model.lease import Lease, group_id
+from ringipam.model.plan import AVAILABLE, Group
 
 INTRODUCED = "introduced"
 """The key in `meta` that says whether the members know this host. It is "" for a newcomer."""
@@ -88,23 +88,13 @@ class VirtualAddresses(Users):
         return found
 
     def labels(self, lease: Lease) -> dict[str, str]:
-        """The changes of labels that the lease of a group needs; an empty value deletes one."""
-        group = self.shared.plan.group.get(lease.id.partition(":")[2])
-        if lease.class_ != "group" or group is None:
-            return {}
-        wanted = {ENDING: "", MODE: group.mode or MAJORITY}
-        return {key: value for key, value in wanted.items() if lease.labels.get(key, "") != value}
+        return self.rules.labels(lease)
 
     def first_labels(self, lease: Lease) -> dict[str, str]:
-        """Like `labels`, but a change is announced first if it ends a mode in which others may have the address up."""
-        labels = self.labels(lease)
-        return {**labels, MODE: CHANGING} if self.is_second_step(lease, labels) else labels
+        return self.rules.first_labels(lease)
 
     def is_second_step(self, lease: Lease, labels: Mapping[str, str]) -> bool:
-        if labels.get(MODE) == MAJORITY:
-            return lease.mode in (AVAILABLE, CHANGING)
-        # Only voters keep the former group away.
-        return labels.get(MODE) == AVAILABLE and lease.mode != AVAILABLE and lease.is_passed
+        return self.rules.is_second_step(lease, labels)
 
     def is_changing(self, group: Group) -> bool:
         """Whether some member may still take a group for one in mode `available`."""

@@ -11,8 +11,6 @@ from ringipam.core.state import State
 from ringipam.errors import RingIpamError
 from ringipam.model.lease import group_id
 
-UNUSED_MS = 60_000
-"""A group that was just created may not be known here yet, although another host has leased its addresses."""
 CHECK_MS = 10_000
 
 
@@ -21,8 +19,6 @@ class GroupLeases(Part):
         super().__init__(state)
         self._lasting = lasting
         self._rules = GroupUse(state)
-        self._unused_ms: dict[int, int] = {}
-        """Leased address that its group does not have any more → since when this host knows that."""
         self._ending: set[int] = set()
         """Addresses whose end waits for the other members."""
 
@@ -35,10 +31,8 @@ class GroupLeases(Part):
             if heir := self._rules.heir_of(lease):
                 self._lasting.pass_on(lease, group_id(heir))
                 del unused[lease.at]
-        is_known = self.shared.compared or not self.members.others()
-        self._unused_ms = {at: self._unused_ms.get(at, self.effects.now) for at in unused if is_known}
-        for address, since_ms in self._unused_ms.items():
-            if self.effects.now >= since_ms + UNUSED_MS and address not in self._ending:
+        for address in self._rules.due_to_end(unused):
+            if address not in self._ending:
                 self._ending.add(address)
                 self._lasting.end([unused[address]], partial(self._ended, address))
 

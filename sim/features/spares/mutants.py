@@ -42,7 +42,7 @@ TESTED = (
         "D7",
         "released-while-configured",
         "An address is free for other hosts while it is still configured here.",
-        Edit(Spares._advance, "if may_end(lease, seen.configured):", "if True:"),
+        Edit(Spares._advance, "if self._rules.may_end(lease, seen.configured):", "if True:"),
     ),
     caught_by_tests(
         "D6",

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Any, Literal
 
 from ringipam.api.leases import ClaimAddress
 from ringipam.core.rng import Rng
+from ringipam.core.space import virtual
 from ringipam.core.space.virtual import CHANGING
 from ringipam.features.virtual import leases, voters
 from ringipam.features.virtual.requests import Drain, GroupsToKeep, KeepGroups, MoveGroup
@@ -115,5 +116,5 @@ FEATURE = Feature(
     faults_max=4,
     situations=("a group has an address",),
     extend_plan=_with_groups,
-    short=((leases, "UNUSED_MS", 4_000), (leases, "CHECK_MS", 1_000), (voters, "LOST_MS", 12_000)),
+    short=((virtual, "UNUSED_MS", 4_000), (leases, "CHECK_MS", 1_000), (voters, "LOST_MS", 12_000)),
 )

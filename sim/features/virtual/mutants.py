@@ -239,7 +239,7 @@ TESTED = (
         "V6",
         "passed-lease-is-shared-at-once",
         "A group changes to mode `available` while the group that had its address may be up.",
-        Edit(VirtualAddresses.is_second_step, "and lease.is_passed", "and False"),
+        Edit(GroupUse.is_second_step, "and lease.is_passed", "and False"),
     ),
     caught_by_tests(
         "V6",

@@ -222,12 +222,13 @@ def test_the_release_of_a_holder_without_a_lease_leaves_the_routes_of_the_other(
 
 
 @pytest.mark.root
-def test_a_backup_brings_back_no_lease_that_the_peer_in_between_has_released() -> None:
+@pytest.mark.parametrize("is_claimed", [False, True])
+def test_a_backup_brings_back_no_lease_that_the_peer_in_between_has_released(is_claimed: bool) -> None:
     async def play() -> None:
         world = site()
         async with daemon(world, "h2") as asker:
             await asker.ask(Allocate("stays", None, 5_000))
-            web = await lease(asker, "web")
+            web = (await asker.ask(CLAIM)).lease if is_claimed else await lease(asker, "web")
             await pass_time(world, 5)
         put_back = backup_returns_after_a_lost_disk(world)
         answer(world, "h2", Allocate("brief", None, 5_000))

@@ -10,8 +10,9 @@ from test_holder_rings import give_up, two_rings
 from ringipam.api.cluster import Apply, Leave, Resolve
 from ringipam.api.leases import Release
 from ringipam.api.views import ShowConflicts
+from ringipam.core.space.virtual import UNUSED_MS
 from ringipam.features.spares.requests import UseSpare
-from ringipam.features.virtual.leases import CHECK_MS, UNUSED_MS
+from ringipam.features.virtual.leases import CHECK_MS
 from ringipam.model.address import address_text
 from ringipam.model.plan import Group, Plan, Pool
 from sim.features.spares.daemon import Interfaces
