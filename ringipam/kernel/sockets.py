@@ -64,7 +64,11 @@ def connected_addresses(netlink: Netlink) -> set[int]:
 def _sockets(netlink: Netlink, protocol: int, states: int) -> Iterator[tuple[bytes, bytes, int]]:
     """Yield the local address, the remote one and the inode of each socket."""
     for family, size in (socket.AF_INET, 4), (socket.AF_INET6, 16):
-        for entry in netlink.ask(SOCK_DIAG_BY_FAMILY, REQUEST.pack(family, protocol, 0, states), DUMP):
+        try:
+            entries = netlink.ask(SOCK_DIAG_BY_FAMILY, REQUEST.pack(family, protocol, 0, states), DUMP)
+        except FileNotFoundError as error:
+            raise OSError(error.errno, "the kernel lists no sockets: run `modprobe -a tcp_diag udp_diag`") from None
+        for entry in entries:
             local, remote, inode = ANSWER.unpack_from(entry)
             yield local[:size], remote[:size], inode
 

@@ -75,6 +75,8 @@ class Holdings(Publisher):
         """Leases for which that has neither succeeded nor lost, for example as the disk fails."""
         self.unexplained: list[int] = []
         """Addresses whose routes are published here, although no lease is known."""
+        self._claimed: set[int] = set()
+        """Those among them that have a lease of the ring by now, as a range was added there."""
         self._unleased: list[int] = []
         """Addresses whose routes and tickets were here without a lease, also while leases may still become known."""
         self.on_unexplained: Callable[[list[int]], None] = lambda _: None
@@ -197,6 +199,7 @@ class Holdings(Publisher):
     async def _known_leases(self) -> tuple[dict[int, tuple[Lease, Record]], bool]:
         """Return the leases with a ticket by address, and whether further ones may become known."""
         answer = await answer_to(self._asker, Leases())
+        self._claimed = {one.at for one in answer.leases if not one.ticket}.intersection(self.unexplained)
         return {one.at: (one, record_of(one)) for one in answer.leases if one.ticket}, answer.recovering
 
     async def _compare(self, nursery: trio.Nursery, learn_until_s: float) -> None:
@@ -365,8 +368,8 @@ class Holdings(Publisher):
         found = [came_later(address, holder) for address, holder in self._conflicts.items()]
         found += [was_outrun(address, holder) for address, holder in self._outrun.items()]
         found += map(was_refused, self._refused.values())
-        if self.unexplained:
-            found.append(without_lease(self.unexplained, is_alone=self.is_alone()))
+        if lost := set(self.unexplained) - self._claimed:
+            found.append(without_lease(lost, is_alone=self.is_alone()))
         return found
 
     def shown(self, name: str) -> list[tuple[Cidr, str]]:

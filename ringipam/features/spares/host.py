@@ -9,7 +9,7 @@ from typing import NamedTuple
 import trio
 
 from ringipam.api.leases import Allocate, AllocateBlock, Leases
-from ringipam.errors import RingIpamError
+from ringipam.errors import NotReadyError, RingIpamError
 from ringipam.features.spares.requests import AddressesReport, KeepSpares, ShowSpares, SpareReport
 from ringipam.host import Host
 from ringipam.host.upkeep import answer_to, going_on, logger, running
@@ -139,8 +139,11 @@ class SpareKeeper:
     async def show(self) -> AddressesReport:
         """The spare addresses of this host, as in `ringipam addresses --json`."""
         first = self._first
-        with Netlink(NETLINK_SOCK_DIAG) as sockets:
-            used = [one for one in used_addresses(sockets) if one.address in first]
+        try:
+            with Netlink(NETLINK_SOCK_DIAG) as sockets:
+                used = [one for one in used_addresses(sockets) if one.address in first]
+        except OSError as error:
+            raise NotReadyError(f"cannot tell which addresses are used: {error.strerror}") from None
         processes = await trio.to_thread.run_sync(processes_of, {one.inode for one in used})
         users: dict[int, set[str]] = {}
         for one in used:

@@ -24,11 +24,12 @@ from test_holder_routes import (
 from test_losses_in_a_row import backup_returns_after_a_lost_disk, lose_disk, reboot_without_data
 from test_replicas import leases_on, world_of
 
+from ringipam.api.cluster import AddRange
 from ringipam.api.leases import Allocate, ClaimAddress, Leased, Reconcile, Release
 from ringipam.errors import NotReadyError
 from ringipam.features.by_routes.requests import RecordLease
 from ringipam.kernel.routes import PROTOCOL
-from ringipam.model.address import parse_address
+from ringipam.model.address import parse_address, parse_cidr
 from ringipam.model.tickets import read_record
 
 CLAIM = ClaimAddress("web", parse_address("10.60.0.9"), 25, 20_000, settle_ms=100)
@@ -330,5 +331,25 @@ def test_a_backup_keeps_a_claim_that_the_peer_in_between_has_lost_by_a_reboot() 
         async with daemon(world, "h2"):
             await pass_time(world, 5)
             assert CLAIM.address in routed()
+
+    in_own_network(play)
+
+
+@pytest.mark.root
+def test_a_lost_lease_is_not_missed_once_its_address_is_claimed_in_a_new_range() -> None:
+    async def play() -> None:
+        world = world_of(checked=False)
+        async with daemon(world, "h2") as asker:
+            await asker.ask(CLAIM)
+        answer(world, "h2", Release("web"))  # behind the back of the daemon
+
+        async with daemon(world, "h2") as asker:
+            await asker.ask(AddRange(parse_cidr("10.60.0.0/25"), 10_000))
+            await pass_time(world, 15)
+            assert "lost the lease" in asker.holdings.warnings()[0]
+            await asker.ask(ClaimAddress("web", CLAIM.address, 25, 10_000))
+            await pass_time(world, 15)
+
+            assert not asker.holdings.warnings()
 
     in_own_network(play)

@@ -1,0 +1,20 @@
+"""A kernel can lack the modules that list sockets."""
+
+from __future__ import annotations
+
+from unittest.mock import Mock
+
+import pytest
+
+from ringipam.errors import NotReadyError
+from ringipam.features.spares.host import SpareKeeper
+
+EXPERIMENTAL = 253
+"""No kernel has such a module for this protocol."""
+
+
+async def test_addresses_names_the_modules(monkeypatch: pytest.MonkeyPatch, nursery) -> None:
+    monkeypatch.setattr("socket.IPPROTO_TCP", EXPERIMENTAL)
+
+    with pytest.raises(NotReadyError, match="modprobe -a tcp_diag udp_diag"):
+        await SpareKeeper(Mock(), nursery).show()
