@@ -78,3 +78,10 @@ async def test_docker_gets_an_end_where_it_asks_for_a_pool_again_and_again(tmp_p
 
         assert ["Err" in one for one in answers] == [False] * 32 + [True]
         assert "name it with --subnet 10.32.4.0/24 instead" in answers[-1]["Err"]
+
+
+async def test_a_block_comes_from_the_next_range_if_the_first_is_for_devices(tmp_path: Path) -> None:
+    async with plugin(tmp_path, ("10.32.0.0/24", "10.33.0.0/16")) as docker:
+        await docker.node.apply({"pool": {"devices": {"cidr": "10.32.0.0/24", "managed": False}}})
+
+        assert (await pool(docker))["Pool"].startswith("10.33.")

@@ -16,7 +16,7 @@ from msgspec.structs import replace
 from ringipam.api.leases import Allocate, AllocateBlock, ClaimAddress, Leased, LeaseList, Leases
 from ringipam.core.space.gateways import may_share
 from ringipam.core.space.planned import check_in_no_block
-from ringipam.errors import InUseError, NoSpaceError, RequestError, RingIpamError
+from ringipam.errors import InUseError, NoSpaceError, OutOfRangeError, RequestError, RingIpamError
 from ringipam.model.address import Cidr, address_text, parse_address
 from ringipam.model.lease import ANONYMOUS, NAMED, ROLE, SHARED_GATEWAY, VIA, Lease
 from ringipam.runtimes.docker import pools
@@ -127,7 +127,7 @@ class Driver:
             for place in dict.fromkeys((pools.part_of(whole, prefix_len, len(self.unused_blocks)), whole))
         ]
         for verb in verbs[:-1]:
-            with suppress(NoSpaceError):
+            with suppress(NoSpaceError, OutOfRangeError):  # pools can close a range to this host
                 return await self._leased(verb)
         return await self._leased(verbs[-1])
 
