@@ -406,3 +406,14 @@ def test_the_rest_of_a_new_gateway_goes_on_when_a_range_is_added_over_it() -> No
 
     answers = [answer(world, "h1", Allocate(f"c{number}", network, 2_000)) for number in range(6)]
     assert {one.lease.at - network.start for one in answers if isinstance(one, Leased)} == {2, 3, 4, 5, 6}
+
+
+@pytest.mark.parametrize("text", ["fd00::a", "FD00::A", "fd00:0:0:0:0:0:0:000a"])
+def test_no_new_container_gets_the_gateway_of_a_pool_however_that_is_written(text: str) -> None:
+    world = World(address_range="fd00::/120", checked=False)
+    leased(answer(world, "h1", Allocate("first", None, 20_000)))
+    answer(world, "h1", Apply(Plan(pool={"lan": Pool("fd00::/120", gateway=text)})))
+
+    refusal = answer(world, "h1", ClaimAddress("web", parse_address("fd00::a"), 120, 5_000, is_new=True))
+
+    assert "is the gateway of the pool lan" in str(refusal)

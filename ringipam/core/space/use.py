@@ -155,7 +155,7 @@ class Use(Gateways):
             return False
         is_new = verb.is_new or (verb.id.startswith("group:") and address not in self.configured)
         for name, pool in self._shared.pools.all.items() if verb.is_new else ():
-            if pool.gateway == shown:
+            if pool.gateway and parse_address(pool.gateway) == address:
                 raise InUseError(f"{shown} is the gateway of the pool {name}")
         if not verb.id.startswith(("group:", GATEWAY)):
             if lasting_class(verb.id):
