@@ -19,10 +19,11 @@ class SpareUse(Part):
 
     def is_up(self, lease: Lease, configured: Collection[int]) -> bool:
         """Whether a lease is on its interface. A part of a restored block may be there by a later lease (S27)."""
-        if lease.at not in configured or self.possession.possesses_ignoring_hold(*lease.span):
-            return lease.at in configured
         pool = self.pools.all.get(spare_pool(lease.id))
-        return all(at in configured for at in range(*lease.span) if pool is None or at in pool.subnet.issuable)
+        usable = (lease.span.intersect(pool.subnet.issuable) if pool is not None else None) or lease.span
+        if self.possession.possesses_ignoring_hold(*lease.span):
+            return lease.at in configured or usable.start in configured  # no interface has the address of its network
+        return all(at in configured for at in range(*usable))
 
     def is_claimed(self, address: int) -> bool:
         """Whether a service has claimed an address that was a spare one. It keeps it on the interface."""

@@ -25,7 +25,7 @@ from ringipam.kernel.addresses import (
 from ringipam.kernel.echo import find_problem
 from ringipam.kernel.netlink import Netlink
 from ringipam.kernel.sockets import NETLINK_SOCK_DIAG, processes_of, used_addresses
-from ringipam.model.address import Cidr, address_text
+from ringipam.model.address import Cidr, Range, address_text
 from ringipam.model.lease import (
     BLOCK,
     RESERVED,
@@ -92,6 +92,8 @@ class SpareKeeper:
         """The places that have not passed their test yet."""
         self._first: dict[int, int] = {}
         """Each address → the first one of its place."""
+        self._watched: dict[int, int] = {}
+        """Likewise, with the addresses that are down for now."""
         self._tests: Mapping[str, tuple[int, int]] = {}
         """Pool → the address and port that must answer."""
         self._confirmed: set[int] = set()
@@ -138,7 +140,7 @@ class SpareKeeper:
 
     async def show(self) -> AddressesReport:
         """The spare addresses of this host, as in `ringipam addresses --json`."""
-        first = self._first
+        first = self._watched
         try:
             with Netlink(NETLINK_SOCK_DIAG) as sockets:
                 used = [one for one in used_addresses(sockets) if one.address in first]
@@ -175,7 +177,7 @@ class SpareKeeper:
             while True:
                 with going_on():
                     await self._keep()
-                await trio.sleep(KEEP_S if self._places else IDLE_S)
+                await trio.sleep(KEEP_S if self._watched else IDLE_S)
 
     async def _keep(self) -> None:
         """Report what became of the places, and make the kernel agree with the answer."""
@@ -194,11 +196,12 @@ class SpareKeeper:
         self._ask_s = now + ASK_S
         configured = frozenset(one.address for one in self._there)
         answer = await answer_to(self._host.node, KeepSpares(configured, *seen))
-        state = answer.places, answer.claimed, self._present
+        state = answer.places, answer.claimed, answer.down, self._present
         self._told = told if state == self._done_for else None
         self._tests = answer.tests
         if state != self._done_for:
             self._set_places([Spare(*one) for one in answer.places])
+            self._watch(answer.down)
             is_done = self._configure(answer.claimed)
             self._has_begun, self._done_for = True, state if is_done else None
         if answer.wanted and not self._is_leasing:
@@ -209,10 +212,10 @@ class SpareKeeper:
 
     def _look(self, now: float) -> frozenset[int]:
         """Return the places that sockets use. Connections are looked for less often."""
-        if not self._first:
+        if not self._watched:
             return frozenset()
         is_due = now >= self._look_s
-        found = {self._first.get(one.address) for one in used_addresses(self._sockets, connections=is_due)}
+        found = {self._watched.get(one.address) for one in used_addresses(self._sockets, connections=is_due)}
         used = frozenset(first for first in found if first is not None) - self._reserved  # their test uses these
         if is_due:
             self._look_s, self._used = now + CONNECTED_S, used
@@ -229,6 +232,12 @@ class SpareKeeper:
         self._problems = {first: why for first, why in self._problems.items() if first in self._places}
         for first in self._tries.keys() - self._places.keys():
             self._tries.pop(first).cancel()
+
+    def _watch(self, down: Iterable[Range]) -> None:
+        watched = {at: span.start for span in down for at in range(*span)} | self._first
+        if watched.keys() - self._watched.keys():
+            self._look_s = 0.0  # a restored lease is given up unless the next report names it
+        self._watched = watched
 
     def _configure(self, claimed: Iterable[int]) -> bool:
         """Remove what belongs to no place and was not claimed, announce what is there, and begin to add the rest.

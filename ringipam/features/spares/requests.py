@@ -7,6 +7,7 @@ from msgspec import Meta, Struct
 
 from ringipam.api.fields import AddressField, Switch
 from ringipam.api.request import Report, Request, about, served
+from ringipam.model.address import Range
 from ringipam.model.lease import ACTIVE, RESERVED, STANDBY, UNMANAGED
 
 
@@ -45,6 +46,8 @@ class SparesToKeep(Struct, frozen=True):
     """Holder, pool and block length of leases to make."""
     claimed: Sequence[int]
     """The configured addresses that somebody has claimed."""
+    down: Sequence[Range] = ()
+    """Leased addresses and blocks that may not be configured for now. Services can still be bound to them."""
 
 
 class KeepSpares(Request[SparesToKeep], frozen=True):

@@ -151,9 +151,8 @@ class Spares(Part):
         ]
         tests = {name: pool.tested for name, pool in self.pools.all.items() if pool.standby}
         claimed = sorted(filter(self._rules.is_claimed, verb.configured))
-        self.effects.reply(
-            request, SparesToKeep(places=places, tests=tests, wanted=self._wanted(by_pool), claimed=claimed)
-        )
+        waiting = [lease.span for lease in self._all() if lease.lease in down and lease.state in (STANDBY, ACTIVE)]
+        self.effects.reply(request, SparesToKeep(places, tests, self._wanted(by_pool), claimed, waiting))
 
     def _is_starting(self) -> bool:
         return self.effects.now < 1000 * self._began_s + RECOVERY_MS

@@ -314,3 +314,23 @@ def test_addresses_without_a_lease_are_removed_once_the_other_daemon_has_ended(t
 
         until("the trial takes them for leftovers", lambda: not on_interfaces(host), 60)
         assert trial.stop() == 0
+
+
+def test_a_service_keeps_its_lease_while_its_address_has_to_stay_down(tmp_path: Path) -> None:
+    with Lab(tmp_path, 2, "192.168.77.128/26") as lab:
+        site, (host, other) = Site(lab), lab.hosts
+        site.await_ready()
+        address = max(site.states(host))
+        with inside(host.namespace, lambda: socket.create_server((address, 80))):
+            until("the address is active", lambda: site.states(host)[address] == "active")
+            other.stop()
+            host.stop()
+            flush(host)
+
+            host.launch("--on-restart", "verify")
+            time.sleep(3)
+
+            assert site.states(host).get(address) == "active"
+            assert address not in on_interfaces(host)
+            other.launch()
+            until("it is back", lambda: address in on_interfaces(host), 60)

@@ -383,3 +383,23 @@ def test_an_address_without_a_lease_stays_until_a_recovery_has_had_its_time() ->
     assert answer(world, "h2", KeepSpares(frozenset())).places == [], "a host without such addresses does not wait"
     world.run_for(RECOVERY_MS + 2_000)
     assert answer(world, "h2", KeepSpares(frozenset({spare.at}))).places == []
+
+
+@pytest.mark.parametrize("loses_disk", [False, True])
+def test_a_block_that_begins_with_the_address_of_its_network_stays_up(loses_disk: bool) -> None:
+    world = world_of(address_range="fd00::/120", checked=False)
+    pool = Pool("fd00::40/123", announce=("arp",), standby=1, block=126, test="fd00::1")
+    answer(world, "h2", Apply(Plan(pool={"ready": pool})))
+    block = leased(world, "h2", AllocateBlock(spare_id("ready", 1), 126, None, 5_000, READY, pool="ready"))
+    assert block.at == pool.subnet.start
+    world.run_for(SOON_MS)
+    for host in "h2", "h4":
+        world.crash(host)
+    if loses_disk:
+        lose(world, "empty", Stored())
+    else:
+        world.restart("h2")
+
+    kept: Any = answer(world, "h2", KeepSpares(frozenset(range(block.at + 1, block.at + 4))))
+
+    assert kept.places == [(block.at, 4, STANDBY, "ready")]
