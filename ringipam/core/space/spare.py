@@ -30,12 +30,13 @@ class SpareUse(Part):
         lease = self.leases.at(address) or self.register.at(address)
         return lease is not None and as_claimed(lease).class_ == STATIC and lease.host == self.settings.name
 
-    def is_doubtful(self, lease: Lease, configured: Collection[int]) -> bool:
+    def is_doubtful(self, lease: Lease, configured: Collection[int], *, was_used: bool = False) -> bool:
         """Whether somebody else may use an address, too. Then this host gives it up, unless a service uses it.
 
-        A replica can name an address that this host gave up and issued just before it lost its data (S27).
+        A replica can name an address that this host gave up and issued just before it lost its data (S27). That is not
+        assumed if it `was_used` by a socket since, as that service may only be restarting.
         """
-        is_only_copied = not self.is_up(lease, configured) and self.use.owned_by_former_peer(lease.at)
+        is_only_copied = not (was_used or self.is_up(lease, configured)) and self.use.owned_by_former_peer(lease.at)
         return is_only_copied or self.possession.in_conflict.first(*lease.span) is not None
 
     def may_end(self, lease: Lease, configured: frozenset[int]) -> bool:

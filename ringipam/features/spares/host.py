@@ -202,7 +202,7 @@ class SpareKeeper:
         if state != self._done_for:
             self._set_places([Spare(*one) for one in answer.places])
             self._watch(answer.down)
-            is_done = self._configure(answer.claimed)
+            is_done = self._configure([*answer.claimed, *(at for span in answer.down for at in range(*span))])
             self._has_begun, self._done_for = True, state if is_done else None
         if answer.wanted and not self._is_leasing:
             self._is_leasing = True
@@ -239,12 +239,12 @@ class SpareKeeper:
             self._look_s = 0.0  # a restored lease is given up unless the next report names it
         self._watched = watched
 
-    def _configure(self, claimed: Iterable[int]) -> bool:
-        """Remove what belongs to no place and was not claimed, announce what is there, and begin to add the rest.
+    def _configure(self, leased: Iterable[int]) -> bool:
+        """Remove what belongs to no place or other lease, announce what is there, and begin to add the rest.
 
         Returns False if an address has to stay for now, as a service uses it, or it may be another daemon's.
         """
-        belong = {address for place in self._places.values() for address in place.addresses} | {*claimed}
+        belong = {address for place in self._places.values() for address in place.addresses} | {*leased}
         ended = [one for one in self._there if one.address not in belong]
         is_shared = bool(ended) and not self._host.presence.is_alone()
         if is_shared:

@@ -81,6 +81,8 @@ class Spares(Part):
         """Leases that are given up as soon as their addresses are no longer configured."""
         self._seen: set[str] = set()
         """Leases whose addresses this process has seen configured."""
+        self._used: set[str] = set()
+        """Leases whose addresses it has seen a socket use."""
         self._down: set[str] = set()
         """Leases whose addresses are not configured, and may not be."""
         self._surplus_ms: dict[str, int] = {}
@@ -132,6 +134,7 @@ class Spares(Part):
             for name, pool in self.pools.all.items()
             if able and pool.standby and pool.admits(self.settings.tags)
         }
+        self._used = {one.lease for one in self._all() if one.at in (verb.used or ()) or one.lease in self._used}
         for lease in self._all():
             self._advance(lease, verb)
         by_pool: dict[str, list[Lease]] = {}
@@ -183,7 +186,7 @@ class Spares(Part):
             self._retry_ms[spare_pool(lease.id)] = self.effects.now + RETRY_MS
         elif state == STANDBY and is_used:
             self._change(lease, ACTIVE)
-        elif state == STANDBY and self._rules.is_doubtful(lease, seen.configured):
+        elif state == STANDBY and self._rules.is_doubtful(lease, seen.configured, was_used=lease.lease in self._used):
             self._ending.add(self._change(lease, RESERVED).lease)
         elif state == ACTIVE and not is_used and seen.used is not None:
             self._change(lease, STANDBY)

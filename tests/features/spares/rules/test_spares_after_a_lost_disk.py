@@ -403,3 +403,19 @@ def test_a_block_that_begins_with_the_address_of_its_network_stays_up(loses_disk
     kept: Any = answer(world, "h2", KeepSpares(frozenset(range(block.at + 1, block.at + 4))))
 
     assert kept.places == [(block.at, 4, STANDBY, "ready")]
+
+
+def test_a_block_that_is_partly_up_outlives_a_restart_of_its_service() -> None:
+    world = world_of(checked=False)
+    pool = Pool("10.0.0.64/27", announce=("arp",), standby=1, block=30, test="10.0.0.1")
+    answer(world, "h2", Apply(Plan(pool={"ready": pool})))
+    block = leased(world, "h2", AllocateBlock(spare_id("ready", 1), 30, None, 5_000, READY, pool="ready"))
+    world.run_for(SOON_MS)
+    for host in "h2", "h4":
+        world.crash(host)
+    lose(world, "empty", Stored())
+
+    for used in [block.at], [], [], []:
+        kept: Any = answer(world, "h2", KeepSpares(frozenset([block.at + 2]), used=frozenset(used)))
+
+    assert kept.down == [block.span]
