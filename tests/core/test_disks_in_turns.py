@@ -14,8 +14,10 @@ from ringipam.api.host import LookAround
 from ringipam.api.leases import Allocate, ClaimAddress, Leased, Release
 from ringipam.api.views import ShowConflicts
 from ringipam.core.durable import Stored
+from ringipam.core.space.needs import OWN
 from ringipam.errors import NotReadyError
 from ringipam.model.config import parse_init
+from ringipam.model.lease import Lease, gateway_id
 from sim.cluster import World
 
 
@@ -24,7 +26,7 @@ class Data(NamedTuple):
     stored: Stored
 
 
-def start_with(world: World, data: Data | None, down_ms: int = 0) -> Data:
+def start_with(world: World, data: Data | None, down_ms: int = 0, *, boot: str = "") -> Data:
     """Restart h2 with this data, or with none. Returns the data that it had."""
     host = world.hosts["h2"]
     world.run_for(SOON_MS)
@@ -37,6 +39,7 @@ def start_with(world: World, data: Data | None, down_ms: int = 0) -> Data:
         world.lost_peers.add(host.settings.peer)
         host.settings = replace(host.settings, peer=data.peer)
         world.went_back(host, data.stored, "another directory is mounted")
+    host.settings = replace(host.settings, boot_id=boot or host.settings.boot_id)
     world.restart("h2")
     return before
 
@@ -90,14 +93,9 @@ def test_a_restart_alone_brings_no_doubt(is_cut_off: bool) -> None:
     assert leased(answer(world, "h2", Allocate("web", None, 3_500))) == web
 
 
-@pytest.mark.parametrize("asker", ["h2", "h1"])
-@pytest.mark.parametrize("down_ms", [0, 20_000])
-@pytest.mark.parametrize("verify", [False, True])
-def test_a_directory_that_turns_up_first_gets_the_leases_of_the_peer_in_between(
-    asker: str, down_ms: int, verify: bool
-) -> None:
+def restored_after_its_release() -> tuple[World, Data, Lease]:
+    """h2 runs without its directory, which alone knows that the lease had ended."""
     world = world_of(checked=False)
-    host = world.hosts["h2"]
     (web,) = allocate(world, "h2", ["web"])
     world.run_for(SOON_MS)
     world.network.cut_between(["h2"], ["h1", "h3", "h4"])
@@ -107,6 +105,17 @@ def test_a_directory_that_turns_up_first_gets_the_leases_of_the_peer_in_between(
     world.network.mend_all()
     world.run_for(20_000)
     assert allocate(world, "h2", ["web"]) == [web]
+    return world, first, web
+
+
+@pytest.mark.parametrize("asker", ["h2", "h1"])
+@pytest.mark.parametrize("down_ms", [0, 20_000])
+@pytest.mark.parametrize("verify", [False, True])
+def test_a_directory_that_turns_up_first_gets_the_leases_of_the_peer_in_between(
+    asker: str, down_ms: int, verify: bool
+) -> None:
+    world, first, web = restored_after_its_release()
+    host = world.hosts["h2"]
     host.settings = replace(host.settings, verify=verify)
 
     start_with(world, first, down_ms)
@@ -147,3 +156,41 @@ def test_a_namesake_that_was_heard_running_is_no_peer_in_between() -> None:
     world.run_for(40_000)
 
     assert allocate(world, "h2", ["db"])[0].at != theirs.at
+
+
+@pytest.mark.parametrize("after_ms", [100, 600])
+def test_another_restart_does_not_shorten_the_wait_for_the_peer_in_between(after_ms: int) -> None:
+    world, first, web = restored_after_its_release()
+    start_with(world, first)
+    world.run_for(after_ms)
+
+    world.crash("h2")
+    world.restart("h2")
+
+    assert not isinstance(answer(world, "h2", ClaimAddress("db", web.at, 24, 15_000)), Leased)
+
+
+@pytest.mark.parametrize("is_claimed", [False, True])
+def test_a_claim_of_the_peer_in_between_outlives_a_reboot_unlike_a_container(is_claimed: bool) -> None:
+    world, first, web = restored_after_its_release()
+    if is_claimed:
+        leased(answer(world, "h2", ClaimAddress("web", web.at, 24, 5_000)))
+
+    start_with(world, first, 20_000, boot="next")
+
+    assert isinstance(answer(world, "h2", ClaimAddress("db", web.at, 24, 15_000)), Leased) is not is_claimed
+
+
+def test_of_two_gateways_a_network_gets_the_one_on_its_bridge() -> None:
+    world = world_of(checked=False)
+    verb = Allocate(gateway_id(world.address_range), None, 15_000, "static")
+    earlier = leased(answer(world, "h2", verb))
+    first = start_with(world, None, boot="next")
+    world.run_for(20_000)
+    later = leased(answer(world, "h2", verb))
+    start_with(world, first)
+    world.run_for(20_000)
+
+    answer(world, "h2", LookAround(needs={later.at: OWN}))
+
+    assert leased(answer(world, "h2", verb)).at == later.at != earlier.at

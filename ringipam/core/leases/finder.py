@@ -30,6 +30,7 @@ from ringipam.model.lease import (
     ANONYMOUS,
     BLOCK,
     DEVICE,
+    GATEWAY,
     LASTING,
     Lease,
     lasting_class,
@@ -156,7 +157,7 @@ class Finder(Part):
                     for source in item.sources
                 )
                 if in_subnet and lease.class_ != BLOCK and _same_labels(lease, verb) and lease.at not in taken:
-                    return self._existing(lease, verb)
+                    return self._existing(self._on_bridge(lease) if lease.id.startswith(GATEWAY) else lease, verb)
         class_ = item.lasting or verb.class_
         if self._must_wait(class_):
             return None
@@ -179,6 +180,15 @@ class Finder(Part):
             self._search(item, taken)
             return None
         return None if self._awaits_free(item) else resting
+
+    def _on_bridge(self, gateway: Lease) -> Lease:
+        """After a recovery, a network can have two gateways. Its bridge takes no other than the one that it has."""
+        same = (
+            one
+            for one in self.leases.of(gateway.id)
+            if (one.subnet, one.via, one.role) == (gateway.subnet, gateway.via, gateway.role)
+        )
+        return next((one for one in same if one.at in self.strangers.leased_own), gateway)
 
     def _awaits_free(self, item: Item) -> bool:
         """Ask other hosts for free addresses of any source. Returns whether the request waits for that."""

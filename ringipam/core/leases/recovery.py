@@ -67,9 +67,9 @@ class Recovery(Part):
             self._timer.within()
 
     def _in_between(self) -> list[str]:
-        """The peer that has restored the leases of this one, if no search for its own has begun."""
+        """The peer that has restored the leases of this one, while members may know leases of that."""
         peer = self.shared.contents.get(f"{FORMER}{self.me}", "") if self.history.unconfirmed else ""
-        return [peer] if peer in self.members and peer not in self._reported and self._is_unsought(peer) else []
+        return [peer] if peer in self.members and peer not in self._reported and self.history.unanswered([peer]) else []
 
     def _is_needed(self) -> bool:
         went_back = self.history.lost_data or (self.history.fenced and self.members.me.standing is Standing.REMOVED)
@@ -286,12 +286,21 @@ class Recovery(Part):
     def _found_late(self, peer: str, commit: int, found: Found) -> None:
         replica, source = found.replicas.get(peer, (None, ""))
         reached = found.reached(peer)
-        if replica is None or max(replica.commit, reached) <= commit or not self._is_of_this_boot(replica):
+        has_rebooted = replica is not None and not self._is_of_this_boot(replica)
+        # The documents say whether that peer has restored leases of this one.
+        matters = not has_rebooted or self.use.is_learning or self.shared.was_restored_by(peer)
+        if replica is None or max(replica.commit, reached) <= commit or not matters:
             self._fetched_late(peer, found.not_ahead(peer), [])
         elif peer in found.linked or self.members.reachable(peer):
             self._searching = False  # it may be running (S35)
+        elif has_rebooted:
+            self._listings.fetch(peer, source, partial(self._fetched_after_reboot, peer, source))
         else:  # an old disk may have written this replica, so the other members are asked again
             self._listings.fetch(peer, source, partial(self._fetched_late, peer, {source}, is_partial=bool(reached)))
+
+    def _fetched_after_reboot(self, peer: str, source: str, leases: list[Lease] | None) -> None:
+        is_known = leases is not None and not self.use.is_learning
+        self._fetched_late(peer, {source}, self._rules.outliving_reboot(peer, leases or ()) if is_known else None)
 
     def _fetched_late(
         self, peer: str, answered: set[str], leases: list[Lease] | None, *, is_partial: bool = False

@@ -344,6 +344,10 @@ class SharedDocuments:
         """Whether this peer has told the others that it has restored leases of that one."""
         return any(one.writer == self._me for one in self.seen(f"{FORMER}{peer}"))
 
+    def was_restored_by(self, peer: str) -> bool:
+        """Whether that peer has told the others that it has restored leases of this one."""
+        return any(one.writer == peer for one in self.seen(f"{FORMER}{self._me}"))
+
     def has_run_again(self, peer: str) -> bool:
         """Whether a former peer of this host has run since. It may have issued the addresses of its leases again."""
         return f"{FORMER}{peer}" not in self.contents and self.has_named_former(peer)

@@ -105,6 +105,11 @@ class Restoring(Part):
 
         return {one.lease for one in self.leases if one.lease > last and may_be_in_use(one)}
 
+    def outliving_reboot(self, peer: str, leases: Iterable[Lease]) -> list[Lease]:
+        """The leases from another boot that count: claims, blocks and marks whose addresses this peer would issue."""
+        lasting = (one for one in leases if one.class_ != "container") if self.shared.was_restored_by(peer) else ()
+        return [one for one in lasting if self.possession.ring.at(one.at).owner == self.me]
+
     def from_replicas(self, leases: Iterable[Lease]) -> set[str]:
         """The leases here with the same ids that earlier replicas have brought.
 
