@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 import pytest
 from holders import answer, in_doubt, leased
-from test_replicas import SOON_MS, allocate, world_of
+from test_replicas import SOON_MS, allocate, copies_of, leases_on, world_of
 
 from ringipam.api.cluster import RemovePeers
 from ringipam.api.host import LookAround
@@ -17,7 +17,7 @@ from ringipam.core.durable import Stored
 from ringipam.core.space.needs import OWN
 from ringipam.errors import NotReadyError
 from ringipam.model.config import parse_init
-from ringipam.model.lease import Lease, gateway_id
+from ringipam.model.lease import VIA, Lease, gateway_id
 from sim.cluster import World
 
 
@@ -183,7 +183,7 @@ def test_a_claim_of_the_peer_in_between_outlives_a_reboot_unlike_a_container(is_
 
 def test_of_two_gateways_a_network_gets_the_one_on_its_bridge() -> None:
     world = world_of(checked=False)
-    verb = Allocate(gateway_id(world.address_range), None, 15_000, "static")
+    verb = Allocate(gateway_id(world.address_range), None, 15_000, "static", {VIA: "cni"})
     earlier = leased(answer(world, "h2", verb))
     first = start_with(world, None, boot="next")
     world.run_for(20_000)
@@ -194,3 +194,42 @@ def test_of_two_gateways_a_network_gets_the_one_on_its_bridge() -> None:
     answer(world, "h2", LookAround(needs={later.at: OWN}))
 
     assert leased(answer(world, "h2", verb)).at == later.at != earlier.at
+
+
+def test_a_late_replica_from_before_a_reboot_brings_no_released_claim_back() -> None:
+    world = world_of(copies=3, checked=False)
+    leased(answer(world, "h2", Allocate("web", None, 5_000, "static")))
+    first = start_with(world, None)
+    world.run_for(20_000)
+    allocate(world, "h2", ["later"])
+    world.run_for(3_000)
+    world.crash("h4")
+    start_with(world, first, boot="next")
+    world.run_for(30_000)
+    answer(world, "h2", Release("web"))
+
+    world.restart("h4")
+    world.run_for(40_000)
+
+    assert not leases_on(world, "h2")
+
+
+def test_the_search_for_lost_leases_goes_on_after_the_lost_directory_has_run_elsewhere() -> None:
+    world = world_of(copies=1, checked=False)
+    allocate(world, "h2", ["web"])
+    world.run_for(5_000)
+    (keeper,) = copies_of(world, "h2")
+    world.crash(keeper)
+    first = start_with(world, None)
+    world.run_for(20_000)
+    other = world.add_host("h9", "observer", ["h1", "h3"])
+    other.settings = replace(other.settings, peer=first.peer)
+    world.went_back(other, first.stored, "the disk is in another machine")
+    world.restart("h9")
+    world.run_for(15_000)
+    world.crash("h9")
+
+    world.restart(keeper)
+    world.run_for(60_000)
+
+    assert leases_on(world, "h2") == {"web"}

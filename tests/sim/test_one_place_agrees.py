@@ -48,7 +48,7 @@ RULES: list[tuple[str, type, str, Callable[..., Iterable[int]]]] = [
     (END, SpareUse, "may_end", lambda yes, lease, _: [lease.at] * yes),
     (END, GroupUse, "due_to_end", lambda addresses, _: addresses),
     (GROUP, GroupUse, "may_use", lambda yes, _, __, address: [address] * yes),
-    (SPARE, Use, "may_resume", lambda yes, lease: range(*lease.span) if yes else ()),
+    (SPARE, SpareUse, "may_resume", lambda yes, lease: range(*lease.span) if yes else ()),
     (SPARE, SpareUse, "is_up", lambda yes, lease, *_: range(*lease.span) if yes else ()),
     (OFFER, Use, "against_offer", lambda no, address: [address] * (not no)),
     (GATEWAY, Use, "against_gateway", lambda no, verb, *_: [verb.address] * (not no)),

@@ -293,25 +293,27 @@ class Recovery(Part):
             self._fetched_late(peer, found.not_ahead(peer), [])
         elif peer in found.linked or self.members.reachable(peer):
             self._searching = False  # it may be running (S35)
-        elif has_rebooted:
-            self._listings.fetch(peer, source, partial(self._fetched_after_reboot, peer, source))
         else:  # an old disk may have written this replica, so the other members are asked again
-            self._listings.fetch(peer, source, partial(self._fetched_late, peer, {source}, is_partial=bool(reached)))
-
-    def _fetched_after_reboot(self, peer: str, source: str, leases: list[Lease] | None) -> None:
-        is_known = leases is not None and not self.use.is_learning
-        self._fetched_late(peer, {source}, self._rules.outliving_reboot(peer, leases or ()) if is_known else None)
+            done = partial(self._fetched_late, peer, {source}, is_partial=bool(reached), has_rebooted=has_rebooted)
+            self._listings.fetch(peer, source, done)
 
     def _fetched_late(
-        self, peer: str, answered: set[str], leases: list[Lease] | None, *, is_partial: bool = False
+        self,
+        peer: str,
+        answered: set[str],
+        leases: list[Lease] | None,
+        *,
+        is_partial: bool = False,
+        has_rebooted: bool = False,
     ) -> None:
         self._searching = False
         sought = self.history.sought.get(peer)
-        if leases is None or sought is None or self.history.fenced:
+        if leases is None or sought is None or self.history.fenced or (has_rebooted and self.use.is_learning):
             return
         copied = self._rules.from_replicas(leases)
         self._seek(peer, answered, leases=() if is_partial else leases)
-        for lease in leases:
+        counting = self._rules.outliving_reboot(peer, leases) if has_rebooted else leases
+        for lease in counting:
             own = self.leases.by_number.get(lease.lease, lease)
             # Other labels than those of CNI, such as the state of a spare address, are current here.
             if (both := self._rules.merged(own, lease, is_newer=BOOT in own.labels)) is not own:
@@ -320,5 +322,5 @@ class Recovery(Part):
         # A partial replica can still have many that have.
         had = (one.lease for one in leases if one.lease == sought.after or one.lease in self.leases.by_number)
         after = sought.after if is_partial else min(sought.after, max(had, default=""))
-        if missing := [lease for lease in leases if self._rules.is_missing(peer, lease, after, copied)]:
+        if missing := [lease for lease in counting if self._rules.is_missing(peer, lease, after, copied)]:
             self._restore(Fetched(peer, missing, {}, is_late=True), lambda: None)

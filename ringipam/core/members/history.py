@@ -280,8 +280,6 @@ class History:
         if peer not in self.accounted:
             self.accounted.add(peer)
             self.store_accounted()
-            if peer not in self.former:  # its leases would be restored as soon as it is cut off
-                self.seek(peer, None)
 
     def store_accounted(self) -> None:
         self._effects.change(PutMeta(ACCOUNTED, " ".join(sorted(self.accounted))))

@@ -238,6 +238,8 @@ class Spreading(Part):
         name, now = name_of(sender), self.effects.now
         if name == self.settings.name:
             self.history.account_for(sender)
+            if self.shared.was_restored_by(sender) and sender not in self.history.former:
+                self.history.seek(sender, None)  # it is a clone, and no peer in between
         speaker, since_ms, turns = self._speakers.get(name, (sender, now, 0))
         if speaker != sender or name == self.settings.name:  # this host speaks all the time, too
             turns = turns + 1 if now < since_ms + TURN_MS else 1

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable
 
 from ringipam.core.part import Part
-from ringipam.model.lease import STATIC, Lease, as_claimed, spare_pool
+from ringipam.model.lease import BLOCK, STATIC, Lease, as_claimed, spare_pool
 
 
 class SpareUse(Part):
@@ -24,6 +24,14 @@ class SpareUse(Part):
         if self.possession.possesses_ignoring_hold(*lease.span):
             return lease.at in configured or usable.start in configured  # no interface has the address of its network
         return all(at in configured for at in range(*usable))
+
+    def may_resume(self, lease: Lease, *, was_up: bool) -> bool:
+        """Whether the missing addresses of a lease may be configured."""
+        return self.use.may_resume(lease, was_up=was_up) and (was_up or not self.awaits_removal(lease))
+
+    def awaits_removal(self, lease: Lease) -> bool:
+        """A socket on one address of a restored block does not show that the others have no later holders (S27)."""
+        return lease.class_ == BLOCK and not lease.marked and self.use.owned_by_former_peer(lease.at)
 
     def is_claimed(self, address: int) -> bool:
         """Whether a service has claimed an address that was a spare one. It keeps it on the interface."""

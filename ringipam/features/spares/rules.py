@@ -119,6 +119,8 @@ class Spares(Part):
                 yield f"the spare address {lease.address} is not configured, as this host {still_asks(silent)}"
             elif lease.lease in self._down and self.ranges.of(lease.at) is None:
                 yield f"the spare address {lease.address} is not configured, as it lies outside the ranges of this ring"
+            elif lease.lease in self._down and self._rules.awaits_removal(lease):
+                yield f"the spare address {lease.block} is not configured, as a former peer still owns it"
             elif lease.lease in self._down:
                 yield f"the spare address {lease.address} is not configured, as it is in doubt (`ringipam conflicts`)"
 
@@ -161,7 +163,7 @@ class Spares(Part):
         return self.effects.now < 1000 * self._began_s + RECOVERY_MS
 
     def _may_resume(self, lease: Lease) -> bool:
-        return self.use.may_resume(lease, was_up=lease.lease in self._seen)
+        return self._rules.may_resume(lease, was_up=lease.lease in self._seen)
 
     def _advance(self, lease: Lease, seen: KeepSpares) -> None:
         """Change the state of an address if what the daemon has seen demands it."""
@@ -231,10 +233,10 @@ class Spares(Part):
         return found
 
     def _fits(self, lease: Lease) -> bool:
-        """Whether an address is one of those that its pool has now."""
+        """Whether an address is one of those that its pool has now, and may be configured."""
         kept = self._kept.get(spare_pool(lease.id))
         length = lease.prefix_len if lease.class_ == BLOCK else 0
-        if kept is None or any(lease.span.intersect(one) for one in kept[0].excluded):
+        if kept is None or lease.lease in self._down or any(lease.span.intersect(one) for one in kept[0].excluded):
             return False
         return lease.at in kept[1] and length == kept[0].block
 
