@@ -43,6 +43,8 @@ class LinkDown(Struct, frozen=True, gc=False):
 class DialFailed(Struct, frozen=True, gc=False):
     address: str
     reason: str
+    instead: tuple[str, ...] = ()
+    """The name stands for this host and for these others."""
 
 
 class Received(Struct, frozen=True, gc=False):

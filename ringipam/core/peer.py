@@ -168,8 +168,8 @@ class Peer:
                 self._spreading.lost(peer)
             case PastLeasesFound(number, past):
                 self.explaining.past_read(number, past)
-            case DialFailed(address, reason):
-                self.links.dialler.dial_failed(address, reason)
+            case DialFailed(address, reason, instead):
+                self.links.dialler.dial_failed(address, reason, instead)
             case _:
                 assert_never(event)
         return self._finish_step()

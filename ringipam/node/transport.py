@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import os
 import socket
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager, suppress
+from ipaddress import ip_address
 from itertools import count
 
 import trio
@@ -12,7 +14,7 @@ import trio
 from ringipam.core.events import DialFailed
 from ringipam.core.wire.links import Message
 from ringipam.errors import PeerError, RequestError, RingIpamError
-from ringipam.model.config import parse_endpoint
+from ringipam.model.config import format_endpoint, parse_endpoint
 from ringipam.node.link import Deliver, Link
 from ringipam.node.pending import PendingConnections
 from ringipam.node.ratelimit import RateLimitedLog
@@ -165,7 +167,11 @@ class Transport:
 
     async def _dial(self, address: str) -> None:
         try:
-            stream = await _connect(address)
+            if others := await _others_called(address, {bound_to(one)[1] for one in self._listeners}):
+                self._deliver(DialFailed(address, "it names this host too", others))
+                return
+            with _in_time():
+                stream = await trio.open_tcp_stream(*parse_endpoint(address))
         except RingIpamError as error:
             self._deliver(DialFailed(address, error.message))
             return
@@ -185,12 +191,39 @@ class Transport:
             self._log.warning(address, f"closed the connection to {address}: {error.message}")
 
 
-async def _connect(address: str) -> trio.SocketStream:
-    """Connect to `HOST:PORT`. Raises PeerError or RequestError."""
+async def _others_called(address: str, own_ports: set[int]) -> tuple[str, ...]:
+    """Return the other hosts of a name that also has an address of this one, as with round-robin DNS.
+
+    A connection would reach this host itself. Only one family counts, as hosts can have an address of each.
+    """
     host, port = parse_endpoint(address)
+    if port not in own_ports:
+        return ()
+    with _in_time():
+        found = await trio.socket.getaddrinfo(host, port, type=socket.SOCK_STREAM)
+    for family in socket.AF_INET, socket.AF_INET6:
+        texts = {str(one[4][0]) for one in found if one[0] == family}
+        hosts = [text for text in texts if not (ip_address(text).is_loopback or ip_address(text).is_link_local)]
+        others = sorted(text for text in hosts if not _is_own(family, text, port))
+        if 0 < len(others) < len(hosts):
+            return tuple(format_endpoint(text, port) for text in others)
+    return ()
+
+
+def _is_own(family: int, host: str, port: int) -> bool:
+    """This sends nothing. A `bind` would succeed for any address with `ip_nonlocal_bind`."""
+    with suppress(OSError), socket.socket(family, socket.SOCK_DGRAM) as probe:
+        probe.connect((host, port))
+        return bool(probe.getsockname()[0] == host)
+    return False
+
+
+@contextmanager
+def _in_time() -> Iterator[None]:
+    """Raise PeerError if looking up a name or connecting fails, or takes too long."""
     try:
         with trio.fail_after(CONNECT_S):
-            return await trio.open_tcp_stream(host, port)
+            yield
     except trio.TooSlowError:
         raise PeerError(f"no answer within {CONNECT_S} s") from None
     except (OSError, ValueError) as error:  # ValueError: an invalid host name

@@ -161,9 +161,10 @@ class Dialler(Part):
         target.due_ms = self.effects.now + delay // 2 + self.rng.below(delay // 2 + 1)
         target.delay_ms = min(self.settings.redial_max_ms, delay * 2)
 
-    def dial_failed(self, address: str, reason: str) -> None:
-        target = self.targets.get(address)
-        if target is not None:
+    def dial_failed(self, address: str, reason: str, instead: tuple[str, ...]) -> None:
+        if instead:
+            self._dial_instead(address, instead)
+        elif (target := self.targets.get(address)) is not None:
             self._back_off(target)
             self._timer.within(target.due_ms - self.effects.now)
             self._warn(address, target, f"cannot reach {address}: {reason}")
@@ -185,6 +186,16 @@ class Dialler(Part):
             if address in self.configured:
                 self.configured[address] = peer
         self._wishes.heard(peer, dialled, listens_at)
+
+    def _dial_instead(self, name: str, others: tuple[str, ...]) -> None:
+        """A name stands for this host and others. All of them count as named, or each would form a ring (S5)."""
+        target = self.targets.pop(name, None)
+        self.effects.warnings.pop(f"dial {name}", None)
+        if self.configured.pop(name, None) is not None:
+            self.configured = dict.fromkeys(others, "") | self.configured
+        for address in others:
+            if target is not None and address not in self._wishes.forgotten:
+                self.add_target(address, configured=target.configured)
 
     def dialled_itself(self, address: str) -> None:
         self.targets.pop(address, None)
