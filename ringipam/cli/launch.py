@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import argparse
 import gc
+import sys
 from argparse import Namespace
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
+from dataclasses import fields
 from pathlib import Path
 
 from ringipam.api import legacy
@@ -71,7 +73,7 @@ def _arguments() -> Iterator[Argument]:
         "addresses that all hosts share; can be repeated. A host that joins a ring needs none",
         action="append",
     )
-    never = "never allocated, but can be claimed; give it on every host"
+    never = "never allocated, but can be claimed; give it on every host, and after the PEERs"
     yield argument("--exclude", "ADDRESS|CIDR", never, nargs="+", action="extend")
     tag = "a tag of this host, as pools can be for certain tags; can be repeated"
     yield argument("--tag", "TAG", tag, dest="tags", action="append")
@@ -119,6 +121,8 @@ def _launch(options: Namespace) -> int:
     except RequestError as error:
         warn(" ".join(error.message.split()))
         return 2
+    for slip in likely_slips(config, sys.argv):
+        warn(slip)
     gc.disable()  # Until the daemon is ready, as nearly all objects created at the start are kept.
     try:
         from ringipam.daemon import run
@@ -126,3 +130,12 @@ def _launch(options: Namespace) -> int:
         return run(config, load)
     finally:
         gc.enable()
+
+
+def likely_slips(config: Config, words: Sequence[str]) -> Iterator[str]:
+    """Yield warnings of settings that are valid, but probably not meant."""
+    last = max((at for at, word in enumerate(words) if word.startswith("-")), default=0)
+    if words[last] == "--exclude" and len(words) > last + 2 and "/" not in words[-1] and not config.peers:
+        yield f"{words[-1]} is excluded, and is no PEER: name other hosts before --exclude, or each forms its own ring"
+    for name in sorted(config.commands.keys() & {one.name for one in fields(config)}):
+        yield f"{name} stands below [commands], so it is a command and no setting: move it above that line"

@@ -110,7 +110,13 @@ def add_commands(commands: Commands) -> None:
         "reconcile",
         "release the leases of containers that are gone",
         _reconcile,
-        argument("--live-ids", "FILE", "the ids of all running containers, one per line; - for stdin", required=True),
+        argument(
+            "--live-ids",
+            "FILE",
+            "the ids of all running containers, one per line; - for stdin",
+            required=True,
+            action="append",
+        ),
         argument(
             "--older-than",
             "S",
@@ -236,10 +242,12 @@ def _release(options: Namespace) -> None:
 
 
 def _reconcile(options: Namespace) -> None:
-    live = _read_ids(options.live_ids)
-    if not live and not options.dry_run:
+    lists = [_read_ids(name) for name in options.live_ids]
+    live = [holder for ids in lists for holder in ids]
+    if not all(lists) and not options.dry_run:
         # The list may be empty because the command before the pipe has failed.
-        confirm(options, "the list has no id at all: release the leases of all containers of this host")
+        which = "that no other list names" if live else "of this host"
+        confirm(options, f"the list has no id at all: release the leases of all containers {which}")
     found = client(options).reconcile(live, options.older_than, dict(options.label), options.dry_run)
     released = "would release" if options.dry_run else "released"
     print_answer(options, _as_json(found), *(f"{released} {lease.interface} of {lease.id}" for lease in found))

@@ -379,3 +379,13 @@ def test_a_list_that_cannot_be_read_is_named(run: Run, book: FakeNode, tmp_path:
         1,
         f"ringipam: cannot read the ids in {tmp_path}/none: No such file or directory\n",
     )
+
+
+def test_reconcile_keeps_the_containers_of_all_its_lists(run: Run, book: FakeNode, tmp_path: Path) -> None:
+    for holder in ("c1", "c2", "c3"):
+        run("allocate", holder)
+        (tmp_path / holder).write_text(holder)
+
+    run("reconcile", "--live-ids", str(tmp_path / "c1"), "--live-ids", str(tmp_path / "c2"))
+
+    assert [lease.id for lease in book.leases.values()] == ["c1", "c2"]

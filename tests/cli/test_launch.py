@@ -19,6 +19,8 @@ import pytest
 from running import Run
 
 from ringipam import Client, Config, DaemonUnreachableError, RingIpamError
+from ringipam.cli.launch import likely_slips
+from ringipam.model.config import load_config
 
 RINGIPAM = (sys.executable, "-m", "ringipam")
 Launch = Callable[..., subprocess.Popen[str]]
@@ -380,3 +382,21 @@ def test_engines_that_cannot_be_watched_are_refused(run: Run, paths: list[str]) 
     done = run("launch", "--iprange", "10.32.0.0/12", *(word for path in paths for word in ("--watch", path)))
 
     assert (done.status, done.err.count("\n")) == (2, 1)
+
+
+@pytest.mark.parametrize(
+    ("line", "settings", "warning"),
+    [
+        ("--exclude 10.0.0.0/27 10.0.0.2", {}, "10.0.0.2 is excluded, and is no PEER"),
+        ("--exclude 10.0.0.1", {}, ""),
+        ("--exclude 10.0.0.1 10.0.0.2 --voter", {}, ""),
+        ("h1 --exclude 10.0.0.1 10.0.0.2", {"peers": ["h1"]}, ""),
+        ("", {"commands": {"on_restart": "verify"}}, "on_restart stands below [commands]"),
+    ],
+)
+def test_a_likely_slip_is_named(line: str, settings: dict, warning: str) -> None:
+    config = load_config(None, {"iprange": ["10.0.0.0/24"], "insecure": True, **settings})
+
+    found = list(likely_slips(config, ["launch", *line.split()]))
+
+    assert [text[: len(warning)] for text in found] == [warning] * bool(warning)
