@@ -190,8 +190,15 @@ class Spares(Part):
             self._change(lease, ACTIVE)
         elif state == STANDBY and self._rules.is_doubtful(lease, seen.configured, was_used=lease.lease in self._used):
             self._ending.add(self._change(lease, RESERVED).lease)
-        elif state == ACTIVE and not is_used and seen.used is not None:
+        elif state == ACTIVE and not is_used and seen.used is not None and not self._is_held_back(lease, seen):
             self._change(lease, STANDBY)
+
+    def _is_held_back(self, lease: Lease, seen: KeepSpares) -> bool:
+        """Whether no service can bind an address, as this host waits for members before it configures that."""
+        waits = self.history.unconfirmed and not self.history.fenced and self.members.me.standing is Standing.MEMBER
+        return waits and not (
+            self._rules.is_up(lease, seen.configured) or self._rules.is_doubtful(lease, seen.configured)
+        )
 
     def _end_surplus(self, name: str, leases: Iterable[Lease]) -> None:
         """Give up one of too many standby addresses after each `release_after_s`: the newest one unused for so long."""

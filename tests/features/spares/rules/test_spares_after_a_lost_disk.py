@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from typing import Any
 
 import pytest
@@ -428,3 +429,22 @@ def test_a_block_that_is_partly_up_outlives_a_restart_of_its_service() -> None:
     assert "a former peer still owns it" in str(answer(world, "h2", ShowStatus()))
     answer(world, "h2", RemovePeers(world.hosts["h2"].peer.state.history.former, 20_000, off=True))
     assert answer(world, "h2", seen).places == [(block.at, 4, ACTIVE, "ready")]
+
+
+def test_an_address_that_waits_for_a_member_after_a_reboot_does_not_count_as_unused() -> None:
+    world = world_of(checked=False)
+    pool = Pool("10.0.0.64/27", announce=("arp",), standby=1, test="10.0.0.1", release_after_s=1.0)
+    answer(world, "h2", Apply(Plan(pool={"ready": pool})))
+    holders = {spare_id("ready", number) for number in (1, 2)}
+    for holder in sorted(holders):
+        leased(world, "h2", Allocate(holder, None, 5_000, "spare", {STATE: ACTIVE}, pool="ready"))
+    for host in "h2", "h4":
+        world.crash(host)
+    world.hosts["h2"].settings = replace(world.hosts["h2"].settings, verify=True)
+    world.restart("h2")
+
+    for _ in range(10):
+        answer(world, "h2", KeepSpares(used=frozenset()))
+        world.run_for(2_000)
+
+    assert leases_on(world, "h2") == holders
