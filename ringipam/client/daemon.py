@@ -210,8 +210,8 @@ def unreachable(socket: object, why: str) -> DaemonUnreachableError:
             " (`ringipam launch --socket-group`)"
         )
     return DaemonUnreachableError(
-        f"no daemon answers at {socket} ({why}): start one with `ringipam launch --iprange CIDR`,"
-        " or name its socket with --socket or RINGIPAM_SOCKET"
+        f"no daemon answers at {socket} ({why}): start it as before (`systemctl start ringipam`), or name its socket"
+        " with --socket or RINGIPAM_SOCKET. Only a new ring begins with `ringipam launch --iprange CIDR`"
     )
 
 
