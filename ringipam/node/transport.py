@@ -211,8 +211,10 @@ async def _others_called(address: str, own_ports: set[int]) -> tuple[str, ...]:
 
 
 def _is_own(family: int, host: str, port: int) -> bool:
-    """This sends nothing. A `bind` would succeed for any address with `ip_nonlocal_bind`."""
+    """This sends nothing. A `bind` alone would succeed for any address with `ip_nonlocal_bind`."""
     with suppress(OSError), socket.socket(family, socket.SOCK_DGRAM) as probe:
+        if family == socket.AF_INET:  # otherwise a secondary address would get the primary one as its source
+            probe.bind((host, 0))
         probe.connect((host, port))
         return bool(probe.getsockname()[0] == host)
     return False

@@ -43,6 +43,8 @@ class Dialler(Part):
 
         They elect a new ring, so `connect` and `forget` do not change them (safety.md S5).
         """
+        self._names: dict[str, tuple[str, ...]] = {}
+        """Each name that stands for this host and others → those."""
         self._wishes = Wishes(stored, state.effects)
         self.connected = next(reversed(self._wishes.connected), "") if self.is_changing_rings else ""
         """The address of the latest `connect` in this process, or since this host has given up its ring."""
@@ -88,13 +90,15 @@ class Dialler(Part):
     def forget(self, peer: str, *, is_refused: bool) -> bool:
         """Stop dialling a peer, an address, or all ports of a host. Returns False if it was unknown."""
         at = self._address_of(peer)
-        addresses = [a for a, t in self.targets.items() if peer in (a, t.peer, host_of(a)) or a == at]
+        names = [name for name in self._names if peer in (name, host_of(name))]
+        meant = {at, *(address for name in names for address in self._names.pop(name))}
+        addresses = [a for a, t in self.targets.items() if peer in (a, t.peer, host_of(a)) or a in meant]
         for address in addresses:
             del self.targets[address]
             self.effects.warnings.pop(f"dial {address}", None)
-        if not addresses and peer not in self.members and not is_refused:
+        if not (addresses or names) and peer not in self.members and not is_refused:
             return False
-        self._wishes.forget((peer, *addresses))
+        self._wishes.forget((peer, *names, *addresses))
         return True
 
     def _address_of(self, peer: str) -> str:
@@ -189,12 +193,13 @@ class Dialler(Part):
 
     def _dial_instead(self, name: str, others: tuple[str, ...]) -> None:
         """A name stands for this host and others. All of them count as named, or each would form a ring (S5)."""
+        self._names[name] = others
         target = self.targets.pop(name, None)
         self.effects.warnings.pop(f"dial {name}", None)
         if self.configured.pop(name, None) is not None:
             self.configured = dict.fromkeys(others, "") | self.configured
         for address in others:
-            if target is not None and address not in self._wishes.forgotten:
+            if target is not None and (name == self.connected or address not in self._wishes.forgotten):
                 self.add_target(address, configured=target.configured)
 
     def dialled_itself(self, address: str) -> None:

@@ -203,7 +203,9 @@ class Spares(Part):
     def _end_surplus(self, name: str, leases: Iterable[Lease]) -> None:
         """Give up one of too many standby addresses after each `release_after_s`: the newest one unused for so long."""
         wanted = self._kept[name][0].standby if name in self._kept else 0
-        ready = [lease for lease in leases if lease.state == STANDBY]
+        # Their services may be waiting to bind them again.
+        awaited = self._down & self._used if self.members.me.standing is Standing.MEMBER else set()
+        ready = [lease for lease in leases if lease.state == STANDBY and lease.lease not in awaited]
         unfit = [lease for lease in ready if not self._fits(lease)]
         if len(ready) - len(unfit) > wanted:
             unfit = ready

@@ -408,7 +408,7 @@ def test_a_block_that_begins_with_the_address_of_its_network_stays_up(loses_disk
 
 def test_a_block_that_is_partly_up_outlives_a_restart_of_its_service() -> None:
     world = world_of(checked=False)
-    pool = Pool("10.0.0.64/27", announce=("arp",), standby=1, block=30, test="10.0.0.1")
+    pool = Pool("10.0.0.64/27", announce=("arp",), standby=1, block=30, test="10.0.0.1", release_after_s=1.0)
     answer(world, "h2", Apply(Plan(pool={"ready": pool})))
     block = leased(world, "h2", AllocateBlock(spare_id("ready", 1), 30, None, 5_000, READY, pool="ready"))
     world.run_for(SOON_MS)
@@ -418,6 +418,7 @@ def test_a_block_that_is_partly_up_outlives_a_restart_of_its_service() -> None:
 
     for used in [block.at], [], [], []:
         kept: Any = answer(world, "h2", KeepSpares(frozenset([block.at + 2]), used=frozenset(used)))
+        world.run_for(2_000)
 
     assert kept.down == [block.span]
     assert kept.wanted
