@@ -14,7 +14,7 @@ import pytest
 import trio
 from calling import Host, body, conf, open_host
 
-from ringipam.api.leases import Release
+from ringipam.api.leases import LeaseList, Leases, Release
 from ringipam.api.request import Answer, Verb
 from ringipam.errors import StoreError
 from ringipam.runtimes.cni import tombstones
@@ -281,3 +281,20 @@ async def test_a_directory_that_cannot_be_made_is_told_of_and_the_daemon_serves(
         assert [route.path for route in routes] == ["/v1/cni"]
 
     assert "cannot make" in caplog.text
+
+
+async def test_none_is_carried_out_while_replicas_may_bring_later_labels(cni: Host) -> None:
+    await cni("ADD")
+    path, recovered = leave(cni.directory), trio.Event()
+
+    class Recovering:
+        async def ask(self, verb: Verb) -> Answer:
+            answer = await cni.node.ask(verb)
+            return LeaseList(answer.leases, recovering=not recovered.is_set()) if isinstance(verb, Leases) else answer
+
+    async with open_cni(cni.node.config, Recovering()):
+        await trio.sleep(0.5)
+        assert await cni.leases()
+
+        recovered.set()
+        await until_gone(path)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
+from contextlib import suppress
 from os.path import dirname
 
 import trio
@@ -16,7 +17,11 @@ from ringipam.runtimes.cni.netns import PROCESS_PATH, Kernel, is_quick
 from ringipam.runtimes.cni.requested import POD_LABELS
 from ringipam.runtimes.leases import RuntimeLeases
 from ringipam.runtimes.search import SharedSearch
+from ringipam.server.questions import recovered_leases
 from ringipam.server.routes import Asker
+
+RECOVERY_MS = 8_000
+"""As long as a host without `--on-restart verify` can wait for replicas."""
 
 
 class Attachments(RuntimeLeases):
@@ -52,6 +57,12 @@ class Attachments(RuntimeLeases):
     def is_of_this_boot(self, lease: Lease) -> bool:
         """Otherwise its labels name no namespace that exists. Its container can run all the same, after an old disk."""
         return lease.labels.get(BOOT, "") == self.boot
+
+    async def await_recovery(self) -> None:
+        """Wait a moment for replicas. Their labels can show that a container was added again after a stored DEL."""
+        with suppress(RingIpamError):
+            if await self.of():
+                await recovered_leases(self.asker, RECOVERY_MS)
 
     async def held(self, call: Call, network: str) -> list[Lease]:
         """Return the leases of the attachment that a call is about."""

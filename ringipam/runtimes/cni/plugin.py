@@ -54,7 +54,7 @@ class Plugin:
 
     def __init__(self, attachments: Attachments, tombstones: Path, search_on: SearchOn = search_nowhere) -> None:
         self._search_on = search_on
-        self.tombstones = Tombstones(tombstones, self.replay)
+        self.tombstones = Tombstones(tombstones, self.replay, attachments.await_recovery)
         self.leftovers = Leftovers(attachments)
         self._leases = attachments
         self._issuer = Issuer(attachments)

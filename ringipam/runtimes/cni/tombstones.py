@@ -37,9 +37,13 @@ class Tombstones:
     """Carries out stored releases.
 
     `carry_out` makes one release durable, or raises a CniError whose `later` says whether to try again.
+    `prepare` waits until the leases are known.
     """
 
-    def __init__(self, directory: Path, carry_out: Callable[[bytes], Awaitable[object]]) -> None:
+    def __init__(
+        self, directory: Path, carry_out: Callable[[bytes], Awaitable[object]], prepare: Callable[[], Awaitable[None]]
+    ) -> None:
+        self._prepare = prepare
         self._directory = directory
         self._carry_out = carry_out
         self._settled_ns: int | None = None
@@ -98,6 +102,8 @@ class Tombstones:
             self._problem = CniError(IO_FAILURE, why, code="disk")
             return
         names = [name for name in names if name.startswith(PREFIX)]
+        if names:
+            await self._prepare()
         done: list[str] = []
         for start in range(0, len(names), AT_ONCE):
             async with trio.open_nursery() as nursery:
