@@ -122,13 +122,14 @@ class Restoring(Part):
     def is_missing(self, peer: str, lease: Lease, after: str, copied: set[str]) -> bool:
         """Whether a lease is still needed, after this host has worked without it. Up to `after`, it knew all leases.
 
-        A spare address was taken down unless a socket uses it, so only a mark says that something still needs it. An
+        A spare address was taken down unless a socket uses it. Then only a mark says that something still needs it. An
         older replica can have had the lease without its mark. If a socket may still use it and another lease has its
         address, it is needed to show that conflict. A later one proves its end, unless an old disk has made that.
         """
         if spare_pool(lease.id):
             is_hidden = any(one.lease < lease.lease or self._was_old(peer) for one in self.use.held(*lease.span))
-            is_needed = lease.marked or (is_hidden and lease.state == ACTIVE and lease.lease > after)
+            is_still_up = any(address in lease.span for address in self.strangers.lost_leases)
+            is_needed = lease.marked or ((is_hidden or is_still_up) and lease.state == ACTIVE and lease.lease > after)
             return bool(is_needed) and lease.lease not in self.leases.by_number
         later = (one for one in self.leases.of(lease.id) if one.lease not in copied)
         return lease.lease > after and not self._is_outdated(lease, later)

@@ -7,6 +7,7 @@ from typing import Any
 
 import pytest
 from holders import answer, in_doubt
+from test_disks_in_turns import start_with
 from test_holder_absences import lose_disk
 from test_holder_meetings import leased
 from test_holder_recovery import restart
@@ -14,9 +15,11 @@ from test_late_replicas import lose
 from test_replicas import SOON_MS, copies_of, leases_on, world_of
 
 from ringipam.api.cluster import Apply, RemovePeers
+from ringipam.api.host import LookAround
 from ringipam.api.leases import Allocate, AllocateBlock, ClaimAddress, Release
 from ringipam.api.views import ShowConflicts, ShowStatus
 from ringipam.core.durable import Stored
+from ringipam.core.space.needs import OWN
 from ringipam.errors import InUseError, NotReadyError
 from ringipam.features.spares.requests import KeepSpares, UseSpare
 from ringipam.features.spares.rules import RECOVERY_MS
@@ -449,3 +452,17 @@ def test_an_address_that_waits_for_a_member_after_a_reboot_does_not_count_as_unu
         world.run_for(2_000)
 
     assert leases_on(world, "h2") == holders
+
+
+def test_a_directory_that_turns_up_gets_the_active_address_of_the_peer_in_between() -> None:
+    world = world_of(checked=False)
+    leased(world, "h2", Allocate("web", None, 5_000))
+    first = start_with(world, None, boot="next")
+    world.run_for(20_000)
+    spare = leased(world, "h2", Allocate(spare_id("ready", 1), None, 5_000, "spare", {STATE: ACTIVE}))
+
+    start_with(world, first)
+    world.ask("h2", LookAround(needs={spare.at: OWN}, spare=frozenset([spare.at])))
+    world.run_for(20_000)
+
+    assert leases_on(world, "h2") == {"web", spare.id}
