@@ -95,7 +95,10 @@ class Beginning(Part):
     def may_begin_by_routes(
         self, address: int, *, is_new: bool, is_named: bool, is_on_container: bool, can_wait: bool
     ) -> bool:
-        """Whether an address without a holder is leased now. Raises an error if something uses it, or is about to."""
+        """Whether an address without a holder is leased now. Raises an error if something uses it, or is about to.
+
+        Without `can_wait`, every refusal is an error.
+        """
         if is_new and self.members.me.standing is Standing.LEAVING:  # `leave` has found no holder here
             raise NotReadyError("nothing was issued: this host is leaving the ring")
         # It waits for a search, or for the plan, which says how long routes take.
