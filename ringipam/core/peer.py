@@ -261,7 +261,7 @@ class Peer:
         self.election.plan()
         self._has_entered = bool(self.cluster)
         if not self._has_entered:
-            self.links.tell_of_leases()
+            self.election.tell()
         for part in self._parts if self._has_entered else ():
             part.enter()
 

@@ -75,6 +75,10 @@ class Dialler(Part):
         target = self.targets.get(self.connected)
         return target.peer if target is not None else ""
 
+    def given(self) -> dict[str, str]:
+        """The addresses that `launch` or `connect` has named and `forget` has not → the peer there, or ""."""
+        return {at: self.configured.get(at) or one.peer for at, one in self.targets.items() if one.configured}
+
     def answers_connect(self, peer: str, dialled: str) -> bool:
         """Whether a peer is the one that the latest `connect` has named."""
         return self.connected in self.targets and (dialled == self.connected or self.named == peer)

@@ -2,6 +2,7 @@
 
 A ballot carries its terms, and an acceptor rejects terms other than its own (safety.md S5). With `consensus=N` a
 majority of at most N initial hosts must accept, with `seed=…` all hosts that it names, and by default all PEERs.
+A PEER that is an observer has no vote. Its greeting says whether it may still get a ring from elsewhere.
 """
 
 from __future__ import annotations
@@ -69,6 +70,8 @@ class Election(Part):
         """When this host last checked whether it still has to wait for them."""
         self._met = {name_of(self.me)}
         """Names of all hosts without a ring that were ever linked. One that is gone may have formed a ring."""
+        self._named: tuple[str, ...] = ()
+        """As `Hello.named`."""
         self.needed = False
         """Whether somebody waits for a ring."""
         self.founders: tuple[str, ...] = ()
@@ -129,6 +132,19 @@ class Election(Part):
         self._met.add(name_of(peer))
         if self.settings.observes:
             self._introduce(peer)
+
+    def tell(self) -> None:
+        """Keep the greeting of a host without a ring current. Proposers have to hear the PEERs of an observer, too."""
+        given = self._links.dialler.given() if self.settings.observes else {}
+        waits_for = next((address for address, peer in given.items() if not self._linked(peer)), "")
+        is_early = self._checked_ms < self._older_ring_until_ms
+        if self.settings.observes and (is_early or self.history.rejoining or self._links.older_ring()):
+            waits_for = "an older ring"
+        before, self._named = self._named, () if waits_for else tuple(sorted({*given.values()}))
+        self._links.tell(waits_for, self._named)
+        if self._named != before and any(self._links.hello(peer).observer for peer in self._named):
+            for proposer in self._electors():
+                self._introduce(proposer)
 
     def _introduce(self, proposer: str) -> None:
         """Introduce a proposer and the other hosts without a ring to each other, as they may only know this one."""
@@ -205,6 +221,8 @@ class Election(Part):
             unlisted = set(self._electors()).difference(self._links.dialler.configured.values())
             if self._init.mode is Mode.LISTED and unlisted:
                 return f"name every host as a PEER on all others; missing here: {', '.join(map(name_of, unlisted))}"
+            if self._init.mode is Mode.LISTED and (reason := self._ring_behind_observer()):
+                return reason
             others = [
                 name_of(peer) for peer in self._seeds() if self._linked(peer) and self._links.hello(peer).observer
             ]
@@ -250,7 +268,25 @@ class Election(Part):
         acceptors = {self.me, *(peer for peer in listed if not self._links.hello(peer).observer)}
         if not acceptors.issuperset(self._electors()):
             return None  # a third host has introduced another one, which could form a ring of its own
+        if self._ring_behind_observer():
+            return None
         return Terms("listed", len(acceptors), tuple(sorted(acceptors)), self.ranges.all)
+
+    def _ring_behind_observer(self) -> str:
+        """Why a PEER that is an observer may get a ring from elsewhere, also through other observers; or "" (S5)."""
+        unread = list(self._links.dialler.configured.values())
+        seen = {self.me, *unread}
+        while unread:
+            hello = self._links.hello(unread.pop())
+            name = name_of(hello.peer)
+            if hello.waits_for:
+                return f"there may be a ring already, as {name} waits for {hello.waits_for}: see its `ringipam status`"
+            for peer in (one for one in hello.named if one not in seen):
+                if not self._linked(peer):
+                    return f"there may be a ring already, as {name} names {name_of(peer)}: `ringipam connect` that host"
+                seen.add(peer)
+                unread.append(peer)
+        return ""
 
     def _seeds(self) -> list[str]:
         """The linked peers that --init seed=… names, and this one if it does."""

@@ -3,12 +3,21 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
+from typing import NamedTuple
 
 from ringipam.core.settings import name_of
 from ringipam.core.state import State
 from ringipam.core.wire.limits import PROTOCOL_MAX, PROTOCOL_MIN
 from ringipam.core.wire.links import Hello
 from ringipam.model.address import Cidr
+
+
+class BeforeRing(NamedTuple):
+    """The fields of a `Hello` that only a host without a ring sets."""
+
+    has_leases: bool = False
+    waits_for: str = ""
+    named: tuple[str, ...] = ()
 
 
 class Greetings:

@@ -11,7 +11,7 @@ from ringipam.api.cluster import Connect, Forget
 from ringipam.core.durable import PutMeta, Stored
 from ringipam.core.events import Close, LinkUp, Send
 from ringipam.core.members.dialler import Dialler, host_of
-from ringipam.core.members.greetings import Greetings
+from ringipam.core.members.greetings import BeforeRing, Greetings
 from ringipam.core.members.naming import matching, only, spelled
 from ringipam.core.part import Part, Verbs
 from ringipam.core.settings import name_of
@@ -80,8 +80,7 @@ class Links(Part):
         self.put_off = ""
         """The first host whose ring this one did not join at once. This process then helps to form no other ring."""
         self._peers_first_until_ms = 0
-        self._has_leases = False
-        """As `Hello.has_leases`."""
+        self._told = BeforeRing()
         self._newer: set[str] = set()
         """Peers for which this was logged: their newer messages are ignored."""
         self._neighbours: list[str] | None = None
@@ -206,10 +205,11 @@ class Links(Part):
         for link in self._links:
             self._say_hello(link)
 
-    def tell_of_leases(self) -> None:
-        """Greet again when a host that has never had a ring has its first lease."""
-        if not self._has_leases and len(self.leases) and not self.history.rejoining:
-            self._has_leases = True
+    def tell(self, waits_for: str, named: tuple[str, ...]) -> None:
+        """Greet again if a host without a ring has news, such as its first lease."""
+        has_leases = self._told.has_leases or (len(self.leases) > 0 and not self.history.rejoining)
+        if (news := BeforeRing(has_leases, waits_for, named)) != self._told:
+            self._told = news
             self.greet_all()
 
     def greet(self, peer: str) -> None:
@@ -234,7 +234,7 @@ class Links(Part):
             self.settings.observes,
             self.history.boot,
             self.history.commits.nonce,
-            self._has_leases and not self.possession.cluster,
+            *(BeforeRing() if self.possession.cluster else self._told),
         )
         self.effects.emit(Send(link, hello))
 

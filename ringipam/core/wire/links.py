@@ -33,6 +33,10 @@ class Hello(Struct, frozen=True, gc=False):
     """Identifies the sender's process. Two nonces for one peer id reveal a copy of a host (safety.md S13)."""
     has_leases: Added[bool] = False
     """The sender has leases from before its first ring, such as those by routes."""
+    waits_for: Added[Reason] = ""
+    """An observer without a ring may get one from there: a PEER that has not answered, or an older ring (S5)."""
+    named: Added[PeerIds] = ()
+    """The PEERs of such an observer, once all have answered. They may be waiting themselves."""
 
 
 @message(2)
