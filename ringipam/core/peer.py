@@ -235,7 +235,7 @@ class Peer:
         if not self._has_entered:
             self._enter()
         if effects.registered:
-            for users in self.confirmations.users.values():
+            for users in self.confirmations.rules.users.values():
                 users.note_changes(effects.registered)
             effects.registered.clear()
         if effects.moved:

@@ -9,7 +9,7 @@ from ringipam.api.leases import AllLeased, AllocateAll, Leased, Reconcile, Relea
 from ringipam.api.request import Verb
 from ringipam.core.durable import Change, DropLease, DropMeta, PutLease, PutMeta
 from ringipam.core.events import Effect, Event
-from ringipam.core.leases.rivals import RIVAL
+from ringipam.core.space.rivals import RIVAL
 from ringipam.model.lease import LASTING
 
 if TYPE_CHECKING:

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from ringipam.core.leases.confirmations import Confirmations
-from ringipam.core.leases.outdated import Outdated
 from ringipam.core.members.leaving import Leaving
 from ringipam.core.members.outcomes import Outcomes
 from ringipam.core.members.pledges import Pledges
 from ringipam.core.members.scopes import Scopes
+from ringipam.core.space.confirming import Confirming
 from ringipam.core.space.holders import Holders
+from ringipam.core.space.outdated import Outdated
 from ringipam.core.space.resolutions import Resolutions
 from sim.mutants.mutant import Edit, Mutant, Shown, caught_by_tests, one_user
 
@@ -35,7 +35,7 @@ MUTANTS = (
         "late-release-ends-a-confirmed-lease",
         23,
         "The release of a lease, repeated late, ends it although its holder has asked for it again.",
-        Edit(Confirmations._objection_to, "ends and known.number > task.known", "False"),
+        Edit(Confirming._against_request, "ends and known.number > task.known", "False"),
     ),
 )
 
@@ -62,7 +62,7 @@ TESTED = (
         "S29",
         "late-detach-wins",
         "A late `machine detach` undoes a later `attach`.",
-        Edit(Confirmations._objection_to, "task.detaches", "False"),
+        Edit(Confirming._against_request, "task.detaches", "False"),
     ),
     caught_by_tests(
         "S26",

@@ -9,6 +9,7 @@ from ringipam.core.leases.register import Register
 from ringipam.core.members.leaving import Leaving
 from ringipam.core.members.pledges import Pledges
 from ringipam.core.members.rounds import Rounds
+from ringipam.core.space.confirming import Confirming
 from ringipam.core.space.donor import Donor
 from ringipam.core.space.possession import Possession
 from sim.mutants.mutant import Edit, caught_by_tests
@@ -20,12 +21,12 @@ MUTANTS = (
     _mutant(
         "answers-without-copies",
         "A user is told of a lease, or of its end, before any other host has stored that.",
-        Edit(Confirmations._needed, "max(1, able)", "0"),
+        Edit(Confirming._needed, "max(1, able)", "0"),
     ),
     _mutant(
         "confirms-for-targets",
         "A member that has agreed to the removal of a host confirms a lease of that host.",
-        Edit(Confirmations._objection, "if self.members.may_be_removed(sender):", "if False:"),
+        Edit(Confirming.against_copy, "if self.members.may_be_removed(sender):", "if False:"),
     ),
     _mutant(
         "trusts-released-targets",
@@ -36,7 +37,7 @@ MUTANTS = (
         "confirms-older-claims",
         "A member confirms a lease of an address that has another owner by now.",
         Edit(
-            Confirmations._objection,
+            Confirming.against_copy,
             "if newer or any(self.possession.ring.at(change.address) > change.claim for change in message.changes):",
             "if newer:",
         ),
@@ -49,7 +50,7 @@ MUTANTS = (
     _mutant(
         "confirms-older-changes",
         "A member confirms a lease that was given back since.",
-        Edit(Confirmations._objection, "if newer or", "if"),
+        Edit(Confirming.against_copy, "if newer or", "if"),
     ),
     _mutant(
         "promises-hide-lasting-leases",
@@ -76,7 +77,7 @@ MUTANTS = (
     _mutant(
         "newcomers-keep-copies",
         "A host that no removal would ask counts as a holder of a copy.",
-        Edit(Confirmations._collect, "list(filter(self._donor.has_witness, members))", "members"),
+        Edit(Confirming.is_copied, "filter(self._donor.has_witness, self.others())", "self.others()"),
     ),
     _mutant(
         "targets-introduce-newcomers",

@@ -8,9 +8,7 @@ from ringipam.core.leases.confirmations import Confirmations
 from ringipam.core.leases.explaining import Explaining
 from ringipam.core.leases.finder import Finder
 from ringipam.core.leases.lasting import Lasting
-from ringipam.core.leases.recovery import Recovery
 from ringipam.core.leases.repeated import asked_again, merged, relabelled
-from ringipam.core.leases.rivals import Rivals
 from ringipam.core.members.leaving import Leaving
 from ringipam.core.members.links import Links
 from ringipam.core.members.members import Members
@@ -20,6 +18,7 @@ from ringipam.core.members.scopes import Scopes
 from ringipam.core.members.spreading import Spreading
 from ringipam.core.settings import Settings
 from ringipam.core.space.beginning import Beginning
+from ringipam.core.space.confirming import Confirming
 from ringipam.core.space.disputes import Disputes
 from ringipam.core.space.donor import Donor
 from ringipam.core.space.gateways import Gateways
@@ -30,6 +29,7 @@ from ringipam.core.space.possession import Possession
 from ringipam.core.space.ranges import Ranges
 from ringipam.core.space.resolutions import Resolutions
 from ringipam.core.space.restoring import Restoring
+from ringipam.core.space.rivals import Rivals
 from ringipam.core.space.routed import competing
 from ringipam.core.space.strangers import Strangers
 from ringipam.core.space.use import Use
@@ -151,7 +151,7 @@ TESTED = (
         "S27",
         "older-replica-replaces-the-disk",
         "A host with an old disk drops its leases that an even older replica lacks.",
-        Edit(Recovery._take_first, "peer != self.me or replica.commit > self.history.commits.at_start", "True"),
+        Edit(Restoring.replaces_disk, "peer != self.me or replica.commit > self.history.commits.at_start", "True"),
     ),
     caught_by_tests(
         "S36",
@@ -216,7 +216,7 @@ TESTED = (
         "second-change-of-mode-does-not-wait",
         "A mode that changes again while it is being confirmed holds without a word of the hosts that are cut off.",
         Edit(Lasting.confirm, "if first != users.labels(changed) and", "if False and"),
-        Edit(Confirmations._objection_to, "if not have_stopped and self.users_of", "if False and self.users_of"),
+        Edit(Confirming._against_request, "if not have_stopped and self.users_of", "if False and self.users_of"),
     ),
     caught_by_tests(
         "V6",
@@ -324,13 +324,13 @@ TESTED = (
         "S30",
         "owner-trusts-the-newcomer",
         "The owner ends a lease that is still offered, as the host that asks knows no DHCP server.",
-        Edit(Confirmations._objection_to, "if ends and not have_stopped", "if False"),
+        Edit(Confirming._against_request, "if ends and not have_stopped", "if False"),
     ),
     caught_by_tests(
         "S30",
         "late-second-step",
         "The owner carries out a second step although the lease was changed after the first one.",
-        Edit(Confirmations._objection_to, "self._stopped.get(known.address) == known.number", "not known.lease.mac"),
+        Edit(Confirming._against_request, "self._stopped.get(known.address) == known.number", "not known.lease.mac"),
     ),
     caught_by_tests(
         "S39",

@@ -25,7 +25,7 @@ MUTANTS = (
     _mutant(
         "restores-from-anywhere",
         "A host takes over the leases of a host with its name on another machine.",
-        Edit(Recovery._is_of_this_boot, " and replica.machine == self.settings.boot_id", ""),
+        Edit(Restoring.is_of_this_boot, " and replica.machine == self.settings.boot_id", ""),
     ),
     _mutant(
         "late-replicas-are-not-fetched",
@@ -35,7 +35,7 @@ MUTANTS = (
     _mutant(
         "older-replica-comes-late",
         "A late replica adds its leases although a newer one was fetched before.",
-        Edit(Recovery._found_late, " or max(replica.commit, reached) <= commit", ""),
+        Edit(Restoring.counts_late, " and max(replica.commit, reached) > commit", ""),
     ),
     _mutant(
         "removed-before-the-last-replica",

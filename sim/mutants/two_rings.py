@@ -6,6 +6,7 @@ from ringipam.core.leases.brought import Brought
 from ringipam.core.members.history import History
 from ringipam.core.members.links import Links
 from ringipam.core.members.rejoin import Rejoins
+from ringipam.core.space.beginning import Beginning
 from ringipam.core.space.disputes import Disputes
 from sim.mutants.mutant import Edit, caught_by_tests
 
@@ -20,7 +21,7 @@ MUTANTS = (
         "S36",
         "refused-user-is-not-reported",
         "A host says nothing of a user from another ring whose address somebody has.",
-        Edit(Brought._is_out_of_reach, "return is_refused or ", "return "),
+        Edit(Beginning.must_insist, "return is_refused or ", "return "),
     ),
     caught_by_tests(
         "S36",
@@ -56,7 +57,7 @@ MUTANTS = (
         "S36",
         "container-passes-for-a-device",
         "A device is never leased if a container has its id and address.",
-        Edit(Brought._is_out_of_reach, "is_other or ", ""),
+        Edit(Beginning.must_insist, "is_other or ", ""),
     ),
     caught_by_tests(
         "S27",

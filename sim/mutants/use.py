@@ -2,11 +2,10 @@
 
 from __future__ import annotations
 
-from ringipam.core.leases.confirmations import Confirmations
-from ringipam.core.leases.recovery import Recovery
 from ringipam.core.leases.repeated import asked_again
 from ringipam.core.members.rejoin import Rejoins
 from ringipam.core.members.spreading import Spreading
+from ringipam.core.space.confirming import Confirming
 from ringipam.core.space.holders import Holders
 from ringipam.core.space.resolutions import Resolutions
 from ringipam.core.space.restoring import Restoring
@@ -37,9 +36,7 @@ MUTANTS = (
         "free-before-the-release-is-confirmed",
         22,
         "The address of a user is free as soon as somebody asks for its release.",
-        Edit(
-            Confirmations._collect, "if is_stored and not unready:", "if task.release or (is_stored and not unready):"
-        ),
+        Edit(Confirming.is_confirmed, "return ", "return task.release or "),
     ),
     one_user(
         "first-answer-confirms",
@@ -79,7 +76,7 @@ MUTANTS = (
         "S35",
         "A host that has lost data takes over the leases of its twin, which is running.",
         ("RecoverySparesTheLiving",),
-        (Edit(Recovery._found, " or self._may_run_elsewhere(found)", ""),),
+        (Edit(Restoring.may_be_running, " or self._may_run_elsewhere(found, linked)", ""),),
         shown=Shown(361, seconds=80),
         features=True,
     ),

@@ -60,7 +60,6 @@ REFUSE_TOO = {
     "core/leases/servers.py": (1, "is about MAC addresses"),
     "features/machines/rules.py": (2, "is about MAC addresses and names"),
     "features/by_routes/rules.py": (1, "names the holder that the one place has found"),
-    "features/by_routes/holdings.py": (2, "repeats that a lease has lost by the rules of routed.py"),
     "runtimes/docker/driver.py": (2, "rewords refusals"),
     "runtimes/watch/watcher.py": (1, "reads the namespaces of one holder, which the core does not know"),
 }

@@ -14,9 +14,11 @@ import pytest
 from ringipam.api.cluster import Leave
 from ringipam.api.leases import Leased, Release
 from ringipam.core.leases.allocator import Allocator
+from ringipam.core.leases.confirmations import Confirmations
 from ringipam.core.leases.lasting import Lasting
 from ringipam.core.settings import name_of
 from ringipam.core.space.beginning import Beginning
+from ringipam.core.space.confirming import Confirming
 from ringipam.core.space.ending import Ending
 from ringipam.core.space.restoring import Restoring
 from ringipam.core.space.spare import SpareUse
@@ -34,12 +36,15 @@ from sim.run import Run
 pytestmark = pytest.mark.feature("virtual", "spares", "machines", "by_routes")
 
 LEASE, REPEAT, END, GROUP, SPARE = "lease", "repeated answer", "end", "group", "spare address"
+CONFIRMED = "answer or end of a lasting lease"
 RULES: list[tuple[str, type, str, Callable[..., Iterable[int]]]] = [
     (LEASE, Use, "choose", lambda found, *_: found[:1]),
     (LEASE, Use, "may_claim", lambda yes, verb: [verb.address] * yes),
     (LEASE, Beginning, "may_begin_block", lambda yes, span: [span.start] * yes),
     (LEASE, Beginning, "may_bring", lambda yes, lease: [lease.at] * yes),
+    (LEASE, Beginning, "must_insist", lambda yes, lease, _: [lease.at] * yes),
     (LEASE, Beginning, "may_claim_outside", lambda yes, address: [address] * yes),
+    (LEASE, Beginning, "must_keep_again", lambda yes, lease, *_: [lease.at] * yes),
     (LEASE, Beginning, "may_begin_by_routes", lambda yes, address: [address] * yes),
     (LEASE, Restoring, "restorable", lambda found, _: [lease.at for lease in found[0]]),
     (LEASE, GroupUse, "heir_of", lambda heir, lease: [lease.at] * bool(heir)),
@@ -47,6 +52,7 @@ RULES: list[tuple[str, type, str, Callable[..., Iterable[int]]]] = [
     (END, Ending, "without_holder", lambda leases, _: [lease.at for lease in leases]),
     (END, SpareUse, "may_end", lambda yes, lease, _: [lease.at] * yes),
     (END, GroupUse, "due_to_end", lambda addresses, _: addresses),
+    (CONFIRMED, Confirming, "is_confirmed", lambda yes, _, change: [change.address] * yes),
     (GROUP, GroupUse, "may_use", lambda yes, _, __, address: [address] * yes),
     (SPARE, SpareUse, "may_resume", lambda yes, lease: range(*lease.span) if yes else ()),
     (SPARE, SpareUse, "is_up", lambda yes, lease, *_: range(*lease.span) if yes else ()),
@@ -55,7 +61,7 @@ RULES: list[tuple[str, type, str, Callable[..., Iterable[int]]]] = [
     (GATEWAY, Use, "may_keep_gateway", lambda yes, address: [address] * yes),
 ]
 """What a rule permits, where it is, and to which addresses it has said yes, by its result and arguments."""
-VALID_MS = {LEASE: 0, REPEAT: 0, END: 0, GROUP: 20_000, SPARE: 20_000, GATEWAY: 20_000, OFFER: 10**9}
+VALID_MS = {LEASE: 0, REPEAT: 0, END: 0, CONFIRMED: 0, GROUP: 20_000, SPARE: 20_000, GATEWAY: 20_000, OFFER: 10**9}
 """A daemon acts after a commit or a pause. A DHCP server that restarts goes on with its offers."""
 
 
@@ -74,8 +80,9 @@ class OnePlaceAgrees(Checker):
         self._before(Allocator, "_store", self._repeats)
         self._before(Use, "end", lambda _, lease: self._ended.append(lease.at))
         self._before(Lasting, "end", self._ends_groups)
-        # These two decide and write in one call.
-        self._before(Beginning, "insist_on", lambda part, lease: self._note(LEASE, part, [lease.at]))
+        self._before(Use, "end_lasting", lambda use, change: self._compare(CONFIRMED, use._me, change.address))
+        self._before(Confirmations, "_finish", self._answers)
+        # This decides and writes in one call.
         self._before(Use, "end", lambda use, _: self._note(LEASE, use, [one.at for one in use._history.rivals]))
         run.world.watch(self)
 
@@ -105,6 +112,11 @@ class OnePlaceAgrees(Checker):
     def _repeats(self, part, _, found) -> None:
         if isinstance(found, Leased) and found.lease.lease in part.leases.by_number:
             self._compare(REPEAT, part.me, found.lease.at)
+
+    def _answers(self, part, task, error=None) -> None:
+        """Only the owner has a change. Other hosts pass its answer on."""
+        if error is None and task.change is not None:
+            self._compare(CONFIRMED, part.me, task.lease.at)
 
     def _ends_groups(self, _, leases, *__) -> None:
         """`LastingLeasesLast` watches the other lasting leases."""
@@ -163,6 +175,7 @@ def test_uses_begin_and_end_with_a_yes_of_the_one_place() -> None:
         ("core.leases.finder:Finder._existing", "self._rules.may_repeat(lease)", "True"),
         ("features.spares.rules:Spares._advance", "self._rules.may_end(lease, seen.configured)", "True"),
         ("features.virtual.leases:GroupLeases._check", "self._rules.due_to_end(unused)", "unused"),
+        ("core.leases.confirmations:Confirmations._collect", "self.rules.is_confirmed(task, change)", "not unready"),
     ],
 )
 def test_a_feature_that_decides_by_itself_is_noticed(function: str, question: str, own_answer: str) -> None:

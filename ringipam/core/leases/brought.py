@@ -26,7 +26,7 @@ from ringipam.core.leases.lasting import Lasting
 from ringipam.core.members.rejoin import BROUGHT, brought
 from ringipam.core.members.shared import KEPT
 from ringipam.core.part import Part
-from ringipam.core.space.beginning import Beginning
+from ringipam.core.space.beginning import Beginning, Keeper
 from ringipam.core.space.disputes import Disputes
 from ringipam.core.space.search import Searches, Waiter
 from ringipam.core.state import State
@@ -81,8 +81,7 @@ class Brought(Part):
         for lease in self._leases if self.possession.complete() else ():
             if self._has(lease):
                 self._note_kept(lease)  # a new peer has the leases of its former one, but not its `meta`
-            elif self._published(lease) == (self.me, True) and not self._is_keeper(lease):
-                # The others rely on this host, whose disk is from before it kept the lease.
+            elif self._rules.must_keep_again(lease, self._published(lease), self._kept_here):
                 self._insist_on(self._lasting.as_here(lease))
         self._queue.clear()
         if not self._may_ask():
@@ -115,16 +114,12 @@ class Brought(Part):
         if self._is_keeper(brought):
             return self._dismiss_others(brought)
         lease = self._lasting.as_here(brought)
-        known = self.register.changes.get(lease.at)
-        is_lasting = known is not None and (
-            known.lease.lease == lease.lease or (known.held and known.lease.id == lease.id)
-        )
-        keeper, is_untold = self._published(lease)
-        if is_untold and not is_lasting and self.members.reachable(keeper) and not self.members.gone(keeper):
+        keeper = self._published(lease)
+        if self._rules.stands_by(lease, keeper):
             self._stop(lease.at)
             return False
-        if is_lasting or (keeper and not is_untold and not self.members.gone(keeper)):
-            self._stop(lease.at)  # another host was faster
+        if self._rules.is_brought(lease, keeper):
+            self._stop(lease.at)
             self.use.end_reservation(lease.at)
             return not self._warn_of_other_hardware(brought)
         if self.ranges.of(lease.at) is None:
@@ -139,7 +134,7 @@ class Brought(Part):
         if self._rules.may_bring(lease):
             self._lasting.issue(lease)
             self._lasting.confirm(lease, self.effects.now + CONFIRM_MS)
-        elif self._is_out_of_reach(lease, asked):
+        elif self._must_insist(lease, asked):
             self._stop(lease.at)
             self._insist_on(lease)
             return self._dismiss_others(lease)
@@ -199,28 +194,20 @@ class Brought(Part):
         owner = self.possession.ring.at(kept.at).owner
         return owner != self.me and bool(self._disputes.untold(owner, kept.span))
 
-    def _published(self, lease: Lease) -> tuple[str, bool]:
-        """Return the peer that has said that it keeps a lease, or "", and whether the owner was untold then."""
+    def _published(self, lease: Lease) -> Keeper:
         keeper, untold, _ = self.shared.contents.get(f"{KEPT}{lease.lease}", "").partition(UNTOLD)
         if keeper in self.history.left_behind:
-            return "", False  # this host has kept it before, and has given it back to the other ring
-        return keeper, bool(untold)
+            return Keeper("", is_untold=False)  # this host has kept it before, and has given it back to the other ring
+        return Keeper(keeper, bool(untold))
 
     def _publish(self, kept: Lease, keeper: str) -> None:
         with suppress(RequestError):  # with too many documents, later hosts keep the lease, too
             self.shared.change({f"{KEPT}{kept.lease}": keeper})
 
-    def _is_out_of_reach(self, lease: Lease, asked: _Asked | None) -> bool:
-        """Whether the owner has refused, cannot be asked, or is this host.
-
-        A refusal that names the same holder does not count: the owner is bringing the lease itself. For a device that
-        holds only until such a lease would be known, as a container can have its id.
-        """
-        refusals = asked.waiter.refused.values() if asked is not None else ()
-        is_other = asked is not None and is_device(lease) and self.effects.now >= asked.since_ms + CONFIRM_MS
-        is_refused = any(is_other or denied.holder != lease.id for denied in refusals)
-        owner = self.possession.ring.at(lease.at).owner
-        return is_refused or owner == self.me or not self.members.reachable(owner)
+    def _must_insist(self, lease: Lease, asked: _Asked | None) -> bool:
+        holders = [denied.holder for denied in asked.waiter.refused.values()] if asked is not None else []
+        is_overdue = asked is not None and self.effects.now >= asked.since_ms + CONFIRM_MS
+        return self._rules.must_insist(lease, holders, is_overdue=is_overdue)
 
     def _stop(self, address: int) -> None:
         if (asked := self._asked.pop(address, None)) is not None:

@@ -8,7 +8,6 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from ringipam.api.leases import Allocate, AllocateBlock, ClaimAddress, Leased, Source
-from ringipam.core.leases.confirmations import NO_COPIES
 from ringipam.core.leases.lasting import Lasting
 from ringipam.core.leases.repeated import asked_again
 from ringipam.core.leases.servers import Servers
@@ -17,6 +16,7 @@ from ringipam.core.part import Part
 from ringipam.core.ring.intervals import difference
 from ringipam.core.settings import name_of
 from ringipam.core.space.beginning import Beginning
+from ringipam.core.space.confirming import NO_COPIES
 from ringipam.core.space.demand import Demand
 from ringipam.core.space.holders import in_use
 from ringipam.core.space.obstacles import LEAVING, Obstacles, holders_text

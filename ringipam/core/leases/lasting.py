@@ -13,13 +13,14 @@ from msgspec.structs import replace
 
 from ringipam.api.leases import ClaimAddress, LeaseList, Release
 from ringipam.core.leases.book import matches, no_such_lease
-from ringipam.core.leases.confirmations import NOT_COMPARED, Confirmations
+from ringipam.core.leases.confirmations import Confirmations
 from ringipam.core.leases.servers import FOR_OTHER_HARDWARE, Servers
 from ringipam.core.leases.silence import GONE_OR_BACK
 from ringipam.core.leases.task import IsWanted, OnResult, always
 from ringipam.core.part import Part
 from ringipam.core.settings import name_of
 from ringipam.core.space.beginning import Beginning
+from ringipam.core.space.confirming import NOT_COMPARED
 from ringipam.core.state import State
 from ringipam.core.waiting import Waiting
 from ringipam.core.wire.leases import Registration
@@ -57,7 +58,7 @@ class Lasting(Part):
 
     def obstacle(self) -> str:
         """Why no lasting lease can be given now, or ""."""
-        return self._confirmations.obstacle()
+        return self._confirmations.rules.obstacle()
 
     def is_for_device(self, claim: Lease | ClaimAddress, address: int) -> bool:
         """Whether somebody claims an address by hand that no host issues. That lasts longer than this host."""
@@ -72,7 +73,7 @@ class Lasting(Part):
         number = known.number + 1 if known else 1
         self.use.begin_lasting(Registration(lease.at, self.possession.ring.at(lease.at), number, lease, held=True))
         is_new = known is None or known.lease.lease != lease.lease  # `_repair` changes leases that others have stored
-        if is_new and self.me in self._servers.of(lease) and self._confirmations.has_members():
+        if is_new and self.me in self._servers.of(lease) and self._confirmations.rules.others():
             self.register.note_only_here(lease.at)
 
     def pass_on(self, lease: Lease, holder: str) -> None:
@@ -90,7 +91,7 @@ class Lasting(Part):
         If a machine has another MAC address than the lease, no server offers the address to anybody for a moment.
         """
         current = self.register.at(lease.at) or lease
-        mac, users = self.shared.mac_for(current), self._confirmations.users_of(lease)
+        mac, users = self.shared.mac_for(current), self._confirmations.rules.users_of(lease)
 
         def label(error: RingIpamError | None = None) -> None:
             if error is None:
@@ -165,7 +166,7 @@ class Lasting(Part):
                 raise NotFoundError(f"{one.id} was claimed on {where}: name its address, {one.address}")
         released = [lease for lease in self.register.of_all(verb.id, held=False) if matches(lease, verb)]
         if not (held or released):
-            raise NotReadyError(NOT_COMPARED) if self._confirmations.may_lack_leases() else no_such_lease(verb)
+            raise NotReadyError(NOT_COMPARED) if self._confirmations.rules.may_lack_leases() else no_such_lease(verb)
 
         def done(error: RingIpamError | None) -> None:
             self._releases.answer(request, error or (LeaseList(tuple(held)) if held else no_such_lease(verb)))
@@ -245,7 +246,7 @@ class Lasting(Part):
 
         A host that is alone answers at once, and shares it later. Its answer would look like that of an ended lease.
         """
-        if self.is_for_device(lease, lease.at) and self._rules.may_share(lease) and self._confirmations.has_members():
+        if self.is_for_device(lease, lease.at) and self._rules.may_share(lease) and self._confirmations.rules.others():
             self.use.share(lease := replace(lease, class_=DEVICE))
         return lease
 

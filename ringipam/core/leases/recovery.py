@@ -20,7 +20,6 @@ from ringipam.core.ring.ring import Ring
 from ringipam.core.settings import name_of
 from ringipam.core.space.restoring import Fetched, Restoring
 from ringipam.core.state import State
-from ringipam.core.wire.leases import ReplicaInfo
 from ringipam.core.wire.members import Health, Standing
 from ringipam.errors import RequestError
 from ringipam.model.address import ALL_ADDRESSES
@@ -134,43 +133,27 @@ class Recovery(Part):
         self._searching = False
         if self.history.fenced and found.waiting and self.effects.now < (self._hold_until_ms or 0):
             return  # after a partition they return one by one, and the first may have an old replica
-        usable: list[tuple[int, str, str]] = []
+        usable: list[str] = []
         # A host with an old disk may not know a later peer of its own yet.
         for peer in self._former_peers(dict.fromkeys([*self.members.others(), *found.replicas])):
-            replica, source = found.replicas.get(peer, (None, ""))
-            if peer in found.linked and (peer != self.me or self._may_run_elsewhere(found)):
+            replica, _ = found.replicas.get(peer, (None, ""))
+            if self._rules.may_be_running(peer, found, self._links.linked()):
                 if self.effects.now < (self._hold_until_ms or 0):
                     return  # the links of its former process may be about to end
                 continue
-            elsewhere = replica is not None and not self._is_of_this_boot(replica)
+            elsewhere = replica is not None and not self._rules.is_of_this_boot(replica)
             if elsewhere or replica is None:
                 self._seek(peer, found.not_ahead(peer))
             if elsewhere or (replica is None and peer != self.me and not found.waiting):
                 self._settled.add(peer)
                 self._timer.within()
             elif replica is not None:
-                usable.append((replica.age_ms, peer, source))
-        # The latest peer had the leases of the earlier ones, too. What these had besides only fills gaps.
-        usable = sorted(usable, key=lambda one: (one[1] == self.me, one[0]))[:1]
-        for _, peer, source in usable:
+                usable.append(peer)
+        if usable:
+            peer = self._rules.first_of(usable, found)
             self._searching = True
             self._seek(peer)  # in case the fetch fails
-            self._listings.fetch(peer, source, partial(self._fetched, peer, found))
-
-    def _is_of_this_boot(self, replica: ReplicaInfo) -> bool:
-        return bool(replica.machine) and replica.machine == self.settings.boot_id
-
-    def _may_run_elsewhere(self, found: Found) -> bool:
-        """Whether another process of this peer may be running, from a copy of its data.
-
-        Then a member has just met both, or is linked with that one and not with this. The answers of others may reach
-        only that one.
-        """
-        if self.effects.now < self.history.copy_until_ms:
-            return True
-        return any(self._links.link_to(member) is None for member in found.linked[self.me]) or any(
-            map(self.members.reachable, found.waiting)
-        )
+            self._listings.fetch(peer, found.replicas[peer][1], partial(self._fetched, peer, found))
 
     def _fetched(self, peer: str, found: Found, leases: list[Lease] | None) -> None:
         self._searching = False
@@ -178,10 +161,10 @@ class Recovery(Part):
         if leases is None:
             return
         own_replica, source = found.replicas.get(self.me, (None, ""))
-        has_rebooted = own_replica is not None and not self._is_of_this_boot(own_replica)
+        has_rebooted = own_replica is not None and not self._rules.is_of_this_boot(own_replica)
         unknown = self._rules.unknown_to(peer, leases, has_rebooted=has_rebooted)
         at_start = self.history.commits.at_start
-        has_newer = own_replica is not None and own_replica.commit > at_start and self._is_of_this_boot(own_replica)
+        has_newer = own_replica is not None and own_replica.commit > at_start and not has_rebooted
         if has_newer and peer != self.me and self.me in self.history.sought:
             self._seek(self.me, commit=at_start)  # replicas from before the old disk have leases that had ended
         if unknown and has_newer:
@@ -197,9 +180,8 @@ class Recovery(Part):
         self._searching = False
         kept = {one.lease: one for one in (self.leases if newer is None else newer) if one.lease in unknown}
         replica, _ = found.replicas[peer]
-        is_newer = peer != self.me or replica.commit > self.history.commits.at_start
         note = partial(self._note_fetched, peer, found, leases)
-        self._restore(Fetched(peer, leases, kept, replaces=is_newer and bool(self.history.fenced)), note)
+        self._restore(Fetched(peer, leases, kept, self._rules.replaces_disk(peer, replica)), note)
 
     def _note_fetched(self, peer: str, found: Found, leases: list[Lease]) -> None:
         replica, source = found.replicas[peer]
@@ -286,10 +268,8 @@ class Recovery(Part):
     def _found_late(self, peer: str, commit: int, found: Found) -> None:
         replica, source = found.replicas.get(peer, (None, ""))
         reached = found.reached(peer)
-        has_rebooted = replica is not None and not self._is_of_this_boot(replica)
-        # The documents say whether that peer has restored leases of this one.
-        matters = not has_rebooted or self.use.is_learning or self.shared.was_restored_by(peer)
-        if replica is None or max(replica.commit, reached) <= commit or not matters:
+        has_rebooted = replica is not None and not self._rules.is_of_this_boot(replica)
+        if replica is None or not self._rules.counts_late(peer, replica, reached, commit):
             self._fetched_late(peer, found.not_ahead(peer), [])
         elif peer in found.linked or self.members.reachable(peer):
             self._searching = False  # it may be running (S35)
@@ -318,9 +298,6 @@ class Recovery(Part):
             # Other labels than those of CNI, such as the state of a spare address, are current here.
             if (both := self._rules.merged(own, lease, is_newer=BOOT in own.labels)) is not own:
                 self.use.relabel(both)
-        # After a clock was set back, new numbers are only greater than those of the leases that have not ended.
-        # A partial replica can still have many that have.
-        had = (one.lease for one in leases if one.lease == sought.after or one.lease in self.leases.by_number)
-        after = sought.after if is_partial else min(sought.after, max(had, default=""))
+        after = sought.after if is_partial else self._rules.known_until(sought.after, leases)
         if missing := [lease for lease in counting if self._rules.is_missing(peer, lease, after, copied)]:
             self._restore(Fetched(peer, missing, {}, is_late=True), lambda: None)

@@ -79,6 +79,10 @@ class Task:
             return f"the release of {self.lease.address} by {self.lease.id} is not confirmed"
         return f"{self.lease.address} for {self.lease.id} is not confirmed, so it must not be used yet"
 
+    def ends(self, change: Registration) -> bool:
+        """Whether this is the release of a lease that is still held."""
+        return self.release and change.held and change.lease.lease == self.lease.lease
+
     def against_done(self, latest: Lease | None) -> NotReadyError | None:
         """Why the owner's "done" does not count, as the address has this lease now. That can be an old answer (S29)."""
         is_held = latest is not None and latest.lease == self.lease.lease

@@ -15,9 +15,9 @@ from msgspec import json
 
 from ringipam.core.durable import DropMeta, PutMeta, PutPosition, Stored
 from ringipam.core.effects import Effects
-from ringipam.core.leases.rivals import Rivals
 from ringipam.core.members.commits import ROLLED_BACK, CommitHistory
 from ringipam.core.settings import name_of
+from ringipam.core.space.rivals import Rivals
 from ringipam.core.wire.limits import COUNTER_MAX
 from ringipam.core.wire.links import Position
 from ringipam.model.lease import LASTING, Lease

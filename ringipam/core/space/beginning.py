@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+from collections.abc import Collection, Iterable
+from typing import NamedTuple
+
 from ringipam.core.leases.silence import GONE_OR_BACK
 from ringipam.core.members.history import still_asks
 from ringipam.core.part import Part
@@ -10,7 +13,15 @@ from ringipam.core.space.routed import check_not_lost
 from ringipam.core.wire.members import Standing
 from ringipam.errors import NotFoundError, NotReadyError, OutOfRangeError
 from ringipam.model.address import Range, address_text
-from ringipam.model.lease import GATEWAY, TICKET, Lease
+from ringipam.model.lease import GATEWAY, TICKET, Lease, is_device
+
+
+class Keeper(NamedTuple):
+    """The peer that has said that it keeps a lease from another ring, or "" (leases/brought.py)."""
+
+    peer: str
+    is_untold: bool
+    """The owner of the address did not know of it then."""
 
 
 class Beginning(Part):
@@ -47,12 +58,41 @@ class Beginning(Part):
 
     # ── holders from another ring (S36) ──────────────────────────────────────────────────────────
 
+    def is_brought(self, lease: Lease, keeper: Keeper) -> bool:
+        """Whether another host was faster, so that this one may forget a lease."""
+        is_kept = bool(keeper.peer) and not keeper.is_untold and not self.members.gone(keeper.peer)
+        return is_kept or self._is_lasting(lease)
+
+    def stands_by(self, lease: Lease, keeper: Keeper) -> bool:
+        """Whether another host is about to tell the owner, and could still fail."""
+        is_busy = keeper.is_untold and self.members.reachable(keeper.peer) and not self.members.gone(keeper.peer)
+        return is_busy and not self._is_lasting(lease)
+
+    def _is_lasting(self, lease: Lease) -> bool:
+        known = self.register.changes.get(lease.at)
+        return known is not None and (known.lease.lease == lease.lease or (known.held and known.lease.id == lease.id))
+
+    def must_keep_again(self, lease: Lease, keeper: Keeper, kept_here: Collection[str]) -> bool:
+        """Whether the others rely on this host, whose disk is from before it kept a lease."""
+        return keeper.peer == self.me and keeper.is_untold and lease.lease not in kept_here
+
     def may_bring(self, lease: Lease) -> bool:
         """Whether such a holder gets a lasting lease here. Its reservation ends once the address is possessed."""
         if not self.possession.possesses(*lease.span):
             return False
         self.use.end_reservation(lease.at)
         return self.use.holder(lease.at) is None
+
+    def must_insist(self, lease: Lease, holders: Iterable[str], *, is_overdue: bool) -> bool:
+        """Whether the owner has refused, cannot be asked, or is this host. Its refusals have named `holders`.
+
+        A refusal that names the same holder does not count: the owner is bringing the lease itself. For a device that
+        holds only until such a lease `is_overdue`, as a container can have its id.
+        """
+        is_other = is_device(lease) and is_overdue
+        is_refused = any(is_other or holder != lease.id for holder in holders)
+        owner = self.possession.ring.at(lease.at).owner
+        return is_refused or owner == self.me or not self.members.reachable(owner)
 
     def insist_on(self, lease: Lease) -> None:
         """Keep a lease even if somebody else has the address. Then that is a conflict."""

@@ -1,19 +1,21 @@
-"""Says which leases of a replica or an old disk still have holders (use.py, safety.md S27)."""
+"""Says which replicas count, and which leases in them or on an old disk still have holders (use.py, safety.md S27)."""
 
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from typing import NamedTuple
 
 from msgspec.structs import replace
 
 from ringipam.core.leases.book import exclude_each_other, takes_place_of
+from ringipam.core.leases.listing import Found
 from ringipam.core.leases.repeated import merged
 from ringipam.core.part import Part
 from ringipam.core.ring.ring import Ring
 from ringipam.core.settings import name_of
 from ringipam.core.state import State
+from ringipam.core.wire.leases import ReplicaInfo
 from ringipam.model.address import ALL_ADDRESSES
 from ringipam.model.lease import ACTIVE, BLOCK, STATIC, Lease, spare_pool
 
@@ -34,6 +36,50 @@ class Restoring(Part):
         super().__init__(state)
         self.old_ring = Ring(ALL_ADDRESSES)
         """The ring of an old disk. The leases of a newer replica were made after the grants in it."""
+
+    # ── replicas ───────────────────────────────────────────────────────────────────────────────────
+
+    def is_of_this_boot(self, replica: ReplicaInfo) -> bool:
+        return bool(replica.machine) and replica.machine == self.settings.boot_id
+
+    def may_be_running(self, peer: str, found: Found, linked: Collection[str]) -> bool:
+        """Whether another process may have the leases of a peer. `linked` are the neighbours of this one."""
+        return peer in found.linked and (peer != self.me or self._may_run_elsewhere(found, linked))
+
+    def _may_run_elsewhere(self, found: Found, linked: Collection[str]) -> bool:
+        """Whether another process of this peer may be running, from a copy of its data.
+
+        Then a member has just met both, or is linked with that one and not with this. The answers of others may reach
+        only that one.
+        """
+        has_other_link = any(member not in linked for member in found.linked[self.me])
+        was_met = self.effects.now < self.history.copy_until_ms
+        return was_met or has_other_link or any(map(self.members.reachable, found.waiting))
+
+    def first_of(self, peers: Iterable[str], found: Found) -> str:
+        """The latest former peer. It had the leases of the earlier ones, too. What these had besides fills gaps."""
+        return min(peers, key=lambda peer: (peer == self.me, found.replicas[peer][0].age_ms))
+
+    def replaces_disk(self, peer: str, replica: ReplicaInfo) -> bool:
+        """Whether a replica is newer than an old disk."""
+        is_newer = peer != self.me or replica.commit > self.history.commits.at_start
+        return is_newer and bool(self.history.fenced)
+
+    def counts_late(self, peer: str, replica: ReplicaInfo, reached: int, commit: int) -> bool:
+        """Whether a replica can add something to the one of `commit`. A partial one has `reached` a later commit."""
+        # The documents say whether that peer has restored leases of this one.
+        matters = self.is_of_this_boot(replica) or self.use.is_learning or self.shared.was_restored_by(peer)
+        return matters and max(replica.commit, reached) > commit
+
+    def known_until(self, after: str, leases: Iterable[Lease]) -> str:
+        """The number up to which this host knew the leases of a whole replica. A partial one still has ended ones.
+
+        After a clock was set back, new numbers are only greater than those of the leases that have not ended.
+        """
+        had = (one.lease for one in leases if one.lease == after or one.lease in self.leases.by_number)
+        return min(after, max(had, default=""))
+
+    # ── leases ─────────────────────────────────────────────────────────────────────────────────────
 
     def restorable(self, fetched: Fetched) -> tuple[list[Lease], list[Lease]]:
         """The leases of a replica and those that this host made later, none of which excludes another; and those that

@@ -159,6 +159,28 @@ def ends_if_outrun(lease: Lease, *, stayed: bool) -> bool:
     return not (lease.class_ == STATIC or stayed or lease.is_outrun)
 
 
+def must_ask_members(lease: Lease, unchecked: Collection[str]) -> bool:
+    """Whether the members are asked before a holder gets its address again.
+
+    A link may have come up only after the wait. For a claim, nothing on the disk says whether it has asked since.
+    """
+    return lease.class_ == STATIC or lease.lease in unchecked
+
+
+def check_may_end(lease: Lease, outrun: Collection[int], undecided: Collection[str]) -> None:
+    """Raise an error if a lease without routes has a holder that may still use the address."""
+    if lease.at in outrun:
+        raise InUseError(was_outrun(lease.at, lease.id))
+    if lease.lease in undecided:
+        raise NotReadyError(f"this host could not take {lease.address} again: repeat the request, or see its log")
+
+
+def check_first(lease: Lease, later: Collection[int]) -> None:
+    """Raise an error for an address that this host may not keep (`may_keep`)."""
+    if lease.at in later:
+        raise InUseError(came_later(lease.at, lease.id))
+
+
 def against_repeat(lease: Lease, own: Ticket, numbers: Collection[int]) -> NotReadyError | None:
     """Why a holder does not get its address again. Its lease may have been released, and come back from a replica."""
     if all(Ticket(own.address, number).held == own for number in numbers):

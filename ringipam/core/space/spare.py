@@ -5,7 +5,8 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable
 
 from ringipam.core.part import Part
-from ringipam.model.lease import BLOCK, STATIC, Lease, as_claimed, spare_pool
+from ringipam.core.wire.members import Standing
+from ringipam.model.lease import BLOCK, STANDBY, STATIC, Lease, as_claimed, spare_pool
 
 
 class SpareUse(Part):
@@ -46,6 +47,16 @@ class SpareUse(Part):
         """
         is_only_copied = not (was_used or self.is_up(lease, configured)) and self.use.owned_by_former_peer(lease.at)
         return is_only_copied or self.possession.in_conflict.first(*lease.span) is not None
+
+    def is_held_back(self, lease: Lease, configured: Collection[int]) -> bool:
+        """Whether no service can bind an address, as this host waits for members before it configures that."""
+        waits = self.history.unconfirmed and not self.history.fenced and self.members.me.standing is Standing.MEMBER
+        return waits and not (self.is_up(lease, configured) or self.is_doubtful(lease, configured))
+
+    def is_idle(self, lease: Lease, down: Collection[str], used: Collection[str]) -> bool:
+        """Whether an address may be given up as one too many. If it is down, its service may wait to bind it again."""
+        is_awaited = lease.lease in down and lease.lease in used and self.members.me.standing is Standing.MEMBER
+        return lease.state == STANDBY and not is_awaited
 
     def may_end(self, lease: Lease, configured: frozenset[int]) -> bool:
         """Whether the lease of a spare address or block that this host gives up may end."""

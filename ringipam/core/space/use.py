@@ -3,7 +3,7 @@
 Containers, blocks, users, machines, virtual and spare addresses all ask here. The base classes (holders.py,
 planned.py, gateways.py) have the rules that change no lease. Further ones are for blocks and repeated requests
 (beginning.py), groups (virtual.py, first_start.py), spare addresses (spare.py), addresses that are unique by routes
-(routed.py), releases (ending.py) and recoveries (restoring.py).
+(routed.py), lasting leases (confirming.py, outdated.py), releases (ending.py) and recoveries (restoring.py, rivals.py).
 On the host that possesses an address (possession.py), it is in one of these states:
 
     free ── begin ──▶ held ── end ──▶ resting ── time ──▶ free

@@ -31,16 +31,19 @@ from ringipam.core.space.routed import (
     WayBack,
     against_repeat,
     came_later,
+    check_first,
+    check_may_end,
     ends_if_outrun,
     leftovers,
     may_keep,
     may_take_back,
+    must_ask_members,
     resumption,
     was_outrun,
     was_refused,
     way_back,
 )
-from ringipam.errors import InUseError, NotFoundError, NotReadyError, RequestTimeoutError, RingIpamError
+from ringipam.errors import InUseError, NotFoundError, RequestTimeoutError, RingIpamError
 from ringipam.features.by_routes.choices import replaced_tickets
 from ringipam.features.by_routes.publisher import CHECK_S, Publisher, record_of, recorded_again
 from ringipam.features.by_routes.requests import ContestedError, LeaseChecked
@@ -51,7 +54,7 @@ from ringipam.kernel.netlink import Netlink
 from ringipam.kernel.routes import PROTOCOL, ROUTE_TABLE, RouteChanges, routes
 from ringipam.model.address import Cidr
 from ringipam.model.attachment import CALL
-from ringipam.model.lease import OUTRUN, STATIC, TICKET, Lease
+from ringipam.model.lease import OUTRUN, TICKET, Lease
 from ringipam.model.plan import SETTLE_S, TRIES_PER_REQUEST
 from ringipam.model.tickets import Record, Ticket, encoded, read_ticket
 from ringipam.server.questions import ranges
@@ -106,8 +109,7 @@ class Holdings(Publisher):
         """
         while lease.at in self._returning:
             await trio.sleep(CHECK_S / 10)
-        # A link may have come up only after the wait. For a claim, nothing on the disk says whether it has asked since.
-        if (before := self.leased.get(lease.at)) and (lease.class_ == STATIC or lease.lease in self._unchecked):
+        if (before := self.leased.get(lease.at)) and must_ask_members(lease, self._unchecked):
             try:
                 await self._ask_members(lease)
             except InUseError:  # the routes stay, as the other lease may be the one that was outrun
@@ -122,16 +124,11 @@ class Holdings(Publisher):
             self._check_alone(lease, record.ticket)
             await self._resume(lease, record)
         if lease.at not in self.leased:
-            if lease.at in self._outrun:
-                raise InUseError(was_outrun(lease.at, lease.id))
-            if lease.lease in self._undecided:  # its holder may still use the address
+            if lease.lease in self._undecided and lease.at not in self._outrun:
                 self.compare_soon()
-                raise NotReadyError(
-                    f"this host could not take {lease.address} again: repeat the request, or see its log"
-                )
+            check_may_end(lease, self._outrun, self._undecided)
             return None
-        if lease.at in self._conflicts:
-            raise InUseError(came_later(lease.at, lease.id))
+        check_first(lease, self._conflicts)
         self._check_alone(lease, self.held[encoded(lease.at)])
         self._may_end.discard(lease.at)
         return self.leased[lease.at]

@@ -15,7 +15,6 @@ from msgspec.structs import replace
 from ringipam.api.leases import Allocate
 from ringipam.core.durable import Stored
 from ringipam.core.leases.allocator import Allocator
-from ringipam.core.leases.confirmations import NOT_COMPARED
 from ringipam.core.leases.lasting import Lasting, after_all
 from ringipam.core.leases.servers import Servers
 from ringipam.core.leases.task import IsWanted, OnResult, always, caller_has_gone
@@ -23,6 +22,7 @@ from ringipam.core.leases.wording import holder_meant, holder_to_end
 from ringipam.core.part import Part, Verbs
 from ringipam.core.peer import Peer
 from ringipam.core.settings import name_of
+from ringipam.core.space.confirming import NOT_COMPARED
 from ringipam.core.state import State
 from ringipam.core.waiting import Waiting
 from ringipam.errors import InUseError, NotFoundError, NotReadyError, RequestError, RingIpamError
@@ -59,7 +59,7 @@ Named = TypeVar("Named", PutMachine, AddressMachine, AssociateMachine, RemoveMac
 
 def parts(peer: Peer, stored: Stored) -> list[Part]:
     notice = Notice(peer.state, stored)
-    dhcp = peer.confirmations.users["machine"] = Dhcp(peer.state, notice)
+    dhcp = peer.confirmations.rules.users["machine"] = Dhcp(peer.state, notice)
     return [notice, dhcp, Machines(peer.state, peer.allocator, peer.lasting)]
 
 

@@ -170,6 +170,7 @@ class Spares(Part):
         state, address = lease.state, lease.at
         is_used = bool(lease.marked) or (seen.used is not None and address in seen.used)
         is_used &= self.members.me.standing is not Standing.LEAVING  # the operator has said that nothing uses it
+        is_held_back = self._rules.is_held_back(lease, seen.configured)
         if state == RESERVED and lease.lease in self._ending:
             if self._rules.may_end(lease, seen.configured):
                 self._release(lease)
@@ -190,22 +191,13 @@ class Spares(Part):
             self._change(lease, ACTIVE)
         elif state == STANDBY and self._rules.is_doubtful(lease, seen.configured, was_used=lease.lease in self._used):
             self._ending.add(self._change(lease, RESERVED).lease)
-        elif state == ACTIVE and not is_used and seen.used is not None and not self._is_held_back(lease, seen):
+        elif state == ACTIVE and not is_used and seen.used is not None and not is_held_back:
             self._change(lease, STANDBY)
-
-    def _is_held_back(self, lease: Lease, seen: KeepSpares) -> bool:
-        """Whether no service can bind an address, as this host waits for members before it configures that."""
-        waits = self.history.unconfirmed and not self.history.fenced and self.members.me.standing is Standing.MEMBER
-        return waits and not (
-            self._rules.is_up(lease, seen.configured) or self._rules.is_doubtful(lease, seen.configured)
-        )
 
     def _end_surplus(self, name: str, leases: Iterable[Lease]) -> None:
         """Give up one of too many standby addresses after each `release_after_s`: the newest one unused for so long."""
         wanted = self._kept[name][0].standby if name in self._kept else 0
-        # Their services may be waiting to bind them again.
-        awaited = self._down & self._used if self.members.me.standing is Standing.MEMBER else set()
-        ready = [lease for lease in leases if lease.state == STANDBY and lease.lease not in awaited]
+        ready = [lease for lease in leases if self._rules.is_idle(lease, self._down, self._used)]
         unfit = [lease for lease in ready if not self._fits(lease)]
         if len(ready) - len(unfit) > wanted:
             unfit = ready

@@ -18,7 +18,7 @@ from ringipam.features.virtual.voters import FirstVoters, Voters
 
 def parts(peer: Peer, stored: Stored) -> list[Part]:
     state = peer.state
-    virtual = peer.confirmations.users["group"] = VirtualAddresses(state, is_introduced=was_introduced(stored))
+    virtual = peer.confirmations.rules.users["group"] = VirtualAddresses(state, is_introduced=was_introduced(stored))
     voters = Voters(state, stored)
     supporter = Supporter(state, voters)
     groups = Groups(state, voters, supporter, virtual)

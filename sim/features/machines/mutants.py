@@ -8,6 +8,7 @@ from ringipam.core.leases.servers import Servers
 from ringipam.core.members.outcomes import Outcomes
 from ringipam.core.members.rejoin import Rejoins
 from ringipam.core.members.shared import SharedDocuments
+from ringipam.core.space.confirming import Confirming
 from ringipam.core.space.holders import Holders
 from ringipam.core.space.possession import Possession
 from ringipam.core.space.strangers import Strangers
@@ -149,7 +150,7 @@ TESTED = (
         "another-mac-at-once",
         "An address gets another MAC address while a server may still offer it to the former one.",
         Edit(Lasting.confirm, "if mac and mac not in known and self._servers.of(lease):", "if False:"),
-        Edit(Confirmations._objection_to, "if mac and mac != known.lease.mac", "if False"),
+        Edit(Confirming._against_request, "if mac and mac != known.lease.mac", "if False"),
     ),
     caught_by_tests(
         "S30",
@@ -161,13 +162,13 @@ TESTED = (
         "S30",
         "server-begins-during-a-release",
         "An address is free while a server offers it that has begun during the release.",
-        Edit(Confirmations._collect, "if ends and change.lease.mac", "if False"),
+        Edit(Confirming.against_end, "if task.ends(change) and change.lease.mac", "if False"),
     ),
     caught_by_tests(
         "S30",
         "absent-server-is-ignored",
         "An address is taken from an interface although a server that cannot be reached may still offer it.",
-        Edit(Confirmations._collect, "if not task.withdraws:", "if True:"),
+        Edit(Confirming.unready, "if not task.withdraws:", "if True:"),
         Edit(Lasting.check_servers, "map(name_of, self._servers.unreached(lease))", "()"),
     ),
     caught_by_tests(
