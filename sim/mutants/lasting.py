@@ -102,7 +102,7 @@ MUTANTS = (
     _mutant(
         "old-answer-confirms",
         "A user is told of a lease that has ended, as the owner repeats an earlier answer.",
-        Edit(Confirmations.answered, ", task.against_done(self.register.at(task.lease.at))", ""),
+        Edit(Confirmations.answered, ", self.rules.against_done(task)", ""),
     ),
     _mutant(
         "answer-to-another-question",

@@ -15,6 +15,7 @@ from ringipam.core.members.rounds import Rounds
 from ringipam.core.members.scopes import Scopes
 from ringipam.core.members.spreading import Spreading
 from ringipam.core.peer import Peer
+from ringipam.core.space.beginning import Beginning
 from ringipam.core.space.disputes import Disputes
 from ringipam.core.space.donor import Donor
 from ringipam.core.space.holders import Holders
@@ -346,7 +347,7 @@ MUTANTS = (
         "S23",
         "the-fenced-issue",
         "A fenced member issues addresses.",
-        Edit(Finder._must_wait, "if self.history.fenced:", "if False:"),
+        Edit(Beginning.may_issue, "if self.history.fenced:", "if False:"),
     ),
     _mutant(
         "S23",

@@ -39,7 +39,7 @@ MUTANTS = (
         "S36",
         "waiting-host-keeps-no-user",
         "Nobody keeps a user whose first host has failed, as the others wait for that to confirm their data.",
-        Edit(Brought._may_ask, "self.history.hold_passes", "self.history.on_hold"),
+        Edit(Beginning.may_bring_any, "self.history.hold_passes", "self.history.on_hold"),
     ),
     caught_by_tests(
         "S36",

@@ -54,10 +54,11 @@ def test_such_decisions_are_found() -> None:
         assert record in found
 
 
-REFUSE = {f"core/space/{name}.py" for name in ("holders", "planned", "gateways", "routed", "beginning", "use")}
+REFUSE = {
+    f"core/space/{name}.py" for name in ("holders", "planned", "gateways", "routed", "beginning", "servers", "use")
+}
 REFUSE_TOO = {
     "core/leases/finder.py": (2, "names the holder that the one place has found, here or on the owner"),
-    "core/leases/servers.py": (1, "is about MAC addresses"),
     "features/machines/rules.py": (2, "is about MAC addresses and names"),
     "features/by_routes/rules.py": (1, "names the holder that the one place has found"),
     "runtimes/docker/driver.py": (2, "rewords refusals"),

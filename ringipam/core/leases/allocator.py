@@ -12,13 +12,13 @@ from ringipam.api.views import PendingReport
 from ringipam.core.leases.finder import Finder, Item, SingleRequest, Vacancy, claimed_by
 from ringipam.core.leases.lasting import Lasting, after_all
 from ringipam.core.leases.repeated import new_description
-from ringipam.core.leases.servers import Servers
 from ringipam.core.members.election import Election
 from ringipam.core.part import Part, Verbs
 from ringipam.core.settings import name_of
 from ringipam.core.space.demand import Demand
 from ringipam.core.space.obstacles import Obstacles, holders_text
 from ringipam.core.space.search import Searches, Waiter
+from ringipam.core.space.servers import Servers
 from ringipam.core.state import State
 from ringipam.core.waiting import Waiting
 from ringipam.errors import (

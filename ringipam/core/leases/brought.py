@@ -103,11 +103,8 @@ class Brought(Part):
             self._next.within(NEXT_MS)
 
     def _may_ask(self) -> bool:
-        is_known = self.shared.compared or not self.members.others()
         must_wait = self.settings.copies and self._lasting.obstacle()  # without copies, gossip alone spreads the leases
-        # A long hold does not stop this: with `--on-restart verify`, this host may be waiting for a failed keeper.
-        is_stopped = self.history.fenced or self.history.recovering or self.history.hold_passes
-        return self.possession.complete() and is_known and not is_stopped and not must_wait
+        return self._rules.may_bring_any() and not must_wait
 
     def _is_settled(self, brought: Lease) -> bool:
         """Take the next step for a lease. Returns whether there is none left."""

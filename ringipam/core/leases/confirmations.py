@@ -13,7 +13,6 @@ from functools import partial
 from msgspec.structs import replace
 
 from ringipam.core.gossip.antientropy import compare_register
-from ringipam.core.leases.servers import Servers
 from ringipam.core.leases.silence import why_owner_is_silent
 from ringipam.core.leases.task import IsWanted, OnResult, Task, always, caller_has_gone
 from ringipam.core.members.identity import hash_of
@@ -22,6 +21,7 @@ from ringipam.core.settings import name_of
 from ringipam.core.space.confirming import FENCED, Confirming
 from ringipam.core.space.donor import Donor
 from ringipam.core.space.outdated import Outdated
+from ringipam.core.space.servers import Servers
 from ringipam.core.state import State
 from ringipam.core.wire.leases import ChangeLasting, LastingAnswer, Registration, StoreLasting
 from ringipam.core.wire.members import Standing
@@ -300,7 +300,7 @@ class Confirmations(Part):
                 self._note_answer(task, sender, "" if answer.done else answer.reason)
             elif sender == self.possession.ring.at(task.lease.at).owner:
                 if answer.done:
-                    self._finish(task, task.against_done(self.register.at(task.lease.at)))
+                    self._finish(task, self.rules.against_done(task))
                 elif not task.release and (number := self.register.changes[task.lease.at].number) > task.known:
                     # The owner knew more: ask again. Attempts that are changes themselves pause after the first.
                     task.ask_ms = self.effects.now + (RETRY_MS if task.refusal and not task.detaches else 0)

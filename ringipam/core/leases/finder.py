@@ -10,7 +10,6 @@ from msgspec.structs import replace
 from ringipam.api.leases import Allocate, AllocateBlock, ClaimAddress, Leased, Source
 from ringipam.core.leases.lasting import Lasting
 from ringipam.core.leases.repeated import asked_again
-from ringipam.core.leases.servers import Servers
 from ringipam.core.leases.wording import holder_meant, may_lack_pool
 from ringipam.core.part import Part
 from ringipam.core.ring.intervals import difference
@@ -19,12 +18,12 @@ from ringipam.core.space.beginning import Beginning
 from ringipam.core.space.confirming import NO_COPIES
 from ringipam.core.space.demand import Demand
 from ringipam.core.space.holders import in_use
-from ringipam.core.space.obstacles import LEAVING, Obstacles, holders_text
+from ringipam.core.space.obstacles import Obstacles, holders_text
 from ringipam.core.space.search import Searches, Waiter
+from ringipam.core.space.servers import Servers
 from ringipam.core.state import State
-from ringipam.core.wire.members import Standing
 from ringipam.core.wire.space import Denial
-from ringipam.errors import FencedError, NoSpaceError, NotReadyError, OutOfRangeError, RequestError
+from ringipam.errors import NoSpaceError, OutOfRangeError, RequestError
 from ringipam.model.address import Cidr, Range, enclosing, parse_address, to_address
 from ringipam.model.lease import (
     ANONYMOUS,
@@ -41,7 +40,6 @@ from ringipam.model.plan import Pool, pool_named
 
 RELINK_MS = 3_000
 """How long a request waits for the link to an unreachable owner to return, before it fails for lack of space."""
-MEMBER = Standing.MEMBER
 
 SingleRequest = Allocate | AllocateBlock | ClaimAddress
 """A request for one address or block."""
@@ -251,7 +249,7 @@ class Finder(Part):
             return Leased(lease, new=False)
         if not self._rules.may_repeat(lease):
             if self.history.fenced:
-                raise self._fenced()
+                raise self._rules.fenced()
             return None
         if lease.class_ in LASTING:
             return None  # all hosts will know it in a moment
@@ -269,16 +267,7 @@ class Finder(Part):
 
     def _must_wait(self, class_: str = "") -> bool:
         """Whether this host cannot issue a new lease of a class yet. Raise an error if it never will."""
-        if self.history.fenced:
-            raise self._fenced()
-        if self.history.on_hold or not self.possession.cluster:
-            return True
-        if self.members.me.standing is not MEMBER:
-            raise NotReadyError(LEAVING)
-        return class_ in LASTING and bool(self._lasting.obstacle())
-
-    def _fenced(self) -> FencedError:
-        return FencedError(f"this host issues nothing: {self.history.fenced}")
+        return not self._rules.may_issue() or (class_ in LASTING and bool(self._lasting.obstacle()))
 
     def _find_block(self, item: Item, verb: AllocateBlock) -> Leased | Vacancy | None:
         """Find a free block here, else ask other hosts for blocks of theirs, one at a time."""

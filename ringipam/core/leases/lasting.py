@@ -14,13 +14,13 @@ from msgspec.structs import replace
 from ringipam.api.leases import ClaimAddress, LeaseList, Release
 from ringipam.core.leases.book import matches, no_such_lease
 from ringipam.core.leases.confirmations import Confirmations
-from ringipam.core.leases.servers import FOR_OTHER_HARDWARE, Servers
 from ringipam.core.leases.silence import GONE_OR_BACK
 from ringipam.core.leases.task import IsWanted, OnResult, always
 from ringipam.core.part import Part
 from ringipam.core.settings import name_of
 from ringipam.core.space.beginning import Beginning
 from ringipam.core.space.confirming import NOT_COMPARED
+from ringipam.core.space.servers import FOR_OTHER_HARDWARE, Servers
 from ringipam.core.state import State
 from ringipam.core.waiting import Waiting
 from ringipam.core.wire.leases import Registration

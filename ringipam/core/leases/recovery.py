@@ -11,7 +11,7 @@ from contextlib import suppress
 from functools import partial
 
 from ringipam.core.leases.listing import Found, Listings
-from ringipam.core.members.history import NOT_NEEDED, Sought
+from ringipam.core.members.history import Sought
 from ringipam.core.members.links import Links
 from ringipam.core.members.rejoin import Rejoins, Restored
 from ringipam.core.members.shared import FORMER
@@ -41,12 +41,8 @@ class Recovery(Part):
         self._timer = self.timers.new(self._look, INTERVAL_MS)
         self._hold_until_ms: int | None = None
         self._searching = False
-        self._earlier = frozenset({*self.members.others(), self.history.formerly})
-        """The peers that the disk knew at the start. With an old disk, later peers of this host are not among them."""
-        self._settled: set[str] = set()
-        """Former peers whose leases cannot be restored."""
         self._reported: set[str] = set()
-        self.history.is_unsought = self._is_unsought
+        self.history.is_unsought = self._rules.is_unsought
 
     def start(self) -> None:
         self.rng.continue_after(self.leases.last)
@@ -72,7 +68,7 @@ class Recovery(Part):
 
     def _is_needed(self) -> bool:
         went_back = self.history.lost_data or (self.history.fenced and self.members.me.standing is Standing.REMOVED)
-        needed = self.history.recovering or (went_back and self._former_peers(self.members.others()))
+        needed = self.history.recovering or (went_back and self._rules.former_peers(self.members.others()))
         return bool(needed and self.settings.copies and self.possession.cluster and not self._searching)
 
     def _look(self) -> None:
@@ -88,7 +84,7 @@ class Recovery(Part):
             if self.history.lost_data:
                 self._rules.old_ring = Ring.from_tokens(ALL_ADDRESSES, list(self.possession.ring.tokens()))
                 self._seek(self.me)  # an operator may rejoin before the search has ended
-        if former := self._former_peers(self.members.others()):
+        if former := self._rules.former_peers(self.members.others()):
             self._searching = True
             self._listings.find(self._found, without=former, former=former)
         elif self.possession.complete():  # so the owners of all addresses are known, and none is a former peer
@@ -117,13 +113,6 @@ class Recovery(Part):
         with suppress(RequestError):  # there are too many names
             self.shared.change(documents)
 
-    def _former_peers(self, known: Iterable[str]) -> list[str]:
-        """The peers that this host was before its disk was lost. With an old disk, that is also this peer itself."""
-        done = {*self.history.former, *self._settled, self.me, *(self._earlier if self.history.fenced else ())}
-        done.update(self.history.left_behind)  # `_ask_returned` knows which of their replicas count
-        found = [peer for peer in known if name_of(peer) == self.settings.name and peer not in done]
-        return [self.me, *found] if self.history.lost_data and self.me not in self._settled else found
-
     def _found(self, found: Found) -> None:
         """Fetch the newest replica of each former peer, unless that peer is running.
 
@@ -135,7 +124,7 @@ class Recovery(Part):
             return  # after a partition they return one by one, and the first may have an old replica
         usable: list[str] = []
         # A host with an old disk may not know a later peer of its own yet.
-        for peer in self._former_peers(dict.fromkeys([*self.members.others(), *found.replicas])):
+        for peer in self._rules.former_peers(dict.fromkeys([*self.members.others(), *found.replicas])):
             replica, _ = found.replicas.get(peer, (None, ""))
             if self._rules.may_be_running(peer, found, self._links.linked()):
                 if self.effects.now < (self._hold_until_ms or 0):
@@ -145,7 +134,7 @@ class Recovery(Part):
             if elsewhere or replica is None:
                 self._seek(peer, found.not_ahead(peer))
             if elsewhere or (replica is None and peer != self.me and not found.waiting):
-                self._settled.add(peer)
+                self._rules.settled.add(peer)
                 self._timer.within()
             elif replica is not None:
                 usable.append(peer)
@@ -191,7 +180,7 @@ class Recovery(Part):
         else:
             self._seek(peer, found.not_ahead(peer), replica.commit, leases if is_whole else ())
         # That peer may itself have been waiting for replicas of earlier ones, which any member can have.
-        for earlier in self._former_peers(self.members.others()):
+        for earlier in self._rules.former_peers(self.members.others()):
             its = [lease for lease in leases if self.possession.ring.at(lease.at).owner == earlier]
             # A member that has just started can still report it as alive.
             if earlier != peer and (its or earlier == self.me or not self.members.reachable(earlier)):
@@ -242,17 +231,9 @@ class Recovery(Part):
         heard = sorted(one for one in {*before.answered, *answered} if not self.members.gone(one))
         self.history.seek(peer, Sought(max(commit, before.commit), after, tuple(heard)))
 
-    def _is_unsought(self, peer: str) -> bool:
-        """Whether a peer may be a former one that the first search has missed. The members in reach may not know it."""
-        history = self.history
-        if name_of(peer) != self.settings.name or not self.settings.copies or self.members.gone(peer):
-            return False
-        known = self.me, history.formerly, *history.former, *history.sought, *history.accounted
-        return peer not in known and history.left_behind.get(peer) != NOT_NEEDED
-
     def _ask_returned(self) -> None:
         """Ask the members that have not answered, once they can be reached. Some may have joined during a partition."""
-        for peer in filter(self._is_unsought, self.members.others()):
+        for peer in filter(self._rules.is_unsought, self.members.others()):
             if not self.members.reachable(peer):
                 self._seek(peer)
         for peer, sought in list(self.history.sought.items()):
@@ -271,8 +252,8 @@ class Recovery(Part):
         has_rebooted = replica is not None and not self._rules.is_of_this_boot(replica)
         if replica is None or not self._rules.counts_late(peer, replica, reached, commit):
             self._fetched_late(peer, found.not_ahead(peer), [])
-        elif peer in found.linked or self.members.reachable(peer):
-            self._searching = False  # it may be running (S35)
+        elif self._rules.may_have_returned(peer, found):
+            self._searching = False
         else:  # an old disk may have written this replica, so the other members are asked again
             done = partial(self._fetched_late, peer, {source}, is_partial=bool(reached), has_rebooted=has_rebooted)
             self._listings.fetch(peer, source, done)

@@ -83,13 +83,6 @@ class Task:
         """Whether this is the release of a lease that is still held."""
         return self.release and change.held and change.lease.lease == self.lease.lease
 
-    def against_done(self, latest: Lease | None) -> NotReadyError | None:
-        """Why the owner's "done" does not count, as the address has this lease now. That can be an old answer (S29)."""
-        is_held = latest is not None and latest.lease == self.lease.lease
-        if self.release:
-            return self.changed_meanwhile() if is_held else None
-        return None if is_held else self.released_meanwhile()
-
     def changed_meanwhile(self) -> NotReadyError:
         return NotReadyError(f"{self.lease.id} was changed by another request: repeat yours")
 

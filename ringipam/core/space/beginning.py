@@ -9,9 +9,10 @@ from ringipam.core.leases.silence import GONE_OR_BACK
 from ringipam.core.members.history import still_asks
 from ringipam.core.part import Part
 from ringipam.core.space.holders import in_use
+from ringipam.core.space.obstacles import LEAVING
 from ringipam.core.space.routed import check_not_lost
 from ringipam.core.wire.members import Standing
-from ringipam.errors import NotFoundError, NotReadyError, OutOfRangeError
+from ringipam.errors import FencedError, NotFoundError, NotReadyError, OutOfRangeError
 from ringipam.model.address import Range, address_text
 from ringipam.model.lease import GATEWAY, TICKET, Lease, is_device
 
@@ -25,6 +26,19 @@ class Keeper(NamedTuple):
 
 
 class Beginning(Part):
+    def may_issue(self) -> bool:
+        """Whether this host issues new leases now. Raises an error if it never will."""
+        if self.history.fenced:
+            raise self.fenced()
+        if self.history.on_hold or not self.possession.cluster:
+            return False
+        if self.members.me.standing is not Standing.MEMBER:
+            raise NotReadyError(LEAVING)
+        return True
+
+    def fenced(self) -> FencedError:
+        return FencedError(f"this host issues nothing: {self.history.fenced}")
+
     def may_repeat(self, lease: Lease) -> bool:
         """Whether a holder is told a lease of this host again now. Raises an error if waiting does not help."""
         is_in_range = self.ranges.of(lease.at) is not None
@@ -57,6 +71,12 @@ class Beginning(Part):
         return self.possession.possesses(*lease.span) and len(self.use.held(*lease.span)) == 1
 
     # ── holders from another ring (S36) ──────────────────────────────────────────────────────────
+
+    def may_bring_any(self) -> bool:
+        """A long hold does not stop this: with `--on-restart verify`, this host may be waiting for a failed keeper."""
+        is_known = self.shared.compared or not self.members.others()
+        is_stopped = self.history.fenced or self.history.recovering or self.history.hold_passes
+        return self.possession.complete() and is_known and not is_stopped
 
     def is_brought(self, lease: Lease, keeper: Keeper) -> bool:
         """Whether another host was faster, so that this one may forget a lease."""

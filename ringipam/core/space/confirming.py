@@ -11,13 +11,13 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from ringipam.core.leases.servers import Servers
 from ringipam.core.leases.silence import GONE_OR_BACK, who_knows_of_removal
 from ringipam.core.leases.task import Task
 from ringipam.core.leases.users import Users
 from ringipam.core.part import Part
 from ringipam.core.settings import name_of
 from ringipam.core.space.donor import Donor
+from ringipam.core.space.servers import Servers
 from ringipam.core.state import State
 from ringipam.core.wire.leases import Registration, StoreLasting
 from ringipam.core.wire.members import Standing
@@ -175,3 +175,11 @@ class Confirming(Part):
         if newer or any(self.possession.ring.at(change.address) > change.claim for change in message.changes):
             return "knows a later change"
         return FENCED if self.history.fenced else ""  # last, as the owner then does without this member
+
+    def against_done(self, task: Task) -> NotReadyError | None:
+        """Why the owner's "done" does not count. It can be an old answer (S29)."""
+        latest = self.register.at(task.lease.at)
+        is_held = latest is not None and latest.lease == task.lease.lease
+        if task.release:
+            return task.changed_meanwhile() if is_held else None
+        return None if is_held else task.released_meanwhile()

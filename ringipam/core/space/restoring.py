@@ -11,6 +11,7 @@ from msgspec.structs import replace
 from ringipam.core.leases.book import exclude_each_other, takes_place_of
 from ringipam.core.leases.listing import Found
 from ringipam.core.leases.repeated import merged
+from ringipam.core.members.history import NOT_NEEDED
 from ringipam.core.part import Part
 from ringipam.core.ring.ring import Ring
 from ringipam.core.settings import name_of
@@ -36,8 +37,27 @@ class Restoring(Part):
         super().__init__(state)
         self.old_ring = Ring(ALL_ADDRESSES)
         """The ring of an old disk. The leases of a newer replica were made after the grants in it."""
+        self._earlier = frozenset({*self.members.others(), self.history.formerly})
+        """The peers that the disk knew at the start. With an old disk, later peers of this host are not among them."""
+        self.settled: set[str] = set()
+        """Former peers whose leases cannot be restored."""
 
     # ── replicas ───────────────────────────────────────────────────────────────────────────────────
+
+    def former_peers(self, known: Iterable[str]) -> list[str]:
+        """The peers that this host was before its disk was lost. With an old disk, that is also this peer itself."""
+        done = {*self.history.former, *self.settled, self.me, *(self._earlier if self.history.fenced else ())}
+        done.update(self.history.left_behind)  # the late search knows which of their replicas count
+        found = [peer for peer in known if name_of(peer) == self.settings.name and peer not in done]
+        return [self.me, *found] if self.history.lost_data and self.me not in self.settled else found
+
+    def is_unsought(self, peer: str) -> bool:
+        """Whether a peer may be a former one that the first search has missed. The members in reach may not know it."""
+        history = self.history
+        if name_of(peer) != self.settings.name or not self.settings.copies or self.members.gone(peer):
+            return False
+        known = self.me, history.formerly, *history.former, *history.sought, *history.accounted
+        return peer not in known and history.left_behind.get(peer) != NOT_NEEDED
 
     def is_of_this_boot(self, replica: ReplicaInfo) -> bool:
         return bool(replica.machine) and replica.machine == self.settings.boot_id
@@ -55,6 +75,10 @@ class Restoring(Part):
         has_other_link = any(member not in linked for member in found.linked[self.me])
         was_met = self.effects.now < self.history.copy_until_ms
         return was_met or has_other_link or any(map(self.members.reachable, found.waiting))
+
+    def may_have_returned(self, peer: str, found: Found) -> bool:
+        """As `may_be_running`, for a late replica. By then, gossip has had the time to tell of a dead peer (S35)."""
+        return peer in found.linked or self.members.reachable(peer)
 
     def first_of(self, peers: Iterable[str], found: Found) -> str:
         """The latest former peer. It had the leases of the earlier ones, too. What these had besides fills gaps."""

@@ -17,8 +17,11 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping
 
+from ringipam.core.durable import PutMeta, Stored
 from ringipam.core.part import Part
+from ringipam.core.settings import name_of
 from ringipam.core.state import State
+from ringipam.core.wire.members import Standing
 from ringipam.model.lease import ENDING, MODE, Lease, group_id
 from ringipam.model.plan import AVAILABLE, MAJORITY, Group
 
@@ -26,6 +29,17 @@ CHANGING = "changing to majority"
 """The mode of a lease until every member has confirmed that the group is not up there without the voters."""
 UNUSED_MS = 60_000
 """A group that was just created may not be known here yet, although another host has leased its addresses."""
+INTRODUCED = "introduced"
+"""The key in `meta` that says whether the members know this host. It is "" for a newcomer."""
+UNKNOWN_MS = 5_000
+"""Addresses of an earlier process end within this time. Until then, this host may have some that it does not know."""
+LEASE_MS = 20_000
+"""An address that is up inside the ranges is leased by then, unless somebody else has it."""
+
+
+def was_introduced(stored: Stored) -> bool:
+    """A ring without the key is that of an earlier release. Its host is a member, and keeps its groups."""
+    return bool(stored.meta.get(INTRODUCED, "cluster" in stored.meta))
 
 
 class GroupUse(Part):
@@ -37,6 +51,23 @@ class GroupUse(Part):
         """Returns whether the members know no holder of a group's address outside the ranges."""
         self._unused_ms: dict[int, int] = {}
         """Leased address that its group does not have any more → since when this host knows that."""
+        self._unleased_ms: dict[int, int] = {}
+        """Address that is up inside the ranges without a lease → since when."""
+        self.known_ms = self.effects.now + UNKNOWN_MS
+        """From when this host knows all addresses that are up here."""
+
+    @property
+    def may_host(self) -> bool:
+        """Whether any group may be up on this host."""
+        return not self.history.fenced and self.members.me.standing is Standing.MEMBER
+
+    @property
+    def verifies(self) -> bool:
+        """Whether this host waits for `--on-restart verify`, and has heard no host whose data is confirmed.
+
+        All hosts that it reaches may have been removed, and the group deleted.
+        """
+        return self.history.unconfirmed and self.history.trusts_from_ms is None and not self.members.heard_ms
 
     def may_use(self, name: str, group: Group, address: int) -> bool:
         if self.ranges.of(address) is None:
@@ -63,6 +94,11 @@ class GroupUse(Part):
             return True
         has_no_holder = self.has_no_holder(name, address)
         return not (self.use.must_search(address, address + 1) or self.use.stranger(address)) and has_no_holder
+
+    def is_changing(self, group: Group) -> bool:
+        """Whether some member may still take a group for one in mode `available`."""
+        leases = filter(None, (self.register.at(address) for address, *_ in group.placed))
+        return group.mode != AVAILABLE and any(one.mode in (AVAILABLE, CHANGING) for one in leases)
 
     def must_stop(self, lease: Lease) -> list[str]:
         """The members that have to confirm that the address is down there."""
@@ -109,3 +145,39 @@ class GroupUse(Part):
             return lease.mode in (AVAILABLE, CHANGING)
         # Only voters keep the former group away.
         return labels.get(MODE) == AVAILABLE and lease.mode != AVAILABLE and lease.is_passed
+
+    # ── what is up here ────────────────────────────────────────────────────────────────────────────
+
+    def report(self, configured: frozenset[int]) -> None:
+        """The daemon says which virtual addresses are configured here."""
+        self._note_introduced()
+        self.use.configured = configured
+        self.known_ms = now = self.effects.now
+        unleased = (at for at in configured if self.register.at(at) is None and self.ranges.of(at) is not None)
+        self._unleased_ms = {at: self._unleased_ms.get(at, now) for at in unleased}
+        self.use.contested = frozenset(at for at, since in self._unleased_ms.items() if now >= since + LEASE_MS)
+
+    def _note_introduced(self) -> None:
+        """A newcomer may have learned everything from a host that has left, which nobody asks for its members.
+
+        All members know the owners of addresses. So this host has to be one, or to have heard one.
+        """
+        if self.is_introduced or not self.shared.plan.group:
+            return
+        heard = {self.me, *self.history.heard, *self.members.heard_ms}
+        if any(owner in heard and not self.members.gone(owner) for owner in self.possession.ring.owners()):
+            self.is_introduced = True
+            self.effects.change(PutMeta(INTRODUCED, "1"))
+
+    def against_confirming(self, leases: Iterable[Lease]) -> str:
+        """Why the word of this host does not count, or "".
+
+        A clone would speak for its twin, too. It does not hear the members that are linked with that one.
+        """
+        if (silent := self.history.not_heard()) and any(map(self.must_stop, leases)):
+            return f"has not heard from {name_of(silent[0])} since it has started or was cut off"
+        return ""
+
+    def may_confirm(self, addresses: frozenset[int], up: frozenset[int]) -> bool:
+        """Whether these addresses are down here, or `up` as their leases allow."""
+        return self.effects.now >= self.known_ms and addresses & self.use.configured <= up

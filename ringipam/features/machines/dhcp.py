@@ -12,10 +12,10 @@ from itertools import islice
 
 from msgspec.structs import replace
 
-from ringipam.core.leases.servers import offered_mac
 from ringipam.core.leases.users import Users
 from ringipam.core.part import Verbs
 from ringipam.core.settings import name_of
+from ringipam.core.space.servers import offered_mac
 from ringipam.core.state import State
 from ringipam.core.timers import Timer
 from ringipam.core.waiting import Waiting

@@ -129,7 +129,7 @@ class Groups(Part):
     def _keep(self, request: int, verb: KeepGroups) -> None:
         """Note what is configured here, and answer what may be, and for how long."""
         self._present, self._kept_ms = verb.present, self.effects.now
-        self._virtual.report(verb.present)
+        self._virtual.rules.report(verb.present)
         barred = self._virtual.barred()
         self._unfit, self._unfit_why = tuple(sorted({*verb.unfit, *barred})), {**verb.why, **barred}
         self._note_changes()
@@ -387,23 +387,11 @@ class Groups(Part):
 
     def _can_have(self, name: str, group: Group) -> bool:
         """Whether this host can have a group now."""
-        return name not in self._unfit and group.admits(self.settings.tags) and self._may_have() and not self.verifies
-
-    @property
-    def verifies(self) -> bool:
-        """Whether this host waits for `--on-restart verify`, and has heard no host whose data is confirmed.
-
-        All hosts that it reaches may have been removed, and the group deleted.
-        """
-        return self.history.unconfirmed and self.history.trusts_from_ms is None and not self.members.heard_ms
+        is_fit = name not in self._unfit and group.admits(self.settings.tags)
+        return is_fit and self._may_have() and not self._virtual.rules.verifies
 
     def _may_have(self) -> bool:
-        return (
-            self.effects.now < self._kept_ms + KEPT_MS
-            and not self.drained(self.me)
-            and not self.history.fenced
-            and self.members.me.standing is Standing.MEMBER
-        )
+        return self.effects.now < self._kept_ms + KEPT_MS and not self.drained(self.me) and self._virtual.rules.may_host
 
     def _stays(self, name: str, group: Group) -> bool:
         """Whether this host keeps a group that it cannot have, as no other can: the check or the plan may be wrong.

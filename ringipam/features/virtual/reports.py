@@ -108,7 +108,7 @@ class GroupReports(Part):
                 reasons = "; ".join(f"{host}: {why}" for host, why in self._problems(name, group).items())
                 if reasons:
                     found.append(f"no host can have the whole group {name}: {reasons}")
-            if hosts and self._virtual.is_changing(group):
+            if hosts and self._virtual.rules.is_changing(group):
                 found.append(
                     f"the group {name} can be up twice until {hosts} has confirmed its change to mode majority"
                 )
@@ -163,7 +163,7 @@ class GroupReports(Part):
                 return refusal
         if reason := self._never_up(name, group):
             return reason
-        if not host and self._groups.verifies:
+        if not host and self._virtual.rules.verifies:
             return self.history.on_hold
         if not host:
             return "no host can have it" if not best else f"{best} is taking it over, if most voters can be reached"

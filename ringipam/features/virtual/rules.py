@@ -6,7 +6,8 @@ from ringipam.core.durable import Stored
 from ringipam.core.part import Part
 from ringipam.core.peer import Peer
 from ringipam.core.space.first_start import FirstStart
-from ringipam.features.virtual.addresses import VirtualAddresses, was_introduced
+from ringipam.core.space.virtual import was_introduced
+from ringipam.features.virtual.addresses import VirtualAddresses
 from ringipam.features.virtual.groups import Groups
 from ringipam.features.virtual.leases import GroupLeases
 from ringipam.features.virtual.modes import Modes

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from ringipam.core.leases.confirmations import Confirmations
 from ringipam.core.leases.lasting import Lasting
-from ringipam.core.leases.servers import Servers
 from ringipam.core.members.outcomes import Outcomes
 from ringipam.core.members.rejoin import Rejoins
 from ringipam.core.members.shared import SharedDocuments
 from ringipam.core.space.confirming import Confirming
 from ringipam.core.space.holders import Holders
 from ringipam.core.space.possession import Possession
+from ringipam.core.space.servers import Servers
 from ringipam.core.space.strangers import Strangers
 from ringipam.core.space.use import Use
 from ringipam.features.machines.dhcp import Dhcp

@@ -8,7 +8,6 @@ from ringipam.core.members.scopes import Scopes
 from ringipam.core.space.holders import Holders
 from ringipam.core.space.pools import Pools
 from ringipam.core.space.virtual import GroupUse
-from ringipam.features.virtual.addresses import VirtualAddresses
 from ringipam.features.virtual.groups import Groups
 from ringipam.features.virtual.support import Supporter
 from ringipam.features.virtual.voters import Voters
@@ -233,7 +232,7 @@ TESTED = (
         "S12",
         "groups-ignore-verify",
         "With --on-restart verify, a host brings groups up before anybody has confirmed its data.",
-        Edit(Groups._can_have, " and not self.verifies", ""),
+        Edit(Groups._can_have, " and not self._virtual.rules.verifies", ""),
     ),
     caught_by_tests(
         "V6",
@@ -269,7 +268,7 @@ TESTED = (
         "V6",
         "unknown-newcomer-brings-groups-up",
         "A host that no member knows has a group up, and nobody waits for it when the lease ends.",
-        Edit(VirtualAddresses._note_introduced, "owner in heard and not self.members.gone(owner)", "True"),
+        Edit(GroupUse._note_introduced, "owner in heard and not self.members.gone(owner)", "True"),
     ),
     caught_by_tests(
         "V4",
