@@ -286,6 +286,22 @@ async def test_what_another_engine_does_not_know_is_kept(tmp_path: Path) -> None
 
 
 @pytest.mark.usefixtures("no_grace")
+async def test_an_engine_whose_data_is_not_mounted_keeps_the_gateways(tmp_path: Path) -> None:
+    async with hosting(tmp_path) as host:
+        await host.look()
+        networks, host.api.networks = host.api.networks, [BUILT_IN | {"Id": "07c4"}]
+
+        await host.look()
+        await host.look()
+
+        assert await host.held() == {"gateway:10.32.5.0/24"}
+        assert host.reconciler.notices()
+        host.api.networks = networks
+        await host.look()
+        assert not host.reconciler.notices()
+
+
+@pytest.mark.usefixtures("no_grace")
 async def test_another_engine_keeps_the_gateway_of_a_network_without_containers(tmp_path: Path) -> None:
     async with hosting(tmp_path) as host:
         await host.look()
@@ -481,8 +497,8 @@ async def test_the_block_and_gateway_of_a_forgotten_network_stay_with_its_last_c
         assert not await host.held()
 
 
-@pytest.mark.parametrize("restarts", [False, True])
-async def test_the_gateway_of_a_block_stays_for_a_network_that_names_its_subnet(tmp_path: Path, restarts: bool) -> None:
+@pytest.mark.parametrize("restarts", ["", "without the API", "with it"])
+async def test_the_gateway_of_a_block_stays_for_a_network_that_names_its_subnet(tmp_path: Path, restarts: str) -> None:
     async with hosting(tmp_path) as host:
         block = await host.driver.request_pool(PoolRequest("local", "", "", None, False))
         named = await host.driver.request_pool(PoolRequest("local", str(block.subnet), "", None, False))
@@ -490,6 +506,7 @@ async def test_the_gateway_of_a_block_stays_for_a_network_that_names_its_subnet(
         host.api.networks[1]["IPAM"]["Config"] = [{"Subnet": str(block.subnet)}]
         if restarts:
             host.driver.named.clear()
+        if restarts == "with it":
             host.api.networks.append(host.api.networks[1])
             await host.look()
             host.api.networks.pop()

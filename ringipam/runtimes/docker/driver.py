@@ -221,7 +221,7 @@ class Driver:
         for lease in await self.leases.of(pool.gateway_holder):
             if lease.at == address:
                 self.released_gateways.add(key)  # after a restart it is not in `gateways` yet
-                if pool.block is None or pool.subnet in self.named:
+                if pool.block is None or pool.subnet in self.named or lease.labels.get(POOL) != str(pool):
                     self.changed.set()
                 else:
                     self.gateways.pop(key, None)
