@@ -245,6 +245,23 @@ def test_an_address_that_a_service_uses_without_a_lease_is_the_hosts_own(tmp_pat
         assert address in on_interfaces(host)
 
 
+def test_an_address_does_not_come_back_while_the_cable_is_out(tmp_path: Path) -> None:
+    """The disk may be old, and the next holder of the address could not answer."""
+    with Lab(tmp_path, 1, "192.168.77.128/29") as lab:
+        host = launch_alone(lab)
+        address = min(until("one stands by", lambda: [at["address"] for at in shown(host) if at["state"] == "standby"]))
+        host.stop()
+        run(*host.inside, "ip", "address", "flush", "to", f"{address}/32")
+        run(*entering(lab.switch), "ip", "link", "set", "group", "default", "down")
+
+        host.launch()
+
+        until("it says why", lambda: any("no carrier" in one["problem"] for one in shown(host)))
+        assert address not in on_interfaces(host)
+        run(*entering(lab.switch), "ip", "link", "set", "group", "default", "up")
+        until("it is back", lambda: address in on_interfaces(host))
+
+
 def test_a_claimed_address_stays_on_its_interface_after_a_lost_disk(tmp_path: Path) -> None:
     claimed, leftover = "192.168.77.131", "192.168.77.132"
     with Lab(tmp_path, 2, "192.168.77.128/29") as lab:
