@@ -42,7 +42,7 @@ NEXT_STEP = {
     "electing": "start the hosts that are missing; if a name or an option is wrong, correct it and restart the daemon",
     "refusing": "do what the reason says; the leases of this host are kept",
     "fenced": "see `ringipam conflicts`, then `ringipam rejoin` makes it a new peer; if this host runs from a copy of"
-    " another's data, stop the daemon and move the data directory away instead",
+    " another's data, stop the daemon instead, move the data directory away, and start with --init observer and a PEER",
 }
 
 

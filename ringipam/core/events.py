@@ -33,6 +33,8 @@ class LinkUp(Struct, frozen=True, gc=False):
     link: int
     dialled: str
     host: str
+    others: tuple[str, ...] = ()
+    """The further addresses of the name that was dialled."""
 
 
 class LinkDown(Struct, frozen=True, gc=False):

@@ -29,7 +29,8 @@ def initial_changes(config: Config, stored: Stored, random_bits: Callable[[int],
     if (owner := name_of(peer)) != config.name:
         raise StoreError(
             f"the data in {config.data_dir} belongs to {owner}, not to {config.name}: if it is a copy of {owner}'s,"
-            f" move it away and start again; if this host was called {owner} before, start with --name {owner}"
+            f" move it away, and start with --init observer and {owner} as a PEER; if this host was called {owner}"
+            f" before, start with --name {owner}"
         )
     known = stored.cidrs
     unknown = [str(one) for one in config.ranges if one not in known and str(one) != stored.meta.get(NOT_ADDED)]

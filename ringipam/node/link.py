@@ -38,11 +38,20 @@ class Link:
     never reach the core.
     """
 
-    def __init__(self, number: int, stream: trio.abc.Stream, host: str, dialled: str, deliver: Deliver) -> None:
+    def __init__(
+        self,
+        number: int,
+        stream: trio.abc.Stream,
+        host: str,
+        dialled: str,
+        deliver: Deliver,
+        others: tuple[str, ...] = (),
+    ) -> None:
         self.number = number
         self._stream = stream
         self._host = host
         self._dialled = dialled
+        self._others = others
         self._deliver = deliver
         self._queue: list[bytes] = []
         self._queue_bytes = 0  # includes data that is being sent
@@ -61,7 +70,7 @@ class Link:
         """
         self._first_frame = first_frame
         if self._dialled:
-            self._deliver(LinkUp(self.number, self._dialled, self._host))
+            self._deliver(LinkUp(self.number, self._dialled, self._host, self._others))
         self._scope.deadline = trio.current_time() + FIRST_FRAME_S
         try:
             with self._scope:

@@ -167,7 +167,8 @@ class Transport:
 
     async def _dial(self, address: str) -> None:
         try:
-            if others := await _others_called(address, {bound_to(one)[1] for one in self._listeners}):
+            called = await _called(address)
+            if others := _beside_own(called, {bound_to(one)[1] for one in self._listeners}):
                 self._deliver(DialFailed(address, "it names this host too", others))
                 return
             with _in_time():
@@ -185,28 +186,39 @@ class Transport:
         except trio.Cancelled:
             stream.socket.close()
             raise
+        others = tuple(format_endpoint(*one) for one in called[stream.socket.family] if one[0] != host)
         try:
-            await self._run_link(Link(next(self._numbers), secured, host, address, self._deliver))
+            await self._run_link(Link(next(self._numbers), secured, host, address, self._deliver, others))
         except PeerError as error:
             self._log.warning(address, f"closed the connection to {address}: {error.message}")
 
 
-async def _others_called(address: str, own_ports: set[int]) -> tuple[str, ...]:
+async def _called(address: str) -> dict[int, list[tuple[str, int]]]:
+    """Return the addresses of a name by family.
+
+    One on loopback is left out beside a single other one, as that is usually the public address of this host.
+    """
+    host, port = parse_endpoint(address)
+    with _in_time():
+        found = await trio.socket.getaddrinfo(host, port, type=socket.SOCK_STREAM)
+    called: dict[int, list[tuple[str, int]]] = {}
+    for family in socket.AF_INET, socket.AF_INET6:
+        texts = sorted({str(one[4][0]) for one in found if one[0] == family})
+        hosts = [text for text in texts if not ip_address(text).is_link_local]
+        outer = [text for text in hosts if not ip_address(text).is_loopback]
+        called[family] = [(text, port) for text in (hosts if outer[1:] else outer)]
+    return called
+
+
+def _beside_own(called: dict[int, list[tuple[str, int]]], own_ports: set[int]) -> tuple[str, ...]:
     """Return the other hosts of a name that also has an address of this one, as with round-robin DNS.
 
     A connection would reach this host itself. Only one family counts, as hosts can have an address of each.
     """
-    host, port = parse_endpoint(address)
-    if port not in own_ports:
-        return ()
-    with _in_time():
-        found = await trio.socket.getaddrinfo(host, port, type=socket.SOCK_STREAM)
-    for family in socket.AF_INET, socket.AF_INET6:
-        texts = {str(one[4][0]) for one in found if one[0] == family}
-        hosts = [text for text in texts if not (ip_address(text).is_loopback or ip_address(text).is_link_local)]
-        others = sorted(text for text in hosts if not _is_own(family, text, port))
+    for family, hosts in called.items():
+        others = [(host, port) for host, port in hosts if not (port in own_ports and _is_own(family, host, port))]
         if 0 < len(others) < len(hosts):
-            return tuple(format_endpoint(text, port) for text in others)
+            return tuple(format_endpoint(*one) for one in others)
     return ()
 
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from ringipam.core.leases.brought import Brought
+from ringipam.core.members.election import Election
 from ringipam.core.members.history import History
 from ringipam.core.members.links import Links
 from ringipam.core.members.rejoin import Rejoins
@@ -16,6 +17,12 @@ MUTANTS = (
         "ring-given-up-for-none",
         "A host gives up its ring for one that refuses it, so nobody hears of its leases.",
         Edit(Links.check_other_ring, "if offered and", "if False and"),
+    ),
+    caught_by_tests(
+        "S5",
+        "waiting-observer-agrees",
+        "A host forms a ring although its PEER waits for another one.",
+        Edit(Election._terms, "if self._ring_behind_observer():", "if False:"),
     ),
     caught_by_tests(
         "S36",

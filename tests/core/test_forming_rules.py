@@ -11,7 +11,7 @@ from test_safety_rules import B, C
 from ringipam.api.cluster import Prime
 from ringipam.api.leases import Allocate, Leased
 from ringipam.api.views import ShowStatus
-from ringipam.core.events import Persist, Received, Send
+from ringipam.core.events import LinkUp, Persist, Received, Send
 from ringipam.core.wire.claims import Claim, Segment
 from ringipam.core.wire.election import Accept, Accepted, Ballot, FirstRing, Prepare, Promise, Rejected, Terms
 from ringipam.core.wire.gossip import Rumour
@@ -276,6 +276,20 @@ def test_a_first_host_that_was_refused_for_its_range_finds_its_ring_when_that_is
 
     held = [request.answer.lease.address for request in (*before, after) if isinstance(request.answer, Leased)]
     assert len(set(held)) == 4, held
+
+
+@pytest.mark.parametrize(("name", "forms_a_ring"), [("all.example:1", False), ("me.example:1", True)])
+def test_s5_a_name_that_leads_to_this_host_stands_for_its_other_addresses(name: str, forms_a_ring: bool) -> None:
+    """Behind NAT, none of them is on an interface."""
+    solo = Solo(init=None, dial=(name,))
+    effects = solo.step(LinkUp(1, name, "192.0.2.1", ("192.0.2.2:1",)))
+    solo.step(Received(1, next(one.message for one in effects if isinstance(one, Send))))
+
+    solo.ask(Prime(10_000))
+    solo.wait(5_000)
+
+    assert bool(solo.peer.cluster) == forms_a_ring
+    assert ("192.0.2.2:1" in solo.dialled) != forms_a_ring
 
 
 def test_s5_without_any_peer_listed_a_ring_of_one_begins_at_once() -> None:

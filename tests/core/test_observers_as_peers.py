@@ -79,12 +79,20 @@ def test_a_founder_that_only_the_observer_reaches_is_not_overtaken() -> None:
 
 
 def test_an_observer_that_answers_late_is_introduced() -> None:
-    world = launched({"h1": "", "h2": "h1", "h3": "h2"}, "h3", off="h1")
+    world = launched({"h0": "h2", "h1": "h0", "h2": "h1", "h3": "h2"}, "h3", off="h1")
     assert not rings(world)
 
     world.hosts["h1"].start()
 
     assert rings(world, 30_000)
+
+
+@pytest.mark.parametrize("back", ["", "h2"])
+def test_a_founder_needs_no_link_to_the_end_of_a_chain(back: str) -> None:
+    world = launched({"h1": back, "h2": "h1", "h3": "h2"}, "h3")
+    world.cut("h1", "h3")
+
+    assert rings(world)
 
 
 def test_an_observer_leaves_its_older_ring_time_to_call() -> None:

@@ -14,14 +14,20 @@ from ringipam.node.transport import _is_own
 pytestmark = pytest.mark.root
 
 
-def test_hosts_with_that_name_as_their_peer_form_one_ring(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    names, command = tmp_path / "hosts", Host.command
-    with_names = ["unshare", "--mount", "sh", "-c", f'mount --bind {names} /etc/hosts && exec "$@"', "-"]
-    monkeypatch.setattr(Host, "command", lambda *arguments: [*with_names, *command(*arguments)])
+@pytest.mark.parametrize("own", ["", "127.0.1.1"])
+def test_hosts_with_that_name_as_their_peer_form_one_ring(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, own: str
+) -> None:
+    command = Host.command
+    with_names = ["unshare", "--mount", "sh", "-c", 'mount --bind "$0" /etc/hosts && exec "$@"']
+    monkeypatch.setattr(
+        Host, "command", lambda host, *more: [*with_names, f"{tmp_path}/{host.address}", *command(host, *more)]
+    )
     monkeypatch.setenv("RESOLV_MULTI", "on")
     with Lab(tmp_path, 3, "10.32.0.0/24") as lab:
-        names.write_text("".join(f"{host.address} ipam.test\n" for host in lab.hosts))
         for host in lab.hosts:
+            entries = own or host.address, *(other.address for other in lab.hosts if other is not host)
+            (tmp_path / host.address).write_text("".join(f"{entry} ipam.test\n" for entry in entries))
             host.launch("ipam.test")
 
         addresses = {host.cli("allocate", "web") for host in lab.hosts}

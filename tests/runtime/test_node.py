@@ -186,7 +186,7 @@ async def test_data_of_another_host_are_refused_with_the_way_out(tmp_path: Path)
     async with open_node(alone(tmp_path)):
         pass
 
-    with pytest.raises(ringipam.StoreError, match=r"belongs to host1, not to host2: .* move it away"):
+    with pytest.raises(ringipam.StoreError, match=r"belongs to host1, not to host2: .* away, .* --init observer"):
         async with open_node(alone(tmp_path, name="host2")):
             pass
 

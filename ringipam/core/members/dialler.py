@@ -7,12 +7,13 @@ from dataclasses import dataclass, field
 
 from ringipam.api.cluster import Connect
 from ringipam.core.durable import Stored
-from ringipam.core.events import Dial
+from ringipam.core.events import Dial, LinkUp
 from ringipam.core.members.wishes import Wishes
 from ringipam.core.part import Part
 from ringipam.core.settings import NEVER
 from ringipam.core.state import State
 from ringipam.core.wire.members import Member
+from ringipam.model.names import may_mean
 
 
 @dataclass(slots=True)
@@ -29,6 +30,8 @@ class _Target:
     """Failures that were logged since a peer last answered. Each is logged only once."""
     silent: bool = False
     """Whether the last connection ended without a greeting."""
+    others: tuple[str, ...] = ()
+    """As `LinkUp.others`, of the last connection."""
 
 
 class Dialler(Part):
@@ -206,7 +209,16 @@ class Dialler(Part):
             if target is not None and (name == self.connected or address not in self._wishes.forgotten):
                 self.add_target(address, configured=target.configured)
 
+    def note_addresses(self, event: LinkUp) -> None:
+        if (target := self.targets.get(event.dialled)) is not None and event.dialled not in event.others:
+            target.others = event.others
+
     def dialled_itself(self, address: str) -> None:
+        """Behind NAT, only this shows that a name has an address of this host. Its own name stands for no others."""
+        target = self.targets.get(address)
+        if target is not None and target.others and not may_mean(host_of(address), self.settings.name):
+            self._dial_instead(address, target.others)
+            return
         self.targets.pop(address, None)
         self.configured.pop(address, None)
         self.own_address = address or self.own_address

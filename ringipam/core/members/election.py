@@ -140,11 +140,17 @@ class Election(Part):
         is_early = self._checked_ms < self._older_ring_until_ms
         if self.settings.observes and (is_early or self.history.rejoining or self._links.older_ring()):
             waits_for = "an older ring"
-        before, self._named = self._named, () if waits_for else tuple(sorted({*given.values()}))
+        before = self._named
+        self._named = () if waits_for else tuple(sorted(filter(self._leads_on, {*given.values()})))
         self._links.tell(waits_for, self._named)
         if self._named != before and any(self._links.hello(peer).observer for peer in self._named):
             for proposer in self._electors():
                 self._introduce(proposer)
+
+    def _leads_on(self, peer: str) -> bool:
+        """Whether a PEER may get a ring other than from this host. Proposers need no link to the others."""
+        hello = self._links.hello(peer)
+        return not hello.observer or bool(hello.waits_for) or hello.named not in ((), (self.me,))
 
     def _introduce(self, proposer: str) -> None:
         """Introduce a proposer and the other hosts without a ring to each other, as they may only know this one."""
@@ -283,7 +289,7 @@ class Election(Part):
                 return f"there may be a ring already, as {name} waits for {hello.waits_for}: see its `ringipam status`"
             for peer in (one for one in hello.named if one not in seen):
                 if not self._linked(peer):
-                    return f"there may be a ring already, as {name} names {name_of(peer)}: `ringipam connect` that host"
+                    return f"there may be a ring already, as {name} names {name_of(peer)}, which has no link to here"
                 seen.add(peer)
                 unread.append(peer)
         return ""

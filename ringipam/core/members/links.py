@@ -160,6 +160,7 @@ class Links(Part):
     def up(self, event: LinkUp) -> None:
         self._links[event.link] = _Link(event.dialled, event.host, self.effects.now + GREETING_TIMEOUT_MS)
         self._timer.within(GREETING_TIMEOUT_MS)
+        self.dialler.note_addresses(event)
         self._say_hello(event.link)
 
     def _close_silent(self) -> None:
