@@ -48,6 +48,7 @@ MUTANTS = (
         (
             Edit(Election._terms, "if not all(self._linked(peer) for peer in listed):", "if False:"),
             Edit(Election._terms, "peer for peer in listed if", "peer for peer in listed if self._linked(peer) and"),
+            Edit(Election._ring_behind_observer, "while unread:", "while False:"),
         ),
         shown=Shown(13, seconds=12, faults=_ELECTIONS),
         standard=False,

@@ -127,7 +127,7 @@ MUTANTS = (
             Edit(Rounds._conclude, "if current.force or", "if True or"),
             Edit(Rounds._conclude, "if alive := self._alive(current):", "if alive := ():"),
         ),
-        shown=Shown(81, hosts=4, faults="switched-on-again"),
+        shown=Shown(4, hosts=4, faults="switched-on-again"),
         standard=False,
     ),
 )
