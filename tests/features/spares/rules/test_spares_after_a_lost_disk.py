@@ -435,7 +435,9 @@ def test_a_block_that_is_partly_up_outlives_a_restart_of_its_service() -> None:
     assert answer(world, "h2", seen).places == [(block.at, 4, ACTIVE, "ready")]
 
 
-def test_an_address_that_waits_for_a_member_after_a_reboot_does_not_count_as_unused() -> None:
+@pytest.mark.parametrize("verify", [False, True])
+def test_an_address_that_is_not_up_yet_after_a_reboot_does_not_count_as_unused(verify: bool) -> None:
+    """The host waits for a member, or for its network."""
     world = world_of(checked=False)
     pool = Pool("10.0.0.64/27", announce=("arp",), standby=1, test="10.0.0.1", release_after_s=1.0)
     answer(world, "h2", Apply(Plan(pool={"ready": pool})))
@@ -444,7 +446,7 @@ def test_an_address_that_waits_for_a_member_after_a_reboot_does_not_count_as_unu
         leased(world, "h2", Allocate(holder, None, 5_000, "spare", {STATE: ACTIVE}, pool="ready"))
     for host in "h2", "h4":
         world.crash(host)
-    world.hosts["h2"].settings = replace(world.hosts["h2"].settings, verify=True)
+    world.hosts["h2"].settings = replace(world.hosts["h2"].settings, verify=verify)
     world.restart("h2")
 
     for _ in range(10):
