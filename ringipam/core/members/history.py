@@ -143,6 +143,11 @@ class History:
         """Whether this peer is only on hold for the moment in which others can object."""
         return self.unconfirmed and self.trusts_from_ms is not None and not self.fenced and not self.recovering
 
+    @property
+    def verifies(self) -> bool:
+        """Whether this peer waits for all members, however long that takes."""
+        return self.unconfirmed and self.trusts_from_ms is None
+
     def on_hold_without(self, removed: Sequence[str]) -> str:
         """As `on_hold`, for a removal of these peers, which an operator has switched off: they need not confirm."""
         is_doubted = self.unconfirmed and not self.fenced
@@ -217,7 +222,7 @@ class History:
         self.heard.clear()
 
     def distrust_for(self, wait_ms: int) -> None:
-        """This host has run without this data since. Wait longer than usual for the leases of that time."""
+        """Wait longer than usual: for members that this data does not know, or the leases of a time without it."""
         if self.trusts_from_ms is not None:
             self.trusts_from_ms = self._effects.now + wait_ms
 

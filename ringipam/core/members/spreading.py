@@ -288,9 +288,15 @@ class Spreading(Part):
             doubts = bool(self.possession.cluster and (others or (self.settings.dial and self._knows_nobody)))
         else:
             doubts = bool((self.settings.copies or self.settings.always_waits) and others)
-        if doubts:
-            self.history.doubt(verify=verify)
+        # Without a PEER, it may also be alone for good. So it only waits until such members would have dialled it.
+        listens = (
+            verify and not doubts and self._knows_nobody and self.possession.cluster and self.settings.older_ring_ms
+        )
+        if doubts or listens:
+            self.history.doubt(verify=verify and doubts)
             self.members.position = None
+        if listens:
+            self.history.distrust_for(self.settings.older_ring_ms)
 
     @property
     def _knows_nobody(self) -> bool:

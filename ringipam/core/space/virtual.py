@@ -67,7 +67,7 @@ class GroupUse(Part):
 
         All hosts that it reaches may have been removed, and the group deleted.
         """
-        return self.history.unconfirmed and self.history.trusts_from_ms is None and not self.members.heard_ms
+        return self.history.verifies and not self.members.heard_ms
 
     def may_use(self, name: str, group: Group, address: int) -> bool:
         if self.ranges.of(address) is None:

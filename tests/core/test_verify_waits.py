@@ -1,0 +1,64 @@
+"""What `--on-restart verify` waits for, and what goes on meanwhile (S12, S27)."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+import pytest
+from holders import answer, leased
+from test_disks_in_turns import start_with
+from test_replicas import allocate, leases_on, world_of
+
+from ringipam.api.leases import Allocate, ClaimAddress, Leased, Release
+from sim.cluster import World
+
+
+def restart_with_verify(world: World, name: str) -> None:
+    world.hosts[name].settings = replace(world.hosts[name].settings, verify=True)
+    world.restart(name)
+
+
+@pytest.fixture
+def alone() -> World:
+    world = World(hosts=1, init="alone", dial=lambda _: (), older_ring_ms=5_000, checked=False)
+    world.run_for(6_000)
+    return world
+
+
+def test_a_first_host_from_before_the_others_joined_waits_for_their_call(alone: World) -> None:
+    early = alone.hosts["h1"].disk.read()
+    alone.add_host("h2", "observer", ["h1"]).start()
+    web = leased(answer(alone, "h2", Allocate("web", None, 20_000)))
+    alone.run_for(5_000)
+    alone.crash("h1")
+    alone.run_for(20_000)
+    alone.went_back(alone.hosts["h1"], early, "a snapshot")
+
+    restart_with_verify(alone, "h1")
+
+    assert not isinstance(answer(alone, "h1", ClaimAddress("db", web.at, 24, 10_000)), Leased)
+
+
+def test_a_host_that_is_alone_goes_on_after_that_time(alone: World) -> None:
+    alone.crash("h1")
+    restart_with_verify(alone, "h1")
+
+    assert leased(answer(alone, "h1", Allocate("web", None, 7_000)))
+
+
+def test_members_that_wait_for_a_dead_one_keep_their_replicas_current() -> None:
+    world = world_of(checked=False)
+    allocate(world, "h2", ["web"])
+    world.run_for(3_000)
+    for name in sorted(world.hosts.keys() - {"h2"}):
+        world.crash(name)
+        if name != "h4":
+            restart_with_verify(world, name)
+    world.run_for(10_000)
+    answer(world, "h2", Release("web"))
+    allocate(world, "h2", ["db"])
+
+    start_with(world, None)
+    world.run_for(20_000)
+
+    assert leases_on(world, "h2") == {"db"}
