@@ -70,7 +70,7 @@ class Snapshot:
     """Addresses of running containers that the engine does not know."""
     engine: str
     """The engine's `root`."""
-    data: str
+    none_id: str
     """The id of the network `none`. Docker makes a new one if it finds `root` empty, as when that is not mounted."""
 
 
@@ -140,14 +140,14 @@ class Engine:
         networks: list[Network] = []
         addresses: set[int] = set()
         forgotten: set[int] = set()
-        data = ""
+        none_id = ""
         try:
             for listed in await self._list("/networks"):
                 network = await self._find(f"/networks/{quote(_get(listed, 'Id', str), safe='')}")
                 if network is not None:  # otherwise it was removed meanwhile
                     networks.append(_network(network))
                     addresses |= networks[-1].addresses
-                    data = _get(network, "Id", str) if networks[-1].name == "none" else data
+                    none_id = _get(network, "Id", str) if networks[-1].name == "none" else none_id
             for container in await self._list("/containers/json"):
                 shown = _get(_get(container, "NetworkSettings", dict), "Networks", dict)
                 known = {name: set(_addresses(shown[name], "IPAddress", "GlobalIPv6Address")) for name in shown}
@@ -159,7 +159,7 @@ class Engine:
                     forgotten |= await self._real_addresses(_get(container, "Id", str)) - joined - addresses
         except RequestError as error:
             raise ApiError(error.message) from None
-        return Snapshot(networks, addresses | forgotten, forgotten, await self.root(), data)
+        return Snapshot(networks, addresses | forgotten, forgotten, await self.root(), none_id)
 
     async def _real_addresses(self, container: str) -> set[int]:
         """Return the addresses in the container's network namespace.

@@ -75,7 +75,7 @@ def test_a_founder_that_only_the_observer_reaches_is_not_overtaken() -> None:
     world.cut("h1", "h3")
 
     assert not rings(world)
-    assert "h2 names h1" in status(world, "h3")
+    assert "h2 knows h1" in status(world, "h3")
 
 
 def test_an_observer_that_answers_late_is_introduced() -> None:
@@ -87,12 +87,13 @@ def test_an_observer_that_answers_late_is_introduced() -> None:
     assert rings(world, 30_000)
 
 
-@pytest.mark.parametrize("back", ["", "h2"])
-def test_a_founder_needs_no_link_to_the_end_of_a_chain(back: str) -> None:
-    world = launched({"h1": back, "h2": "h1", "h3": "h2"}, "h3")
-    world.cut("h1", "h3")
+@pytest.mark.parametrize("cuts", [["f1 f2"], ["f1 b", "f2 a"]])
+def test_two_founders_that_are_linked_through_observers_form_no_ring_each(cuts: list[str]) -> None:
+    world = launched({"f1": "a", "a": "b", "b": "", "f2": "b"}, "f1 f2")
+    for cut in cuts:
+        world.cut(*cut.split())
 
-    assert rings(world)
+    assert len(rings(world)) < 2
 
 
 def test_an_observer_leaves_its_older_ring_time_to_call() -> None:

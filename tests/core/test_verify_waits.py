@@ -46,6 +46,14 @@ def test_a_host_that_is_alone_goes_on_after_that_time(alone: World) -> None:
     assert leased(answer(alone, "h1", Allocate("web", None, 7_000)))
 
 
+def test_a_newcomer_does_not_shorten_that_time(alone: World) -> None:
+    alone.crash("h1")
+    restart_with_verify(alone, "h1")
+    alone.add_host("h3", "observer", ["h1"]).start()
+
+    assert not isinstance(answer(alone, "h1", Allocate("web", None, 4_500)), Leased)
+
+
 def test_members_that_wait_for_a_dead_one_keep_their_replicas_current() -> None:
     world = world_of(checked=False)
     allocate(world, "h2", ["web"])

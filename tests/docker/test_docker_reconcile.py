@@ -302,6 +302,20 @@ async def test_an_engine_whose_data_is_not_mounted_keeps_the_gateways(tmp_path: 
 
 
 @pytest.mark.usefixtures("no_grace")
+async def test_an_engine_that_an_earlier_release_has_noted_is_recognised(tmp_path: Path) -> None:
+    async with hosting(tmp_path) as host:
+        await host.look()
+        file = host.reconciler._engine_file
+        noted = file.read_text()
+        file.write_text(f"{host.api.engine}\n")
+
+        await host.look()
+
+        assert not host.reconciler.notices()
+        assert file.read_text() == noted
+
+
+@pytest.mark.usefixtures("no_grace")
 async def test_another_engine_keeps_the_gateway_of_a_network_without_containers(tmp_path: Path) -> None:
     async with hosting(tmp_path) as host:
         await host.look()

@@ -364,7 +364,10 @@ class Replication(Part):
     # ── replicas of other hosts' leases ──────────────────────────────────────────────────────────
 
     def _takes_part(self, owner: str) -> bool:
-        """`verify` can wait for days, and a replica would keep leases that have ended. So its owner's word counts."""
+        """Whether this host updates a replica now.
+
+        With `verify` it can be on hold for days. So it is enough that the owner has confirmed its data.
+        """
         history = self.history
         is_vouched = history.verifies and owner in history.heard and not (history.fenced or history.recovering)
         return owner in self.members and not self.members.gone(owner) and (is_vouched or not history.on_hold)

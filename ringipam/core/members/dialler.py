@@ -214,7 +214,7 @@ class Dialler(Part):
             target.others = event.others
 
     def dialled_itself(self, address: str) -> None:
-        """Behind NAT, only this shows that a name has an address of this host. Its own name stands for no others."""
+        """Stop dialling this host. Dial the other addresses of that name instead, unless it is the host's own name."""
         target = self.targets.get(address)
         if target is not None and target.others and not may_mean(host_of(address), self.settings.name):
             self._dial_instead(address, target.others)

@@ -135,22 +135,19 @@ class Election(Part):
 
     def tell(self) -> None:
         """Keep the greeting of a host without a ring current. Proposers have to hear the PEERs of an observer, too."""
-        given = self._links.dialler.given() if self.settings.observes else {}
+        if not self.settings.observes:
+            self._links.tell("", ())
+            return
+        given = self._links.dialler.given()
         waits_for = next((address for address, peer in given.items() if not self._linked(peer)), "")
-        is_early = self._checked_ms < self._older_ring_until_ms
-        if self.settings.observes and (is_early or self.history.rejoining or self._links.older_ring()):
+        if self._checked_ms < self._older_ring_until_ms or self.history.rejoining or self._links.older_ring():
             waits_for = "an older ring"
-        before = self._named
-        self._named = () if waits_for else tuple(sorted(filter(self._leads_on, {*given.values()})))
+        sources = {*given.values(), *self._electors()[:2]}  # with two, each proposer hears of another one
+        before, self._named = self._named, () if waits_for else tuple(sorted(sources))
         self._links.tell(waits_for, self._named)
-        if self._named != before and any(self._links.hello(peer).observer for peer in self._named):
+        if any(self._links.hello(peer).observer for peer in self._named if peer not in before):
             for proposer in self._electors():
                 self._introduce(proposer)
-
-    def _leads_on(self, peer: str) -> bool:
-        """Whether a PEER may get a ring other than from this host. Proposers need no link to the others."""
-        hello = self._links.hello(peer)
-        return not hello.observer or bool(hello.waits_for) or hello.named not in ((), (self.me,))
 
     def _introduce(self, proposer: str) -> None:
         """Introduce a proposer and the other hosts without a ring to each other, as they may only know this one."""
@@ -289,7 +286,7 @@ class Election(Part):
                 return f"there may be a ring already, as {name} waits for {hello.waits_for}: see its `ringipam status`"
             for peer in (one for one in hello.named if one not in seen):
                 if not self._linked(peer):
-                    return f"there may be a ring already, as {name} names {name_of(peer)}, which has no link to here"
+                    return f"there may be a ring already, as {name} knows {name_of(peer)}, which has no link to here"
                 seen.add(peer)
                 unread.append(peer)
         return ""

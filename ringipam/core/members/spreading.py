@@ -82,6 +82,8 @@ class Spreading(Part):
         self._free_ms = self.effects.now
         self._alone_ms = self.effects.now + ALONE_MS if self.possession.cluster else None
         """When to warn that no other host was reached. None if one was, or if there was no ring at the start."""
+        self._listens_until_ms = 0
+        """Until then, members that the disk does not know may dial this host. A newcomer cannot speak for them."""
         self._last: dict[str, Position] = {}
         """The latest position that each peer reported of its own history."""
         self._parts: RingParts | None = None
@@ -289,14 +291,14 @@ class Spreading(Part):
         else:
             doubts = bool((self.settings.copies or self.settings.always_waits) and others)
         # Without a PEER, it may also be alone for good. So it only waits until such members would have dialled it.
-        listens = (
-            verify and not doubts and self._knows_nobody and self.possession.cluster and self.settings.older_ring_ms
-        )
+        is_alone = not doubts and self._knows_nobody and self.possession.cluster
+        listens = verify and is_alone and self.settings.older_ring_ms
         if doubts or listens:
             self.history.doubt(verify=verify and doubts)
             self.members.position = None
         if listens:
             self.history.distrust_for(self.settings.older_ring_ms)
+            self._listens_until_ms = self.effects.now + self.settings.older_ring_ms
 
     @property
     def _knows_nobody(self) -> bool:
@@ -304,6 +306,8 @@ class Spreading(Part):
 
     def _confirm(self) -> None:
         """Confirm this host's data if every member has said what it remembers, or if that takes too long."""
+        if self.effects.now < self._listens_until_ms:
+            return
         awaited = self.history.silent() or self.history.with_leases - self.history.heard  # they may be no members yet
         if self.history.trusts_from_ms is not None and self.effects.now >= self.history.trusts_from_ms:
             self.history.confirm("")

@@ -36,7 +36,7 @@ class Hello(Struct, frozen=True, gc=False):
     waits_for: Added[Reason] = ""
     """An observer without a ring may get one from there: a PEER that has not answered, or an older ring (S5)."""
     named: Added[PeerIds] = ()
-    """Once all its PEERs have answered: those that may form a ring, or get one from further hosts."""
+    """Once all its PEERs have answered: these, and hosts that have dialled it and may form a ring."""
 
 
 @message(2)

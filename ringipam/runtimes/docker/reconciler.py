@@ -158,7 +158,7 @@ class Reconciler:
         A second dockerd, one with another data directory, or Podman in its place knows none of the leases. All of them
         would be released while they are in use.
         """
-        engine = f"{snapshot.engine}\n{snapshot.data}".strip()
+        engine = f"{snapshot.engine}\n{snapshot.none_id}".strip()
         try:
             file = self._engine_file
             known = owner = await trio.to_thread.run_sync(
@@ -166,13 +166,13 @@ class Reconciler:
             )
             if not (held and known):
                 owner = engine if self._subnets(snapshot) else ""
-            elif known == snapshot.engine:  # earlier releases have noted only the directory
+            elif known == snapshot.engine and self._subnets(snapshot):  # earlier releases noted only the directory
                 owner = engine
             if owner != known:
                 await trio.to_thread.run_sync(replace_file, file, f"{owner}\n".encode())
         except OSError as error:
             raise ApiError(f"{self._engine_file}: {error.strerror}") from None
-        if owner in ("", engine):
+        if owner in ("", engine, snapshot.engine):
             self.other_engine_notice = ""
         elif not self.other_engine_notice:
             self.other_engine_notice = (
@@ -180,7 +180,7 @@ class Reconciler:
                 f" their addresses are not released; if the old engine is gone for good, remove {self._engine_file}"
             )
             _log.warning("%s", self.other_engine_notice)
-        return owner == engine
+        return owner in (engine, snapshot.engine)
 
     # ── releasing ────────────────────────────────────────────────────────────────────────────────
 
