@@ -11,10 +11,10 @@ import sim.cluster
 import sim.run
 from ringipam.api.cluster import Prime
 from ringipam.core.durable import Change, Conflict, DropConflict, PutConflict, PutMeta
-from ringipam.core.leases.confirmations import Confirmations
 from ringipam.core.members.commits import CommitHistory
 from ringipam.core.members.history import History
 from ringipam.core.members.pledges import Pledges
+from ringipam.core.space.confirming import Confirming
 from ringipam.core.space.disputes import Disputes
 from ringipam.core.space.donor import Donor
 from ringipam.core.space.possession import Possession
@@ -193,7 +193,7 @@ def test_a_planted_bug_is_caught_by_the_checker_meant_for_it(
 
 
 def test_an_answer_to_a_user_before_the_copies_is_noticed(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(Confirmations, "_needed", lambda *_: 0)
+    monkeypatch.setattr(Confirming, "_needed", lambda *_: 0)
 
     violation = run(Plan(0, faults="none", copies=2)).violation
 
