@@ -29,7 +29,7 @@ MUTANTS = (
     ),
     one_user(
         "user-overtakes-a-gateway",
-        9,
+        18,
         "A user claims a gateway before its host has told that it has it.",
         Edit(Use.may_claim, "self.awaits_gateway(address)", "False"),
     ),

@@ -241,7 +241,7 @@ MUTANTS = (
         "S12",
         "positions-told-before-durable",
         "A host tells others of a position in its own history before that is durable.",
-        Edit(History.save_positions, "self._effects.change(published)", "pass"),
+        Edit(History.publish_position, "self._effects.change(published)", "pass"),
     ),
     _mutant(
         "S12",

@@ -193,6 +193,23 @@ def test_s12_points_so_old_that_their_hash_is_no_longer_kept_raise_no_alarm() ->
     assert not fenced(solo)
 
 
+@pytest.mark.parametrize("went_back", [False, True])
+def test_s12_a_host_without_links_keeps_the_points_that_others_remember(went_back: bool) -> None:
+    """A running machine that is put back without its network goes on with the same process and numbers."""
+    solo = owner_of_all()
+    held = told_position(solo)
+    solo.unlink(B)
+    solo.wait(5_000)
+    for _ in range(PUBLISHED_MAX + 5):
+        commits(solo, 1)
+        solo.wait(1_000)
+
+    solo.link(B)
+    solo.receive(B, Recall(held._replace(head=held.head + went_back)))
+
+    assert bool(fenced(solo)) == went_back
+
+
 def test_s12_what_is_told_of_ones_own_history_is_durable_before() -> None:
     """Otherwise a normal crash would look like a disk that was rolled back."""
     solo = owner_of_all()

@@ -52,6 +52,11 @@ class CommitHistory:
     def position(self) -> Position:
         return Position(self.nonce, self.number, self.head)
 
+    @property
+    def is_full(self) -> bool:
+        """Whether each new position makes this peer forget an old one."""
+        return len(self._published) >= PUBLISHED_MAX
+
     def publish(self) -> PutPublished | None:
         """The change that must be stored before anybody is told `position`; None if it is stored already."""
         if self.number in self._published:
@@ -70,7 +75,7 @@ class CommitHistory:
             return ROLLED_BACK
         known = self._published.get(position.number)
         if known is None:
-            forgotten = len(self._published) >= PUBLISHED_MAX and position.number < min(self._published)
+            forgotten = self.is_full and position.number < min(self._published)
             return "" if forgotten else "this host's data does not know a commit that others have heard of"
         return "" if known == position.head else "this host's history is not the one that others have heard of"
 

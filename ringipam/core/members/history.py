@@ -326,11 +326,14 @@ class History:
             self.positions[peer] = position
             self._unsaved[peer] = None
 
-    def save_positions(self) -> bool:
-        """Store the noted positions, and this peer's own. Returns whether its own is a new one."""
+    def save_positions(self) -> None:
+        """Store the noted positions."""
         for peer in self._unsaved:
             self._effects.change(PutPosition(peer, self.positions[peer]))
         self._unsaved.clear()
+
+    def publish_position(self) -> bool:
+        """Store this peer's own position. Returns whether it is a new one."""
         published = self.commits.publish()
         if published is None:
             return False

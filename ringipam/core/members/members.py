@@ -205,11 +205,14 @@ class Members(Membership):
                 else "it was leaving the ring, which it does not remember: its disk was rolled back"
             )
 
-    def save_positions(self) -> None:
+    def save_positions(self, *, is_linked: bool = True) -> None:
         """Store the known history positions, and publish this peer's own."""
+        self._history.save_positions()
+        if not is_linked and self._history.commits.is_full:
+            return  # nobody would hear it, and this peer must still be able to check what the others remember (S12)
         # No position is published until this peer's data is confirmed: others would store it over the older one, of
         # which they must remind this peer.
-        saved = self._history.save_positions()
+        saved = self._history.publish_position()
         if not self._history.unconfirmed and (saved or self.position is None):
             self.position = self._history.commits.position
 
