@@ -22,6 +22,7 @@ from ringipam.model.lease import (
     BLOCK,
     DESCRIPTION,
     DESCRIPTION_LENGTH_MAX,
+    EXPOSED,
     GATEWAY,
     ROLE,
     SHARED_GATEWAY,
@@ -316,6 +317,7 @@ class _Decision:
 
     def _is_device(self, entry: Entry) -> bool:
         may_last = entry.class_ == STATIC and not entry.is_local and self._cluster.obstacles["keeps_copies"]
+        may_last = may_last and entry.id != EXPOSED  # each host has its own
         return may_last and any(not self._pools[one][1].managed for one in self._in_pools.of(entry.address)[:1])
 
     def _check_repeated(self, first: Entry, entry: Entry) -> None:

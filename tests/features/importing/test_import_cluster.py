@@ -314,6 +314,7 @@ def test_a_listed_lease_is_not_there_already_if_another_host_has_its_id(
 
 def test_a_listed_claim_is_left_to_its_host_as_it_would_end_with_another(tmp_path: Path) -> None:
     rows = "web,10.34.0.1,24,static,h2,", "printer,10.35.0.1,24,static,h2,", "db,10.34.0.2,24,static,replaced,"
+    rows += ("weave:expose,10.35.0.2,24,static,h2,",)
     (tmp_path / "file").write_text("\n".join(("id,address,prefix_len,class,host,labels", *rows)))
     daemon, choices = MagicMock(name="the daemon of h1"), Choices(MagicMock())
     ranges = [{"range": "10.32.0.0/12"}]
@@ -324,7 +325,8 @@ def test_a_listed_claim_is_left_to_its_host_as_it_would_end_with_another(tmp_pat
 
     changes = decide(read(str(tmp_path / "file"), None, choices), look_at(daemon, []), choices)
 
-    assert [one.text for one in changes.problems] == ["10.34.0.1 is in use on h2: import the file there"]
+    left = [f"{address} is in use on h2: import the file there" for address in ("10.34.0.1", "10.35.0.2")]
+    assert [one.text for one in changes.problems] == left
     assert [(one.kind, one.claim.id) for one in changes.steps] == [("static", "db"), ("device", "printer")]
     assert "static addresses end when h1 is removed" in changes.notes[-1].text
 
