@@ -48,10 +48,12 @@ class SpareUse(Part):
         is_only_copied = not (was_used or self.is_up(lease, configured)) and self.use.owned_by_former_peer(lease.at)
         return is_only_copied or self.possession.in_conflict.first(*lease.span) is not None
 
-    def is_held_back(self, lease: Lease, configured: Collection[int], *, is_wanted: bool) -> bool:
+    def is_held_back(self, lease: Lease, configured: Collection[int], down: Collection[str]) -> bool:
         """Whether no service can bind an address yet. This host waits for members, or tries to configure it."""
-        waits = self.history.unconfirmed and not self.history.fenced and self.members.me.standing is Standing.MEMBER
-        return (waits or is_wanted) and not (self.is_up(lease, configured) or self.is_doubtful(lease, configured))
+        tries = lease.lease not in down and spare_pool(lease.id) in self.pools.all
+        stays = not self.history.fenced and self.members.me.standing is Standing.MEMBER
+        is_awaited = stays and (tries or self.history.unconfirmed)
+        return is_awaited and not (self.is_up(lease, configured) or self.is_doubtful(lease, configured))
 
     def is_idle(self, lease: Lease, down: Collection[str], used: Collection[str]) -> bool:
         """Whether an address may be given up as one too many. If it is down, its service may wait to bind it again."""

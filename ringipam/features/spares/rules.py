@@ -170,7 +170,7 @@ class Spares(Part):
         state, address = lease.state, lease.at
         is_used = bool(lease.marked) or (seen.used is not None and address in seen.used)
         is_used &= self.members.me.standing is not Standing.LEAVING  # the operator has said that nothing uses it
-        is_held_back = self._rules.is_held_back(lease, seen.configured, is_wanted=self._fits(lease))
+        is_held_back = self._rules.is_held_back(lease, seen.configured, self._down)
         if state == RESERVED and lease.lease in self._ending:
             if self._rules.may_end(lease, seen.configured):
                 self._release(lease)

@@ -7,6 +7,7 @@ from typing import Any
 
 import pytest
 from holders import answer, in_doubt
+from msgspec import structs
 from test_disks_in_turns import start_with
 from test_holder_absences import lose_disk
 from test_holder_meetings import leased
@@ -101,6 +102,7 @@ def with_a_stale_replica(block: int) -> tuple[World, Lease, str, str, str]:
 def give_up(world: World, spare: Lease) -> None:
     answer(world, "h2", UseSpare(spare.at, False))
     answer(world, "h2", Apply(Plan(pool={"ready": Pool("10.0.0.64/27", announce=("arp",), release_after_s=1.0)})))
+    answer(world, "h2", KeepSpares(frozenset(range(*spare.span)), used=frozenset()))
     for _ in range(6):
         answer(world, "h2", KeepSpares(frozenset(), used=frozenset()))
         world.run_for(2_000)
@@ -435,8 +437,8 @@ def test_a_block_that_is_partly_up_outlives_a_restart_of_its_service() -> None:
     assert answer(world, "h2", seen).places == [(block.at, 4, ACTIVE, "ready")]
 
 
-@pytest.mark.parametrize("verify", [False, True])
-def test_an_address_that_is_not_up_yet_after_a_reboot_does_not_count_as_unused(verify: bool) -> None:
+@pytest.mark.parametrize(("verify", "standby"), [(False, 0), (False, 1), (True, 1)])
+def test_an_address_that_is_not_up_yet_after_a_reboot_does_not_count_as_unused(verify: bool, standby: int) -> None:
     """The host waits for a member, or for its network."""
     world = world_of(checked=False)
     pool = Pool("10.0.0.64/27", announce=("arp",), standby=1, test="10.0.0.1", release_after_s=1.0)
@@ -444,6 +446,7 @@ def test_an_address_that_is_not_up_yet_after_a_reboot_does_not_count_as_unused(v
     holders = {spare_id("ready", number) for number in (1, 2)}
     for holder in sorted(holders):
         leased(world, "h2", Allocate(holder, None, 5_000, "spare", {STATE: ACTIVE}, pool="ready"))
+    answer(world, "h2", Apply(Plan(pool={"ready": structs.replace(pool, standby=standby)})))
     for host in "h2", "h4":
         world.crash(host)
     world.hosts["h2"].settings = replace(world.hosts["h2"].settings, verify=verify)
