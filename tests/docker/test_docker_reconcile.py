@@ -306,13 +306,13 @@ async def test_an_engine_that_an_earlier_release_has_noted_is_recognised(tmp_pat
     async with hosting(tmp_path) as host:
         await host.look()
         file = host.reconciler._engine_file
-        noted = file.read_text()
-        file.write_text(f"{host.api.engine}\n")
+        assert file.read_text() == f"{host.api.engine}\n", "that release can be put back"
+        file.with_suffix(".id").unlink()
 
         await host.look()
 
         assert not host.reconciler.notices()
-        assert file.read_text() == noted
+        assert file.with_suffix(".id").read_text().strip() == BUILT_IN["Id"]
 
 
 @pytest.mark.usefixtures("no_grace")

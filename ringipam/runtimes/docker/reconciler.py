@@ -160,16 +160,13 @@ class Reconciler:
         """
         engine = f"{snapshot.engine}\n{snapshot.none_id}".strip()
         try:
-            file = self._engine_file
-            known = owner = await trio.to_thread.run_sync(
-                lambda: file.read_text(errors="replace").strip() if file.exists() else ""
-            )
+            known = owner = await trio.to_thread.run_sync(_read_engine, self._engine_file)
             if not (held and known):
                 owner = engine if self._subnets(snapshot) else ""
             elif known == snapshot.engine and self._subnets(snapshot):  # earlier releases noted only the directory
                 owner = engine
             if owner != known:
-                await trio.to_thread.run_sync(replace_file, file, f"{owner}\n".encode())
+                await trio.to_thread.run_sync(_write_engine, self._engine_file, owner)
         except OSError as error:
             raise ApiError(f"{self._engine_file}: {error.strerror}") from None
         if owner in ("", engine, snapshot.engine):
@@ -321,3 +318,16 @@ def _pool_of(subnet: Cidr, leases: Sequence[Lease], part: Cidr | None = None) ->
     """Return the pool of a network on this host, with the lease of its block if there is one."""
     blocks = ((lease.id, lease.lease) for lease in leases if lease.role == BLOCK and lease.block == subnet)
     return DockerPool(LOCAL, subnet, part, next(blocks, None))
+
+
+def _read_engine(file: Path) -> str:
+    """Return the engine's directory and `none_id`, a line each. Earlier releases expect only the first in `file`."""
+    files = file, file.with_suffix(".id")
+    root, none_id = (one.read_text(errors="replace").strip() if one.exists() else "" for one in files)
+    return root and f"{root}\n{none_id}".strip()
+
+
+def _write_engine(file: Path, engine: str) -> None:
+    root, _, none_id = engine.partition("\n")
+    replace_file(file.with_suffix(".id"), f"{none_id}\n".encode())
+    replace_file(file, f"{root}\n".encode())
