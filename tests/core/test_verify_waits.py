@@ -9,7 +9,9 @@ from holders import answer, leased
 from test_disks_in_turns import start_with
 from test_replicas import allocate, leases_on, world_of
 
+from ringipam.api.cluster import Leave
 from ringipam.api.leases import Allocate, ClaimAddress, Leased, Release
+from ringipam.core.space.virtual import GroupUse
 from sim.cluster import World
 
 
@@ -52,6 +54,41 @@ def test_a_newcomer_does_not_shorten_that_time(alone: World) -> None:
     alone.add_host("h3", "observer", ["h1"]).start()
 
     assert not isinstance(answer(alone, "h1", Allocate("web", None, 4_500)), Leased)
+
+
+def test_a_newcomer_does_not_answer_for_a_peer(alone: World) -> None:
+    alone.crash("h1")
+    peer = alone.add_host("h2", "observer", ["h1"])
+    alone.hosts["h1"].settings = replace(alone.hosts["h1"].settings, dial=("h2:6783",))
+    restart_with_verify(alone, "h1")
+    alone.add_host("h3", "observer", ["h1"]).start()
+
+    assert not isinstance(answer(alone, "h1", Allocate("web", None, 15_000)), Leased)
+    peer.start()
+    assert leased(answer(alone, "h1", Allocate("web", None, 15_000)))
+
+
+def test_a_host_whose_only_member_has_left_waits_too(alone: World) -> None:
+    alone.add_host("h2", "observer", ["h1"]).start()
+    alone.run_for(10_000)
+    answer(alone, "h2", Leave(10_000))
+    alone.run_for(5_000)
+    alone.crash("h1")
+    restart_with_verify(alone, "h1")
+
+    assert not isinstance(answer(alone, "h1", Allocate("web", None, 4_500)), Leased)
+    assert leased(answer(alone, "h1", Allocate("web", None, 2_000)))
+
+
+def test_groups_wait_for_that_time_too(alone: World) -> None:
+    alone.crash("h1")
+    restart_with_verify(alone, "h1")
+    groups = GroupUse(alone.hosts["h1"].peer.state)
+
+    alone.run_for(4_500)
+    assert groups.verifies
+    alone.run_for(2_000)
+    assert not groups.verifies
 
 
 def test_members_that_wait_for_a_dead_one_keep_their_replicas_current() -> None:

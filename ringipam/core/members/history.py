@@ -107,6 +107,8 @@ class History:
         """Not all members have confirmed that this host's data is current."""
         self.trusts_from_ms: int | None = None
         """When this host begins to issue even if some members are silent; None with `--on-restart verify`."""
+        self.listens_until_ms = 0
+        """Until then, members that the disk does not know may dial this host. A newcomer cannot speak for them."""
         self.with_leases: set[str] = set()
         """Peers that had leases before the first ring. These can lie in the first share of this host."""
         self.in_first_wait = FIRST_WAIT in stored.meta

@@ -82,8 +82,8 @@ class Spreading(Part):
         self._free_ms = self.effects.now
         self._alone_ms = self.effects.now + ALONE_MS if self.possession.cluster else None
         """When to warn that no other host was reached. None if one was, or if there was no ring at the start."""
-        self._listens_until_ms = 0
-        """Until then, members that the disk does not know may dial this host. A newcomer cannot speak for them."""
+        self._was_alone = False
+        """Whether the disk knew no member at a start with `verify`."""
         self._last: dict[str, Position] = {}
         """The latest position that each peer reported of its own history."""
         self._parts: RingParts | None = None
@@ -115,6 +115,7 @@ class Spreading(Part):
         }
 
     def start(self) -> None:
+        self._was_alone = self.settings.verify and not self.members.others()
         self._doubt(verify=self.settings.verify)
 
     # ── time ─────────────────────────────────────────────────────────────────────────────────────
@@ -290,15 +291,14 @@ class Spreading(Part):
             doubts = bool(self.possession.cluster and (others or (self.settings.dial and self._knows_nobody)))
         else:
             doubts = bool((self.settings.copies or self.settings.always_waits) and others)
-        # Without a PEER, it may also be alone for good. So it only waits until such members would have dialled it.
-        is_alone = not doubts and self._knows_nobody and self.possession.cluster
-        listens = verify and is_alone and self.settings.older_ring_ms
+        # Any other host without members may be alone for good. It only waits until unknown ones would have dialled it.
+        listens = verify and not doubts and self.possession.cluster and self.settings.older_ring_ms
         if doubts or listens:
             self.history.doubt(verify=verify and doubts)
             self.members.position = None
         if listens:
             self.history.distrust_for(self.settings.older_ring_ms)
-            self._listens_until_ms = self.effects.now + self.settings.older_ring_ms
+            self.history.listens_until_ms = self.effects.now + self.settings.older_ring_ms
 
     @property
     def _knows_nobody(self) -> bool:
@@ -306,13 +306,18 @@ class Spreading(Part):
 
     def _confirm(self) -> None:
         """Confirm this host's data if every member has said what it remembers, or if that takes too long."""
-        if self.effects.now < self._listens_until_ms:
+        if self.effects.now < self.history.listens_until_ms or self._awaits_peer():
             return
         awaited = self.history.silent() or self.history.with_leases - self.history.heard  # they may be no members yet
         if self.history.trusts_from_ms is not None and self.effects.now >= self.history.trusts_from_ms:
             self.history.confirm("")
         elif not awaited and (self.history.heard or not self._knows_nobody) and not self._may_lack_leases():
             self.history.confirm("every other host")
+
+    def _awaits_peer(self) -> bool:
+        """Whether only newcomers have answered. They know nothing of members that joined after a snapshot."""
+        peers = self._links.dialler.given() if self._was_alone and self.history.verifies else {}
+        return bool(peers) and self.history.heard.isdisjoint(peers.values())
 
     def _may_lack_leases(self) -> bool:
         """Whether a member may know leases of another peer of this host (safety.md S27).
