@@ -63,7 +63,11 @@ def test_a_newcomer_does_not_answer_for_a_peer(alone: World) -> None:
     restart_with_verify(alone, "h1")
     alone.add_host("h3", "observer", ["h1"]).start()
 
-    assert not isinstance(answer(alone, "h1", Allocate("web", None, 15_000)), Leased)
+    for _ in "first start", "second start":
+        assert "start a PEER" in str(answer(alone, "h1", Allocate("web", None, 15_000)))
+        assert GroupUse(alone.hosts["h1"].peer.state).verifies
+        alone.crash("h1")
+        alone.restart("h1")
     peer.start()
     assert leased(answer(alone, "h1", Allocate("web", None, 15_000)))
 

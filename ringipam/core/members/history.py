@@ -38,6 +38,8 @@ LEFT_BEHIND = "peers left behind"
 """The key in `meta` of `History.left_behind`."""
 FIRST_WAIT = "first wait"
 """The key in `meta` of `History.in_first_wait`."""
+WAS_ALONE = "was alone"
+"""The key in `meta` of `History.was_alone`."""
 NAMES_MAX = 5
 """How many of the hosts that have not answered are named."""
 
@@ -109,6 +111,8 @@ class History:
         """When this host begins to issue even if some members are silent; None with `--on-restart verify`."""
         self.listens_until_ms = 0
         """Until then, members that the disk does not know may dial this host. A newcomer cannot speak for them."""
+        self.was_alone = WAS_ALONE in stored.meta
+        """The disk knew no member at a start with `verify`, and is not confirmed yet. Newcomers may have joined."""
         self.with_leases: set[str] = set()
         """Peers that had leases before the first ring. These can lie in the first share of this host."""
         self.in_first_wait = FIRST_WAIT in stored.meta
@@ -158,6 +162,8 @@ class History:
             names = ", ".join(map(name_of, silent[:NAMES_MAX])) or "another host"
             more = f" and {len(silent) - NAMES_MAX} more" if len(silent) > NAMES_MAX else ""
             advice = " (--on-restart verify; remove hosts that are off for good)"
+            if self.was_alone and not silent:
+                advice = " (--on-restart verify; start a PEER, or restart without the PEERs that are off for good)"
             verify = advice if self.trusts_from_ms is None else ""
             return f"waiting for {names}{more} to confirm that this host's data is current{verify}"
         if self.recovering and not self.fenced:
@@ -223,6 +229,10 @@ class History:
             self.trusts_from_ms = None if verify else self._effects.now + TRUST_MS
         self.heard.clear()
 
+    def note_alone(self) -> None:
+        self.was_alone = True
+        self._effects.change(PutMeta(WAS_ALONE, "1"))
+
     def distrust_for(self, wait_ms: int) -> None:
         """Wait longer than usual: for members that this data does not know, or the leases of a time without it."""
         if self.trusts_from_ms is not None:
@@ -243,6 +253,9 @@ class History:
         """`by` confirms that this host's data is current; "" if some members have not answered in time."""
         if not self.fenced:
             self.unconfirmed = False
+            if self.was_alone:
+                self.was_alone = False
+                self._effects.change(DropMeta(WAS_ALONE))
             if self.in_first_wait:
                 self.in_first_wait, self.with_leases = False, set()
                 self._effects.change(DropMeta(FIRST_WAIT))

@@ -82,8 +82,6 @@ class Spreading(Part):
         self._free_ms = self.effects.now
         self._alone_ms = self.effects.now + ALONE_MS if self.possession.cluster else None
         """When to warn that no other host was reached. None if one was, or if there was no ring at the start."""
-        self._was_alone = False
-        """Whether the disk knew no member at a start with `verify`."""
         self._last: dict[str, Position] = {}
         """The latest position that each peer reported of its own history."""
         self._parts: RingParts | None = None
@@ -115,8 +113,9 @@ class Spreading(Part):
         }
 
     def start(self) -> None:
-        self._was_alone = self.settings.verify and not self.members.others()
         self._doubt(verify=self.settings.verify)
+        if self.history.verifies and self._knows_nobody:
+            self.history.note_alone()
 
     # ── time ─────────────────────────────────────────────────────────────────────────────────────
 
@@ -291,7 +290,7 @@ class Spreading(Part):
             doubts = bool(self.possession.cluster and (others or (self.settings.dial and self._knows_nobody)))
         else:
             doubts = bool((self.settings.copies or self.settings.always_waits) and others)
-        # Any other host without members may be alone for good. It only waits until unknown ones would have dialled it.
+        # With nobody to wait for, `verify` only leaves unknown members the time to dial this host.
         listens = verify and not doubts and self.possession.cluster and self.settings.older_ring_ms
         if doubts or listens:
             self.history.doubt(verify=verify and doubts)
@@ -315,8 +314,8 @@ class Spreading(Part):
             self.history.confirm("every other host")
 
     def _awaits_peer(self) -> bool:
-        """Whether only newcomers have answered. They know nothing of members that joined after a snapshot."""
-        peers = self._links.dialler.given() if self._was_alone and self.history.verifies else {}
+        """Whether a host that was alone has heard no PEER. Newcomers do not know who joined after a snapshot."""
+        peers = self._links.dialler.given() if self.history.was_alone and self.history.verifies else {}
         return bool(peers) and self.history.heard.isdisjoint(peers.values())
 
     def _may_lack_leases(self) -> bool:

@@ -67,7 +67,8 @@ class GroupUse(Part):
 
         All hosts that it reaches may have been removed, and the group deleted.
         """
-        return (self.history.verifies and not self.members.heard_ms) or self.effects.now < self.history.listens_until_ms
+        is_unheard = self.history.was_alone or not self.members.heard_ms
+        return (self.history.verifies and is_unheard) or self.effects.now < self.history.listens_until_ms
 
     def may_use(self, name: str, group: Group, address: int) -> bool:
         if self.ranges.of(address) is None:
