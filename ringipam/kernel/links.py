@@ -111,6 +111,11 @@ def cut_off(found: Sequence[Link]) -> set[int]:
     return bridges | {link.number for link in found if link.parent in bridges}
 
 
+def is_connected(netlink: Netlink, index: int) -> bool:
+    """Return whether other machines can hear what is sent over a link."""
+    return is_running(netlink, index) and index not in cut_off(links(netlink))
+
+
 def _read(entry: bytes) -> Link:
     _, hardware, index, flags, _ = HEAD.unpack_from(entry)
     told = attributes(entry, HEAD.size)

@@ -23,7 +23,7 @@ from ringipam.kernel.addresses import (
     put_address,
 )
 from ringipam.kernel.echo import find_problem
-from ringipam.kernel.links import is_running
+from ringipam.kernel.links import is_connected
 from ringipam.kernel.netlink import Netlink
 from ringipam.kernel.sockets import NETLINK_SOCK_DIAG, processes_of, used_addresses
 from ringipam.model.address import Cidr, Range, address_text
@@ -295,7 +295,7 @@ class SpareKeeper:
         missing = [one for one in wanted if one not in self._there]
         problem, owner, began_s = "", "", trio.current_time()
         try:
-            if missing and not is_running(self._host.table.netlink, missing[0].device):  # nobody could object
+            if missing and not is_connected(self._host.table.netlink, missing[0].device):  # nobody could object
                 return self._note(place, "its interface has no carrier")
             owner = await self._put(wanted, missing)
             if not owner and place.state == RESERVED and place.pool in self._tests:
