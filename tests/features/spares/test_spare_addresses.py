@@ -262,6 +262,20 @@ def test_an_address_does_not_come_back_while_the_cable_is_out(tmp_path: Path) ->
         until("it is back", lambda: address in on_interfaces(host))
 
 
+def test_no_address_comes_up_on_a_bridge_whose_card_is_down(tmp_path: Path) -> None:
+    with Lab(tmp_path, 1, "192.168.77.128/29") as lab:
+        (host,) = lab.hosts
+        commands = "link add br1 up type bridge\nlink add card link br0 type macvlan\nlink set card master br1\n"
+        commands += f"address flush to {host.address}/32\naddress add {host.address}/24 dev br1\n"
+        run(*host.inside, "ip", "-batch", "-", input_text=commands)
+        host.start_container(bridge="br1")
+
+        launch_alone(lab)
+
+        until("it says why", lambda: any("no carrier" in one["problem"] for one in shown(host)))
+        assert not on_interfaces(host)
+
+
 def test_a_claimed_address_stays_on_its_interface_after_a_lost_disk(tmp_path: Path) -> None:
     claimed, leftover = "192.168.77.131", "192.168.77.132"
     with Lab(tmp_path, 2, "192.168.77.128/29") as lab:
