@@ -170,7 +170,7 @@ class Spares(Part):
         state, address = lease.state, lease.at
         is_used = bool(lease.marked) or (seen.used is not None and address in seen.used)
         is_used &= self.members.me.standing is not Standing.LEAVING  # the operator has said that nothing uses it
-        is_held_back = self._rules.is_held_back(lease, seen.configured, self._down)
+        is_held_back = partial(self._rules.is_held_back, lease, seen.configured, self._down)
         if state == RESERVED and lease.lease in self._ending:
             if self._rules.may_end(lease, seen.configured):
                 self._release(lease)
@@ -191,7 +191,7 @@ class Spares(Part):
             self._change(lease, ACTIVE)
         elif state == STANDBY and self._rules.is_doubtful(lease, seen.configured, was_used=lease.lease in self._used):
             self._ending.add(self._change(lease, RESERVED).lease)
-        elif state == ACTIVE and not is_used and seen.used is not None and not is_held_back:
+        elif state == ACTIVE and not is_used and seen.used is not None and not is_held_back():
             self._change(lease, STANDBY)
 
     def _end_surplus(self, name: str, leases: Iterable[Lease]) -> None:
