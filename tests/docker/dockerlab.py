@@ -183,12 +183,17 @@ class Host:
         """Kill a process, by the id that it has on this host."""
         run(*self._enter("kill", "-9", pid, processes=True))
 
-    def unstarted(self) -> dict[str, set[str]]:
-        """Return the processes that runc has prepared for containers and not started, with their IPv4 addresses."""
+    def left_behind(self) -> dict[str, set[str]]:
+        """Return the processes of containers that Docker does not list as running, with their IPv4 addresses.
+
+        A killed Docker leaves one that runc has only prepared, or one that runs already.
+        """
+        running = self.docker("ps", "-q").split()
+        listed = self.docker("inspect", "-f", "{{.State.Pid}}", *running).split() if running else []
         found = {}
         for process in Path(f"/proc/{self._pid}/root/proc").glob("[0-9]*"):
             with contextlib.suppress(OSError, CommandError):  # it has ended
-                if (process / "cmdline").read_bytes().endswith(b"runc\0init\0"):
+                if process.name not in listed and not (process / "ns/net").samefile(f"/proc/{self._pid}/ns/net"):
                     shown = run(*self._enter("nsenter", "-t", process.name, "-n", "ip", "-4", "addr", processes=True))
                     found[process.name] = set(re.findall(r"inet (?!127\.)([0-9.]+)", shown))
         return found

@@ -39,7 +39,7 @@ def host(machine: Host) -> Iterator[Host]:
         machine.start_ringipam()
     if containers := machine.docker("ps", "-aq").split():
         machine.docker("rm", "-f", *containers)
-    for process in machine.unstarted():
+    for process in machine.left_behind():
         machine.kill(process)
     machine.docker("network", "prune", "-f")
     until(f"nothing is leased: {machine.leases()}", lambda: not machine.leases())
@@ -62,7 +62,7 @@ def real_address(host: Host, name: str) -> str:
 def assert_only_what_runs_is_leased(host: Host) -> None:
     until("Docker answers", lambda: host.docker("info", "-f", "x"))
     host.wait_for_reconciliation()
-    found = [*running(host).values(), *chain.from_iterable(host.unstarted().values())]
+    found = [*running(host).values(), *chain.from_iterable(host.left_behind().values())]
     assert len(set(found)) == len(found)
     assert host.endpoints() == set(found)
 
@@ -305,14 +305,15 @@ def test_docker_is_killed_at_any_moment_of_lives_of_containers(host: Host) -> No
 
 KILLS_DOCKER = """#!/bin/sh
 runc "$@" || exit
-case " $* " in *" create "*) kill -9 "$(cat /run/docker.pid)";; esac
+case " $* " in *" STEP "*) kill -9 "$(cat /run/docker.pid)";; esac
 """
-"""A runtime that kills Docker after a container has got its address, and before it is started."""
+"""A runtime that kills Docker after a container has got its address, and before Docker knows that it runs."""
 
 
-def test_a_process_that_a_killed_docker_leaves_behind_keeps_its_address_until_it_ends(host: Host) -> None:
+@pytest.mark.parametrize("step", ["create", "start"])
+def test_a_process_that_a_killed_docker_leaves_behind_keeps_its_address_until_it_ends(host: Host, step: str) -> None:
     runtime = host.directory / "kills-docker"
-    runtime.write_text(KILLS_DOCKER)
+    runtime.write_text(KILLS_DOCKER.replace("STEP", step))
     runtime.chmod(0o755)
     options = ("--live-restore", "--add-runtime", f"kills={runtime}")
     host.end_docker()
@@ -322,7 +323,7 @@ def test_a_process_that_a_killed_docker_leaves_behind_keeps_its_address_until_it
     host.end_docker(signal.SIGKILL)
     host.start_docker(*options)
     host.docker("rm", "-f", "half")
-    [(process, [address])] = host.unstarted().items()
+    [(process, [address])] = host.left_behind().items()
 
     until("the log names the process", lambda: f"but process {process} still has that address" in host.log)
 
