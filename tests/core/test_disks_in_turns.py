@@ -9,7 +9,7 @@ import pytest
 from holders import answer, in_doubt, leased
 from test_replicas import SOON_MS, allocate, copies_of, leases_on, world_of
 
-from ringipam.api.cluster import RemovePeers
+from ringipam.api.cluster import Leave, RemovePeers
 from ringipam.api.host import LookAround
 from ringipam.api.leases import Allocate, ClaimAddress, Leased, Release
 from ringipam.api.views import ShowConflicts
@@ -233,3 +233,19 @@ def test_the_search_for_lost_leases_goes_on_after_the_lost_directory_has_run_els
     world.run_for(60_000)
 
     assert leases_on(world, "h2") == {"web"}
+
+
+def test_a_member_that_is_leaving_keeps_the_replica_while_no_other_can() -> None:
+    world = world_of(hosts=3, checked=False)
+    allocate(world, "h2", ["web"])
+    world.run_for(3_000)
+    world.crash("h3")
+    answer(world, "h1", Leave(3_000, drop_leases=True))
+    world.run_for(20_000)
+    answer(world, "h2", Release("web"))
+    allocate(world, "h2", ["db"])
+
+    start_with(world, None)
+    world.run_for(20_000)
+
+    assert leases_on(world, "h2") == {"db"}

@@ -194,13 +194,11 @@ class Replication(Part):
     def _choose_holders(self) -> None:
         """Keep the holders that can be reached, and choose others for the rest by rendezvous hashing.
 
-        Linked hosts are preferred, as relays would have to send each message again.
+        Linked hosts are preferred, as relays would have to send each message again. One that is leaving is better than
+        none: it can wait for days for a member that is down, and its replica would name holders that have ended.
         """
-        able = [
-            peer
-            for peer in self.members.others()
-            if self.members.reachable(peer) and self.members.standing(peer) is Standing.MEMBER
-        ]
+        reachable = list(filter(self.members.reachable, self.members.others()))
+        able = list(filter(self._stays, reachable)) or reachable
         silent = {peer for peer, until_ms in self._silent_until_ms.items() if until_ms > self.effects.now}
         for peer in self._copies:
             if peer in silent or peer not in able:
@@ -225,6 +223,9 @@ class Replication(Part):
             if not self._may_have_newer(peer):
                 self._ask(peer, DropReplica)
         self._save(known)
+
+    def _stays(self, peer: str) -> bool:
+        return self.members.standing(peer) is Standing.MEMBER
 
     def _may_have_newer(self, peer: str) -> bool:
         """Whether this host's data may be older than a replica there, which must then stay as it is (safety.md S27).
@@ -345,8 +346,8 @@ class Replication(Part):
             copy.compared = copy.comparing or None
 
     def _warn_if_lacking(self) -> None:
-        others = sum(self.members.standing(peer) is Standing.MEMBER for peer in self.members.others())
-        wanted, there = min(self.settings.copies, others), self.holders
+        wanted = min(self.settings.copies, sum(map(self._stays, self.members.others())))
+        there = list(filter(self._stays, self.holders))
         if len(there) >= wanted or not len(self.leases) or self.history.fenced:
             self._lacking_since_ms = None
             self.effects.warnings.pop("copies", None)
