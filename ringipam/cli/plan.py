@@ -52,7 +52,7 @@ def add_commands(commands: Commands) -> None:
         YES,
         *DAEMON,
     )
-    add_command(commands, "export", "print the address plan", view("plan", _export), *DAEMON)
+    add_command(commands, "export", "print the address plan", _export, *DAEMON)
     add_command(commands, "usage", "show how full the ranges and pools are", view("usage", _usage), *DAEMON)
 
 
@@ -176,7 +176,15 @@ def _shown(value: object) -> str:
     return " ".join(map(str, value)) if isinstance(value, list) else str(value)
 
 
-def _export(found: dict[str, Any]) -> None:
+def _export(options: Namespace) -> None:
+    daemon = client(options)
+    found = daemon.plan()
+    (print_json if options.json else _print_plan)(found)
+    if not found["plan"] and not daemon.status()["cluster"]:
+        warn("this host is in no ring yet, so its plan is empty: if the cluster has one, export it on a member")
+
+
+def _print_plan(found: dict[str, Any]) -> None:
     import tomli_w
 
     progress.hide()  # it wraps the stream

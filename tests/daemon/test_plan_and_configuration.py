@@ -146,3 +146,15 @@ def _until_logged(daemon: Daemon, text: str) -> None:
     while text not in daemon.log:
         assert time.monotonic() < end, daemon.log
         time.sleep(0.02)
+
+
+def test_export_warns_on_a_host_that_has_not_joined(tmp_path: Path) -> None:
+    daemon = Daemon(tmp_path / "h2", options=("--listen", "127.0.0.1:0", "--init", "consensus=3"))
+    daemon.start().close()
+    try:
+        done = run(daemon, "export")
+    finally:
+        daemon.kill()
+
+    assert (done.returncode, done.stdout) == (0, "")
+    assert "export it on a member" in done.stderr
