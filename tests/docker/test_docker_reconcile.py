@@ -512,11 +512,16 @@ async def test_the_block_and_gateway_of_a_forgotten_network_stay_with_its_last_c
 
 
 @pytest.mark.parametrize("restarts", ["", "without the API", "with it"])
-async def test_the_gateway_of_a_block_stays_for_a_network_that_names_its_subnet(tmp_path: Path, restarts: str) -> None:
+@pytest.mark.parametrize("is_named", [False, True])
+async def test_the_gateway_of_a_block_stays_for_a_network_that_names_its_subnet(
+    tmp_path: Path, restarts: str, is_named: bool
+) -> None:
     async with hosting(tmp_path) as host:
         block = await host.driver.request_pool(PoolRequest("local", "", "", None, False))
         named = await host.driver.request_pool(PoolRequest("local", str(block.subnet), "", None, False))
-        [gateway] = {await host.driver.request_address(str(pool), gateway=True) for pool in (block, named)}
+        gateway = await host.driver.request_address(str(block), gateway=True)
+        wanted = gateway.partition("/")[0] if is_named else ""
+        assert await host.driver.request_address(str(named), wanted, gateway=True) == gateway
         host.api.networks[1]["IPAM"]["Config"] = [{"Subnet": str(block.subnet)}]
         if restarts:
             host.driver.named.clear()

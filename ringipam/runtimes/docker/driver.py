@@ -156,7 +156,7 @@ class Driver:
             if pool.block is None:
                 self.named.add(pool.subnet)
             address = await self._planned_gateway(pool) if address is None else address
-            if address is None:
+            if address is None or await self._is_gateway_of_block(pool, address):
                 return await self._own_gateway(pool)
             self.released_gateways.discard((pool.subnet, address))
             await self.hold_gateway(pool, address, TIMEOUT_MS)
@@ -189,6 +189,11 @@ class Driver:
         """Return the gateway that the address plan names for this subnet."""
         named = [one.gateway for one in (await planned_pools(self._asker)).values() if one.subnet == pool.subnet]
         return next((parse_address(gateway) for gateway in named if gateway), None)
+
+    async def _is_gateway_of_block(self, pool: DockerPool, address: int) -> bool:
+        """Whether a network names the gateway of another one. Its lease must then say that it outlasts the block."""
+        leases = await self.leases.of(pool.gateway_holder) if pool.block is None else ()
+        return [(one.at, one.role, "#" in one.labels.get(POOL, "")) for one in leases] == [(address, GATEWAY, True)]
 
     async def _own_gateway(self, pool: DockerPool) -> str:
         """Lease a gateway that only this host uses. It is the same for every request."""
