@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from datetime import datetime
 from http import HTTPStatus
 from pathlib import Path
-from typing import TypeVar
+from typing import NamedTuple, TypeVar
 from urllib.parse import quote
 
 import trio
@@ -36,6 +36,15 @@ NEVER = "0001-01-01T00:00:00Z"
 EVENTS = "/events?filters=%7B%22type%22%3A%5B%22container%22%5D%7D"
 
 T = TypeVar("T")
+
+
+class Identity(NamedTuple):
+    """Tells engines apart. Their IDs do not: Podman makes up one for each answer, and Docker's may be lost."""
+
+    root: str
+    """The directory in which the engine keeps its containers."""
+    data_id: str = ""
+    """The id of Docker's network `none`. It makes a new one if it finds `root` empty, as when that is not mounted."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -68,10 +77,7 @@ class Snapshot:
     """Addresses of endpoints and containers, and those that networks reserve."""
     unknown_addresses: set[int]
     """Addresses of running containers that the engine does not know."""
-    engine: str
-    """The engine's `root`."""
-    none_id: str
-    """The id of the network `none`. Docker makes a new one if it finds `root` empty, as when that is not mounted."""
+    engine: Identity
 
 
 class Engine:
@@ -81,11 +87,14 @@ class Engine:
         self.path = path
         self._api = ApiClient(path)
 
-    async def root(self) -> str:
-        """Return the directory in which the engine keeps its containers. It identifies the engine.
+    async def identity(self) -> Identity:
+        root = await self._root()
+        try:
+            return Identity(root, _get(await self._find("/networks/none") or {}, "Id", str))
+        except RefusedError:  # a proxy may allow only questions about containers
+            return Identity(root)
 
-        The engine's ID is not used: Podman makes up a new one for each answer, and Docker's may be lost at a reboot.
-        """
+    async def _root(self) -> str:
         if root := _get(await self._find("/info"), "DockerRootDir", str):
             return root
         raise _unexpected("its information")
@@ -159,7 +168,7 @@ class Engine:
                     forgotten |= await self._real_addresses(_get(container, "Id", str)) - joined - addresses
         except RequestError as error:
             raise ApiError(error.message) from None
-        return Snapshot(networks, addresses | forgotten, forgotten, await self.root(), none_id)
+        return Snapshot(networks, addresses | forgotten, forgotten, Identity(await self._root(), none_id))
 
     async def _real_addresses(self, container: str) -> set[int]:
         """Return the addresses in the container's network namespace.

@@ -39,7 +39,7 @@ MUTANTS = (
         "A DEL of a container's former life frees what it has got since.",
         RULE,
         (Edit(Plugin._delete, "if not self._is_of_a_later_add(one, call)", ""),),
-        Shown(7),
+        Shown(99),
     ),
     Mutant(
         "add-before-tombstones",
@@ -47,7 +47,7 @@ MUTANTS = (
         "An ADD does not wait until the releases that were left as files are carried out.",
         RULE,
         (Edit(Plugin._add, "if not self.tombstones.empty:", "if False:"),),
-        Shown(132),
+        Shown(302),
     ),
     Mutant(
         "add-of-a-running-container",
@@ -71,7 +71,7 @@ MUTANTS = (
         "Leases of this boot are freed some minutes after a start of the daemon, like those of earlier boots.",
         RULE,
         (Edit(Reaper._is_of_earlier_boot, 'self._leases.boot not in ("", lease.labels[BOOT])', "True"),),
-        Shown(10),
+        Shown(22),
     ),
     Mutant(
         "reconciler-without-grace",
@@ -79,7 +79,7 @@ MUTANTS = (
         "What Docker does not list is freed at once, so also what it is about to start.",
         RULE,
         (Edit(Reconciler._release_forgotten, "self._abandoned.update(unknown, GRACE_S)", "unknown"),),
-        Shown(7),
+        Shown(2),
     ),
     Mutant(
         "reconciler-trusts-any-engine",
@@ -90,7 +90,7 @@ MUTANTS = (
             Edit(Reconciler.compare, "[] if self.other_engine_notice else unknown", "unknown"),
             Edit(Reconciler.compare, "unknown if its_own else []", "unknown"),
         ),
-        Shown(54),
+        Shown(44),
     ),
     Mutant(
         "watcher-trusts-one-look",
@@ -98,7 +98,7 @@ MUTANTS = (
         "A container that is missing in one list counts as removed.",
         RULE,
         (Edit(_Watch._look, "if await self._state(container) is None:", "if True:"),),
-        Shown(28),
+        Shown(38),
     ),
     Mutant(
         "watcher-without-grace",
@@ -117,7 +117,7 @@ MUTANTS = (
         "The grace of a stopped container goes on after it was allocated for again.",
         RULE,
         (Edit(Watcher._mark, "watch.asked(holder)", "pass"),),
-        Shown(225),
+        Shown(81),
     ),
     Mutant(
         "watcher-misses-a-restart",
@@ -125,7 +125,7 @@ MUTANTS = (
         "A container that ran again unnoticed is taken for one that was stopped all the time.",
         RULE,
         (Edit(_Watch._end_grace, "time.time() - state.ended_s < GRACE_S - CLOCKS_DIFFER_S", "False"),),
-        Shown(159),
+        Shown(70),
     ),
     Mutant(
         "reconcile-frees-the-young",
@@ -133,7 +133,7 @@ MUTANTS = (
         "`reconcile` frees what was leased after its list was made.",
         RULE,
         (Edit(orphaned, "lease.since.timestamp() * 1000 <= made_ms", "True"),),
-        Shown(16),
+        Shown(14),
     ),
     Mutant(
         "reconcile-frees-what-others-look-after",

@@ -93,6 +93,8 @@ class FakeEngine:
             return self.instead[path]
         if path == "/info":
             return 200, json.dumps({"ID": "A:B", "DockerRootDir": self.root}).encode()
+        if path == "/networks/none":
+            return 404, b'{"message":"network not found"}'
         if path == "/containers/json":
             listed = [
                 {

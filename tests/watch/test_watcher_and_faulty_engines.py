@@ -12,6 +12,7 @@ from playing import FakeEngine, event
 from test_watcher import AT_ONCE, LONG, C, D, allocate, held, started, watching
 from trio.testing import MockClock
 
+from ringipam.api.leases import Allocate
 from ringipam.runtimes import apiclient
 from ringipam.runtimes.watch.watcher import CHECK_INTERVAL_S, GRACE_S, RETRY_S, open_watcher
 
@@ -319,3 +320,20 @@ async def test_a_socket_nobody_listens_at_is_named_once(
             f"the containers of {tmp_path}/dead are not watched: cannot connect: Connection refused"
         ]
     assert len(caplog.records) == 1
+
+
+@pytest.mark.parametrize("before", [(200, b'{"Id":"1f"}'), (404, b""), (403, b"")])
+async def test_an_engine_with_other_data_ends_only_what_a_stop_would_end(
+    clock: MockClock, engine: FakeEngine, book: FakeNode, before: tuple[int, bytes]
+) -> None:
+    engine.instead["/networks/none"] = before
+    async with watching(book, engine) as watcher:
+        await started(engine, watcher)
+        await watcher.ask(Allocate(C[:12], None, 1_000, "static"))
+
+        engine.instead["/networks/none"] = 200, b'{"Id":"2e"}'
+        engine.states.clear()
+        await engine.hang_up()
+        await trio.sleep(LONG)
+
+        assert held(book) == {C[:12]}

@@ -52,6 +52,10 @@ def holders(client: Client) -> set[str]:
     return {lease.id for lease in client.leases()}
 
 
+def seen_by(daemon: Daemon) -> str:
+    return "".join(file.read_text() for file in daemon.data.glob("watched.json"))
+
+
 def running(engine: RealEngine, client: Client, *options: str) -> str:
     container = engine.create(options=options)
     client.allocate(container)
@@ -85,7 +89,7 @@ def test_what_happens_while_the_daemon_is_down_is_not_missed(engine: RealEngine,
         until(lambda: "watching the containers" in daemon.log, "the engine is watched")
         client.allocate(STRANGER)
         stays, goes = running(engine, client), running(engine, client)
-        until(lambda: goes in (daemon.data / "watched.json").read_text(), "both were seen")
+        until(lambda: goes in seen_by(daemon), "both were seen")
         daemon.kill()
 
     engine("rm", "-f", goes)
@@ -101,7 +105,7 @@ def test_what_happens_while_the_engine_is_down_is_not_missed(engine: RealEngine,
         client.allocate(STRANGER)
         options = () if isinstance(engine, Podman) else ("--restart", "always")
         stays, goes = running(engine, client, *options), running(engine, client)
-        until(lambda: goes in (daemon.data / "watched.json").read_text(), "both were seen")
+        until(lambda: goes in seen_by(daemon), "both were seen")
 
         engine.kill()
         until(lambda: "are not watched" in daemon.log, "the daemon has noticed")
@@ -112,6 +116,25 @@ def test_what_happens_while_the_engine_is_down_is_not_missed(engine: RealEngine,
 
         until(lambda: goes not in holders(client), "what went meanwhile has no address")
         assert holders(client) == {STRANGER, stays}
+
+
+@pytest.mark.parametrize("engine", [Docker], indirect=True)
+def test_a_claim_outlasts_a_start_of_docker_without_its_data(engine: Docker, daemon: Daemon) -> None:
+    with daemon.start() as client:
+        until(lambda: "watching the containers" in daemon.log, "the engine is watched")
+        container = engine.create()
+        client.claim(container, "10.213.9.9/16")
+        until(lambda: container in seen_by(daemon), "it was seen")
+
+        engine.restart_with_other_data()
+        until(lambda: daemon.log.count("watching the containers") == 2, "the empty list was read")
+        assert holders(client) == {container}
+
+        daemon.kill()
+    engine.restart_with_other_data()
+    engine("rm", container)
+    with daemon.start() as client:
+        until(lambda: not holders(client), "the claim ends with the container")
 
 
 # Podman restarts a container at once, so there is no pause that could be mistaken for its end.

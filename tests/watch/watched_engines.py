@@ -122,6 +122,17 @@ class Docker(RealEngine):
             (self.directory / stale).unlink(missing_ok=True)
         super().start()
 
+    def restart_with_other_data(self) -> None:
+        """Swap its directory with a second one, which is empty at first."""
+        self._process.terminate()
+        self._process.wait(WAIT_S)
+        data, other = self.directory / "data", self.directory / "other"
+        other.mkdir(exist_ok=True)
+        aside = data.rename(self.directory / "aside")
+        other.rename(data)
+        aside.rename(other)
+        self.start()
+
     def end(self) -> None:
         super().end()
         # dockerd mounts its directory over itself, and leaves the mount behind if it is killed.

@@ -26,7 +26,7 @@ from ringipam.node.store.files import replace_file
 from ringipam.runtimes.apiclient import ApiError
 from ringipam.runtimes.docker.driver import BLOCK, ENDPOINT, GATEWAYS, POOL, Driver, Gateway
 from ringipam.runtimes.docker.pools import LOCAL, DockerPool, may_be_subnet, subnet_with
-from ringipam.runtimes.engine import Engine, Network, Snapshot
+from ringipam.runtimes.engine import Engine, Identity, Network, Snapshot
 from ringipam.runtimes.leases import AbandonedLeases
 from ringipam.server.questions import leases_of, status_of
 
@@ -158,18 +158,19 @@ class Reconciler:
         A second dockerd, one with another data directory, or Podman in its place knows none of the leases. All of them
         would be released while they are in use.
         """
-        engine = f"{snapshot.engine}\n{snapshot.none_id}".strip()
+        engine = snapshot.engine
+        same = engine, Identity(engine.root)  # earlier releases noted only the directory
         try:
             known = owner = await trio.to_thread.run_sync(_read_engine, self._engine_file)
-            if not (held and known):
-                owner = engine if self._subnets(snapshot) else ""
-            elif known == snapshot.engine and self._subnets(snapshot):  # earlier releases noted only the directory
+            if not (held and known.root):
+                owner = engine if self._subnets(snapshot) else Identity("")
+            elif known in same and self._subnets(snapshot):
                 owner = engine
             if owner != known:
                 await trio.to_thread.run_sync(_write_engine, self._engine_file, owner)
         except OSError as error:
             raise ApiError(f"{self._engine_file}: {error.strerror}") from None
-        if owner in ("", engine, snapshot.engine):
+        if owner in same or not owner.root:
             self.other_engine_notice = ""
         elif not self.other_engine_notice:
             self.other_engine_notice = (
@@ -177,7 +178,7 @@ class Reconciler:
                 f" their addresses are not released; if the old engine is gone for good, remove {self._engine_file}"
             )
             _log.warning("%s", self.other_engine_notice)
-        return owner in (engine, snapshot.engine)
+        return owner in same
 
     # ── releasing ────────────────────────────────────────────────────────────────────────────────
 
@@ -320,14 +321,12 @@ def _pool_of(subnet: Cidr, leases: Sequence[Lease], part: Cidr | None = None) ->
     return DockerPool(LOCAL, subnet, part, next(blocks, None))
 
 
-def _read_engine(file: Path) -> str:
-    """Return the engine's directory and `none_id`, a line each. Earlier releases expect only the first in `file`."""
+def _read_engine(file: Path) -> Identity:
+    """Earlier releases expect only the directory in `file`."""
     files = file, file.with_suffix(".id")
-    root, none_id = (one.read_text(errors="replace").strip() if one.exists() else "" for one in files)
-    return root and f"{root}\n{none_id}".strip()
+    return Identity(*(one.read_text(errors="replace").strip() if one.exists() else "" for one in files))
 
 
-def _write_engine(file: Path, engine: str) -> None:
-    root, _, none_id = engine.partition("\n")
-    replace_file(file.with_suffix(".id"), f"{none_id}\n".encode())
-    replace_file(file, f"{root}\n".encode())
+def _write_engine(file: Path, engine: Identity) -> None:
+    replace_file(file.with_suffix(".id"), f"{engine.data_id}\n".encode())
+    replace_file(file, f"{engine.root}\n".encode())

@@ -18,7 +18,7 @@ from msgspec import DecodeError, Meta, Struct
 from msgspec.json import decode
 
 from ringipam.node.store.files import replace_file
-from ringipam.runtimes.engine import CONTAINER_ID
+from ringipam.runtimes.engine import CONTAINER_ID, Identity
 
 FILE = "watched.json"
 RETRY_S = 5.0
@@ -31,8 +31,12 @@ class _File(Struct):
     seen: dict[str, frozenset[Annotated[str, Meta(pattern=f"^{CONTAINER_ID.pattern}$")]]]
 
 
+def key_of(socket: Path, engine: Identity) -> str:
+    return f"{socket} {engine.root}\n{engine.data_id}".removesuffix("\n")
+
+
 class SeenContainers:
-    """Container ids by engine. While `keep` runs, changes reach the disk soon after they are made."""
+    """Container ids by `key_of` their engine. While `keep` runs, changes reach the disk soon after they are made."""
 
     def __init__(self, path: Path) -> None:
         """Read `path`. If the file cannot be used, log a warning and start empty."""
@@ -51,6 +55,11 @@ class SeenContainers:
 
     def of(self, engine: str) -> frozenset[str]:
         return self._seen.get(engine, frozenset())
+
+    def with_other_data(self, engine: str) -> list[str]:
+        """The other keys of an engine at the same socket and directory."""
+        place = engine.partition("\n")[0]
+        return [key for key in self._seen if key != engine and key.partition("\n")[0] == place]
 
     def has(self, socket: Path, holder: str) -> bool:
         """Whether an engine at this socket has reported a container with this full or short id."""

@@ -5,7 +5,8 @@ container is gone. Each engine has a watch. It follows the engine's events and, 
 list of containers. The rules:
 
 * While an engine does not answer, no lease of its containers is released.
-* A container counts as gone only if this engine has shown it before, or reports its removal.
+* A container counts as gone only if this engine has shown it before, or reports its removal. If the engine has
+  other data now, the container counts as stopped, as it is back once the former data is mounted.
 * A container keeps its leases while another one is running in its network namespace, or while a process has one of
   their addresses: an engine that has lost its data takes running containers for stopped or gone.
 * Just before a release, the engine is asked about the container once more.
@@ -33,7 +34,7 @@ from ringipam.model.lease import SHORT_ID_LENGTH, Lease
 from ringipam.runtimes.apiclient import ApiError, RefusedError
 from ringipam.runtimes.engine import CONTAINER_ID, STOPPED, Engine, State, read_event
 from ringipam.runtimes.leases import RuntimeLeases
-from ringipam.runtimes.watch.sightings import FILE, SeenContainers
+from ringipam.runtimes.watch.sightings import FILE, SeenContainers, key_of
 from ringipam.server.routes import Asker
 
 GRACE_S = 30.0
@@ -139,7 +140,7 @@ class _Watch:
         self._engine = engine
         self._sightings = sightings
         self._identity = ""
-        """The engine's socket and data directory, which are the key of its sightings."""
+        """The key of the engine's sightings."""
         self._present: dict[str, str] = {}
         """Full ids of the existing containers, by full and by short id."""
         self._ends_s: dict[str, float] = {}
@@ -230,7 +231,7 @@ class _Watch:
                 nursery.start_soon(task)
 
     async def _identify(self) -> str:
-        return f"{self._engine.path} {await self._engine.root()}"
+        return key_of(self._engine.path, await self._engine.identity())
 
     async def _check_engine(self) -> None:
         """Raise ApiError if another engine answers now. That can happen while the event stream is still open."""
@@ -315,6 +316,16 @@ class _Watch:
             elif await self._state(container) is None:  # otherwise it is newer than the list
                 await self._release_all(container)
         self._sightings.discard(self._identity, seen - held)
+        self._note_unmounted(holders)
+
+    def _note_unmounted(self, holders: set[str]) -> None:
+        """Take the containers of this engine's former data for stopped, so that only their claims stay."""
+        for key in self._sightings.with_other_data(self._identity):
+            seen = self._sightings.of(key)
+            missing = {one for one in seen if one not in self._present and not holders.isdisjoint(_names(one))}
+            self._sightings.discard(key, seen - missing)
+            for container in sorted(missing - self._ends_s.keys()):
+                self._begin_grace(container)
 
     def _begin_grace(self, container: str) -> None:
         self._ends_s.pop(container, None)  # to move it to the end
@@ -344,7 +355,7 @@ class _Watch:
         for lease in leases:
             if self._ends_s.get(container) != end_s:
                 return  # meanwhile it was started or removed, or an address was requested for it
-            if state is None or (state.status in STOPPED and lease.class_ == "container"):
+            if lease.class_ == "container" and (state is None or state.status in STOPPED):
                 await self._release(lease, f"is {state.status if state else 'gone'}")
 
     async def _state(self, container: str) -> State | None:
