@@ -72,6 +72,22 @@ def test_a_newcomer_does_not_answer_for_a_peer(alone: World) -> None:
     assert leased(answer(alone, "h1", Allocate("web", None, 15_000)))
 
 
+def test_a_start_with_trust_ends_the_wait_for_a_peer(alone: World) -> None:
+    host = alone.hosts["h1"]
+    for verify in True, False:
+        alone.crash("h1")
+        host.settings = replace(host.settings, dial=("h2:6783",), verify=verify)
+        alone.restart("h1")
+        alone.run_for(3_000)
+    alone.add_host("h3", "observer", ["h1"]).start()
+    alone.run_for(10_000)
+    alone.crash("h1")
+
+    restart_with_verify(alone, "h1")
+
+    assert leased(answer(alone, "h1", Allocate("web", None, 15_000)))
+
+
 def test_a_host_whose_only_member_has_left_waits_too(alone: World) -> None:
     alone.add_host("h2", "observer", ["h1"]).start()
     alone.run_for(10_000)

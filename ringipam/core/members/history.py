@@ -229,9 +229,10 @@ class History:
             self.trusts_from_ms = None if verify else self._effects.now + TRUST_MS
         self.heard.clear()
 
-    def note_alone(self) -> None:
-        self.was_alone = True
-        self._effects.change(PutMeta(WAS_ALONE, "1"))
+    def note_alone(self, *, was_alone: bool) -> None:
+        if self.was_alone != was_alone:
+            self.was_alone = was_alone
+            self._effects.change(PutMeta(WAS_ALONE, "1") if was_alone else DropMeta(WAS_ALONE))
 
     def distrust_for(self, wait_ms: int) -> None:
         """Wait longer than usual: for members that this data does not know, or the leases of a time without it."""
@@ -253,9 +254,7 @@ class History:
         """`by` confirms that this host's data is current; "" if some members have not answered in time."""
         if not self.fenced:
             self.unconfirmed = False
-            if self.was_alone:
-                self.was_alone = False
-                self._effects.change(DropMeta(WAS_ALONE))
+            self.note_alone(was_alone=False)
             if self.in_first_wait:
                 self.in_first_wait, self.with_leases = False, set()
                 self._effects.change(DropMeta(FIRST_WAIT))

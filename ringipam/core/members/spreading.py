@@ -114,8 +114,7 @@ class Spreading(Part):
 
     def start(self) -> None:
         self._doubt(verify=self.settings.verify)
-        if self.history.verifies and self._knows_nobody:
-            self.history.note_alone()
+        self.history.note_alone(was_alone=self.history.verifies and (self._knows_nobody or self.history.was_alone))
 
     # ── time ─────────────────────────────────────────────────────────────────────────────────────
 
