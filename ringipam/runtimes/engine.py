@@ -91,8 +91,10 @@ class Engine:
         root = await self._root()
         try:
             return Identity(root, _get(await self._find("/networks/none") or {}, "Id", str))
-        except RefusedError:  # a proxy may allow only questions about containers
-            return Identity(root)
+        except RefusedError as error:
+            if error.status >= HTTPStatus.INTERNAL_SERVER_ERROR:
+                raise
+            return Identity(root)  # a proxy may allow only questions about containers
 
     async def _root(self) -> str:
         if root := _get(await self._find("/info"), "DockerRootDir", str):

@@ -39,7 +39,7 @@ MUTANTS = (
         "A DEL of a container's former life frees what it has got since.",
         RULE,
         (Edit(Plugin._delete, "if not self._is_of_a_later_add(one, call)", ""),),
-        Shown(99),
+        Shown(12),
     ),
     Mutant(
         "add-before-tombstones",
@@ -47,7 +47,7 @@ MUTANTS = (
         "An ADD does not wait until the releases that were left as files are carried out.",
         RULE,
         (Edit(Plugin._add, "if not self.tombstones.empty:", "if False:"),),
-        Shown(302),
+        Shown(100),
     ),
     Mutant(
         "add-of-a-running-container",
@@ -63,7 +63,7 @@ MUTANTS = (
         "A namespace that is not at its path counts as gone, whoever is in it.",
         RULE,
         (Edit(Attachments._without_container, "if namespace not in in_use - {own}", ""),),
-        Shown(0),
+        Shown(10),
     ),
     Mutant(
         "restart-taken-for-a-reboot",
@@ -71,7 +71,7 @@ MUTANTS = (
         "Leases of this boot are freed some minutes after a start of the daemon, like those of earlier boots.",
         RULE,
         (Edit(Reaper._is_of_earlier_boot, 'self._leases.boot not in ("", lease.labels[BOOT])', "True"),),
-        Shown(22),
+        Shown(10),
     ),
     Mutant(
         "reconciler-without-grace",
@@ -90,7 +90,23 @@ MUTANTS = (
             Edit(Reconciler.compare, "[] if self.other_engine_notice else unknown", "unknown"),
             Edit(Reconciler.compare, "unknown if its_own else []", "unknown"),
         ),
-        Shown(44),
+        Shown(2),
+    ),
+    Mutant(
+        "reconciler-trusts-empty-data",
+        "docs/docker.md, options",
+        "Docker starts without its data, and its networks count as removed.",
+        RULE,
+        (Edit(Reconciler._recognise, "engine = snapshot.engine", "engine = Identity(snapshot.engine.root)"),),
+        Shown(71),
+    ),
+    Mutant(
+        "watcher-trusts-empty-data",
+        "docs/watcher.md",
+        "Docker starts without its data, and its containers count as removed.",
+        RULE,
+        (Edit(_Watch._look, "held - away", "held"),),
+        Shown(29),
     ),
     Mutant(
         "watcher-trusts-one-look",
@@ -98,7 +114,7 @@ MUTANTS = (
         "A container that is missing in one list counts as removed.",
         RULE,
         (Edit(_Watch._look, "if await self._state(container) is None:", "if True:"),),
-        Shown(38),
+        Shown(16),
     ),
     Mutant(
         "watcher-without-grace",
@@ -117,7 +133,7 @@ MUTANTS = (
         "The grace of a stopped container goes on after it was allocated for again.",
         RULE,
         (Edit(Watcher._mark, "watch.asked(holder)", "pass"),),
-        Shown(81),
+        Shown(29),
     ),
     Mutant(
         "watcher-misses-a-restart",
@@ -125,7 +141,7 @@ MUTANTS = (
         "A container that ran again unnoticed is taken for one that was stopped all the time.",
         RULE,
         (Edit(_Watch._end_grace, "time.time() - state.ended_s < GRACE_S - CLOCKS_DIFFER_S", "False"),),
-        Shown(70),
+        Shown(19),
     ),
     Mutant(
         "reconcile-frees-the-young",

@@ -25,6 +25,7 @@ POOL = "local:10.0.2.0/24"
 CONF = {"cniVersion": "1.1.0", "name": "net", "type": "ptp", "ipam": {"type": "ringipam", "subnet": "10.0.1.0/27"}}
 TO_GATEWAY = {"RequestAddressType": "com.docker.network.gateway"}
 ROOT = "/var/lib/docker"
+UNMOUNTED = "the empty directory below ROOT"
 RECONCILE_S = 60
 """`ringipam reconcile` keeps leases younger than this, so its list must not be older."""
 
@@ -183,9 +184,11 @@ class Engine:
         ours = self.root == ROOT
         states, endpoints = (self.states, self.endpoints) if ours else ({}, {})
         if target == "/info":
-            return {"DockerRootDir": self.root}
+            return {"DockerRootDir": ROOT if self.root == UNMOUNTED else self.root}
         if target == "/networks":
-            return [{"Id": "n1"}] if ours and self.gateway else []
+            return [{"Id": "none"}, {"Id": "n1"}] if ours and self.gateway else [{"Id": "none"}]
+        if target == "/networks/none":
+            return {"Name": "none", "Id": f"made in {self.root}", "IPAM": {"Driver": "default"}}
         if target == "/networks/n1":
             ipam = {"Driver": "ringipam", "Config": [{"Subnet": "10.0.2.0/24", "Gateway": self.gateway}]}
             containers = {name: {"IPv4Address": address} for name, address in endpoints.items()}
@@ -239,7 +242,7 @@ class Engine:
         await trio.sleep(self._rng.between(1, 200))
         if self._rng.chance(300):
             self._host.mark("another engine answered")
-            self.root = "/other"
+            self.root = self._rng.pick(("/other", UNMOUNTED))
             self.answers.set()
             await trio.sleep(self._rng.between(1, 400))
             self._lose()

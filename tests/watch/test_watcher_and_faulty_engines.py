@@ -12,7 +12,7 @@ from playing import FakeEngine, event
 from test_watcher import AT_ONCE, LONG, C, D, allocate, held, started, watching
 from trio.testing import MockClock
 
-from ringipam.api.leases import Allocate
+from ringipam.api.leases import Release
 from ringipam.runtimes import apiclient
 from ringipam.runtimes.watch.watcher import CHECK_INTERVAL_S, GRACE_S, RETRY_S, open_watcher
 
@@ -322,18 +322,37 @@ async def test_a_socket_nobody_listens_at_is_named_once(
     assert len(caplog.records) == 1
 
 
-@pytest.mark.parametrize("before", [(200, b'{"Id":"1f"}'), (404, b""), (403, b"")])
-async def test_an_engine_with_other_data_ends_only_what_a_stop_would_end(
-    clock: MockClock, engine: FakeEngine, book: FakeNode, before: tuple[int, bytes]
+async def test_an_engine_that_starts_without_its_data_ends_no_lease(
+    clock: MockClock, engine: FakeEngine, book: FakeNode
 ) -> None:
-    engine.instead["/networks/none"] = before
+    engine.instead["/networks/none"] = 200, b'{"Id":"1f"}'
     async with watching(book, engine) as watcher:
         await started(engine, watcher)
-        await watcher.ask(Allocate(C[:12], None, 1_000, "static"))
+        await trio.sleep(RETRY_S)
+    engine.instead["/networks/none"] = 200, b'{"Id":"2e"}'
+    engine.states.clear()
 
-        engine.instead["/networks/none"] = 200, b'{"Id":"2e"}'
-        engine.states.clear()
-        await engine.hang_up()
+    async with watching(book, engine) as watcher:
         await trio.sleep(LONG)
 
-        assert held(book) == {C[:12]}
+        assert held(book) == {C}
+        assert C in watcher.notices()[0]
+        await book.ask(Release(C))
+        await trio.sleep(LONG)
+        assert watcher.notices() == []
+    assert C not in (engine.path.parent / "watched.json").read_text()
+
+
+@pytest.mark.parametrize("later", [(403, b""), (200, b'{"Id":"1f"}')])
+async def test_a_container_that_was_seen_without_an_id_of_the_data_ends_as_usual(
+    clock: MockClock, engine: FakeEngine, book: FakeNode, later: tuple[int, bytes]
+) -> None:
+    engine.instead["/networks/none"] = 403, b""
+    async with watching(book, engine) as watcher:
+        await started(engine, watcher)
+
+        engine.instead["/networks/none"] = later
+        engine.states.clear()
+        await trio.sleep(LONG)
+
+    assert held(book) == set()

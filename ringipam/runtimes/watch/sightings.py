@@ -9,16 +9,17 @@ from __future__ import annotations
 
 import json
 import logging
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
+from itertools import chain
 from pathlib import Path
 from typing import Annotated, Literal, NoReturn
 
 import trio
-from msgspec import DecodeError, Meta, Struct
+from msgspec import DecodeError, Meta, Struct, field
 from msgspec.json import decode
 
 from ringipam.node.store.files import replace_file
-from ringipam.runtimes.engine import CONTAINER_ID, Identity
+from ringipam.runtimes.engine import CONTAINER_ID
 
 FILE = "watched.json"
 RETRY_S = 5.0
@@ -29,22 +30,22 @@ logger = logging.getLogger("ringipam")
 class _File(Struct):
     version: Literal[1]
     seen: dict[str, frozenset[Annotated[str, Meta(pattern=f"^{CONTAINER_ID.pattern}$")]]]
-
-
-def key_of(socket: Path, engine: Identity) -> str:
-    return f"{socket} {engine.root}\n{engine.data_id}".removesuffix("\n")
+    data_ids: dict[str, str] = field(default_factory=dict)
 
 
 class SeenContainers:
-    """Container ids by `key_of` their engine. While `keep` runs, changes reach the disk soon after they are made."""
+    """Container ids by engine. While `keep` runs, changes reach the disk soon after they are made."""
 
     def __init__(self, path: Path) -> None:
         """Read `path`. If the file cannot be used, log a warning and start empty."""
         self.path = path
         self._seen: dict[str, frozenset[str]] = {}
+        self._data_ids: dict[str, str] = {}
+        """Container → the `Identity.data_id` with which its engine has last reported it, if it has one."""
         self._changed = trio.Event()
         try:
-            self._seen = decode(path.read_bytes(), type=_File).seen
+            file = decode(path.read_bytes(), type=_File)
+            self._seen, self._data_ids = file.seen, file.data_ids
         except FileNotFoundError:
             pass
         except (OSError, ValueError, RecursionError, DecodeError) as error:
@@ -56,18 +57,19 @@ class SeenContainers:
     def of(self, engine: str) -> frozenset[str]:
         return self._seen.get(engine, frozenset())
 
-    def with_other_data(self, engine: str) -> list[str]:
-        """The other keys of an engine at the same socket and directory."""
-        place = engine.partition("\n")[0]
-        return [key for key in self._seen if key != engine and key.partition("\n")[0] == place]
-
     def has(self, socket: Path, holder: str) -> bool:
         """Whether an engine at this socket has reported a container with this full or short id."""
         there = (seen for engine, seen in self._seen.items() if engine.startswith(f"{socket} "))
         return any(container.startswith(holder) for seen in there for container in seen)
 
-    def add(self, engine: str, containers: Iterable[str]) -> None:
+    def is_of_other_data(self, container: str, data_id: str) -> bool:
+        return self._data_ids.get(container, data_id) != data_id
+
+    def add(self, engine: str, containers: Collection[str], data_id: str) -> None:
         self._set(engine, self.of(engine).union(containers))
+        if data_id and any(self._data_ids.get(one) != data_id for one in containers):
+            self._data_ids |= dict.fromkeys(containers, data_id)
+            self._changed.set()
 
     def discard(self, engine: str, containers: Iterable[str]) -> None:
         self._set(engine, self.of(engine).difference(containers))
@@ -91,7 +93,8 @@ class SeenContainers:
     async def _write(self) -> bool:
         self._changed = trio.Event()
         seen = {engine: sorted(containers) for engine, containers in sorted(self._seen.items()) if containers}
-        content = json.dumps({"version": 1, "seen": seen}).encode()
+        ids = self._data_ids = {one: self._data_ids[one] for one in chain(*seen.values()) if one in self._data_ids}
+        content = json.dumps({"version": 1, "seen": seen, **({"data_ids": ids} if ids else {})}).encode()
         try:
             with trio.CancelScope(shield=True):
                 await trio.to_thread.run_sync(replace_file, self.path, content)

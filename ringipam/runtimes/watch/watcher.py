@@ -5,8 +5,7 @@ container is gone. Each engine has a watch. It follows the engine's events and, 
 list of containers. The rules:
 
 * While an engine does not answer, no lease of its containers is released.
-* A container counts as gone only if this engine has shown it before, or reports its removal. If the engine has
-  other data now, the container counts as stopped, as it is back once the former data is mounted.
+* A container counts as gone only if this engine has shown it before with the same data, or reports its removal.
 * A container keeps its leases while another one is running in its network namespace, or while a process has one of
   their addresses: an engine that has lost its data takes running containers for stopped or gone.
 * Just before a release, the engine is asked about the container once more.
@@ -18,7 +17,7 @@ from __future__ import annotations
 import logging
 import re
 import time
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import AsyncIterator, Collection, Sequence
 from contextlib import asynccontextmanager, suppress
 from itertools import chain, repeat
 from os.path import exists
@@ -32,9 +31,9 @@ from ringipam.api.request import Answer, Verb
 from ringipam.errors import InUseError, RingIpamError
 from ringipam.model.lease import SHORT_ID_LENGTH, Lease
 from ringipam.runtimes.apiclient import ApiError, RefusedError
-from ringipam.runtimes.engine import CONTAINER_ID, STOPPED, Engine, State, read_event
+from ringipam.runtimes.engine import CONTAINER_ID, STOPPED, Engine, Identity, State, read_event
 from ringipam.runtimes.leases import RuntimeLeases
-from ringipam.runtimes.watch.sightings import FILE, SeenContainers, key_of
+from ringipam.runtimes.watch.sightings import FILE, SeenContainers
 from ringipam.server.routes import Asker
 
 GRACE_S = 30.0
@@ -57,6 +56,10 @@ LEFT_BEHIND = (
 NO_ANSWER = (
     "{address} is in a network namespace, and {engine} does not say whether {id} still runs there: repeat the request"
     " when that engine answers. `ringipam lookup` shows the address"
+)
+OTHER_DATA = (
+    "the engine at {path} has started without its data, so its former containers ({count}, such as {id}) keep their"
+    " addresses: mount that data, or release them if it is gone for good"
 )
 
 logger = logging.getLogger("ringipam")
@@ -114,8 +117,8 @@ class Watcher:
                 self._mark(holder)
 
     def notices(self) -> list[str]:
-        """Return which engines exist but cannot be watched, for the operator."""
-        return [watch.notice for watch in self._watches if watch.notice]
+        """Return which engines or containers cannot be watched, for the operator."""
+        return [text for watch in self._watches for text in (watch.notice, watch.other_data_notice) if text]
 
     def _mark(self, holder: str) -> None:
         for watch in self._watches:
@@ -134,13 +137,13 @@ class _Watch:
     def __init__(self, asker: Asker, engine: Engine, sightings: SeenContainers) -> None:
         self.notice = ""
         """Why the containers are not watched although the engine's socket is there."""
+        self.other_data_notice = ""
         self.releasing: dict[str, trio.Event] = {}
         """An event for each holder whose lease is being released. New requests for the holder wait for it."""
         self._leases = RuntimeLeases(asker, via="")
         self._engine = engine
         self._sightings = sightings
-        self._identity = ""
-        """The key of the engine's sightings."""
+        self._identity = Identity("")
         self._present: dict[str, str] = {}
         """Full ids of the existing containers, by full and by short id."""
         self._ends_s: dict[str, float] = {}
@@ -193,7 +196,7 @@ class _Watch:
         """Note that an address is requested for `holder`."""
         container = self._present.get(holder)
         if container is not None:
-            self._sightings.add(self._identity, [container])
+            self._note_seen([container])
             if container in self._ends_s:
                 self._begin_grace(container)
 
@@ -223,19 +226,23 @@ class _Watch:
 
     async def _follow(self) -> None:
         """Watch until the engine is lost, then raise the reason."""
-        self._identity = await self._identify()
+        self._identity = await self._engine.identity()
         self._ends_s.clear()  # grace periods start again, as the engine could not be asked
         self._present.clear()
         async with trio.open_nursery() as nursery:
             for task in (self._listen, self._look_regularly, self._wait_for_graces):
                 nursery.start_soon(task)
 
-    async def _identify(self) -> str:
-        return key_of(self._engine.path, await self._engine.identity())
+    @property
+    def _key(self) -> str:
+        return f"{self._engine.path} {self._identity.root}"
+
+    def _note_seen(self, containers: Collection[str]) -> None:
+        self._sightings.add(self._key, containers, self._identity.data_id)
 
     async def _check_engine(self) -> None:
         """Raise ApiError if another engine answers now. That can happen while the event stream is still open."""
-        if await self._identify() != self._identity:
+        if await self._engine.identity() != self._identity:
             raise ApiError("another engine answers there now")
 
     async def _listen(self) -> None:
@@ -281,7 +288,7 @@ class _Watch:
             self._ended.discard(container)
             self._ends_s.pop(container, None)
             if await self._is_present(container) and await self._leases_of(container):
-                self._sightings.add(self._identity, [container])
+                self._note_seen([container])
         elif action in ("die", "died"):  # Docker's term, and that of Podman's own API
             if container in self._present:  # otherwise the next list shows whether it is this engine's
                 self._ended.add(container)
@@ -305,27 +312,25 @@ class _Watch:
         self._present = {name: container for container in states for name in _names(container)}
         self._ended = {container for container, status in states.items() if status in STOPPED}
         self._has_list = True
-        seen = self._sightings.of(self._identity)
+        seen = self._sightings.of(self._key)
         holders = {lease.id for lease in await self._leases.of()}
         held = {container for container in {*states, *seen} if not holders.isdisjoint(_names(container))}
-        self._sightings.add(self._identity, held & states.keys())
-        for container in sorted(held):
+        self._note_seen(held & states.keys())
+        away = {one for one in held - states.keys() if self._sightings.is_of_other_data(one, self._identity.data_id)}
+        self._warn_of_other_data(sorted(name for one in away for name in _names(one) if name in holders))
+        for container in sorted(held - away):
             if container in states:
                 if states[container] in STOPPED and container not in self._ends_s:
                     self._begin_grace(container)
             elif await self._state(container) is None:  # otherwise it is newer than the list
                 await self._release_all(container)
-        self._sightings.discard(self._identity, seen - held)
-        self._note_unmounted(holders)
+        self._sightings.discard(self._key, seen - held)
 
-    def _note_unmounted(self, holders: set[str]) -> None:
-        """Take the containers of this engine's former data for stopped, so that only their claims stay."""
-        for key in self._sightings.with_other_data(self._identity):
-            seen = self._sightings.of(key)
-            missing = {one for one in seen if one not in self._present and not holders.isdisjoint(_names(one))}
-            self._sightings.discard(key, seen - missing)
-            for container in sorted(missing - self._ends_s.keys()):
-                self._begin_grace(container)
+    def _warn_of_other_data(self, holders: Sequence[str]) -> None:
+        notice = OTHER_DATA.format(path=self._engine.path, count=len(holders), id=holders[0]) if holders else ""
+        if notice and not self.other_data_notice:
+            logger.warning("%s", notice)
+        self.other_data_notice = notice
 
     def _begin_grace(self, container: str) -> None:
         self._ends_s.pop(container, None)  # to move it to the end
@@ -355,7 +360,7 @@ class _Watch:
         for lease in leases:
             if self._ends_s.get(container) != end_s:
                 return  # meanwhile it was started or removed, or an address was requested for it
-            if lease.class_ == "container" and (state is None or state.status in STOPPED):
+            if state is None or (state.status in STOPPED and lease.class_ == "container"):
                 await self._release(lease, f"is {state.status if state else 'gone'}")
 
     async def _state(self, container: str) -> State | None:
@@ -369,12 +374,12 @@ class _Watch:
         """Release the leases of a container that is gone. If any is left, the next check tries again."""
         leases = await self._leases_of(container)
         if leases:
-            self._sightings.add(self._identity, [container])
+            self._note_seen([container])
             if await self._is_in_use(container, leases):
                 return
         for lease in leases:
             await self._release(lease, "is gone")
-        self._sightings.discard(self._identity, [container])
+        self._sightings.discard(self._key, [container])
 
     async def _is_in_use(self, container: str, leases: Sequence[Lease]) -> bool:
         """Return whether something still runs in the network of a container that has ended."""
