@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import argparse
+import errno
 import os
 import sys
 from collections.abc import Iterator, Sequence
@@ -51,10 +52,14 @@ def main(argv: Sequence[str] | None = None) -> int:
         return _fail(error, UNREACHABLE)
     except RingIpamError as error:
         return _fail(error, REFUSED)
-    except BrokenPipeError:
-        # The reader, such as `head`, needs no more output. Python must not write the rest at exit.
-        os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
-        return OK
+    except OSError as error:
+        if error.errno not in (errno.EPIPE, errno.ENOSPC, errno.EDQUOT):
+            raise
+        os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())  # Python must not write the rest at exit
+        if error.errno == errno.EPIPE:  # the reader, such as `head`, needs no more output
+            return OK
+        warn(f"cannot write {error.filename or 'the output'}: {error.strerror}")
+        return REFUSED
     except KeyboardInterrupt:
         return 130
 

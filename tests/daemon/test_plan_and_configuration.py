@@ -158,3 +158,13 @@ def test_export_warns_on_a_host_that_has_not_joined(tmp_path: Path) -> None:
 
     assert (done.returncode, done.stdout) == (0, "")
     assert "export it on a member" in done.stderr
+
+
+def test_output_onto_a_full_disk_fails_with_one_line(daemon: Daemon) -> None:
+    daemon.start().close()
+
+    with Path("/dev/full").open("w") as full:
+        command = [*PROGRAM, "status", "--socket", str(daemon.socket)]
+        done = subprocess.run(command, stdout=full, stderr=subprocess.PIPE, text=True, check=False)
+
+    assert (done.returncode, done.stderr) == (1, "ringipam: cannot write the output: No space left on device\n")
