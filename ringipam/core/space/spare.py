@@ -50,7 +50,8 @@ class SpareUse(Part):
 
     def is_held_back(self, lease: Lease, configured: Collection[int], down: Collection[str]) -> bool:
         """Whether no service can bind an address yet. This host waits for members, or tries to configure it."""
-        tries = lease.lease not in down and spare_pool(lease.id) in self.pools.all
+        has_pool = spare_pool(lease.id) in self.pools.all or bool(self.pools.of(lease.at))  # it may be renamed
+        tries = has_pool and lease.lease not in down
         stays = not self.history.fenced and self.members.me.standing is Standing.MEMBER
         is_awaited = stays and (tries or self.history.unconfirmed)
         return is_awaited and not (self.is_up(lease, configured) or self.is_doubtful(lease, configured))

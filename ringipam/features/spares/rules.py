@@ -142,8 +142,10 @@ class Spares(Part):
         by_pool: dict[str, list[Lease]] = {}
         for lease in self._all():
             by_pool.setdefault(spare_pool(lease.id), []).append(lease)
+        is_held_back = partial(self._rules.is_held_back, configured=verb.configured, down=self._down)
         for name, leases in by_pool.items():
-            self._end_surplus(name, leases)
+            # An orderly shutdown ends services first. So an address in standby may be that of one which waits for it.
+            self._end_surplus(name, [one for one in leases if not (self._fits(one) and is_held_back(one))])
         is_up = partial(self._rules.is_up, configured=verb.configured)
         self._seen = {one.lease for one in self._all() if is_up(one) or one.lease in self._seen}
         # After its removal, a host that was off must not bring addresses back that others have now.

@@ -437,16 +437,25 @@ def test_a_block_that_is_partly_up_outlives_a_restart_of_its_service() -> None:
     assert answer(world, "h2", seen).places == [(block.at, 4, ACTIVE, "ready")]
 
 
-@pytest.mark.parametrize(("verify", "standby"), [(False, 0), (False, 1), (True, 1)])
-def test_an_address_that_is_not_up_yet_after_a_reboot_does_not_count_as_unused(verify: bool, standby: int) -> None:
+@pytest.mark.parametrize(
+    ("verify", "standby", "state", "name"),
+    [
+        (False, 0, ACTIVE, "ready"),
+        (False, 1, ACTIVE, "renamed"),
+        *((verify, 1, state, "ready") for verify in (False, True) for state in (ACTIVE, STANDBY)),
+    ],
+)
+def test_an_address_that_is_not_up_yet_after_a_reboot_does_not_count_as_unused(
+    verify: bool, standby: int, state: str, name: str
+) -> None:
     """The host waits for a member, or for its network."""
     world = world_of(checked=False)
     pool = Pool("10.0.0.64/27", announce=("arp",), standby=1, test="10.0.0.1", release_after_s=1.0)
     answer(world, "h2", Apply(Plan(pool={"ready": pool})))
     holders = {spare_id("ready", number) for number in (1, 2)}
     for holder in sorted(holders):
-        leased(world, "h2", Allocate(holder, None, 5_000, "spare", {STATE: ACTIVE}, pool="ready"))
-    answer(world, "h2", Apply(Plan(pool={"ready": structs.replace(pool, standby=standby)})))
+        leased(world, "h2", Allocate(holder, None, 5_000, "spare", {STATE: state}, pool="ready"))
+    answer(world, "h2", Apply(Plan(pool={name: structs.replace(pool, standby=standby)})))
     for host in "h2", "h4":
         world.crash(host)
     world.hosts["h2"].settings = replace(world.hosts["h2"].settings, verify=verify)
