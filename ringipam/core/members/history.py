@@ -38,8 +38,8 @@ LEFT_BEHIND = "peers left behind"
 """The key in `meta` of `History.left_behind`."""
 FIRST_WAIT = "first wait"
 """The key in `meta` of `History.in_first_wait`."""
-WAS_ALONE = "was alone"
-"""The key in `meta` of `History.was_alone`."""
+KNOWN_BEFORE = "known before"
+"""The key in `meta` of `History.known_before`."""
 NAMES_MAX = 5
 """How many of the hosts that have not answered are named."""
 
@@ -111,8 +111,8 @@ class History:
         """When this host begins to issue even if some members are silent; None with `--on-restart verify`."""
         self.listens_until_ms = 0
         """Until then, members that the disk does not know may dial this host. A newcomer cannot speak for them."""
-        self.was_alone = WAS_ALONE in stored.meta
-        """The disk knew no member at a start with `verify`, and is not confirmed yet. Newcomers may have joined."""
+        self.known_before = set(stored.meta[KNOWN_BEFORE].split()) if KNOWN_BEFORE in stored.meta else None
+        """While it `verifies`: the members that the disk knew when that began. Newcomers may know only this data."""
         self.with_leases: set[str] = set()
         """Peers that had leases before the first ring. These can lie in the first share of this host."""
         self.in_first_wait = FIRST_WAIT in stored.meta
@@ -153,6 +153,10 @@ class History:
     def verifies(self) -> bool:
         """Whether this peer waits for all members, however long that takes."""
         return self.unconfirmed and self.trusts_from_ms is None
+
+    @property
+    def was_alone(self) -> bool:
+        return self.known_before is not None and not self.known_before
 
     def on_hold_without(self, removed: Sequence[str]) -> str:
         """As `on_hold`, for a removal of these peers, which an operator has switched off: they need not confirm."""
@@ -229,10 +233,14 @@ class History:
             self.trusts_from_ms = None if verify else self._effects.now + TRUST_MS
         self.heard.clear()
 
-    def note_alone(self, *, was_alone: bool) -> None:
-        if self.was_alone != was_alone:
-            self.was_alone = was_alone
-            self._effects.change(PutMeta(WAS_ALONE, "1") if was_alone else DropMeta(WAS_ALONE))
+    def note_known(self) -> None:
+        """The wait of `verify` may have begun or ended. It outlasts restarts."""
+        if self.verifies and self.known_before is None:
+            self.known_before = set(self.others())
+            self._effects.change(PutMeta(KNOWN_BEFORE, " ".join(sorted(self.known_before))))
+        elif not self.verifies and self.known_before is not None:
+            self.known_before = None
+            self._effects.change(DropMeta(KNOWN_BEFORE))
 
     def distrust_for(self, wait_ms: int) -> None:
         """Wait longer than usual: for members that this data does not know, or the leases of a time without it."""
@@ -254,7 +262,7 @@ class History:
         """`by` confirms that this host's data is current; "" if some members have not answered in time."""
         if not self.fenced:
             self.unconfirmed = False
-            self.note_alone(was_alone=False)
+            self.note_known()
             if self.in_first_wait:
                 self.in_first_wait, self.with_leases = False, set()
                 self._effects.change(DropMeta(FIRST_WAIT))

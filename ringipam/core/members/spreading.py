@@ -114,7 +114,7 @@ class Spreading(Part):
 
     def start(self) -> None:
         self._doubt(verify=self.settings.verify)
-        self.history.note_alone(was_alone=self.history.verifies and (self._knows_nobody or self.history.was_alone))
+        self.history.note_known()
 
     # ── time ─────────────────────────────────────────────────────────────────────────────────────
 
@@ -314,7 +314,7 @@ class Spreading(Part):
 
     def _awaits_peer(self) -> bool:
         """Whether a host that was alone has heard no PEER. Newcomers do not know who joined after a snapshot."""
-        peers = self._links.dialler.given() if self.history.was_alone and self.history.verifies else {}
+        peers = self._links.dialler.given() if self.history.was_alone else {}
         return bool(peers) and self.history.heard.isdisjoint(peers.values())
 
     def _may_lack_leases(self) -> bool:

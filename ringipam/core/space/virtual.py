@@ -65,10 +65,13 @@ class GroupUse(Part):
     def verifies(self) -> bool:
         """Whether this host waits for `--on-restart verify`, and has heard no host whose data is confirmed.
 
-        All hosts that it reaches may have been removed, and the group deleted.
+        All hosts that it reaches may have been removed, and the group deleted. A newcomer has no data to confirm, but
+        may have learned everything from an old disk. It counts once it owns addresses, as no waiting host grants any.
         """
-        is_unheard = self.history.was_alone or not self.members.heard_ms
-        return (self.history.verifies and is_unheard) or self.effects.now < self.history.listens_until_ms
+        if (self.settings.verify and not self.is_introduced) or self.effects.now < self.history.listens_until_ms:
+            return True
+        known, heard = self.history.known_before, self.members.heard_ms.keys()
+        return known is not None and heard.isdisjoint(known) and heard.isdisjoint(self.possession.ring.owners())
 
     def may_use(self, name: str, group: Group, address: int) -> bool:
         if self.ranges.of(address) is None:
@@ -161,11 +164,12 @@ class GroupUse(Part):
     def _note_introduced(self) -> None:
         """A newcomer may have learned everything from a host that has left, which nobody asks for its members.
 
-        All members know the owners of addresses. So this host has to be one, or to have heard one.
+        All members know the owners of addresses. So this host has to be one, or to have heard one. With `verify`,
+        the data of that one must be confirmed.
         """
         if self.is_introduced or not self.shared.plan.group:
             return
-        heard = {self.me, *self.history.heard, *self.members.heard_ms}
+        heard = {self.me, *self.members.heard_ms, *(() if self.settings.verify else self.history.heard)}
         if any(owner in heard and not self.members.gone(owner) for owner in self.possession.ring.owners()):
             self.is_introduced = True
             self.effects.change(PutMeta(INTRODUCED, "1"))

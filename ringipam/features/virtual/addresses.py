@@ -44,7 +44,7 @@ class VirtualAddresses(Users):
     def barred(self) -> dict[str, str]:
         """Group → why this host cannot have it yet. The others must know that, or they would hand it over."""
         return {
-            name: "it is new, and has reached no member that owns addresses"
+            name: "it is new, and has reached no member that owns addresses and is ready"
             for name, group in (() if self.rules.is_introduced else self.shared.plan.group.items())
             if group.mode == AVAILABLE and any(self.ranges.of(at) is not None for at, *_ in group.placed)
         }

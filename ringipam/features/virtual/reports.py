@@ -164,7 +164,7 @@ class GroupReports(Part):
         if reason := self._never_up(name, group):
             return reason
         if not host and self._virtual.rules.verifies:
-            return self.history.on_hold
+            return self.history.on_hold or "this host is new, and has heard no owner of addresses with confirmed data"
         if not host:
             return "no host can have it" if not best else f"{best} is taking it over, if most voters can be reached"
         if host == self._groups.pinned(name):

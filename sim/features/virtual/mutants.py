@@ -235,6 +235,12 @@ TESTED = (
         Edit(Groups._can_have, " and not self._virtual.rules.verifies", ""),
     ),
     caught_by_tests(
+        "S12",
+        "newcomer-ignores-verify",
+        "With --on-restart verify, a new host brings up the groups that it has learned from an old disk.",
+        Edit(GroupUse._note_introduced, "() if self.settings.verify else self.history.heard", "self.history.heard"),
+    ),
+    caught_by_tests(
         "V6",
         "passed-lease-is-shared-at-once",
         "A group changes to mode `available` while the group that had its address may be up.",

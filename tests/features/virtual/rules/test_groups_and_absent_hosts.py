@@ -110,3 +110,30 @@ def test_a_ring_of_the_first_release_says_that_it_has_no_voters(monkeypatch: pyt
     world.run_for(40_000)
 
     assert len(daemons.up(WEB)) == 1
+
+
+@pytest.mark.parametrize("mode", ["available", "majority"])
+def test_with_verify_a_newcomer_does_not_bring_back_the_group_of_an_old_disk(mode: str) -> None:
+    world = World(hosts=2, init="consensus=2", copies=1, checked=False)
+    old, newcomer = world.hosts["h1"], world.add_host("h3", "observer", ["h1"])
+    daemons = Daemons(world)
+    leased(world, "h1", Allocate("first", None, 5_000))
+    apply(world, "h1", web=Group(("10.0.0.20/24",), mode=mode))
+    world.run_for(30_000)
+    assert daemons.up(WEB)
+    snapshot = old.disk.read()
+    apply(world, "h1")
+    world.run_for(120_000)
+    leased(world, "h2", ClaimAddress("c1", WEB, 24, 5_000, is_new=True))
+    for name in "h1", "h2":
+        world.crash(name)
+    world.went_back(old, snapshot, "a snapshot")
+
+    for _ in "first start", "second start":
+        for host in old, newcomer:
+            host.settings = replace(host.settings, verify=True)
+            if host.peer is None:
+                host.start()
+        world.run_for(40_000)
+        assert daemons.up(WEB) == []
+        world.crash("h1")
