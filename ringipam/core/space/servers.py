@@ -10,6 +10,8 @@ from ringipam.errors import InUseError, RequestError
 from ringipam.model.lease import ENDING, MAC_LABEL, Lease, machine_id, machine_of
 from ringipam.model.mac import MAC
 
+TOGETHER_MS = 10_000
+"""How long all hosts must have been reachable before a new server begins. By then, this host knows all leases."""
 FOR_OTHER_HARDWARE = {MAC_LABEL: "", ENDING: ""}
 """The first step of a change of hardware: all servers stop. Unlike that of a release, it says that the lease stays."""
 
@@ -25,6 +27,17 @@ class Servers(Part):
     def unreached(self, lease: Lease) -> list[str]:
         """Those that cannot be reached. They learn of a lease later."""
         return [peer for peer in self.of(lease) if peer != self.me and not self.members.reachable(peer)]
+
+    def may_begin_here(self) -> bool:
+        """Whether this host may tell the others of a new server.
+
+        A host that does not know of it could give an address away that it offers, and it could offer an address that
+        was given away.
+        """
+        others = self.members.others()
+        is_known = all(self.members.alive_ms(peer, self.effects.now) >= TOGETHER_MS for peer in others)
+        is_current = self.register.compared and (not self.settings.verify or self.possession.knows_confirmed_owner())
+        return not others or (is_known and is_current)
 
     def is_served(self, lease: Lease) -> bool:
         """Whether an interface should get the address by DHCP."""

@@ -164,12 +164,13 @@ class GroupUse(Part):
     def _note_introduced(self) -> None:
         """A newcomer may have learned everything from a host that has left, which nobody asks for its members.
 
-        All members know the owners of addresses. So this host has to be one, or to have heard one. With `verify`,
-        the data of that one must be confirmed.
+        All members know the owners of addresses. So this host has to be one, or to have heard one.
         """
         if self.is_introduced or not self.shared.plan.group:
             return
-        heard = {self.me, *self.members.heard_ms, *(() if self.settings.verify else self.history.heard)}
+        if self.settings.verify and not self.possession.knows_confirmed_owner():
+            return
+        heard = {self.me, *self.history.heard, *self.members.heard_ms}
         if any(owner in heard and not self.members.gone(owner) for owner in self.possession.ring.owners()):
             self.is_introduced = True
             self.effects.change(PutMeta(INTRODUCED, "1"))

@@ -15,7 +15,7 @@ from msgspec.structs import replace
 from ringipam.core.leases.users import Users
 from ringipam.core.part import Verbs
 from ringipam.core.settings import name_of
-from ringipam.core.space.servers import offered_mac
+from ringipam.core.space.servers import Servers, offered_mac
 from ringipam.core.state import State
 from ringipam.core.timers import Timer
 from ringipam.core.waiting import Waiting
@@ -29,8 +29,6 @@ from ringipam.model.plan import DHCP_POOLS_MAX, Pool
 PARK_MS = 5_000
 """How long the daemon waits for changes before it looks at its networks again."""
 HOLD_MS = 500
-TOGETHER_MS = 10_000
-"""How long all hosts must have been reachable before a new server begins. By then, this host knows all leases."""
 RACE_S = 60
 """An interface keeps the address that it is offered once the lease is this old, even if an older lease turns up."""
 WAIT_MS = 3_000
@@ -52,6 +50,7 @@ class Dhcp(Users):
     def __init__(self, state: State, notice: Notice) -> None:
         super().__init__(state)
         self._notice = notice
+        self._servers = Servers(state)
         notice.on_known = self._answer
         self._networks: tuple[Cidr, ...] = ()
         self._offered: dict[int, str] = {}
@@ -153,10 +152,7 @@ class Dhcp(Users):
         told = {str(one) for one in self.shared.dhcp.get(self.me, ())}
         wanted = {str(pool.subnet) for pool in self._wanted().values()}
         new, others = (wanted - told) | set(map(str, self._notice.unknown)), self.members.others()
-        # A host that does not know of this server could give an address away that the server offers, and the server
-        # could offer an address that was given away.
-        is_known = all(self.members.alive_ms(peer, self.effects.now) >= TOGETHER_MS for peer in others)
-        if others and not (is_known and self.register.compared):
+        if not self._servers.may_begin_here():
             # What ends now cannot begin again, and a network may only be away for a moment.
             stays = has_server and self.members.me.standing is Standing.MEMBER
             wanted = told if stays else {str(pool.subnet) for pool in self._allowed().values()}

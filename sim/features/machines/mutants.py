@@ -182,7 +182,7 @@ TESTED = (
         "S30",
         "server-begins-alone",
         "A server is announced while its host may lack leases that others know.",
-        Edit(Dhcp._publish, "if others and not (is_known and self.register.compared):", "if False:"),
+        Edit(Dhcp._publish, "if not self._servers.may_begin_here():", "if False:"),
     ),
     caught_by_tests(
         "S30",

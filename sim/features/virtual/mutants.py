@@ -238,7 +238,7 @@ TESTED = (
         "S12",
         "newcomer-ignores-verify",
         "With --on-restart verify, a new host brings up the groups that it has learned from an old disk.",
-        Edit(GroupUse._note_introduced, "() if self.settings.verify else self.history.heard", "self.history.heard"),
+        Edit(GroupUse._note_introduced, "if self.settings.verify and", "if False and"),
     ),
     caught_by_tests(
         "V6",

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 from holders import answer, leased
 from test_holder_rings import give_up, two_rings
 
@@ -9,6 +11,7 @@ from ringipam.api.cluster import Apply
 from ringipam.api.leases import ClaimAddress, Release
 from ringipam.features.machines.requests import PutMachine
 from ringipam.model.plan import Plan, Pool
+from sim.cluster import World
 from sim.features.machines.daemon import POOL, SPAN, Servers
 
 MAC, ADDRESS = "02:00:5e:10:00:01", SPAN.start + 3
@@ -64,3 +67,24 @@ def test_s30_a_server_begins_in_the_other_ring_only_once_all_its_members_know() 
     servers.world.run_for(30_000)
 
     assert servers.offers["h4"] == {ADDRESS: MAC}
+
+
+def test_with_verify_a_newcomer_offers_nothing_that_only_a_waiting_host_has_told_it() -> None:
+    world = World(hosts=1, init="alone", dial=lambda _: (), copies=2, checked=False)
+    first, peer, newcomer = world.hosts["h1"], *(world.add_host(name, "observer", ["h1"]) for name in ("h2", "h3"))
+    servers = Servers(world, world.stream("faults"), "h3")
+    answer(world, "h1", PutMachine("m1", MAC))
+    leased(answer(world, "h1", ClaimAddress("machine:m1", ADDRESS, SPAN.prefix_len, 8_000)))
+    answer(world, "h1", WITH_DHCP)
+    world.crash("h1")
+    first.settings = replace(first.settings, dial=("h2:6783",))
+    for host in first, newcomer:
+        host.settings = replace(host.settings, verify=True)
+        host.start()
+
+    world.run_for(60_000)
+    assert servers.offers["h3"] == {}
+
+    peer.start()
+    world.run_for(60_000)
+    assert servers.offers["h3"] == {ADDRESS: MAC}
