@@ -36,8 +36,10 @@ class Servers(Part):
         """
         others = self.members.others()
         is_known = all(self.members.alive_ms(peer, self.effects.now) >= TOGETHER_MS for peer in others)
-        is_current = self.register.compared and (not self.settings.verify or self.possession.knows_confirmed_owner())
-        return not others or (is_known and is_current)
+        return not others or (is_known and self.register.compared and not self.may_know_old_data())
+
+    def may_know_old_data(self) -> bool:
+        return self.settings.verify and not self.possession.knows_confirmed_owner()
 
     def is_served(self, lease: Lease) -> bool:
         """Whether an interface should get the address by DHCP."""

@@ -162,6 +162,10 @@ class Dhcp(Users):
                 f"this host does not serve DHCP for {', '.join(sorted(new))} yet, as {', '.join(away)} cannot be"
                 " reached: start it again, or remove it if it is off for good",
             )
+        elif new and self._servers.may_know_old_data():
+            self.effects.warn(
+                "dhcp", "this host begins to serve DHCP once it has heard an owner of addresses with confirmed data"
+            )
         elif self._notice.unknown:
             names = ", ".join(map(name_of, self._notice.missing()))
             self.effects.warn(

@@ -9,7 +9,7 @@ from functools import partial
 from ringipam.core.durable import PutMeta
 from ringipam.core.leases.users import Users
 from ringipam.core.space.strangers import SEARCHED
-from ringipam.core.space.virtual import INTRODUCED, GroupUse
+from ringipam.core.space.virtual import INTRODUCED, UNKNOWN_MS, GroupUse
 from ringipam.core.state import State
 from ringipam.core.timers import Timer
 from ringipam.model.address import address_text
@@ -33,6 +33,8 @@ class VirtualAddresses(Users):
     def __init__(self, state: State, *, is_introduced: bool = True) -> None:
         super().__init__(state)
         self.rules = GroupUse(state, is_introduced=is_introduced)
+        self._long_ms = self.effects.now + UNKNOWN_MS
+        """Until then, the wait of `verify` moves no group: the addresses of an earlier process may still be up."""
         self._waits: list[_Wait] = []
 
     # ── groups ───────────────────────────────────────────────────────────────────────────────────
@@ -43,8 +45,10 @@ class VirtualAddresses(Users):
 
     def barred(self) -> dict[str, str]:
         """Group → why this host cannot have it yet. The others must know that, or they would hand it over."""
+        if self.effects.now >= self._long_ms and self.rules.verifies:
+            return dict.fromkeys(self.shared.plan.group, "it has heard no member with confirmed data")
         return {
-            name: "it is new, and has reached no member that owns addresses and is ready"
+            name: "it is new, and has reached no member that owns addresses"
             for name, group in (() if self.rules.is_introduced else self.shared.plan.group.items())
             if group.mode == AVAILABLE and any(self.ranges.of(at) is not None for at, *_ in group.placed)
         }

@@ -9,6 +9,7 @@ from test_holder_rings import give_up, two_rings
 
 from ringipam.api.cluster import Apply
 from ringipam.api.leases import ClaimAddress, Release
+from ringipam.api.views import ShowStatus
 from ringipam.features.machines.requests import PutMachine
 from ringipam.model.plan import Plan, Pool
 from sim.cluster import World
@@ -84,6 +85,7 @@ def test_with_verify_a_newcomer_offers_nothing_that_only_a_waiting_host_has_told
 
     world.run_for(60_000)
     assert servers.offers["h3"] == {}
+    assert "with confirmed data" in str(answer(world, "h3", ShowStatus()))
 
     peer.start()
     world.run_for(60_000)

@@ -465,7 +465,7 @@ def test_an_address_that_is_not_up_yet_after_a_reboot_does_not_count_as_unused(
         answer(world, "h2", KeepSpares(used=frozenset()))
         world.run_for(2_000)
 
-    assert leases_on(world, "h2") == holders
+    assert {one.id: one.state for one in world.hosts["h2"].peer.state.leases} == dict.fromkeys(holders, state)
 
 
 def test_a_directory_that_turns_up_gets_the_active_address_of_the_peer_in_between() -> None:

@@ -137,3 +137,28 @@ def test_with_verify_a_newcomer_does_not_bring_back_the_group_of_an_old_disk(mod
         world.run_for(40_000)
         assert daemons.up(WEB) == []
         world.crash("h1")
+
+
+@pytest.mark.parametrize("mode", ["available", "majority"])
+@pytest.mark.parametrize("preferred", ["h3", "h4"])
+def test_no_group_is_handed_over_to_a_host_that_waits_for_verify(mode: str, preferred: str) -> None:
+    """h2 has heard h3 before that restarted, so it alone may have groups."""
+    world = World(hosts=3, init="consensus=3", copies=1, checked=False)
+    newcomer = world.add_host("h4", "observer", ["h2", "h3"])
+    daemons = Daemons(world)
+    for host in world.hosts.values():
+        host.settings = replace(host.settings, verify=True)
+    leased(world, "h1", Allocate("first", None, 5_000))
+    apply(world, "h1", web=Group(("10.0.0.20/24",), mode=mode, prefer=preferred))
+    world.run_for(30_000)
+    world.crash("h1")
+    for name in "h2", "h3":
+        world.crash(name)
+        world.restart(name)
+        world.run_for(30_000)
+
+    newcomer.start()
+
+    for _ in range(40):
+        world.run_for(1_000)
+        assert daemons.up(WEB) == ["h2"]
