@@ -38,6 +38,7 @@ def main(argv: Sequence[str] | None = None) -> int:
     """Run one command, and return its exit status (docs/cli.md)."""
     if isinstance(sys.stdout, TextIOWrapper) and (sys.stdout.errors == "strict" or not shows_everything()):
         sys.stdout.reconfigure(errors="backslashreplace")  # do not fail on characters that the terminal cannot show
+    options = argparse.Namespace()
     try:
         arguments = sys.argv[1:] if argv is None else list(argv)
         options = build_parser(arguments[:1]).parse_args(arguments)
@@ -56,9 +57,11 @@ def main(argv: Sequence[str] | None = None) -> int:
         if error.errno not in (errno.EPIPE, errno.ENOSPC, errno.EDQUOT):
             raise
         os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())  # Python must not write the rest at exit
-        if error.errno == errno.EPIPE:  # the reader, such as `head`, needs no more output
+        # A reader such as `head` needs no more output. But a command with `--yes` prints before it acts.
+        acts = hasattr(options, "yes") and not getattr(options, "dry_run", False)
+        if error.errno == errno.EPIPE and not acts:
             return OK
-        warn(f"cannot write {error.filename or 'the output'}: {error.strerror}")
+        warn(f"cannot write {error.filename or 'the output'}: {error.strerror}{'; repeat the command' if acts else ''}")
         return REFUSED
     except KeyboardInterrupt:
         return 130

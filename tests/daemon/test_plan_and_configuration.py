@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import csv
 import json
+import os
 import signal
 import subprocess
 import time
@@ -168,3 +169,15 @@ def test_output_onto_a_full_disk_fails_with_one_line(daemon: Daemon) -> None:
         done = subprocess.run(command, stdout=full, stderr=subprocess.PIPE, text=True, check=False)
 
     assert (done.returncode, done.stderr) == (1, "ringipam: cannot write the output: No space left on device\n")
+
+
+def test_apply_does_not_succeed_if_a_closed_pipe_has_ended_it(daemon: Daemon) -> None:
+    daemon.start().close()
+    reader, writer = os.pipe()
+    os.close(reader)
+
+    with os.fdopen(writer, "w") as closed:
+        command = [*PROGRAM, "apply", "-", "--yes", "--socket", str(daemon.socket)]
+        done = subprocess.run(command, input=PLAN, stdout=closed, stderr=subprocess.PIPE, text=True, check=False)
+
+    assert (done.returncode, done.stderr) == (1, "ringipam: cannot write the output: Broken pipe; repeat the command\n")
