@@ -44,7 +44,7 @@ class Identity(NamedTuple):
     root: str
     """The directory in which the engine keeps its containers."""
     data_id: str = ""
-    """The id of Docker's network `none`. It makes a new one if it finds `root` empty, as when that is not mounted."""
+    """Has the id of Docker's network `none`, which is made anew if `root` is empty, as when it is not mounted."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -88,18 +88,15 @@ class Engine:
         self._api = ApiClient(path)
 
     async def identity(self) -> Identity:
-        root = await self._root()
+        """Return it for containers. Unlike networks, they are also hidden by another storage driver."""
+        info, none_id = await self._find("/info"), ""
+        root = _root(info)
         try:
-            return Identity(root, _get(await self._find("/networks/none") or {}, "Id", str))
-        except RefusedError as error:
+            none_id = _get(await self._find("/networks/none") or {}, "Id", str)
+        except RefusedError as error:  # a proxy may allow only questions about containers
             if error.status >= HTTPStatus.INTERNAL_SERVER_ERROR:
                 raise
-            return Identity(root)  # a proxy may allow only questions about containers
-
-    async def _root(self) -> str:
-        if root := _get(await self._find("/info"), "DockerRootDir", str):
-            return root
-        raise _unexpected("its information")
+        return Identity(root, f"{none_id} {_get(info, 'Driver', str)}".strip())
 
     async def containers(self) -> dict[str, str]:
         """Return the states of all containers, by id."""
@@ -170,7 +167,7 @@ class Engine:
                     forgotten |= await self._real_addresses(_get(container, "Id", str)) - joined - addresses
         except RequestError as error:
             raise ApiError(error.message) from None
-        return Snapshot(networks, addresses | forgotten, forgotten, Identity(await self._root(), none_id))
+        return Snapshot(networks, addresses | forgotten, forgotten, Identity(_root(await self._find("/info")), none_id))
 
     async def _real_addresses(self, container: str) -> set[int]:
         """Return the addresses in the container's network namespace.
@@ -238,6 +235,12 @@ def read_event(line: bytes) -> tuple[str, str]:
             return (container, action) if CONTAINER_ID.fullmatch(container) else ("", "")
         case _:
             return "", ""
+
+
+def _root(info: object) -> str:
+    if root := _get(info, "DockerRootDir", str):
+        return root
+    raise _unexpected("its information")
 
 
 def _network(shown: object) -> Network:

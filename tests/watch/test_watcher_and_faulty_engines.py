@@ -322,14 +322,18 @@ async def test_a_socket_nobody_listens_at_is_named_once(
     assert len(caplog.records) == 1
 
 
+@pytest.mark.parametrize(
+    ("path", "other"),
+    [("/networks/none", b'{"Id":"2e"}'), ("/info", b'{"DockerRootDir":"/var/lib/docker","Driver":"vfs"}')],
+)
 async def test_an_engine_that_starts_without_its_data_ends_no_lease(
-    clock: MockClock, engine: FakeEngine, book: FakeNode
+    clock: MockClock, engine: FakeEngine, book: FakeNode, path: str, other: bytes
 ) -> None:
     engine.instead["/networks/none"] = 200, b'{"Id":"1f"}'
     async with watching(book, engine) as watcher:
         await started(engine, watcher)
         await trio.sleep(RETRY_S)
-    engine.instead["/networks/none"] = 200, b'{"Id":"2e"}'
+    engine.instead[path] = 200, other
     engine.states.clear()
 
     async with watching(book, engine) as watcher:
