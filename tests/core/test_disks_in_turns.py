@@ -15,6 +15,7 @@ from ringipam.api.leases import Allocate, ClaimAddress, Leased, Release
 from ringipam.api.views import ShowConflicts
 from ringipam.core.durable import Stored
 from ringipam.core.space.needs import OWN
+from ringipam.core.wire.members import Standing
 from ringipam.errors import NotReadyError
 from ringipam.model.config import parse_init
 from ringipam.model.lease import VIA, Lease, gateway_id
@@ -249,3 +250,31 @@ def test_a_member_that_is_leaving_keeps_the_replica_while_no_other_can() -> None
     world.run_for(20_000)
 
     assert leases_on(world, "h2") == {"db"}
+
+
+def test_the_replica_on_a_leaving_member_stays_current_beside_others() -> None:
+    world = world_of(copies=3, checked=False)
+    allocate(world, "h2", ["web"])
+    world.run_for(3_000)
+    world.crash("h4")
+    answer(world, "h1", Leave(3_000, drop_leases=True))
+    world.run_for(20_000)
+    answer(world, "h2", Release("web"))
+    allocate(world, "h2", ["db"])
+    world.crash("h3")
+
+    start_with(world, None)
+    world.run_for(20_000)
+
+    assert leases_on(world, "h2") == {"db"}
+
+
+def test_no_user_gets_an_address_while_the_only_other_member_is_leaving_and_away() -> None:
+    world = world_of(hosts=2, checked=False)
+    members, leaver = world.hosts["h1"].peer.state.members, world.hosts["h2"].settings.peer
+    world.ask("h2", Leave(3_000))
+    assert world.run_until(lambda: members.standing(leaver) is Standing.LEAVING, 3_000, 1)
+    world.crash("h2")
+    world.run_for(20_000)
+
+    assert "h2 cannot be reached" in str(answer(world, "h1", Allocate("user:ann", None, 5_000)))

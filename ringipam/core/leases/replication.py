@@ -194,14 +194,14 @@ class Replication(Part):
     def _choose_holders(self) -> None:
         """Keep the holders that can be reached, and choose others for the rest by rendezvous hashing.
 
-        Linked hosts are preferred, as relays would have to send each message again. One that is leaving is better than
-        none: it can wait for days for a member that is down, and its replica would name holders that have ended.
+        Linked hosts are preferred, as relays would have to send each message again. A member can be leaving for days.
+        Its replica is kept current besides the others, as a recovery may find only that one.
         """
         reachable = list(filter(self.members.reachable, self.members.others()))
         able = list(filter(self._stays, reachable)) or reachable
         silent = {peer for peer, until_ms in self._silent_until_ms.items() if until_ms > self.effects.now}
         for peer in self._copies:
-            if peer in silent or peer not in able:
+            if peer in silent or peer not in reachable:
                 self._exchanges.cancel(self._copies[peer].asked)
                 self._copies[peer] = _Copy()  # compare anew when it is back
         kept = [peer for peer in self._copies if peer in able and peer not in silent]
@@ -212,6 +212,7 @@ class Replication(Part):
             others = [peer for peer in able if peer not in self._holders]
             others.sort(key=lambda peer: (peer in silent, peer not in linked, self._rank(peer)))
             self._holders += others[: self.settings.copies - len(self._holders)]
+        self._holders += [one for one in self._copies if one in reachable and one not in able and one not in silent]
         known = list(self._copies)
         for peer in self._holders:
             self._copies.setdefault(peer, _Copy())

@@ -58,9 +58,10 @@ class Confirming(Part):
         """Why no change of a lasting lease can be confirmed now, or ""."""
         if not self.settings.copies:
             return NO_COPIES.format(self.settings.name)
-        if self.reachable() or not self.others():
+        others = self.others() or self.members.others()  # after a lost disk, even a leaving one brings old leases back
+        if not others or any(map(self.members.reachable, others)):
             return NOT_COMPARED if self.may_lack_leases() else ""
-        names = ", ".join(map(self.members.title, self.others()))
+        names = ", ".join(map(self.members.title, others))
         return f"another host must store it, and {names} cannot be reached: {GONE_OR_BACK}"
 
     def may_lack_leases(self) -> bool:
