@@ -57,11 +57,12 @@ def main(argv: Sequence[str] | None = None) -> int:
         if error.errno not in (errno.EPIPE, errno.ENOSPC, errno.EDQUOT):
             raise
         os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())  # Python must not write the rest at exit
-        # A reader such as `head` needs no more output. But a command with `--yes` prints before it acts.
+        # A reader such as `head` needs no more output. But a command with `--yes` may print before it acts.
         acts = hasattr(options, "yes") and not getattr(options, "dry_run", False)
         if error.errno == errno.EPIPE and not acts:
             return OK
-        warn(f"cannot write {error.filename or 'the output'}: {error.strerror}{'; repeat the command' if acts else ''}")
+        doubt = "; the command may not have finished" if acts else ""
+        warn(f"cannot write {error.filename or 'the output'}: {error.strerror}{doubt}")
         return REFUSED
     except KeyboardInterrupt:
         return 130

@@ -180,4 +180,7 @@ def test_apply_does_not_succeed_if_a_closed_pipe_has_ended_it(daemon: Daemon) ->
         command = [*PROGRAM, "apply", "-", "--yes", "--socket", str(daemon.socket)]
         done = subprocess.run(command, input=PLAN, stdout=closed, stderr=subprocess.PIPE, text=True, check=False)
 
-    assert (done.returncode, done.stderr) == (1, "ringipam: cannot write the output: Broken pipe; repeat the command\n")
+    assert (done.returncode, done.stderr) == (
+        1,
+        "ringipam: cannot write the output: Broken pipe; the command may not have finished\n",
+    )

@@ -157,8 +157,8 @@ class Replication(Part):
 
     @property
     def holders(self) -> list[str]:
-        """The hosts that have a complete replica of this host's leases."""
-        return [peer for peer in self._holders if self._copies[peer].is_stored]
+        """The hosts that have a complete replica of this host's leases, without further ones that are leaving."""
+        return [peer for peer in self._holders[: self.settings.copies] if self._copies[peer].is_stored]
 
     def note_changes(self) -> None:
         """Leases have changed: copy them soon, or at once if one is urgent (safety.md S27)."""
@@ -219,7 +219,7 @@ class Replication(Part):
         for peer in [peer for peer in self._copies if self.members.gone(peer)]:
             del self._copies[peer]
         # A further replica can be the newest one, until the holders have all leases of current data (safety.md S27).
-        is_copied = not self.history.on_hold and self.holders == self._holders
+        is_copied = not self.history.on_hold and all(self._copies[peer].is_stored for peer in self._holders)
         for peer in kept[self.settings.copies :] if is_copied else ():
             if not self._may_have_newer(peer):
                 self._ask(peer, DropReplica)

@@ -33,7 +33,7 @@ class VirtualAddresses(Users):
     def __init__(self, state: State, *, is_introduced: bool = True) -> None:
         super().__init__(state)
         self.rules = GroupUse(state, is_introduced=is_introduced)
-        self._long_ms = self.effects.now + UNKNOWN_MS
+        self._barred_from_ms = self.effects.now + UNKNOWN_MS
         """Until then, the wait of `verify` moves no group: the addresses of an earlier process may still be up."""
         self._waits: list[_Wait] = []
 
@@ -45,7 +45,7 @@ class VirtualAddresses(Users):
 
     def barred(self) -> dict[str, str]:
         """Group → why this host cannot have it yet. The others must know that, or they would hand it over."""
-        if self.effects.now >= self._long_ms and self.rules.verifies:
+        if self.effects.now >= self._barred_from_ms and self.rules.verifies:
             return dict.fromkeys(self.shared.plan.group, "it has heard no member with confirmed data")
         return {
             name: "it is new, and has reached no member that owns addresses"
