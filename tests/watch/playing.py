@@ -67,7 +67,9 @@ class FakeEngine:
         async with stream:
             request = b""
             while b"\r\n\r\n" not in request:
-                request += await stream.receive_some()
+                if not (more := await stream.receive_some()):
+                    return  # the client was cancelled
+                request += more
             target = request.split()[1].decode()
             self.asked.append(target)
             path = target.partition("?")[0]
