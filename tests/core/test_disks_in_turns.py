@@ -236,32 +236,18 @@ def test_the_search_for_lost_leases_goes_on_after_the_lost_directory_has_run_els
     assert leases_on(world, "h2") == {"web"}
 
 
-def test_a_member_that_is_leaving_keeps_the_replica_while_no_other_can() -> None:
-    world = world_of(hosts=3, checked=False)
+@pytest.mark.parametrize("hosts", [3, 4], ids=["as the only one", "beside that on h3"])
+def test_the_replica_on_a_leaving_member_stays_current(hosts: int) -> None:
+    world = world_of(hosts, copies=hosts - 1, checked=False)
     allocate(world, "h2", ["web"])
     world.run_for(3_000)
-    world.crash("h3")
+    world.crash(f"h{hosts}")  # the leave waits for it
     answer(world, "h1", Leave(3_000, drop_leases=True))
     world.run_for(20_000)
     answer(world, "h2", Release("web"))
     allocate(world, "h2", ["db"])
-
-    start_with(world, None)
-    world.run_for(20_000)
-
-    assert leases_on(world, "h2") == {"db"}
-
-
-def test_the_replica_on_a_leaving_member_stays_current_beside_others() -> None:
-    world = world_of(copies=3, checked=False)
-    allocate(world, "h2", ["web"])
-    world.run_for(3_000)
-    world.crash("h4")
-    answer(world, "h1", Leave(3_000, drop_leases=True))
-    world.run_for(20_000)
-    answer(world, "h2", Release("web"))
-    allocate(world, "h2", ["db"])
-    world.crash("h3")
+    if world.hosts["h3"].up:
+        world.crash("h3")
 
     start_with(world, None)
     world.run_for(20_000)

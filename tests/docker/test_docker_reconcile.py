@@ -88,7 +88,9 @@ class Api:
         async with stream:
             request = b""
             while b"\r\n\r\n" not in request:
-                request += await stream.receive_some()
+                if not (more := await stream.receive_some()):
+                    return  # the client was cancelled
+                request += more
             target = request.split()[1].decode()
             happens, self.meanwhile = self.meanwhile, None
             if happens is not None:

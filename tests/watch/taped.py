@@ -24,7 +24,9 @@ async def answering(path: Path, *answers: Pieces) -> AsyncIterator[list[bytes]]:
         async with stream:
             request = b""
             while b"\r\n\r\n" not in request:
-                request += await stream.receive_some()
+                if not (more := await stream.receive_some()):
+                    return  # the client was cancelled
+                request += more
             requests.append(request)
             for piece in pieces:
                 if piece is None:
