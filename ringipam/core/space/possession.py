@@ -142,13 +142,15 @@ class Possession:
         """The ranges in `[lo, hi)` that this peer owns and that are not suspended, including those in conflict."""
         return difference(self.ring.ranges_of(self._me, lo, hi), self.suspended.within(lo, hi))
 
-    def knows_confirmed_owner(self) -> bool:
-        """Whether this host owns addresses, or has heard a member that does and whose data is confirmed (S12).
+    def awaits_confirmed_owner(self) -> bool:
+        """Whether this host has `verify`, owns no address, and has heard no owner whose data is confirmed (S12).
 
-        Otherwise a newcomer may have learned everything from an old disk.
+        Such a newcomer may have learned everything from an old disk.
         """
+        if not self._settings.verify:
+            return False
         heard = (one for one in self.ring.owners() if one == self._me or one in self._members.heard_ms)
-        return not all(map(self._members.gone, heard))
+        return all(map(self._members.gone, heard))
 
     def complete(self, *ranges: Cidr) -> bool:
         """Whether an owner is known for every address of these ranges, or of all ranges if none is given."""

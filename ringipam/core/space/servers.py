@@ -39,7 +39,7 @@ class Servers(Part):
         return not others or (is_known and self.register.compared and not self.may_know_old_data())
 
     def may_know_old_data(self) -> bool:
-        return self.settings.verify and not self.possession.knows_confirmed_owner()
+        return self.possession.awaits_confirmed_owner()
 
     def is_served(self, lease: Lease) -> bool:
         """Whether an interface should get the address by DHCP."""

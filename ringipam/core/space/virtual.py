@@ -166,9 +166,7 @@ class GroupUse(Part):
 
         All members know the owners of addresses. So this host has to be one, or to have heard one.
         """
-        if self.is_introduced or not self.shared.plan.group:
-            return
-        if self.settings.verify and not self.possession.knows_confirmed_owner():
+        if self.is_introduced or not self.shared.plan.group or self.possession.awaits_confirmed_owner():
             return
         heard = {self.me, *self.history.heard, *self.members.heard_ms}
         if any(owner in heard and not self.members.gone(owner) for owner in self.possession.ring.owners()):

@@ -145,7 +145,8 @@ class Spares(Part):
         is_held_back = partial(self._rules.is_held_back, configured=verb.configured, down=self._down)
         for name, leases in by_pool.items():
             # An orderly shutdown ends services first. So an address in standby may be that of one which waits for it.
-            self._end_surplus(name, [one for one in leases if not (self._fits(one) and is_held_back(one))])
+            standby = (one for one in leases if one.state == STANDBY)
+            self._end_surplus(name, [one for one in standby if not (is_held_back(one) and self._fits(one))])
         is_up = partial(self._rules.is_up, configured=verb.configured)
         self._seen = {one.lease for one in self._all() if is_up(one) or one.lease in self._seen}
         # After its removal, a host that was off must not bring addresses back that others have now.

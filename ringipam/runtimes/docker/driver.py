@@ -193,7 +193,7 @@ class Driver:
     async def _is_gateway_of_block(self, pool: DockerPool, address: int) -> bool:
         """Whether a network names the gateway of another one. Its lease must then say that it outlasts the block."""
         leases = await self.leases.of(pool.gateway_holder) if pool.block is None else ()
-        return [(one.at, one.role, "#" in one.labels.get(POOL, "")) for one in leases] == [(address, GATEWAY, True)]
+        return len(leases) == 1 and leases[0].at == address and leases[0].role == GATEWAY and is_in_block(leases[0])
 
     async def _own_gateway(self, pool: DockerPool) -> str:
         """Lease a gateway that only this host uses. It is the same for every request."""
@@ -264,6 +264,11 @@ class Driver:
         answer = await self._asker.ask(verb)
         assert isinstance(answer, Leased)
         return answer.lease
+
+
+def is_in_block(lease: Lease) -> bool:
+    """Return whether the pool for which a lease was last requested is a block."""
+    return "#" in lease.labels.get(POOL, "")
 
 
 def _labels(pool: DockerPool, role: str) -> dict[str, str]:

@@ -24,7 +24,7 @@ from ringipam.model.address import Cidr, address_text
 from ringipam.model.lease import Lease
 from ringipam.node.store.files import replace_file
 from ringipam.runtimes.apiclient import ApiError
-from ringipam.runtimes.docker.driver import BLOCK, ENDPOINT, GATEWAYS, POOL, Driver, Gateway
+from ringipam.runtimes.docker.driver import BLOCK, ENDPOINT, GATEWAYS, POOL, Driver, Gateway, is_in_block
 from ringipam.runtimes.docker.pools import LOCAL, DockerPool, may_be_subnet, subnet_with
 from ringipam.runtimes.engine import Engine, Identity, Network, Snapshot
 from ringipam.runtimes.leases import AbandonedLeases
@@ -212,7 +212,7 @@ class Reconciler:
 
     async def _is_unshared(self, gateway: Lease) -> bool:
         is_alone = not any((await status_of(self._leases.asker))["peers"].values())
-        return ends_with_its_network(gateway, is_in_block="#" in gateway.labels.get(POOL, ""), is_alone=is_alone)
+        return ends_with_its_network(gateway, is_in_block=is_in_block(gateway), is_alone=is_alone)
 
     # ── claiming ─────────────────────────────────────────────────────────────────────────────────
 

@@ -238,7 +238,7 @@ TESTED = (
         "S12",
         "newcomer-ignores-verify",
         "With --on-restart verify, a new host brings up the groups that it has learned from an old disk.",
-        Edit(GroupUse._note_introduced, "if self.settings.verify and", "if False and"),
+        Edit(GroupUse._note_introduced, " or self.possession.awaits_confirmed_owner()", ""),
     ),
     caught_by_tests(
         "V6",
