@@ -58,6 +58,18 @@ def add_commands(commands: Commands) -> None:
             "this host's name among the others (the host name)",
             type=checked(lambda name: check_name("a host's name", name)),
         ),
+        argument(
+            "--exclude",
+            "ADDRESS|CIDR",
+            "never allocated, but can be claimed; can be repeated. Give the same on every host",
+            action="append",
+        ),
+        argument("--subnet", "CIDR", "for requests that name none, as with `launch`"),
+        argument(
+            "--on-restart",
+            about="verify if machines are restored from snapshots, as with `launch` (trust)",
+            choices=("trust", "verify"),
+        ),
         flag("--use-data", f"continue with the ring and the leases in {SYSTEM_DATA}, if there is no configuration"),
         argument(
             "--timeout",

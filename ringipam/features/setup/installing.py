@@ -17,6 +17,7 @@ from ringipam import Client
 from ringipam.api import legacy
 from ringipam.core.durable import Stored
 from ringipam.core.members.election import FOUNDED_ALONE
+from ringipam.core.ring.intervals import difference, merged
 from ringipam.core.settings import name_of
 from ringipam.errors import NotReadyError, RequestError, RequestTimeoutError, RingIpamError
 from ringipam.features.setup import checks, greetings, service
@@ -43,6 +44,8 @@ PLANS = {
     "together": "this host forms a ring for {} when all named hosts agree, or joins theirs",
     "join": "this host joins the ring for {}",
 }
+PASSED_ON = "exclude", "subnet", "on_restart"
+"""Options of `launch` that must hold from the first start on."""
 NO_SYSTEMD = "systemd does not run here, so nothing restarts the daemon: run `ringipam setup` again after a reboot"
 
 
@@ -60,6 +63,7 @@ class _Setup:
         self._record = Record.read()
         self._is_running = service.daemon_process() is not None
         self._steps: list[Step] = []
+        self._given = {name: value for name in PASSED_ON if (value := getattr(options, name)) is not None}
 
     def run(self) -> None:
         options, dialogue = self._options, self._dialogue
@@ -120,19 +124,25 @@ class _Setup:
             )
         named = {"name": name} if name else {}
         config = load_config(None, {"iprange": options.iprange, "peers": peers, "init": "observer", **named})
+        self._as_given()  # before any question or wait
         password = self._password(is_first=not peers and not kept)
         survey = Survey(dialogue, config, password)
         role = survey.role(options.timeout) if kept is None else self._returning(kept, config, survey)
+        self._as_given(role.ranges)
         dialogue.say(PLANS[role.kind].format(listed(role.ranges)))
         if not PASSWORD.exists():
             write = partial(replace_file, PASSWORD, password)
             self._steps.append(self._record.making("password", f"write {PASSWORD}", write))
         settings: dict[str, object] = {"name": config.name, "password_file": str(PASSWORD), "peers": peers}
         settings |= {"init": "observer"} if role.kind == "join" else {"iprange": list(map(str, role.ranges))}
-        text = (HEADER + tomli_w.dumps(settings)).encode()
+        text = (HEADER + tomli_w.dumps(settings | self._given)).encode()
         self._record.config_sha256 = digest(text)
         self._steps.append(self._record.making("config", f"write {CONFIG}", partial(replace_file, CONFIG, text, 0o644)))
         return config, role, survey
+
+    def _as_given(self, ranges: Sequence[Cidr] = ()) -> Config:
+        """Return the options in `PASSED_ON` as the daemon reads them. Raises RequestError if it would not start."""
+        return load_config(None, {"iprange": list(map(str, ranges)), "name": HOLDER, "init": "observer", **self._given})
 
     def _data(self) -> tuple[str | None, Role | None]:
         """Return the name of this host, and the ring in its data directory. Raises RequestError."""
@@ -240,6 +250,13 @@ class _Setup:
             yield f"the name {config.name}"
         if options.password_file is not None and config.password_file is None:
             yield "no password"
+        given = self._as_given()
+        if difference(merged(given.excluded), merged(config.excluded)):
+            yield f"exclude = {', '.join(config.exclude)}" if config.exclude else "no exclude"
+        if given.default_subnet not in (None, config.default_subnet):
+            yield f"subnet = {config.subnet}" if config.subnet else "no subnet"
+        if options.on_restart not in (None, config.on_restart):
+            yield f"on_restart = {config.on_restart}"
 
     def _ranges_of_the_ring(self) -> tuple[Cidr, ...]:
         if not self._is_running:

@@ -239,3 +239,20 @@ def test_uninstall_without_a_daemon_cannot_leave_and_names_what_stays(make: Make
     warnings = str(h1.json("uninstall", "--no-leave")["warnings"])
     assert "198.51.100.7" in warnings
     assert "a dnsmasq that reads /srv/entries" in warnings
+
+
+def test_the_settings_that_all_hosts_need_hold_for_the_first_address(make: Make) -> None:
+    _, (h1, h2) = make(2)
+    setup = ("setup", "--password-file", "/mnt/password", "--on-restart", "verify", "--subnet", "10.9.0.0/28")
+    exclude = ("--exclude", "10.9.0.0/29", "--exclude", "10.9.0.8/30")
+
+    first = h1.json(*setup, *exclude, "--iprange", "10.9.0.0/24")
+    assert "10.8.0.1 is outside" in h2.refuses(*setup, "--exclude", "10.8.0.1", h1.address)
+    assert CONFIG not in h2.files()
+    second = h2.json(*setup, *exclude, h1.address)
+
+    assert {first["address"], second["address"]} < {f"10.9.0.{last}/28" for last in (12, 13, 14)}
+    assert tomllib.loads(h2.files()[CONFIG].decode())["on_restart"] == "verify"
+    assert not h2.json(*setup, *exclude, h1.address)["changed"]
+    other = h2.refuses("setup", "--exclude", "10.9.0.99", "--subnet", "10.9.0.0/25", "--on-restart", "trust")
+    assert "has exclude = 10.9.0.0/29, 10.9.0.8/30, subnet = 10.9.0.0/28, on_restart = verify" in other
