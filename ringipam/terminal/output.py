@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import csv
+import io
 import json
 import sys
 from argparse import Namespace
@@ -73,12 +74,13 @@ def write_xlsx(path: str, rows: Sequence[Mapping[str, object]]) -> None:
         return cell
 
     try:
+        book, content = Workbook(write_only=True), io.BytesIO()
+        sheet = book.create_sheet("leases")
+        for row in _cells(rows):
+            sheet.append([text(one) if isinstance(one, str) and _is_formula(one) else one for one in row])
+        book.save(content)  # an archive whose file has failed prints a traceback when it is collected
         with open(path, "wb") as file:
-            book = Workbook(write_only=True)
-            sheet = book.create_sheet("leases")
-            for row in _cells(rows):
-                sheet.append([text(one) if isinstance(one, str) and _is_formula(one) else one for one in row])
-            book.save(file)
+            file.write(content.getbuffer())
     except OSError as error:
         raise RequestError(f"cannot write {path}: {error.strerror}") from None
 

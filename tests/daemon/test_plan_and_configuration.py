@@ -161,14 +161,15 @@ def test_export_warns_on_a_host_that_has_not_joined(tmp_path: Path) -> None:
     assert "export it on a member" in done.stderr
 
 
-def test_output_onto_a_full_disk_fails_with_one_line(daemon: Daemon) -> None:
+@pytest.mark.parametrize(("words", "what"), [("status", "the output"), ("list --xlsx /dev/full", "/dev/full")])
+def test_output_onto_a_full_disk_fails_with_one_line(daemon: Daemon, words: str, what: str) -> None:
     daemon.start().close()
 
     with Path("/dev/full").open("w") as full:
-        command = [*PROGRAM, "status", "--socket", str(daemon.socket)]
+        command = [*PROGRAM, *words.split(), "--socket", str(daemon.socket)]
         done = subprocess.run(command, stdout=full, stderr=subprocess.PIPE, text=True, check=False)
 
-    assert (done.returncode, done.stderr) == (1, "ringipam: cannot write the output: No space left on device\n")
+    assert (done.returncode, done.stderr) == (1, f"ringipam: cannot write {what}: No space left on device\n")
 
 
 def test_apply_does_not_succeed_if_a_closed_pipe_has_ended_it(daemon: Daemon) -> None:
