@@ -7,26 +7,22 @@ import sys
 from collections.abc import Collection
 from contextlib import suppress
 
-from msgspec import ValidationError, convert
-
 from ringipam.api.leases import Leases
 from ringipam.client.blocking import Client
 from ringipam.errors import RingIpamError
-from ringipam.model.address import Range
 from ringipam.model.lease import EXPOSED, STATIC, Lease, is_nameless
-from ringipam.model.plan import Plan
 
 NAMED_MAX = 20
 
 
 def warn_of_claims(daemon: Client, peers: Collection[str]) -> list[Lease]:
-    """Return what copies know of the claims on these peers. Print those outside the pools for devices."""
+    """Return what copies know of the claims on these peers. Print those that end with them."""
     hosts = {peer.rpartition(".")[0] for peer in peers}
     claimed = [lease for lease in _claims(daemon, cluster=True) or () if lease.host in hosts]
-    if not claimed:
-        return []
-    here, kept = {lease.at for lease in _claims(daemon, cluster=False) or ()}, _unmanaged(daemon)
-    if ending := [lease for lease in claimed if lease.at not in here and all(lease.at not in span for span in kept)]:
+    # Asked for an id, a host lists its own claims, and those of devices, which all hosts store.
+    holders = {lease.id for lease in claimed}
+    kept = {lease.lease for holder in holders for lease in _claims(daemon, holder, cluster=False) or ()}
+    if ending := [lease for lease in claimed if lease.lease not in kept]:
         named = ", ".join(f"{lease.id} ({lease.address})" for lease in ending[:NAMED_MAX])
         more = f" and {len(ending) - NAMED_MAX} more (`ringipam list --cluster`)" if ending[NAMED_MAX:] else ""
         print(
@@ -49,14 +45,8 @@ def advise_claims(daemon: Client, claimed: list[Lease]) -> None:
         print(f"  ringipam claim {holder} {lease.interface}", file=sys.stderr)
 
 
-def _claims(daemon: Client, *, cluster: bool) -> list[Lease] | None:
+def _claims(daemon: Client, holder: str | None = None, *, cluster: bool) -> list[Lease] | None:
     with suppress(RingIpamError):  # advice must not prevent a removal
-        listed = daemon.perform(Leases, cluster=cluster, class_=STATIC).leases
+        listed = daemon.perform(Leases, id=holder, cluster=cluster, class_=STATIC).leases
         return [lease for lease in listed if lease.class_ == STATIC and not lease.via and lease.id != EXPOSED]
     return None
-
-
-def _unmanaged(daemon: Client) -> list[Range]:
-    with suppress(RingIpamError, ValidationError):  # the daemon may be of another release
-        return [one.subnet.range for one in convert(daemon.plan()["plan"], Plan).pool.values() if not one.managed]
-    return []

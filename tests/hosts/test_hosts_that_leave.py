@@ -105,7 +105,8 @@ def test_a_printer_that_was_claimed_on_a_host_is_named_when_that_leaves_or_is_re
         command = *RINGIPAM, "remove-peer", "--socket", str(h1.socket), old, *options
         return subprocess.run(command, capture_output=True, text=True, check=True).stderr
 
-    plan.write_text(plan.read_text() + '[pool.lan]\ncidr = "10.34.0.0/24"\nexclude = ["10.34.0.9"]\n')
+    managed = plan.read_text().replace("managed = false", "")  # the switch stays a device
+    plan.write_text(managed + '[pool.lan]\ncidr = "10.34.0.0/24"\nexclude = ["10.34.0.9"]\n')
     h1.cli("apply", str(plan), "--yes")
     assert "new peer: printer (10.34.0.9). " in advice("--dry-run")
     (claim,) = [line for line in advice("--off", "--yes").splitlines() if "ringipam claim" in line]
