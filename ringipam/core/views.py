@@ -334,7 +334,13 @@ class Views(Part):
             router = f"the gateway of the pool {pool}"
             advice = f"{held.id} has {router}: give it another address"
             shown.append(ConflictReport.of(Range(*held.span), [held], held.since, advice, used_by=router))
-        return ConflictsReport(shown + [self._stranger(at) for at in self.strangers.taken if self.use.stranger(at)])
+        unleased = (at for at in self.strangers.taken if self.use.stranger(at) and not self._is_recorded(at))
+        return ConflictsReport([*shown, *map(self._stranger, unleased)])
+
+    def _is_recorded(self, address: int) -> bool:
+        """Whether the device that has answered here has got a lasting lease since, on another host."""
+        lease, mac = self.register.at(address), self.strangers.taken[address].answer.partition(" ")[0]
+        return lease is not None and mac in (lease.mac, lease.foreign.partition(" ")[0])
 
     def _own_addresses(self) -> Iterator[ConflictReport]:
         """This host's addresses that somebody has leased, and its leases whose address a host has got by itself."""

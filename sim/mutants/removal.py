@@ -103,7 +103,7 @@ MUTANTS = (
         (
             Edit(
                 Donor.eligible,
-                "and self.members.standing(peer) is Standing.MEMBER",
+                "and self.members.stays(peer)",
                 "",
             ),
         ),

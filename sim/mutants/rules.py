@@ -117,7 +117,7 @@ MUTANTS = (
         "A donor grants space to hosts that were removed.",
         Edit(
             Donor.eligible,
-            "return not self.members.is_fenced_off(peer) and self.members.standing(peer) is Standing.MEMBER",
+            "return not self.members.is_fenced_off(peer) and self.members.stays(peer)",
             "return True",
         ),
     ),

@@ -565,8 +565,18 @@ def test_dhcp_gives_no_machine_an_address_for_which_other_hardware_answers(mac: 
     assert network.solo.stored.register[address].lease.id == "machine:m1"
 
 
+@pytest.mark.parametrize("first", ["01", "03"])
+def test_another_card_of_the_machine_may_answer(first: str) -> None:
+    network, address = with_machine(first, ("dhcp",)), ip("10.0.0.9")
+
+    network.solo.ask(ClaimAddress("machine:m1@02:00:5e:00:00:02", address, 24, 5_000))
+    network.look()
+
+    assert (address in network.solo.stored.register) == PRINTER.startswith(f"02:00:5e:00:00:{first}")
+
+
 @pytest.mark.parametrize("is_this_host", [False, True])
-def test_nor_the_address_of_a_host_unless_it_is_that_machine(is_this_host: bool) -> None:
+def test_dhcp_gives_no_machine_the_address_of_a_host_unless_it_is_that_machine(is_this_host: bool) -> None:
     network, address = with_machine("01", ("dhcp",)), ip("10.0.0.5")
     network.solo.ask(LookAround(needs={address: OWN}, macs=frozenset({f"02:00:5e:00:00:0{2 - is_this_host}"})))
 
@@ -587,3 +597,18 @@ def test_a_host_that_gets_the_address_of_another_machine_later_shows_that(
     network.solo.ask(LookAround(needs={address: OWN}, macs=frozenset({f"02:00:5e:00:00:0{2 - is_this_host}"})))
 
     assert ("has the address of machine:m1 itself" in str(network.answer(ShowConflicts()))) != is_this_host
+
+
+@pytest.mark.parametrize("answers", [PRINTER, ""])
+def test_a_device_that_another_host_has_recorded_is_not_listed_as_one_without_a_lease(answers: str) -> None:
+    world, address = world_of(checked=False), ip("10.0.0.9")
+    world.ask("h1", LookAround((NEAR,), answers={address: PRINTER}))
+    assert len(answer_of(world, "h1", ShowConflicts())["conflicts"]) == 1
+
+    world.ask("h2", LookAround((NEAR,)))
+    world.ask("h2", ClaimAddress("user:ann", address, 24, 5_000))
+    world.run_for(1_000)
+    world.ask("h2", LookAround((NEAR,), answers={address: answers}))
+    world.run_for(1_000)
+
+    assert len(answer_of(world, "h1", ShowConflicts())["conflicts"]) == (not answers)

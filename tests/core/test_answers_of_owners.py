@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 from holders import answer, leased
 
+from ringipam.api.cluster import Leave
 from ringipam.api.leases import Allocate, Leased, Release
 from ringipam.features.machines.requests import AssociateMachine, PutMachine
 from sim.cluster import World
@@ -90,3 +91,11 @@ def test_requests_for_one_user_that_overlap_all_succeed(world: World) -> None:
     world.run_for(1_500)
 
     assert all(isinstance(one.answer, Leased) for one in requests)
+
+
+def test_a_refusal_names_the_owner_that_it_is_about(world: World) -> None:
+    world.crash("h4")
+    world.ask("h1", Leave(timeout_ms=60_000))
+    world.run_for(10_000)
+
+    assert "h1 is leaving" in str(answer(world, "h2", Release(ANN.id)))

@@ -95,6 +95,10 @@ class Membership:
             self._others = [peer for peer, known in self._known.items() if peer != self._me and not known.standing.gone]
         return list(self._others)
 
+    def stays(self, peer: str) -> bool:
+        """Whether a peer is a member, and is not leaving."""
+        return self.standing(peer) is Standing.MEMBER
+
     def gone(self, peer: str) -> bool:
         """Return whether a peer has left or was removed, which is final (safety.md S10)."""
         return self.standing(peer).gone

@@ -250,7 +250,8 @@ class Confirmations(Part):
             return
 
         def on_result(error: RingIpamError | None) -> None:
-            reason = self._answered[question] = error.message if error else ""
+            # The reason is read on the sender's host.
+            reason = self._answered[question] = error.message.replace("this host", self.settings.name) if error else ""
             if len(self._answered) > ANSWERED_MAX:
                 self._answered.popitem(last=False)
             self._answer(sender, message.number, message.address, reason)

@@ -32,7 +32,7 @@ from ringipam.core.wire.leases import (
     ReplicaStored,
 )
 from ringipam.core.wire.links import RecallQuery
-from ringipam.core.wire.members import Ack, Standing
+from ringipam.core.wire.members import Ack
 from ringipam.errors import PeerError
 
 COPY_INTERVAL_MS = 900
@@ -198,7 +198,7 @@ class Replication(Part):
         Its replica is kept current besides the others, as a recovery may find only that one.
         """
         reachable = list(filter(self.members.reachable, self.members.others()))
-        able = list(filter(self._stays, reachable)) or reachable
+        able = list(filter(self.members.stays, reachable)) or reachable
         silent = {peer for peer, until_ms in self._silent_until_ms.items() if until_ms > self.effects.now}
         for peer in self._copies:
             if peer in silent or peer not in reachable:
@@ -224,9 +224,6 @@ class Replication(Part):
             if not self._may_have_newer(peer):
                 self._ask(peer, DropReplica)
         self._save(known)
-
-    def _stays(self, peer: str) -> bool:
-        return self.members.standing(peer) is Standing.MEMBER
 
     def _may_have_newer(self, peer: str) -> bool:
         """Whether this host's data may be older than a replica there, which must then stay as it is (safety.md S27).
@@ -347,8 +344,8 @@ class Replication(Part):
             copy.compared = copy.comparing or None
 
     def _warn_if_lacking(self) -> None:
-        wanted = min(self.settings.copies, sum(map(self._stays, self.members.others())))
-        there = list(filter(self._stays, self.holders))
+        wanted = min(self.settings.copies, sum(map(self.members.stays, self.members.others())))
+        there = list(filter(self.members.stays, self.holders))
         if len(there) >= wanted or not len(self.leases) or self.history.fenced:
             self._lacking_since_ms = None
             self.effects.warnings.pop("copies", None)

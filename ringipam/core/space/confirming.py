@@ -47,7 +47,7 @@ class Confirming(Part):
         return self.users.get(lease.class_, self._nobody)
 
     def others(self) -> list[str]:
-        return [peer for peer in self.members.others() if self.members.standing(peer) is Standing.MEMBER]
+        return [peer for peer in self.members.others() if self.members.stays(peer)]
 
     def reachable(self) -> list[str]:
         return list(filter(self.members.reachable, self.others()))

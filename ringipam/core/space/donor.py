@@ -18,7 +18,7 @@ from ringipam.core.space.search import range_fingerprint
 from ringipam.core.state import State
 from ringipam.core.wire.claims import Segment
 from ringipam.core.wire.leases import StoreLasting
-from ringipam.core.wire.members import Introduce, Introduced, Standing
+from ringipam.core.wire.members import Introduce, Introduced
 from ringipam.core.wire.space import Denial, Denied, Grant, Rest, SpaceRequest
 from ringipam.model.address import ALL_ADDRESSES, Range
 
@@ -136,7 +136,7 @@ class Donor(Part):
 
     def eligible(self, peer: str) -> bool:
         """Whether `peer` may be granted space: a member that is neither fenced nor leaving (S9, S11)."""
-        return not self.members.is_fenced_off(peer) and self.members.standing(peer) is Standing.MEMBER
+        return not self.members.is_fenced_off(peer) and self.members.stays(peer)
 
     def give(self, asker: str, number: int, block: Range) -> None:
         """Grant a block. `number` is that of the request, or 0 without one.

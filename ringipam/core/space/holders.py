@@ -23,6 +23,7 @@ from ringipam.model.lease import (
     group_id,
     is_device,
     is_nameless,
+    machine_of,
 )
 
 if TYPE_CHECKING:
@@ -244,11 +245,17 @@ class Holders:
                 f"{shown} is this host's own address, and {holder} has {mac}, which no interface here has: correct"
                 " that MAC address, or take the address off this host"
             )
-        if found is not None and not found.answer.startswith(mac) and self._strangers.user(address) == found.answer:
+        cards = mac, *self._cards(machine_of(holder))
+        if found is not None and not found.answer.startswith(cards) and self._strangers.user(address) == found.answer:
             raise InUseError(
                 f"{shown} is used by {found.answer}, and {holder} has {mac}. If that is the same machine, name it by"
                 " the MAC address that answers"
             )
+
+    def _cards(self, machine: str) -> list[str]:
+        """Return the known MAC addresses of a machine. Linux answers ARP for all its addresses on each card."""
+        interfaces = (lease.id for lease in self._register.of_all(machine, held=True))
+        return list(filter(None, map(self._shared.mac_of, (machine, *interfaces))))
 
     def _dhcp_mac(self, address: int, holder: str) -> str:
         """Return the MAC address to which DHCP gives an address of a holder, or ""."""

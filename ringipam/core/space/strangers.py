@@ -33,7 +33,6 @@ from ringipam.core.ring.space import Space
 from ringipam.core.settings import Settings, name_of
 from ringipam.core.space.needs import BRIDGE, FOUND, HAD, HAD_MS, LENT, OWN, USED
 from ringipam.core.space.ranges import Ranges
-from ringipam.core.wire.members import Standing
 from ringipam.errors import RequestError
 from ringipam.model.address import Cidr, Range, address_text, parse_address
 from ringipam.model.config import parse_endpoint
@@ -177,7 +176,7 @@ class Strangers:
                 for peer, needs in sorted(self._shared.needs.items(), key=lambda one: (one[0] in present, one[0]))
                 for address, use in needs.items()
                 if (peer in present or (use in {OWN, HAD, USED, BRIDGE, LENT} and self._is_missed(peer)))
-                and not (use == BRIDGE and members.standing(peer) is Standing.MEMBER)
+                and not (use == BRIDGE and members.stays(peer))
                 and not (peer == self._me and use == FOUND and any(address in one.range for one in near))
             }
             # This counts more than what others say of such an address. Of several that have it, this host is named.

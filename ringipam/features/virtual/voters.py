@@ -19,7 +19,6 @@ from ringipam.core.state import State
 from ringipam.core.wire.election import Ballot
 from ringipam.core.wire.gossip import DocumentVersion
 from ringipam.core.wire.limits import COUNTER_MAX
-from ringipam.core.wire.members import Standing
 from ringipam.features.virtual.messages import SUPPORT_MS, VOTERS, AskVote, NewerVoters, Vote, VoterSet, read_voters
 
 LOST_MS = 60_000
@@ -222,7 +221,7 @@ class Voters(Part):
         return current
 
     def _is_lost(self, voter: str) -> bool:
-        if self.members.standing(voter) is not Standing.MEMBER:
+        if not self.members.stays(voter):
             return True
         if voter == self.me or self.members.reachable(voter):
             return False
