@@ -168,8 +168,13 @@ class Confirming(Part):
     # ── on the other members ───────────────────────────────────────────────────────────────────────
 
     def against_copy(self, sender: str, message: StoreLasting, newer: Sequence[Registration]) -> str:
-        """Why this member does not confirm that it has stored these changes, or ""."""
-        if (self.history.on_hold and not self.history.fenced) or self.members.me.standing is not Standing.MEMBER:
+        """Why this member does not confirm that it has stored these changes, or "".
+
+        A leaving one keeps no copies. But it confirms what every member must, as those that stay store that too.
+        """
+        standing, is_for_all = self.members.me.standing, all(self.must_stop([one]) for one in message.changes)
+        takes_part = standing is Standing.MEMBER or (standing is Standing.LEAVING and is_for_all)
+        if (self.history.on_hold and not self.history.fenced) or not takes_part:
             return "cannot keep a copy now"
         if self.members.may_be_removed(sender):
             return f"does not know whether {name_of(sender)} was removed: {who_knows_of_removal(self, sender)}"
