@@ -46,6 +46,7 @@ SHARED_GATEWAY = "shared-gateway"
 STATE, SINCE, MARKED, FOREIGN = "state", "state since", "used", "used by MAC"
 MAC_LABEL, WITHHELD, FIRST_MAC, USED_BY, LAST_USE = "mac", "mac withheld", "first mac", "used by ", "last use"
 ENDING, MODE, PASSED = "ending", "mode", "passed"
+SERVED_BY = "ringipam.served-by"
 USED_BY_MAX = 16
 """How many machines can use one address. Each takes a label."""
 DESCRIPTION = "description"
@@ -121,6 +122,8 @@ class Lease(Struct, frozen=True, gc=False):
     """The state of a spare address."""
     marked = _Text(MARKED)
     """Set if somebody has marked a spare address as used."""
+    served_by = _Text(SERVED_BY)
+    """The peer on which a service has used a spare address since that was restored."""
     mac = _Text(MAC_LABEL)
     """The interface of a machine that gets the address by DHCP."""
     mac_withheld = _Text(WITHHELD)

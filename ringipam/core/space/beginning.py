@@ -17,6 +17,10 @@ from ringipam.model.address import Range, address_text
 from ringipam.model.lease import GATEWAY, TICKET, Lease, is_device
 
 
+class UnverifiedError(NotReadyError):
+    """The same request can succeed as soon as the members have answered."""
+
+
 class Keeper(NamedTuple):
     """The peer that has said that it keeps a lease from another ring, or "" (leases/brought.py)."""
 
@@ -38,6 +42,21 @@ class Beginning(Part):
 
     def fenced(self) -> FencedError:
         return FencedError(f"this host issues nothing: {self.history.fenced}")
+
+    def against_unverified(self) -> FencedError | UnverifiedError | None:
+        """Why a host with `--on-restart verify` lets nobody begin with an address that needs no possession (S12).
+
+        Its data may lack a range that contains the address, or the end of its lease.
+        """
+        if not self.settings.verify or self.members.me.standing is Standing.LEFT:
+            return None
+        if self.history.fenced:
+            return self.fenced()
+        if self.history.verifies:
+            return UnverifiedError(f"nothing was issued: {self.history.on_hold}")
+        if self.possession.cluster and self.possession.awaits_confirmed_owner():
+            return UnverifiedError("nothing was issued: waiting for a host with confirmed data (--on-restart verify)")
+        return None
 
     def may_repeat(self, lease: Lease) -> bool:
         """Whether a holder is told a lease of this host again now. Raises an error if waiting does not help."""
@@ -163,7 +182,11 @@ class Beginning(Part):
             raise NotReadyError("nothing was issued: this host is leaving the ring")
         # It waits for a search, or for the plan, which says how long routes take.
         waits = can_wait and is_new and (self.use.must_search(address, address + 1) or self.use.is_learning)
-        if is_new and self.history.unconfirmed and not self.history.fenced:  # an old disk can lack a range
+        if not is_on_container and (refusal := self.against_unverified()):
+            if self.history.fenced or not can_wait:
+                raise refusal
+            waits = is_new
+        elif is_new and self.history.unconfirmed and not self.history.fenced:  # an old disk can lack a range
             if not (can_wait or self.history.hold_passes):
                 raise NotReadyError(f"nothing was issued: {self.history.on_hold}")
             waits = can_wait

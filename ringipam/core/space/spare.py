@@ -5,11 +5,17 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable
 
 from ringipam.core.part import Part
+from ringipam.core.space.beginning import Beginning
+from ringipam.core.state import State
 from ringipam.core.wire.members import Standing
-from ringipam.model.lease import BLOCK, STANDBY, STATIC, Lease, as_claimed, spare_pool
+from ringipam.model.lease import BLOCK, SERVED_BY, STANDBY, STATIC, Lease, as_claimed, spare_pool
 
 
 class SpareUse(Part):
+    def __init__(self, state: State) -> None:
+        super().__init__(state)
+        self._beginning = Beginning(state)
+
     def may_get_back(self, spares: Iterable[int]) -> bool:
         """Whether a recovery may bring the lease of one of these configured spare addresses.
 
@@ -34,6 +40,12 @@ class SpareUse(Part):
         """A socket on one address of a restored block does not show that the others have no later holders (S27)."""
         return lease.class_ == BLOCK and not lease.marked and self.use.owned_by_former_peer(lease.at)
 
+    def check_may_mark(self, lease: Lease, address: int, *, was_up: bool) -> None:
+        """Raise an error if somebody is to begin with an address in standby that another host may have."""
+        self.use.check_undisputed(lease, address)
+        if not was_up and (refusal := self._beginning.against_unverified()):
+            raise refusal
+
     def is_claimed(self, address: int) -> bool:
         """Whether a service has claimed an address that was a spare one. It keeps it on the interface."""
         lease = self.leases.at(address) or self.register.at(address)
@@ -43,10 +55,16 @@ class SpareUse(Part):
         """Whether somebody else may use an address, too. Then this host gives it up, unless a service uses it.
 
         A replica can name an address that this host gave up and issued just before it lost its data (S27). That is not
-        assumed if it `was_used` by a socket since, as that service may only be restarting.
+        assumed if it `was_used` by a socket since, as that service may only be restarting, or the whole host.
         """
+        was_used = was_used or lease.served_by == self.me
         is_only_copied = not (was_used or self.is_up(lease, configured)) and self.use.owned_by_former_peer(lease.at)
         return is_only_copied or self.possession.in_conflict.first(*lease.span) is not None
+
+    def labels_after_use(self, lease: Lease, configured: Collection[int], *, was_used: bool) -> dict[str, str]:
+        """What `is_doubtful` needs after a reboot. It names this peer, as it proves nothing in a replica."""
+        has_served = was_used and self.is_up(lease, configured)
+        return {SERVED_BY: self.me} if has_served and self.use.owned_by_former_peer(lease.at) else {}
 
     def is_held_back(self, lease: Lease, configured: Collection[int], down: Collection[str]) -> bool:
         """Whether no service can bind an address yet. This host waits for members, or tries to configure it."""

@@ -31,6 +31,7 @@ from ringipam.api.request import Answer, Verb
 from ringipam.api.views import ExplanationReport, Why
 from ringipam.core.leases.repeated import asked_again
 from ringipam.core.ring.intervals import difference
+from ringipam.core.space.beginning import UnverifiedError
 from ringipam.core.space.routed import against_claim, may_take_back
 from ringipam.errors import (
     InUseError,
@@ -44,7 +45,7 @@ from ringipam.errors import (
 )
 from ringipam.features.by_routes.choices import Scope, Single, source_of
 from ringipam.features.by_routes.holdings import Holdings
-from ringipam.features.by_routes.publisher import recorded_again
+from ringipam.features.by_routes.publisher import CHECK_S, recorded_again
 from ringipam.features.by_routes.requests import ContestedError, LeaseChecked, RecordLease, is_on_container
 from ringipam.features.by_routes.table import is_routed, routed
 from ringipam.host import Host
@@ -157,7 +158,7 @@ class ByRoutesAsker:
         replaced: list[Lease] = []
 
         async def lease(index: int) -> None:
-            kept, old = await self._existing(requests[index], sources[index])
+            kept, old = await self._existing_once_verified(requests[index], sources[index], since_s)
             leased[index] = kept or await self._new(requests[index], sources[index], since_s)
             replaced.extend(old)
 
@@ -192,6 +193,16 @@ class ByRoutesAsker:
             if lease.ticket and any(lease.at in part for part in source.accepted)
             if all(lease.labels.get(key) == verb.labels.get(key) for key in verb.same)
         ]
+
+    async def _existing_once_verified(
+        self, verb: Single, source: Scope, since_s: float
+    ) -> tuple[Leased | None, list[Lease]]:
+        due_s = since_s + verb.timeout_ms / 1000
+        while trio.current_time() + CHECK_S < due_s:
+            with suppress(UnverifiedError):
+                return await self._existing(verb, source)
+            await trio.sleep(CHECK_S)
+        return await self._existing(verb, source)
 
     async def _existing(self, verb: Single, source: Scope) -> tuple[Leased | None, list[Lease]]:
         """Return the lease that a request gets again, if any, and those that its answer replaces.

@@ -195,7 +195,8 @@ class Spares(Part):
         elif state == STANDBY and self._rules.is_doubtful(lease, seen.configured, was_used=lease.lease in self._used):
             self._ending.add(self._change(lease, RESERVED).lease)
         elif state == ACTIVE and not is_used and seen.used is not None and not is_held_back():
-            self._change(lease, STANDBY)
+            labels = self._rules.labels_after_use(lease, seen.configured, was_used=lease.lease in self._used)
+            self._change(lease, STANDBY, labels)
 
     def _end_surplus(self, name: str, leases: Iterable[Lease]) -> None:
         """Give up one of too many standby addresses after each `release_after_s`: the newest one unused for so long."""
@@ -285,7 +286,7 @@ class Spares(Part):
         if verb.on and self.members.me.standing is Standing.LEAVING:
             raise RequestError(f"this host is leaving the ring, and gives up {address_text(verb.address)}")
         if verb.on and lease.state != ACTIVE:
-            self.use.check_undisputed(lease, verb.address)
+            self._rules.check_may_mark(lease, verb.address, was_up=lease.lease in self._seen)
         bits, bit = bits_of(lease.marked), FIRST << (verb.address - lease.at) if lease.class_ == BLOCK else WHOLE
         if not verb.on and bits and not bits & bit:
             if not bits & WHOLE:

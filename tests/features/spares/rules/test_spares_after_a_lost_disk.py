@@ -480,3 +480,45 @@ def test_a_directory_that_turns_up_gets_the_active_address_of_the_peer_in_betwee
     world.run_for(20_000)
 
     assert leases_on(world, "h2") == {"web", spare.id}
+
+
+def with_spare(state: str) -> tuple[World, Lease]:
+    world = world_of(checked=False)
+    pool = Pool("10.0.0.64/27", announce=("arp",), standby=1, test="10.0.0.1")
+    answer(world, "h2", Apply(Plan(pool={"ready": pool})))
+    spare = leased(world, "h2", Allocate(spare_id("ready", 1), None, 5_000, "spare", {STATE: state}, pool="ready"))
+    world.run_for(SOON_MS)
+    return world, spare
+
+
+@pytest.mark.parametrize("loses_data_again", [False, True])
+def test_a_restored_address_of_a_service_outlives_an_orderly_reboot(loses_data_again: bool) -> None:
+    world, spare = with_spare(ACTIVE)
+    start_with(world, None)
+    for used in [spare.at], []:
+        world.run_for(20_000)
+        answer(world, "h2", KeepSpares(frozenset([spare.at]), used=frozenset(used)))
+    world.run_for(SOON_MS)
+
+    if loses_data_again:
+        start_with(world, None)
+    else:
+        world.crash("h2")
+        world.restart("h2")
+    world.run_for(20_000)
+
+    places = answer(world, "h2", KeepSpares(used=frozenset())).places
+    assert places == ([] if loses_data_again else [(spare.at, 1, STANDBY, "ready")])
+
+
+def test_an_address_that_is_down_is_not_marked_while_the_host_waits_for_verify() -> None:
+    world, spare = with_spare(STANDBY)
+    for host in "h2", "h4":
+        world.crash(host)
+    world.hosts["h2"].settings = replace(world.hosts["h2"].settings, verify=True)
+    world.restart("h2")
+
+    assert "--on-restart verify" in str(answer(world, "h2", UseSpare(spare.at, on=True)))
+
+    answer(world, "h2", KeepSpares(frozenset([spare.at]), used=frozenset()))
+    assert answer(world, "h2", UseSpare(spare.at, on=True)) is None
