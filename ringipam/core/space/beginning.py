@@ -43,20 +43,20 @@ class Beginning(Part):
     def fenced(self) -> FencedError:
         return FencedError(f"this host issues nothing: {self.history.fenced}")
 
-    def against_unverified(self) -> FencedError | UnverifiedError | None:
-        """Why a host with `--on-restart verify` lets nobody begin with an address that needs no possession (S12).
+    def check_verified(self) -> None:
+        """Raise an error if `--on-restart verify` holds back even addresses that need no possession (S12).
 
-        Its data may lack a range that contains the address, or the end of its lease.
+        The data may lack a range that contains such an address, or the end of its lease.
         """
         if not self.settings.verify or self.members.me.standing is Standing.LEFT:
-            return None
+            return
         if self.history.fenced:
-            return self.fenced()
+            raise self.fenced()
         if self.history.verifies:
-            return UnverifiedError(f"nothing was issued: {self.history.on_hold}")
-        if self.possession.cluster and self.possession.awaits_confirmed_owner():
-            return UnverifiedError("nothing was issued: waiting for a host with confirmed data (--on-restart verify)")
-        return None
+            raise UnverifiedError(f"nothing was issued: {self.history.on_hold}")
+        is_newcomer = self.possession.cluster and self.possession.awaits_confirmed_owner()
+        if is_newcomer or self.effects.now < self.history.listens_until_ms:
+            raise UnverifiedError("nothing was issued: waiting for a host with confirmed data (--on-restart verify)")
 
     def may_repeat(self, lease: Lease) -> bool:
         """Whether a holder is told a lease of this host again now. Raises an error if waiting does not help."""
@@ -180,18 +180,15 @@ class Beginning(Part):
         """
         if is_new and self.members.me.standing is Standing.LEAVING:  # `leave` has found no holder here
             raise NotReadyError("nothing was issued: this host is leaving the ring")
+        if not is_on_container:
+            self.check_verified()
+            self.use.check_not_expected(address, is_named=is_named)
         # It waits for a search, or for the plan, which says how long routes take.
         waits = can_wait and is_new and (self.use.must_search(address, address + 1) or self.use.is_learning)
-        if not is_on_container and (refusal := self.against_unverified()):
-            if self.history.fenced or not can_wait:
-                raise refusal
-            waits = is_new
-        elif is_new and self.history.unconfirmed and not self.history.fenced:  # an old disk can lack a range
+        if is_new and self.history.unconfirmed and not self.history.fenced:  # an old disk can lack a range
             if not (can_wait or self.history.hold_passes):
                 raise NotReadyError(f"nothing was issued: {self.history.on_hold}")
             waits = can_wait
-        if not is_on_container:
-            self.use.check_not_expected(address, is_named=is_named)
         if not waits:
             self.use.check_no_stranger(address, is_named=is_named, is_new=is_new)
         return not waits

@@ -43,8 +43,8 @@ class SpareUse(Part):
     def check_may_mark(self, lease: Lease, address: int, *, was_up: bool) -> None:
         """Raise an error if somebody is to begin with an address in standby that another host may have."""
         self.use.check_undisputed(lease, address)
-        if not was_up and (refusal := self._beginning.against_unverified()):
-            raise refusal
+        if not was_up:
+            self._beginning.check_verified()
 
     def is_claimed(self, address: int) -> bool:
         """Whether a service has claimed an address that was a spare one. It keeps it on the interface."""

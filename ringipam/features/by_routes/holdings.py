@@ -130,8 +130,12 @@ class Holdings(Publisher):
             return None
         check_first(lease, self._conflicts)
         self._check_alone(lease, self.held[encoded(lease.at)])
-        self._may_end.discard(lease.at)
         return self.leased[lease.at]
+
+    def note_told(self, lease: Lease) -> None:
+        """A holder has got its address again. From now on, the routes stay even if a recovery drops the lease."""
+        self.leased[lease.at] = lease
+        self._may_end.discard(lease.at)
 
     async def _resume(self, lease: Lease, record: Record) -> None:
         """Go on with a lease ahead of the next comparison. No other ticket names its address."""

@@ -151,6 +151,16 @@ class ByRoutesAsker:
     ) -> tuple[Leased, ...]:
         """Lease all addresses, or none. The requests with a source have one holder. The ring answers the others."""
         since_s = trio.current_time()
+        attempt = partial(self._try_all, requests, sources, timeout_ms, since_s)
+        while trio.current_time() + CHECK_S < since_s + timeout_ms / 1000:
+            with suppress(UnverifiedError):
+                return await attempt()
+            await trio.sleep(CHECK_S)
+        return await attempt()
+
+    async def _try_all(
+        self, requests: Sequence[Single], sources: Mapping[int, Scope], timeout_ms: int, since_s: float
+    ) -> tuple[Leased, ...]:
         for index, source in sources.items():
             await self._check_request(requests[index], source)
         await self.holdings.wait_until_known(since_s + min(requests[index].timeout_ms for index in sources) / 1000)
@@ -158,7 +168,7 @@ class ByRoutesAsker:
         replaced: list[Lease] = []
 
         async def lease(index: int) -> None:
-            kept, old = await self._existing_once_verified(requests[index], sources[index], since_s)
+            kept, old = await self._existing(requests[index], sources[index])
             leased[index] = kept or await self._new(requests[index], sources[index], since_s)
             replaced.extend(old)
 
@@ -193,16 +203,6 @@ class ByRoutesAsker:
             if lease.ticket and any(lease.at in part for part in source.accepted)
             if all(lease.labels.get(key) == verb.labels.get(key) for key in verb.same)
         ]
-
-    async def _existing_once_verified(
-        self, verb: Single, source: Scope, since_s: float
-    ) -> tuple[Leased | None, list[Lease]]:
-        due_s = since_s + verb.timeout_ms / 1000
-        while trio.current_time() + CHECK_S < due_s:
-            with suppress(UnverifiedError):
-                return await self._existing(verb, source)
-            await trio.sleep(CHECK_S)
-        return await self._existing(verb, source)
 
     async def _existing(self, verb: Single, source: Scope) -> tuple[Leased | None, list[Lease]]:
         """Return the lease that a request gets again, if any, and those that its answer replaces.
@@ -241,7 +241,7 @@ class ByRoutesAsker:
             return None
         if not self.holdings.has(lease):
             return None
-        self.holdings.leased[lease.at] = answer.lease
+        self.holdings.note_told(answer.lease)
         return answer
 
     async def _new(self, verb: Single, source: Scope, since_s: float) -> Leased:

@@ -58,8 +58,8 @@ class Records(Part):
             self._check(request, verb, is_searching=False)
             return
         # With another ticket, the daemon has taken the address again, and nobody is told of that.
-        if wanted.ticket == lease.ticket and (refusal := self._rules.against_unverified()):
-            raise refusal
+        if wanted.ticket == lease.ticket:
+            self._rules.check_verified()
         self.leases.asked[lease.lease] = self.effects.now  # it may be for a new container with the same id
         leased = self._allocator.save_labels(Leased(lease if wanted == lease else wanted, new=False))
         self.effects.reply(request, self._allocator.told(leased))

@@ -128,7 +128,10 @@ class _Setup:
         password = self._password(is_first=not peers and not kept)
         survey = Survey(dialogue, config, password)
         role = survey.role(options.timeout) if kept is None else self._returning(kept, config, survey)
-        self._as_given(role.ranges)
+        try:
+            self._as_given(role.ranges)
+        except RequestError:  # its advice is for `launch`
+            raise RequestError(f"--exclude or --subnet lies outside the ring's {listed(role.ranges)}") from None
         dialogue.say(PLANS[role.kind].format(listed(role.ranges)))
         if not PASSWORD.exists():
             write = partial(replace_file, PASSWORD, password)

@@ -32,6 +32,6 @@ TESTED = (
         "S37",
         "waiting-container-overtakes-apply",
         "A container gets an address by routes after its host has told `apply` that nobody has it.",
-        Edit(Beginning.may_begin_by_routes, "if not is_on_container:", "if False:"),
+        Edit(Beginning.may_begin_by_routes, "self.use.check_not_expected(address, is_named=is_named)", "pass"),
     ),
 )

@@ -247,7 +247,7 @@ def test_the_settings_that_all_hosts_need_hold_for_the_first_address(make: Make)
     exclude = ("--exclude", "10.9.0.0/29", "--exclude", "10.9.0.8/30")
 
     first = h1.json(*setup, *exclude, "--iprange", "10.9.0.0/24")
-    assert "10.8.0.1 is outside" in h2.refuses(*setup, "--exclude", "10.8.0.1", h1.address)
+    assert "outside the ring's 10.9.0.0/24" in h2.refuses(*setup, "--exclude", "10.8.0.1", h1.address)
     assert CONFIG not in h2.files()
     second = h2.json(*setup, *exclude, h1.address)
 

@@ -5,20 +5,24 @@ from __future__ import annotations
 from dataclasses import replace
 
 import pytest
+import trio
 from holders import answer, leased
 from msgspec import structs
 from solo import ip
+from test_holder_routes import daemon, in_own_network, pass_time, routed, site
 from test_replicas import world_of
 
 from ringipam.api.cluster import RemovePeers
-from ringipam.errors import FencedError
+from ringipam.api.leases import Allocate, ClaimAddress, Release
+from ringipam.errors import FencedError, NotReadyError
 from ringipam.features.by_routes.requests import RecordLease
 from ringipam.model.lease import TICKET, VIA
 from sim.cluster import World
 
-WEB = RecordLease("", "web", ip("10.60.0.1"), 29, "container", {TICKET: "1"})
+WEB = RecordLease("", "web", ip("10.60.0.1"), 29, "container", {TICKET: "1 boot 0.1"})
 NEW = RecordLease("", "new", ip("10.60.0.2"), 29, "container", {TICKET: "2"})
 CLAIM = structs.replace(NEW, class_="static", is_named=True, is_new=False)
+DB = ClaimAddress("db", ip("10.61.0.9"), 24, 20_000, settle_ms=1_500)
 OTHERS = "h2", "h3", "h4"
 
 
@@ -83,3 +87,58 @@ def test_a_newcomer_waits_for_a_host_whose_data_is_confirmed() -> None:
     start_others(world)
 
     assert leased(answer(world, "h5", NEW))
+
+
+def test_a_host_that_was_alone_waits_for_the_call_of_unknown_members() -> None:
+    world = World(hosts=1, init="alone", dial=lambda _: (), older_ring_ms=5_000, checked=False)
+    leased(answer(world, "h1", Allocate("first", None, 10_000)))
+    world.crash("h1")
+    world.hosts["h1"].settings = replace(world.hosts["h1"].settings, verify=True)
+    world.restart("h1")
+    world.run_for(4_000)
+    assert "--on-restart verify" in str(answer(world, "h1", CLAIM))
+
+    world.run_for(2_000)
+
+    assert leased(answer(world, "h1", CLAIM))
+
+
+@pytest.mark.root
+def test_a_claim_waits_without_a_route_and_succeeds_when_the_members_are_back() -> None:
+    async def scenario() -> None:
+        world, _ = waiting()
+        async with daemon(world, "h1") as asker, trio.open_nursery() as nursery:
+            nursery.start_soon(asker.ask, DB)
+            await pass_time(world, 5)
+            assert DB.address not in routed()
+            start_others(world)
+        assert DB.address in routed()
+
+    in_own_network(scenario)
+
+
+@pytest.mark.root
+def test_a_refused_request_keeps_no_route_of_a_lease_that_had_ended() -> None:
+    async def scenario() -> None:
+        world = site()
+        host = world.hosts["h1"]
+        async with daemon(world, "h1") as asker:
+            await asker.ask(DB)
+            earlier = host.disk.read()
+            await asker.ask(Release(DB.id))
+            await pass_time(world, 5)
+        for name in world.hosts:
+            world.crash(name)
+        world.went_back(host, earlier, "its disk was put back")
+        host.settings = replace(host.settings, verify=True)
+        world.restart("h1")
+
+        async with daemon(world, "h1") as asker:
+            with pytest.raises(NotReadyError, match="verify"):
+                await asker.ask(DB)
+            assert DB.address in routed()
+            start_others(world)
+            await pass_time(world, 30)
+            assert DB.address not in routed()
+
+    in_own_network(scenario)
