@@ -13,13 +13,13 @@ from test_holder_gateways import look, with_bridge
 from ringipam.api.cluster import AddRange, Apply, Leave, RemovePeers
 from ringipam.api.host import CheckGateway, GatewayAllowed, LookAround
 from ringipam.api.leases import Allocate, AllocateBlock, ClaimAddress, Leased, Release
-from ringipam.api.views import Why
+from ringipam.api.views import ShowConflicts, Why
 from ringipam.core.space.needs import OWN
 from ringipam.core.wire.gossip import Rumour
 from ringipam.core.wire.space import Grant
 from ringipam.errors import InUseError, NotReadyError
 from ringipam.model.address import parse_address, parse_cidr
-from ringipam.model.lease import VIA, gateway_id
+from ringipam.model.lease import VIA, gateway_id, spare_id
 from ringipam.model.plan import Group, Plan, Pool
 from sim.cluster import World
 
@@ -417,3 +417,24 @@ def test_no_new_container_gets_the_gateway_of_a_pool_however_that_is_written(tex
     refusal = answer(world, "h1", ClaimAddress("web", parse_address("fd00::a"), 120, 5_000, is_new=True))
 
     assert "is the gateway of the pool lan" in str(refusal)
+
+
+@pytest.mark.parametrize("is_cut_off", [False, True])
+def test_no_address_of_a_spare_block_becomes_the_gateway_of_a_pool_unnoticed(is_cut_off: bool) -> None:
+    world = World(hosts=2, init="consensus=2", copies=1, checked=False)
+    leased(answer(world, "h1", Allocate("first", None, 5_000)))
+    world.run_for(5_000)
+    if is_cut_off:
+        world.cut("h1", "h2")
+        world.run_for(15_000)
+    block = leased(answer(world, "h1", AllocateBlock(spare_id("lan", 1), 30, None, 5_000)))
+    gateway = str(block.address + 2)
+
+    applied = answer(world, "h2", Apply(Plan(pool={"lan": Pool("10.0.0.0/24", gateway=gateway)})))
+
+    if is_cut_off:
+        world.mend("h1", "h2")
+        world.run_for(20_000)
+        assert "spare:lan:1 has the gateway of the pool lan" in str(answer(world, "h1", ShowConflicts()))
+    else:
+        assert f"{gateway} cannot be the gateway of lan: spare:lan:1 on h1 has it" in str(applied)

@@ -71,7 +71,7 @@ class FirstStart(Part):
         group = self.shared.group_at.get(address)
         if group is None or self.strangers.is_groups(address) or self.ranges.of(address) is not None:
             return ""
-        error = against_plan(self._leases.get(address, ()), f"an address of group {group}", is_virtual=True)
+        error = against_plan(address, self._leases.get(address, ()), f"an address of group {group}", is_virtual=True)
         return error.message if error is not None else ""
 
     def warnings(self) -> list[str]:

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from ringipam.api.host import CHECKED_MS, CheckGateway
 from ringipam.core.settings import name_of
 from ringipam.core.space.holders import Holder, may_still_use
-from ringipam.core.space.planned import Planned
+from ringipam.core.space.planned import Planned, is_no_router
 from ringipam.core.wire.leases import AddressFound, AddressQuery, Registration
 from ringipam.errors import InUseError, NotReadyError, RingIpamError
 from ringipam.model.address import address_text, parse_address
@@ -137,8 +137,8 @@ class Gateways(Planned):
     def at_pool_gateways(self) -> list[tuple[str, Lease]]:
         """The pools whose gateway this host has issued before it heard of them, with that lease."""
         pools = self._shared.plan.pool.items()
-        found = ((name, self._leases.at(parse_address(pool.gateway))) for name, pool in pools if pool.gateway)
-        return [(name, one) for name, one in found if one and one.class_ in ("container", "spare") and not one.is_named]
+        found = ((name, self._leases.covering(parse_address(pool.gateway))) for name, pool in pools if pool.gateway)
+        return [(name, one) for name, one in found if one and is_no_router(one) and not one.is_named]
 
     def is_gateway_already(self, address: int, *apart_from: str) -> bool:
         """Whether a host other than these, such as its owner, has an address, or had it lately.

@@ -7,7 +7,7 @@ from collections.abc import Iterable
 from ringipam.core.space.holders import Holders
 from ringipam.errors import InUseError
 from ringipam.model.address import address_text, enclosing
-from ringipam.model.lease import Lease, lasting_class
+from ringipam.model.lease import Lease, lasting_class, spare_pool
 from ringipam.model.plan import Plan, Pool
 
 
@@ -30,13 +30,18 @@ class Planned(Holders):
             )
 
 
-def against_plan(leases: Iterable[Lease], use: str, *, is_virtual: bool) -> InUseError | None:
+def against_plan(address: int, leases: Iterable[Lease], use: str, *, is_virtual: bool) -> InUseError | None:
     """Return why an address with these leases cannot get a `use`. A device that was claimed can be a pool's router."""
     for lease in (one for one in leases if one.class_ != "group"):
-        if is_virtual or lease.class_ in ("container", "spare") or lasting_class(lease.id):
-            text = f"{lease.address} cannot be {use}: {lease.id} on {lease.host} has it"
+        if is_virtual or is_no_router(lease) or lasting_class(lease.id):
+            text = f"{address_text(address)} cannot be {use}: {lease.id} on {lease.host} has it"
             return InUseError(text, holder={"id": lease.id, "host": lease.host})
     return None
+
+
+def is_no_router(lease: Lease) -> bool:
+    """The holder of a block may have a router in it. But all addresses of a spare one are on the host."""
+    return lease.class_ in ("container", "spare") or bool(spare_pool(lease.id))
 
 
 def check_in_no_block(name: str, pool: Pool, leases: Iterable[Lease]) -> None:

@@ -175,7 +175,7 @@ class Planner(Part):
         def found(address: int, leases: list[Lease], missing: set[str]) -> None:
             use = left.pop(address)
             silent.update(missing if address in virtual else ())
-            if refusal := against_plan(leases, use, is_virtual=address in virtual):
+            if refusal := against_plan(address, leases, use, is_virtual=address in virtual):
                 self._requests.answer(request, refusal)
             elif not left and is_last:
                 self._finish(request, plan, silent)
