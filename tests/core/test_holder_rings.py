@@ -560,3 +560,18 @@ def test_two_rings_that_are_given_up_at_once_keep_their_users_in_the_ring_of_a_t
 
     assert not {str(ann.address), "10.0.0.20"} & allocate_all(world, "h3").keys()
     assert leased(answer(world, "h2", Allocate(ANN, None, 5_000))).address == ann.address
+
+
+def test_a_block_gets_its_free_addresses_from_each_of_their_owners() -> None:
+    world, _ = two_rings()
+    block = parse_cidr("10.0.0.24/29")
+    for host, address in ("h1", ip("10.0.0.28")), ("h2", ip("10.0.0.29")):
+        leased(answer(world, host, ClaimAddress("old", address, 27, 5_000)))
+        answer(world, host, Release("old"))
+    leased(answer(world, "h4", AllocateBlock("net", 29, block, 20_000)))
+    leased(answer(world, "h4", Allocate("c1", block, 5_000)))
+
+    give_up(world)
+
+    assert in_doubt(world, "h4") == ["10.0.0.1"], "only the first containers of both rings"
+    assert leased(answer(world, "h4", Allocate("c2", block, 40_000))).at in block.range

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable
+from collections.abc import Collection
 from itertools import chain
 from typing import TYPE_CHECKING, NamedTuple
 
@@ -361,13 +361,13 @@ class Holders:
         elsewhere = Intervals(difference(leased, self._possession.ring.ranges_of(self._me)))
         found: dict[Range, Lease] = {}
         for lease in self._leases if elsewhere else ():
-            # Each owner is asked for its part.
-            owned = self._possession.ring.segments(*lease.span)
-            pieces: Iterable[Range] = [part for start, end, _ in owned for part in elsewhere.within(start, end)]
+            pieces = list(elsewhere.within(*lease.span))
             if lease.class_ == BLOCK:  # single leases in it are claimed on their own
                 inside = (Range(*one.span) for one in self.leases_within(*lease.span) if one is not lease)
                 pieces = difference(pieces, inside)
-            found.update((piece, lease) for piece in pieces)
+            # Each owner is asked for its part.
+            owned = (segment for piece in pieces for segment in self._possession.ring.segments(*piece))
+            found.update((Range(start, end), lease) for start, end, _ in owned)
         return found
 
     def leased_not_owned(self) -> dict[str, tuple[Range, ...]]:
