@@ -58,7 +58,7 @@ class Releases(Part):
             raise no_such_lease(verb)
         for lease in leases:
             if lease.state:
-                check_not_configured(lease)
+                check_not_configured(lease, is_disk_old=self.history.lost_data)
         for rival in rivals:
             self.history.rivals.end(rival)
         for lease in leases:

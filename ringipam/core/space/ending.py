@@ -30,9 +30,12 @@ def check_not_attached(lease: Lease, machines: Sequence[str]) -> None:
         raise RequestError(f"{lease.address} is used by the machines {', '.join(machines)}: first run {first}")
 
 
-def check_not_configured(lease: Lease) -> None:
-    """Raise an error for a spare address that is on its interface."""
-    if lease.state in (STANDBY, ACTIVE) and spare_pool(lease.id):
+def check_not_configured(lease: Lease, *, is_disk_old: bool) -> None:
+    """Raise an error for a spare address that is on its interface.
+
+    Only an operator knows whether one on an old disk has got another holder since. That host issues nothing.
+    """
+    if lease.state in (STANDBY, ACTIVE) and spare_pool(lease.id) and not is_disk_old:
         step = instead_of_release(lease) or "this host gives it up when it has one too many"
         raise RequestError(f"{lease.address} is {lease.state}: {step}")
 

@@ -8,7 +8,7 @@ from ringipam.core.part import Part
 from ringipam.core.space.beginning import Beginning
 from ringipam.core.state import State
 from ringipam.core.wire.members import Standing
-from ringipam.model.lease import BLOCK, SERVED_BY, STANDBY, STATIC, Lease, as_claimed, spare_pool
+from ringipam.model.lease import ACTIVE, BLOCK, STANDBY, STATIC, Lease, as_claimed, spare_pool
 
 
 class SpareUse(Part):
@@ -54,24 +54,24 @@ class SpareUse(Part):
     def is_doubtful(self, lease: Lease, configured: Collection[int], *, was_used: bool = False) -> bool:
         """Whether somebody else may use an address, too. Then this host gives it up, unless a service uses it.
 
-        A replica can name an address that this host gave up and issued just before it lost its data (S27). That is not
-        assumed if it `was_used` by a socket since, as that service may only be restarting, or the whole host.
+        A replica or an old disk can name an address that this host has given up and issued since (S27). That is not
+        assumed if it `was_used` by a socket afterwards, as that service may only be restarting, or the whole host.
         """
-        was_used = was_used or lease.served_by == self.me
-        is_only_copied = not (was_used or self.is_up(lease, configured)) and self.use.owned_by_former_peer(lease.at)
-        return is_only_copied or self.possession.in_conflict.first(*lease.span) is not None
+        may_be_old = self.use.owned_by_former_peer(lease.at) or (self.history.lost_data and lease.state != ACTIVE)
+        is_shown = was_used or lease.served_by == self.me or self.is_up(lease, configured)
+        return (may_be_old and not is_shown) or self.possession.in_conflict.first(*lease.span) is not None
 
-    def labels_after_use(self, lease: Lease, configured: Collection[int], *, was_used: bool) -> dict[str, str]:
-        """What `is_doubtful` needs after a reboot. It names this peer, as it proves nothing in a replica."""
-        has_served = was_used and self.is_up(lease, configured)
-        return {SERVED_BY: self.me} if has_served and self.use.owned_by_former_peer(lease.at) else {}
+    def begins_to_serve(self, lease: Lease, configured: Collection[int], used: Collection[int]) -> bool:
+        """Whether to store `Lease.served_by`. That names this peer, as it proves nothing in a replica."""
+        is_news = lease.at in used and lease.served_by != self.me
+        return is_news and self.use.owned_by_former_peer(lease.at) and self.is_up(lease, configured)
 
     def is_held_back(self, lease: Lease, configured: Collection[int], down: Collection[str]) -> bool:
-        """Whether no service can bind an address yet. This host waits for members, or tries to configure it."""
+        """Whether no service can bind an address yet. This host waits for members, `rejoin`, or its network."""
         has_pool = spare_pool(lease.id) in self.pools.all or bool(self.pools.of(lease.at))  # it may be renamed
         tries = has_pool and lease.lease not in down
-        stays = not self.history.fenced and self.members.me.standing is Standing.MEMBER
-        is_awaited = stays and (tries or self.history.unconfirmed)
+        stays = (self.history.lost_data or not self.history.fenced) and self.members.me.standing is Standing.MEMBER
+        is_awaited = stays and (tries or self.history.unconfirmed or self.history.lost_data)
         return is_awaited and not (self.is_up(lease, configured) or self.is_doubtful(lease, configured))
 
     def is_idle(self, lease: Lease, down: Collection[str], used: Collection[str]) -> bool:

@@ -31,6 +31,7 @@ from ringipam.model.lease import (
     MARKED,
     NO_LABELS,
     RESERVED,
+    SERVED_BY,
     SINCE,
     STANDBY,
     STATE,
@@ -138,7 +139,7 @@ class Spares(Part):
         }
         self._used = {one.lease for one in self._all() if one.at in (verb.used or ()) or one.lease in self._used}
         for lease in self._all():
-            self._advance(lease, verb)
+            self._advance(self._note_service(lease, verb), verb)
         by_pool: dict[str, list[Lease]] = {}
         for lease in self._all():
             by_pool.setdefault(spare_pool(lease.id), []).append(lease)
@@ -168,6 +169,11 @@ class Spares(Part):
     def _may_resume(self, lease: Lease) -> bool:
         return self._rules.may_resume(lease, was_up=lease.lease in self._seen)
 
+    def _note_service(self, lease: Lease, seen: KeepSpares) -> Lease:
+        if self._rules.begins_to_serve(lease, seen.configured, seen.used or ()):
+            self.use.relabel(lease := lease.changed({SERVED_BY: self.me}))
+        return lease
+
     def _advance(self, lease: Lease, seen: KeepSpares) -> None:
         """Change the state of an address if what the daemon has seen demands it."""
         state, address = lease.state, lease.at
@@ -195,8 +201,7 @@ class Spares(Part):
         elif state == STANDBY and self._rules.is_doubtful(lease, seen.configured, was_used=lease.lease in self._used):
             self._ending.add(self._change(lease, RESERVED).lease)
         elif state == ACTIVE and not is_used and seen.used is not None and not is_held_back():
-            labels = self._rules.labels_after_use(lease, seen.configured, was_used=lease.lease in self._used)
-            self._change(lease, STANDBY, labels)
+            self._change(lease, STANDBY)
 
     def _end_surplus(self, name: str, leases: Iterable[Lease]) -> None:
         """Give up one of too many standby addresses after each `release_after_s`: the newest one unused for so long."""
@@ -261,7 +266,7 @@ class Spares(Part):
             raise RequestError(f"{lease.address} is {before}, and cannot become {state} at once")
         self._record(lease)
         since = time_text(datetime.fromtimestamp(self.effects.now // 1000, UTC))
-        changed = replace(lease, labels={STATE: state, SINCE: since, **more})
+        changed = replace(lease, labels={STATE: state, SINCE: since, **more}).changed({SERVED_BY: lease.served_by})
         self.use.relabel(changed)
         return changed
 

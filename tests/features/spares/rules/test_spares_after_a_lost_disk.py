@@ -522,3 +522,41 @@ def test_an_address_that_is_down_is_not_marked_while_the_host_waits_for_verify()
 
     answer(world, "h2", KeepSpares(frozenset([spare.at]), used=frozenset()))
     assert answer(world, "h2", UseSpare(spare.at, on=True)) is None
+
+
+def test_a_restored_address_of_a_service_outlives_a_power_cut_and_a_late_carrier() -> None:
+    world, spare = with_spare(ACTIVE)
+    start_with(world, None)
+    world.run_for(20_000)
+    answer(world, "h2", KeepSpares(frozenset([spare.at]), used=frozenset([spare.at])))
+    world.crash("h2")
+    world.restart("h2")
+
+    keep_while_down(world)
+
+    assert answer(world, "h2", KeepSpares(used=frozenset())).places == [(spare.at, 1, ACTIVE, "ready")]
+
+
+def keep_while_down(world: World) -> None:
+    for _ in range(10):
+        world.run_for(2_000)
+        answer(world, "h2", KeepSpares(used=frozenset()))
+
+
+@pytest.mark.parametrize("state", [STANDBY, ACTIVE])
+def test_after_a_reboot_an_old_disk_keeps_only_active_addresses_and_an_operator_can_release_them(state: str) -> None:
+    world, spare = with_spare(state)
+    host = world.hosts["h2"]
+    earlier = host.disk.read()
+    leased(world, "h2", Allocate("later", None, 5_000))
+    world.run_for(SOON_MS)
+    world.crash("h2")
+    world.went_back(host, earlier, "a snapshot")
+    host.settings = replace(host.settings, boot_id="next")
+    world.restart("h2")
+
+    keep_while_down(world)
+
+    if state == ACTIVE:
+        assert [one.state for one in answer(world, "h2", Release(spare.id)).leases] == [ACTIVE]
+    assert spare.id not in leases_on(world, "h2")
