@@ -11,7 +11,7 @@ from ringipam.core.leases.lasting import Lasting
 from ringipam.core.leases.wording import holder_to_end
 from ringipam.core.part import Part, Verbs
 from ringipam.core.space.demand import Demand
-from ringipam.core.space.ending import Ending, check_not_attached, check_not_configured
+from ringipam.core.space.ending import Ending, check_not_attached
 from ringipam.core.state import State
 from ringipam.errors import NotReadyError
 from ringipam.model.lease import Lease, lasting_class
@@ -58,7 +58,7 @@ class Releases(Part):
             raise no_such_lease(verb)
         for lease in leases:
             if lease.state:
-                check_not_configured(lease, is_disk_old=self.history.lost_data)
+                self._rules.check_not_configured(lease)
         for rival in rivals:
             self.history.rivals.end(rival)
         for lease in leases:

@@ -22,22 +22,22 @@ class Ending(Part):
         leases = self.leases.not_asked_after(self.effects.now - verb.older_than_ms)
         return orphaned(leases, verb, self.effects.now + self.effects.behind_ms) if knows_ages else []
 
+    def check_not_configured(self, lease: Lease) -> None:
+        """Raise an error for a spare address that is on its interface, or is about to be.
+
+        On an old disk, one that is down stays so. Only an operator knows whether it has got another holder since.
+        """
+        stays_down = self.history.lost_data and not any(at in lease.span for at in self.strangers.leased_own)
+        if lease.state in (STANDBY, ACTIVE) and spare_pool(lease.id) and not stays_down:
+            step = instead_of_release(lease) or "this host gives it up when it has one too many"
+            raise RequestError(f"{lease.address} is {lease.state}: {step}")
+
 
 def check_not_attached(lease: Lease, machines: Sequence[str]) -> None:
     """Raise an error if machines use the address of a user."""
     if machines:
         first = f"`ringipam machine detach {machines[0]} {lease.address}`"
         raise RequestError(f"{lease.address} is used by the machines {', '.join(machines)}: first run {first}")
-
-
-def check_not_configured(lease: Lease, *, is_disk_old: bool) -> None:
-    """Raise an error for a spare address that is on its interface.
-
-    Only an operator knows whether one on an old disk has got another holder since. That host issues nothing.
-    """
-    if lease.state in (STANDBY, ACTIVE) and spare_pool(lease.id) and not is_disk_old:
-        step = instead_of_release(lease) or "this host gives it up when it has one too many"
-        raise RequestError(f"{lease.address} is {lease.state}: {step}")
 
 
 def orphaned(leases: Iterable[Lease], verb: Reconcile, now_ms: int) -> list[Lease]:

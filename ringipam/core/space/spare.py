@@ -57,9 +57,10 @@ class SpareUse(Part):
         A replica or an old disk can name an address that this host has given up and issued since (S27). That is not
         assumed if it `was_used` by a socket afterwards, as that service may only be restarting, or the whole host.
         """
-        may_be_old = self.use.owned_by_former_peer(lease.at) or (self.history.lost_data and lease.state != ACTIVE)
-        is_shown = was_used or lease.served_by == self.me or self.is_up(lease, configured)
-        return (may_be_old and not is_shown) or self.possession.in_conflict.first(*lease.span) is not None
+        is_copied = self.use.owned_by_former_peer(lease.at) and lease.served_by != self.me
+        is_old = self.history.lost_data and lease.state != ACTIVE
+        is_only_stored = (is_copied or is_old) and not (was_used or self.is_up(lease, configured))
+        return is_only_stored or self.possession.in_conflict.first(*lease.span) is not None
 
     def begins_to_serve(self, lease: Lease, configured: Collection[int], used: Collection[int]) -> bool:
         """Whether to store `Lease.served_by`. That names this peer, as it proves nothing in a replica."""
@@ -70,8 +71,8 @@ class SpareUse(Part):
         """Whether no service can bind an address yet. This host waits for members, `rejoin`, or its network."""
         has_pool = spare_pool(lease.id) in self.pools.all or bool(self.pools.of(lease.at))  # it may be renamed
         tries = has_pool and lease.lease not in down
-        stays = (self.history.lost_data or not self.history.fenced) and self.members.me.standing is Standing.MEMBER
-        is_awaited = stays and (tries or self.history.unconfirmed or self.history.lost_data)
+        waits = self.history.lost_data if self.history.fenced else tries or self.history.unconfirmed
+        is_awaited = waits and self.members.me.standing is Standing.MEMBER
         return is_awaited and not (self.is_up(lease, configured) or self.is_doubtful(lease, configured))
 
     def is_idle(self, lease: Lease, down: Collection[str], used: Collection[str]) -> bool:

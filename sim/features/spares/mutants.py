@@ -23,7 +23,7 @@ TESTED = (
         "D6",
         "used-address-is-released",
         "Somebody else can release an address that a service uses.",
-        Edit(Releases.release, "is_disk_old=self.history.lost_data", "is_disk_old=True"),
+        Edit(Releases.release, "self._rules.check_not_configured(lease)", "pass"),
     ),
     caught_by_tests(
         "D6",

@@ -25,7 +25,7 @@ from ringipam.errors import InUseError, NotReadyError
 from ringipam.features.spares.requests import KeepSpares, UseSpare
 from ringipam.features.spares.rules import RECOVERY_MS
 from ringipam.model.config import parse_init
-from ringipam.model.lease import ACTIVE, STANDBY, STATE, Lease, spare_id
+from ringipam.model.lease import ACTIVE, SERVED_BY, STANDBY, STATE, Lease, spare_id
 from ringipam.model.plan import Plan, Pool
 from sim.cluster import World
 
@@ -548,6 +548,7 @@ def test_after_a_reboot_an_old_disk_keeps_only_active_addresses_and_an_operator_
     world, spare = with_spare(state)
     host = world.hosts["h2"]
     earlier = host.disk.read()
+    earlier.leases[spare.lease] = spare.changed({SERVED_BY: host.settings.peer})  # that is as old as the disk
     leased(world, "h2", Allocate("later", None, 5_000))
     world.run_for(SOON_MS)
     world.crash("h2")
@@ -558,5 +559,8 @@ def test_after_a_reboot_an_old_disk_keeps_only_active_addresses_and_an_operator_
     keep_while_down(world)
 
     if state == ACTIVE:
+        answer(world, "h2", LookAround(needs={spare.at: OWN}, spare=frozenset([spare.at])))
+        assert "is active" in str(answer(world, "h2", Release(spare.id))), "it is up"
+        answer(world, "h2", LookAround())
         assert [one.state for one in answer(world, "h2", Release(spare.id)).leases] == [ACTIVE]
     assert spare.id not in leases_on(world, "h2")
