@@ -45,6 +45,12 @@ MUTANTS = (
         "A host takes an address that a silent member has by routes.",
         Edit(Gateways.against_gateway, "verb.has_ticket", "False"),
     ),
+    one_user(
+        "new-gateway-is-issued",
+        4,
+        "The owner issues an address that another host has just taken as a gateway.",
+        Edit(Explaining.asked, "if query.is_wanted:", "if False:"),
+    ),
 )
 TESTED = (
     caught_by_tests(

@@ -255,12 +255,6 @@ TESTED = (
         Edit(Restoring.restorable, " or self.history.was_current", ""),
     ),
     caught_by_tests(
-        "S37",
-        "new-gateway-is-issued",
-        "The owner issues an address that another host has just taken as a gateway.",
-        Edit(Explaining.asked, "if query.is_wanted:", "if False:"),
-    ),
-    caught_by_tests(
         "S29",
         "failed-request-ends-a-told-lease",
         "A failed request for the address of a machine releases the lease that a repeated one was told.",
@@ -325,12 +319,6 @@ TESTED = (
         "owner-trusts-the-newcomer",
         "The owner ends a lease that is still offered, as the host that asks knows no DHCP server.",
         Edit(Confirming._against_request, "if ends and not have_stopped", "if False"),
-    ),
-    caught_by_tests(
-        "S30",
-        "late-second-step",
-        "The owner carries out a second step although the lease was changed after the first one.",
-        Edit(Confirming._against_request, "self._stopped.get(known.address) == known.number", "not known.lease.mac"),
     ),
     caught_by_tests(
         "S39",

@@ -7,7 +7,6 @@ from functools import partial
 from ringipam.core.leases.recovery import Recovery
 from ringipam.core.leases.replication import Replication
 from ringipam.core.members.history import History
-from ringipam.core.members.scopes import Scopes
 from ringipam.core.members.spreading import Spreading
 from ringipam.core.space.holders import Holders
 from ringipam.core.space.restoring import Restoring
@@ -122,10 +121,5 @@ MUTANTS = (
         "After a start or a cut, replicas are taken to be complete.",
         Edit(Replication._continue, "if not copy.changed and copy.compared is not None:", "if False:"),
         Edit(Replication._continue, "copy.dated = copy.compared is None", "copy.compared, copy.dated = None, True"),
-    ),
-    _mutant(
-        "leased-addresses-taken-over",
-        "The coordinator of a removal keeps the addresses that the host behind the removed peer still leases.",
-        Edit(Scopes.divided, "filter(None, map(piece.intersect, view.leased))", "()"),
     ),
 )

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from ringipam.core.leases.repeated import asked_again
 from ringipam.core.members.rejoin import Rejoins
+from ringipam.core.members.scopes import Scopes
 from ringipam.core.members.spreading import Spreading
 from ringipam.core.space.confirming import Confirming
 from ringipam.core.space.holders import Holders
@@ -16,7 +17,7 @@ from sim.mutants.mutant import Edit, Mutant, Shown, one_user
 MUTANTS = (
     one_user(
         "block-told-by-its-first-address",
-        74,
+        38,
         "The owner of a leased block learns only of its first address.",
         Edit(Holders.leased_not_owned, "Range(*lease.span)", "Range(lease.at, lease.at + 1)"),
     ),
@@ -90,5 +91,11 @@ MUTANTS = (
             Edit(Strangers.heard, "if not answer or ", "if True or "),
         ),
         features=True,
+    ),
+    one_user(
+        "leased-addresses-taken-over",
+        82,
+        "The coordinator of a removal keeps the addresses that the host behind the removed peer still leases.",
+        Edit(Scopes.divided, "filter(None, map(piece.intersect, view.leased))", "()"),
     ),
 )

@@ -16,7 +16,7 @@ from ringipam.core.space.use import Use
 from ringipam.features.machines.dhcp import Dhcp
 from ringipam.features.machines.notice import Notice
 from ringipam.features.machines.rules import Machines
-from sim.mutants.mutant import Edit, Mutant, Shown, caught_by_tests
+from sim.mutants.mutant import Edit, Mutant, Shown, caught_by_tests, one_user
 
 _HARDWARE = (
     caught_by_tests(
@@ -63,6 +63,26 @@ MUTANTS = (
         tuple(edit for one in _HARDWARE for edit in one.edits),
         shown=Shown(250, seconds=80),
         features=True,
+    ),
+    one_user(
+        "another-mac-at-once",
+        16,
+        "An address gets another MAC address while a server may still offer it to the former one.",
+        Edit(Lasting.confirm, "if mac and mac not in known and self._servers.of(lease):", "if False:"),
+        Edit(Confirming._against_request, "if mac and mac != known.lease.mac", "if False"),
+    ),
+    one_user(
+        "late-second-step",
+        46,
+        "The owner carries out a second step although the lease was changed after the first one.",
+        Edit(Confirming._against_request, "self._stopped.get(known.address) == known.number", "not known.lease.mac"),
+    ),
+    one_user(
+        "absent-server-is-ignored",
+        81,
+        "An address is taken from an interface although a server that cannot be reached may still offer it.",
+        Edit(Confirming.unready, "if not task.withdraws:", "if True:"),
+        Edit(Lasting.check_servers, "map(name_of, self._servers.unreached(lease))", "()"),
     ),
 )
 TESTED = (
@@ -147,13 +167,6 @@ TESTED = (
     ),
     caught_by_tests(
         "S30",
-        "another-mac-at-once",
-        "An address gets another MAC address while a server may still offer it to the former one.",
-        Edit(Lasting.confirm, "if mac and mac not in known and self._servers.of(lease):", "if False:"),
-        Edit(Confirming._against_request, "if mac and mac != known.lease.mac", "if False"),
-    ),
-    caught_by_tests(
-        "S30",
         "released-while-it-is-offered",
         "An address is free while a server may still offer it.",
         Edit(Lasting._end, "known is not None and known.lease == lease.lease", "False"),
@@ -163,13 +176,6 @@ TESTED = (
         "server-begins-during-a-release",
         "An address is free while a server offers it that has begun during the release.",
         Edit(Confirming.against_end, "if task.ends(change) and change.lease.mac", "if False"),
-    ),
-    caught_by_tests(
-        "S30",
-        "absent-server-is-ignored",
-        "An address is taken from an interface although a server that cannot be reached may still offer it.",
-        Edit(Confirming.unready, "if not task.withdraws:", "if True:"),
-        Edit(Lasting.check_servers, "map(name_of, self._servers.unreached(lease))", "()"),
     ),
     caught_by_tests(
         "S30",
