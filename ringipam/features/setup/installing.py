@@ -139,7 +139,7 @@ class _Setup:
         settings: dict[str, object] = {"name": config.name, "password_file": str(PASSWORD), "peers": peers}
         settings |= {"init": "observer"} if role.kind == "join" else {"iprange": list(map(str, role.ranges))}
         text = (HEADER + tomli_w.dumps(settings | self._given)).encode()
-        self._record.config_sha256 = digest(text)
+        self._record.config_sha256 = "" if self._given else digest(text)  # `uninstall` keeps it, like an edited one
         self._steps.append(self._record.making("config", f"write {CONFIG}", partial(replace_file, CONFIG, text, 0o644)))
         return config, role, survey
 

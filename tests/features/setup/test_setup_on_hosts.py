@@ -256,3 +256,6 @@ def test_the_settings_that_all_hosts_need_hold_for_the_first_address(make: Make)
     assert not h2.json(*setup, *exclude, h1.address)["changed"]
     other = h2.refuses("setup", "--exclude", "10.9.0.99", "--subnet", "10.9.0.0/25", "--on-restart", "trust")
     assert "has exclude = 10.9.0.0/29, 10.9.0.8/30, subnet = 10.9.0.0/28, on_restart = verify" in other
+    h2.json("uninstall", "--no-leave")
+    h2.json("setup", "--use-data")
+    assert tomllib.loads(h2.files()[CONFIG].decode())["exclude"] == ["10.9.0.0/29", "10.9.0.8/30"]
