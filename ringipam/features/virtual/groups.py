@@ -331,7 +331,7 @@ class Groups(Part):
     def _better_host(self, name: str, group: Group) -> str:
         """Return the host to which this one should hand over a group that it has, or ""."""
         best = self.best(name, group)
-        if best == self.me or not best:
+        if best == self.me or not best or self._virtual.rules.is_changing(group):  # then no other host may begin
             self._better.pop(name, None)
             return ""
         if self.has_only_a_part(self.me, name) and not self.has_only_a_part(best, name):

@@ -37,6 +37,7 @@ class Modes(GroupPlans):
         plan = self._with_modes(plan)
         self._check_modes(plan)
         self._check_owners(plan)
+        self._check_leaving(plan)
         return plan
 
     def documents(self, asked: Plan, plan: Plan) -> dict[str, str]:
@@ -62,6 +63,7 @@ class Modes(GroupPlans):
         """Change groups to mode `majority` once that has a meaning, and all hosts hear of it."""
         others, growing = self.members.others(), self._growing
         able = self.members.me.standing is Standing.MEMBER and not self.history.on_hold
+        able &= all(map(self.members.stays, others))  # one that is leaving changes no lease
         if not growing or not able or not self._has_three_hosts or self.me > min(others):
             return
         has_voters = len(self._voters.current.members) >= 3  # else the loss of one host takes the group down
@@ -131,6 +133,17 @@ class Modes(GroupPlans):
                     raise NotReadyError(
                         f"group {name}: {name_of(owner)} owns {lease.address} and cannot be reached: start it again,"
                         " or remove it if it is off for good"
+                    )
+
+    def _check_leaving(self, plan: Plan) -> None:
+        """Refuse another mode while the owner of an address is leaving, as that changes no lease."""
+        for name, group in plan.group.items():
+            for address, *_ in group.placed if group.mode != self.shared.plan.group.get(name, group).mode else ():
+                lease, owner = self.register.at(address), self.possession.ring.at(address).owner
+                if lease and lease.mode != group.mode and self.members.standing(owner) is Standing.LEAVING:
+                    raise NotReadyError(
+                        f"group {name}: {name_of(owner)} owns {lease.address} and is leaving: change the mode when it"
+                        " has left"
                     )
 
     def notes(self, plan: Plan, changed: list[str]) -> list[str]:

@@ -10,7 +10,7 @@ from group_daemons import Daemons
 from holders import allocate_all, answer, apply, in_doubt, leased
 from solo import ip
 
-from ringipam.api.cluster import AddRange, Apply, Leave, RemovePeers
+from ringipam.api.cluster import AddRange, Apply, RemovePeers
 from ringipam.api.leases import Allocate, AllocateBlock, ClaimAddress, Leased
 from ringipam.api.views import ShowStatus, Why
 from ringipam.core.wire.leases import ChangeLasting
@@ -19,7 +19,7 @@ from ringipam.errors import InUseError
 from ringipam.features.virtual.requests import MoveGroup, ShowGroups
 from ringipam.model.address import parse_cidr
 from ringipam.model.config import parse_init
-from ringipam.model.lease import MODE, STATE, spare_id
+from ringipam.model.lease import MODE, spare_id
 from ringipam.model.plan import Group, Plan, Pool
 from sim.cluster import World
 
@@ -424,19 +424,3 @@ def test_groups_says_why_a_group_gets_no_lease() -> None:
     db, web = (group["why"] for group in shown["groups"])
     assert db == "h1 cannot lease 10.0.0.40, as it is not in `hosts` of the pool b"
     assert web.startswith("10.0.0.20 is in use by user:ann")
-
-
-def test_a_member_that_is_leaving_holds_up_no_change_of_mode() -> None:
-    world, daemons = ring_with_daemons(4)
-    daemons.shared.add(WEB)
-    apply(world, "h1", web=Group(("10.0.0.20/24",), prefer="h1", mode="available"))
-    leased(answer(world, "h4", Allocate(spare_id("ready", 1), None, 5_000, "spare", {STATE: "active"})))
-    world.run_for(15_000)
-    assert "waiting for spare addresses" in str(answer(world, "h4", Leave(timeout_ms=5_000, drop_leases=True)))
-
-    apply(world, "h1", web=Group(("10.0.0.20/24",), prefer="h1", mode="majority"))
-    world.run_for(30_000)
-    world.crash("h1")
-    world.run_for(15_000)
-
-    assert daemons.up(WEB) in (["h2"], ["h3"])

@@ -1,0 +1,58 @@
+"""A change to mode `majority` takes no group down, also if a member is leaving or off."""
+
+from __future__ import annotations
+
+from group_daemons import Daemons
+from holders import answer, apply, leased
+from test_holder_groups import WEB, ring_with_daemons
+
+from ringipam.api.cluster import Apply, Leave
+from ringipam.api.leases import Allocate
+from ringipam.model.lease import STATE, spare_id
+from ringipam.model.plan import Group, Plan
+from sim.cluster import World
+
+BY_MAJORITY = Group(("10.0.0.20/24",), prefer="h2", mode="majority")
+
+
+def available_on_h1() -> tuple[World, Daemons]:
+    world, daemons = ring_with_daemons(4)
+    daemons.shared.add(WEB)
+    apply(world, "h1", web=Group(("10.0.0.20/24",), prefer="h1", mode="available"))
+    world.run_for(15_000)
+    return world, daemons
+
+
+def begin_to_leave(world: World, host: str) -> None:
+    leased(answer(world, host, Allocate(spare_id("ready", 1), None, 5_000, "spare", {STATE: "active"})))
+    assert "waiting for spare addresses" in str(answer(world, host, Leave(timeout_ms=5_000, drop_leases=True)))
+
+
+def test_a_member_that_is_leaving_confirms_the_change() -> None:
+    world, daemons = available_on_h1()
+    begin_to_leave(world, "h4")
+
+    apply(world, "h1", web=BY_MAJORITY)
+    world.run_for(45_000)
+
+    assert daemons.up(WEB) == ["h2"]
+
+
+def test_it_is_refused_while_the_owner_of_the_address_is_leaving() -> None:
+    world, _ = available_on_h1()
+    begin_to_leave(world, "h1")
+
+    assert "h1 owns 10.0.0.20 and is leaving" in str(answer(world, "h2", Apply(Plan(group={"web": BY_MAJORITY}))))
+
+
+def test_the_holder_hands_the_group_over_only_once_all_have_confirmed() -> None:
+    world, daemons = available_on_h1()
+    world.crash("h4")
+    apply(world, "h1", web=BY_MAJORITY)
+    world.run_for(30_000)
+    assert daemons.up(WEB) == ["h1"]
+
+    world.restart("h4")
+    world.run_for(60_000)
+
+    assert daemons.up(WEB) == ["h2"]
