@@ -18,6 +18,7 @@ from ringipam.core.members.links import Links
 from ringipam.core.part import Messages, Part, Verbs
 from ringipam.core.ring.intervals import Intervals, difference
 from ringipam.core.settings import name_of
+from ringipam.core.space.ending import Ending
 from ringipam.core.space.needs import LEFT_MACHINES
 from ringipam.core.state import State
 from ringipam.core.waiting import Waiting
@@ -64,6 +65,7 @@ class Rejoins(Part):
         self._election = election
         state.history.continue_apart = self._continue_apart
         self._links = links
+        self._ending = Ending(state)
         self._rejoins: Waiting[Rejoin] = Waiting(state, lambda _: NotReadyError(NO_WITNESS))
         """They wait until a member has stored the new peer."""
         self._restored: Callable[[], Restored] | None = None
@@ -232,6 +234,8 @@ class Rejoins(Part):
             return
         for waiting, _ in self._rejoins.items():
             self._rejoins.cancel(waiting)  # other requests get an error when the peer is rebuilt
+        if any(map(self._ending.ends_with_rejoin, self.leases)):
+            self.use.keep_only([one for one in self.leases if not self._ending.ends_with_rejoin(one)])
         plan = self._plan(verb, self._new_peer())
         same_ring, shared = bool(self.history.fenced and self._witnesses()), self._shared_leases()
         rivals = list(self.history.rivals)

@@ -27,10 +27,16 @@ class Ending(Part):
 
         On an old disk, one that is down stays so. Only an operator knows whether it has got another holder since.
         """
-        stays_down = self.history.lost_data and not any(at in lease.span for at in self.strangers.leased_own)
-        if lease.state in (STANDBY, ACTIVE) and spare_pool(lease.id) and not stays_down:
+        if lease.state in (STANDBY, ACTIVE) and spare_pool(lease.id) and not self._stays_down(lease):
             step = instead_of_release(lease) or "this host gives it up when it has one too many"
             raise RequestError(f"{lease.address} is {lease.state}: {step}")
+
+    def ends_with_rejoin(self, lease: Lease) -> bool:
+        """The new peer would not know that only an old disk names this address (`SpareUse.is_doubtful`)."""
+        return lease.state == STANDBY and bool(spare_pool(lease.id)) and self._stays_down(lease)
+
+    def _stays_down(self, lease: Lease) -> bool:
+        return self.history.lost_data and not any(at in lease.span for at in self.strangers.leased_own)
 
 
 def check_not_attached(lease: Lease, machines: Sequence[str]) -> None:

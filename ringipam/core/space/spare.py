@@ -41,8 +41,9 @@ class SpareUse(Part):
         return lease.class_ == BLOCK and not lease.marked and self.use.owned_by_former_peer(lease.at)
 
     def check_may_mark(self, lease: Lease, address: int, *, was_up: bool) -> None:
-        """Raise an error if somebody is to begin with an address in standby that another host may have."""
-        self.use.check_undisputed(lease, address)
+        """Raise an error if somebody is to begin with an address that another host may have."""
+        if lease.state != ACTIVE or (lease.class_ == BLOCK and not was_up):
+            self.use.check_undisputed(lease, address)
         if not was_up:
             self._beginning.check_verified()
 

@@ -290,7 +290,7 @@ class Spares(Part):
             )
         if verb.on and self.members.me.standing is Standing.LEAVING:
             raise RequestError(f"this host is leaving the ring, and gives up {address_text(verb.address)}")
-        if verb.on and lease.state != ACTIVE:
+        if verb.on:
             self._rules.check_may_mark(lease, verb.address, was_up=lease.lease in self._seen)
         bits, bit = bits_of(lease.marked), FIRST << (verb.address - lease.at) if lease.class_ == BLOCK else WHOLE
         if not verb.on and bits and not bits & bit:

@@ -15,7 +15,7 @@ from test_holder_recovery import restart
 from test_late_replicas import lose
 from test_replicas import SOON_MS, copies_of, leases_on, world_of
 
-from ringipam.api.cluster import Apply, RemovePeers
+from ringipam.api.cluster import Apply, Rejoin, RemovePeers
 from ringipam.api.host import LookAround
 from ringipam.api.leases import Allocate, AllocateBlock, ClaimAddress, Release
 from ringipam.api.views import ShowConflicts, ShowStatus
@@ -511,8 +511,9 @@ def test_a_restored_address_of_a_service_outlives_an_orderly_reboot(loses_data_a
     assert places == ([] if loses_data_again else [(spare.at, 1, STANDBY, "ready")])
 
 
-def test_an_address_that_is_down_is_not_marked_while_the_host_waits_for_verify() -> None:
-    world, spare = with_spare(STANDBY)
+@pytest.mark.parametrize("state", [STANDBY, ACTIVE])
+def test_an_address_that_is_down_is_not_marked_while_the_host_waits_for_verify(state: str) -> None:
+    world, spare = with_spare(state)
     for host in "h2", "h4":
         world.crash(host)
     world.hosts["h2"].settings = replace(world.hosts["h2"].settings, verify=True)
@@ -543,8 +544,7 @@ def keep_while_down(world: World) -> None:
         answer(world, "h2", KeepSpares(used=frozenset()))
 
 
-@pytest.mark.parametrize("state", [STANDBY, ACTIVE])
-def test_after_a_reboot_an_old_disk_keeps_only_active_addresses_and_an_operator_can_release_them(state: str) -> None:
+def rebooted_with_an_old_disk(state: str) -> tuple[World, Lease]:
     world, spare = with_spare(state)
     host = world.hosts["h2"]
     earlier = host.disk.read()
@@ -555,6 +555,12 @@ def test_after_a_reboot_an_old_disk_keeps_only_active_addresses_and_an_operator_
     world.went_back(host, earlier, "a snapshot")
     host.settings = replace(host.settings, boot_id="next")
     world.restart("h2")
+    return world, spare
+
+
+@pytest.mark.parametrize("state", [STANDBY, ACTIVE])
+def test_after_a_reboot_an_old_disk_keeps_only_active_addresses_and_an_operator_can_release_them(state: str) -> None:
+    world, spare = rebooted_with_an_old_disk(state)
 
     keep_while_down(world)
 
@@ -564,3 +570,14 @@ def test_after_a_reboot_an_old_disk_keeps_only_active_addresses_and_an_operator_
         answer(world, "h2", LookAround())
         assert [one.state for one in answer(world, "h2", Release(spare.id)).leases] == [ACTIVE]
     assert spare.id not in leases_on(world, "h2")
+
+
+@pytest.mark.parametrize("state", [STANDBY, ACTIVE])
+def test_a_rejoin_right_after_the_fence_keeps_only_active_addresses_too(state: str) -> None:
+    world, spare = rebooted_with_an_old_disk(state)
+    world.run_for(5_000)
+
+    assert isinstance(answer(world, "h2", Rejoin()), dict)
+    world.run_for(5_000)
+
+    assert (spare.id in leases_on(world, "h2")) == (state == ACTIVE)
