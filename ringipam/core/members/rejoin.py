@@ -199,7 +199,7 @@ class Rejoins(Part):
     def _plan(self, verb: Rejoin, successor: str | None) -> RejoinReport:
         # Without such a neighbour the host changes to another ring, fenced or not.
         owns_still = bool(self.history.fenced and self._witnesses()) and not self.members.gone(self.me)
-        leases = *self.leases, *self.history.rivals, *([] if owns_still else self._shared_leases())
+        leases = *self._kept_leases(), *self.history.rivals, *([] if owns_still else self._shared_leases())
         return RejoinReport(
             from_=self.me,
             to=successor,
@@ -211,6 +211,9 @@ class Rejoins(Part):
             next=f"ringipam remove-peer {self.me} --off" if owns_still else "",
             once=AFTER_REJOIN if owns_still or self.members.me.standing is Standing.REMOVED else "",
         )
+
+    def _kept_leases(self) -> list[Lease]:
+        return [lease for lease in self.leases if not self._ending.ends_with_rejoin(lease)]
 
     def _shared_leases(self) -> list[Lease]:
         """The leases of users, machines and devices, which all hosts of this ring know, or those of an earlier one."""
@@ -234,8 +237,8 @@ class Rejoins(Part):
             return
         for waiting, _ in self._rejoins.items():
             self._rejoins.cancel(waiting)  # other requests get an error when the peer is rebuilt
-        if any(map(self._ending.ends_with_rejoin, self.leases)):
-            self.use.keep_only([one for one in self.leases if not self._ending.ends_with_rejoin(one)])
+        if len(kept := self._kept_leases()) < len(self.leases):
+            self.use.keep_only(kept)
         plan = self._plan(verb, self._new_peer())
         same_ring, shared = bool(self.history.fenced and self._witnesses()), self._shared_leases()
         rivals = list(self.history.rivals)

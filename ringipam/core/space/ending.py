@@ -25,9 +25,10 @@ class Ending(Part):
     def check_not_configured(self, lease: Lease) -> None:
         """Raise an error for a spare address that is on its interface, or is about to be.
 
-        On an old disk, one that is down stays so. Only an operator knows whether it has got another holder since.
+        A host with an old disk configures none. Only an operator knows whether one has got another holder since.
         """
-        if lease.state in (STANDBY, ACTIVE) and spare_pool(lease.id) and not self._stays_down(lease):
+        is_down = self.strangers.is_watched and self._stays_down(lease)
+        if lease.state in (STANDBY, ACTIVE) and spare_pool(lease.id) and not is_down:
             step = instead_of_release(lease) or "this host gives it up when it has one too many"
             raise RequestError(f"{lease.address} is {lease.state}: {step}")
 

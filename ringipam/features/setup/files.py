@@ -35,6 +35,8 @@ class Step(NamedTuple):
 class Record(msgspec.Struct):
     made: list[Thing] = []
     config_sha256: str = ""
+    has_settings: bool = False
+    """The configuration has settings that the data does not store, so it stays as long as that does."""
 
     @classmethod
     def read(cls) -> Record:

@@ -139,7 +139,7 @@ class _Setup:
         settings: dict[str, object] = {"name": config.name, "password_file": str(PASSWORD), "peers": peers}
         settings |= {"init": "observer"} if role.kind == "join" else {"iprange": list(map(str, role.ranges))}
         text = (HEADER + tomli_w.dumps(settings | self._given)).encode()
-        self._record.config_sha256 = "" if self._given else digest(text)  # `uninstall` keeps it, like an edited one
+        self._record.config_sha256, self._record.has_settings = digest(text), bool(self._given)
         self._steps.append(self._record.making("config", f"write {CONFIG}", partial(replace_file, CONFIG, text, 0o644)))
         return config, role, survey
 
@@ -208,7 +208,7 @@ class _Setup:
         if differences := ", ".join(self._differences(config)):
             raise RequestError(
                 f"{CONFIG} exists, and has {differences}. `setup` never changes it: edit it and restart the daemon, or"
-                " run `ringipam uninstall` first"
+                " run `ringipam uninstall` first, and delete it if it stays"
             )
         if config.password_file is not None:
             _check_password(self._given_password(), config.password_file.read_bytes(), config.password_file)

@@ -45,8 +45,9 @@ def uninstall(options: Namespace) -> None:
         kept: list[Path] = []
         if record.made:
             is_edited = CONFIG.exists() and digest(CONFIG.read_bytes()) != record.config_sha256
-            kept += [path for path in (CONFIG, PASSWORD) if path.exists() and is_edited]
-            kept += [PASSWORD] if PASSWORD.exists() and "password" not in record.made and not is_edited else []
+            stays = is_edited or (record.has_settings and not options.delete_data)
+            kept += [path for path in (CONFIG, PASSWORD) if path.exists() and stays]
+            kept += [PASSWORD] if PASSWORD.exists() and "password" not in record.made and not stays else []
             kept += [SYSTEM_DATA] if SYSTEM_DATA.exists() and not options.delete_data else []
             steps = [*_departure(options, dialogue), *_removals(record, kept)]
         dialogue.carry_out(steps)

@@ -63,7 +63,7 @@ class Modes(GroupPlans):
         """Change groups to mode `majority` once that has a meaning, and all hosts hear of it."""
         others, growing = self.members.others(), self._growing
         able = self.members.me.standing is Standing.MEMBER and not self.history.on_hold
-        able &= all(map(self.members.stays, others))  # one that is leaving changes no lease
+        able &= all(map(self.members.stays, others))  # a leaving owner cannot change a lease
         if not growing or not able or not self._has_three_hosts or self.me > min(others):
             return
         has_voters = len(self._voters.current.members) >= 3  # else the loss of one host takes the group down
@@ -136,14 +136,17 @@ class Modes(GroupPlans):
                     )
 
     def _check_leaving(self, plan: Plan) -> None:
-        """Refuse another mode while the owner of an address is leaving, as that changes no lease."""
+        """Refuse another mode or name while the owner of an address is leaving: it cannot change the lease."""
         for name, group in plan.group.items():
-            for address, *_ in group.placed if group.mode != self.shared.plan.group.get(name, group).mode else ():
+            known = self.shared.plan.group.get(name)
+            for address, *_ in group.placed:
                 lease, owner = self.register.at(address), self.possession.ring.at(address).owner
-                if lease and lease.mode != group.mode and self.members.standing(owner) is Standing.LEAVING:
+                if lease is None or lease.class_ != "group" or self.members.standing(owner) is not Standing.LEAVING:
+                    continue
+                is_changed = known is None or known.mode != group.mode or self.shared.group_at.get(address) != name
+                if is_changed and (lease.id, lease.mode) != (group_id(name), group.mode):
                     raise NotReadyError(
-                        f"group {name}: {name_of(owner)} owns {lease.address} and is leaving: change the mode when it"
-                        " has left"
+                        f"group {name}: {name_of(owner)} owns {lease.address} and is leaving: wait until it has left"
                     )
 
     def notes(self, plan: Plan, changed: list[str]) -> list[str]:

@@ -577,6 +577,7 @@ def test_a_rejoin_right_after_the_fence_keeps_only_active_addresses_too(state: s
     world, spare = rebooted_with_an_old_disk(state)
     world.run_for(5_000)
 
+    assert (spare.id in str(answer(world, "h2", Rejoin(dry_run=True)))) == (state == ACTIVE)
     assert isinstance(answer(world, "h2", Rejoin()), dict)
     world.run_for(5_000)
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import pytest
 from group_daemons import Daemons
 from holders import answer, apply, leased
 from test_holder_groups import WEB, ring_with_daemons
@@ -38,11 +39,12 @@ def test_a_member_that_is_leaving_confirms_the_change() -> None:
     assert daemons.up(WEB) == ["h2"]
 
 
-def test_it_is_refused_while_the_owner_of_the_address_is_leaving() -> None:
+@pytest.mark.parametrize("name", ["web", "renamed"])
+def test_it_is_refused_while_the_owner_of_the_address_is_leaving(name: str) -> None:
     world, _ = available_on_h1()
     begin_to_leave(world, "h1")
 
-    assert "h1 owns 10.0.0.20 and is leaving" in str(answer(world, "h2", Apply(Plan(group={"web": BY_MAJORITY}))))
+    assert "h1 owns 10.0.0.20 and is leaving" in str(answer(world, "h2", Apply(Plan(group={name: BY_MAJORITY}))))
 
 
 def test_the_holder_hands_the_group_over_only_once_all_have_confirmed() -> None:
