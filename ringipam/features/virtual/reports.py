@@ -165,8 +165,13 @@ class GroupReports(Part):
             return reason
         if not host and self._virtual.rules.verifies:
             return self.history.on_hold or "this host is new, and has heard no owner of addresses with confirmed data"
+        if best not in ("", host) and self._virtual.rules.is_changing(group):
+            return "no host takes it over before all have confirmed its new mode"
         if not host:
             return "no host can have it" if not best else f"{best} is taking it over, if most voters can be reached"
+        return self._why_there(name, group, host, best)
+
+    def _why_there(self, name: str, group: Group, host: str, best: str) -> str:
         if host == self._groups.pinned(name):
             return "moved there by hand"
         if host == group.prefer:

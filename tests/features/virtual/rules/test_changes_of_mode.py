@@ -9,6 +9,7 @@ from test_holder_groups import WEB, ring_with_daemons
 
 from ringipam.api.cluster import Apply, Leave
 from ringipam.api.leases import Allocate
+from ringipam.features.virtual.requests import ShowGroups
 from ringipam.model.lease import STATE, spare_id
 from ringipam.model.plan import Group, Plan
 from sim.cluster import World
@@ -53,6 +54,7 @@ def test_the_holder_hands_the_group_over_only_once_all_have_confirmed() -> None:
     apply(world, "h1", web=BY_MAJORITY)
     world.run_for(30_000)
     assert daemons.up(WEB) == ["h1"]
+    assert "before all have confirmed its new mode" in str(answer(world, "h1", ShowGroups()))
 
     world.restart("h4")
     world.run_for(60_000)
