@@ -5,6 +5,7 @@ from collections.abc import Mapping, Sequence
 from msgspec import Struct
 
 from ringipam.api.request import Request
+from ringipam.errors import NotReadyError
 from ringipam.model.address import Cidr
 from ringipam.model.plan import Pool
 
@@ -66,3 +67,7 @@ class CheckGateway(Request[GatewayAllowed], frozen=True):
 
 class Farewell(Request[None], frozen=True):
     """This process ends. Answered once the other hosts are told how far its history goes (S12)."""
+
+
+class UnverifiedError(NotReadyError):
+    """`--on-restart verify` holds a request back. The daemon repeats it until the members have answered."""

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable
 from typing import NamedTuple
 
+from ringipam.api.host import UnverifiedError
 from ringipam.core.leases.silence import GONE_OR_BACK
 from ringipam.core.members.history import still_asks
 from ringipam.core.part import Part
@@ -15,10 +16,6 @@ from ringipam.core.wire.members import Standing
 from ringipam.errors import FencedError, NotFoundError, NotReadyError, OutOfRangeError
 from ringipam.model.address import Range, address_text
 from ringipam.model.lease import GATEWAY, TICKET, Lease, is_device
-
-
-class UnverifiedError(NotReadyError):
-    """The same request can succeed as soon as the members have answered."""
 
 
 class Keeper(NamedTuple):

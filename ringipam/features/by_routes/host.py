@@ -15,7 +15,7 @@ import trio
 from msgspec.structs import replace
 
 from ringipam.api.cluster import Apply, Leave, Rejoin
-from ringipam.api.host import CheckGateway
+from ringipam.api.host import CheckGateway, UnverifiedError
 from ringipam.api.leases import (
     AllLeased,
     Allocate,
@@ -31,7 +31,6 @@ from ringipam.api.request import Answer, Verb
 from ringipam.api.views import ExplanationReport, Why
 from ringipam.core.leases.repeated import asked_again
 from ringipam.core.ring.intervals import difference
-from ringipam.core.space.beginning import UnverifiedError
 from ringipam.core.space.routed import against_claim, may_take_back
 from ringipam.errors import (
     InUseError,
