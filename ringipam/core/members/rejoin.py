@@ -30,7 +30,7 @@ from ringipam.model.lease import FIRST_MAC, LASTING, Lease, machine_of
 
 AFTER_REJOIN = (
     "nothing here uses an address that `ringipam list` does not show under its id"
-    " (stop that, or claim it right afterwards)"
+    " (stop that, or claim it right afterwards if no other id has it)"
 )
 """The condition for removing this host's old peer, which frees addresses that only the old peer knew to be leased."""
 NO_WITNESS = (
