@@ -318,12 +318,16 @@ def test_a_process_that_a_killed_docker_leaves_behind_keeps_its_address_until_it
     options = ("--live-restore", "--add-runtime", f"kills={runtime}")
     host.end_docker()
     host.start_docker(*options)
-    with pytest.raises(CommandError):
-        host.container("half", "net", "--runtime", "kills")
-    host.end_docker(signal.SIGKILL)
-    host.start_docker(*options)
-    host.docker("rm", "-f", "half")
-    [(process, [address])] = host.left_behind().items()
+    for _ in range(4):  # now and then, no process is left
+        with pytest.raises(CommandError):
+            host.container("half", "net", "--runtime", "kills")
+        host.end_docker(signal.SIGKILL)
+        host.start_docker(*options)
+        host.docker("rm", "-f", "half")
+        if left := host.left_behind():
+            break
+        until("the address is released", lambda: not host.endpoints())
+    [(process, [address])] = left.items()
 
     until("the log names the process", lambda: f"but process {process} still has that address" in host.log)
 
