@@ -188,10 +188,9 @@ class Views(Part):
             came_back = ", ".join(f"{peer} came back as {after}" for peer, after in former.items())
             found.append(
                 f"{came_back} and may have lost leases. Once nothing there uses an address that `ringipam list` there"
-                " does not show under its id (stop that, or claim it right afterwards"
-                f" if no other id has it), free the old ranges:"
-                f" `ringipam remove-peer {peers} --off`. If an old peer is another machine with the same name, switch"
-                " it off first"
+                " does not show under its id (stop that, or claim it right afterwards if no other id has it), free the"
+                f" old ranges: `ringipam remove-peer {peers} --off`. If an old peer is another machine with the same"
+                " name, switch it off first"
             )
         found += [
             f"{peer} is gone and still owns addresses. Once its machine is off for good, or is a member again and"
