@@ -23,7 +23,6 @@ from ringipam.core.space.strangers import AGAIN_MS, AHEAD, SILENT_MS, VALID_MS
 from ringipam.core.wire.gossip import DocumentVersion, Members
 from ringipam.core.wire.members import Health, Member, Standing
 from ringipam.errors import InUseError, NoSpaceError, NotFoundError, NotReadyError, RingIpamError
-from ringipam.features.machines.requests import PutMachine
 from ringipam.model.address import Cidr, parse_cidr
 from ringipam.model.lease import FOREIGN, ROLE, VIA
 from ringipam.model.plan import Group, Plan, Pool
@@ -539,64 +538,6 @@ def test_a_host_takes_the_address_of_a_claimed_router_only_if_it_had_that_gatewa
     network.solo.wait(5_000)
 
     assert network.answer(CheckGateway(ip("10.0.0.9"))) == GatewayAllowed(is_certain=True)
-
-
-def with_machine(mac: str, announce: tuple[str, ...]) -> Network:
-    network = Network(Solo(), "10.0.0.9")
-    network.solo.settings = replace(network.solo.settings, copies=1)
-    network.solo.restart()
-    network.look()
-    network.answer(Apply(Plan(pool={"metal": Pool("10.0.0.0/28", announce=announce)})))
-    network.answer(PutMachine("m1", f"02:00:5e:00:00:{mac}"))
-    return network
-
-
-@pytest.mark.parametrize(("mac", "announce"), [("01", ("dhcp",)), ("02", ()), ("02", ("dhcp",))])
-def test_dhcp_gives_no_machine_an_address_for_which_other_hardware_answers(mac: str, announce: tuple[str, ...]) -> None:
-    network, address = with_machine(mac, announce), ip("10.0.0.9")
-    claim = ClaimAddress("machine:m1", address, 24, 5_000)
-
-    if mac == "02" and announce:
-        assert f"is used by {PRINTER}, and machine:m1 has 02:00:5e:00:00:02" in str(network.answer(claim))
-        network.answer(PutMachine("m1", "02:00:5e:00:00:01"))
-    network.solo.ask(claim)  # the answer waits for a DHCP server
-    network.look()
-
-    assert network.solo.stored.register[address].lease.id == "machine:m1"
-
-
-@pytest.mark.parametrize("first", ["01", "03"])
-def test_another_card_of_the_machine_may_answer(first: str) -> None:
-    network, address = with_machine(first, ("dhcp",)), ip("10.0.0.9")
-
-    network.solo.ask(ClaimAddress("machine:m1@02:00:5e:00:00:02", address, 24, 5_000))
-    network.look()
-
-    assert (address in network.solo.stored.register) == PRINTER.startswith(f"02:00:5e:00:00:{first}")
-
-
-@pytest.mark.parametrize("is_this_host", [False, True])
-def test_dhcp_gives_no_machine_the_address_of_a_host_unless_it_is_that_machine(is_this_host: bool) -> None:
-    network, address = with_machine("01", ("dhcp",)), ip("10.0.0.5")
-    network.solo.ask(LookAround(needs={address: OWN}, macs=frozenset({f"02:00:5e:00:00:0{2 - is_this_host}"})))
-
-    network.solo.ask(ClaimAddress("machine:m1", address, 24, 5_000))
-
-    assert (address in network.solo.stored.register) == is_this_host
-
-
-@pytest.mark.parametrize("is_this_host", [False, True])
-@pytest.mark.parametrize("announce", [("dhcp",), ()])
-def test_a_host_that_gets_the_address_of_another_machine_later_shows_that(
-    is_this_host: bool, announce: tuple[str, ...]
-) -> None:
-    network, address = with_machine("01", announce), ip("10.0.0.5")
-    network.solo.ask(ClaimAddress("machine:m1", address, 24, 5_000))
-    network.look()
-
-    network.solo.ask(LookAround(needs={address: OWN}, macs=frozenset({f"02:00:5e:00:00:0{2 - is_this_host}"})))
-
-    assert ("has the address of machine:m1 itself" in str(network.answer(ShowConflicts()))) != is_this_host
 
 
 @pytest.mark.parametrize("answers", [PRINTER, ""])

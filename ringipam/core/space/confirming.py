@@ -172,8 +172,9 @@ class Confirming(Part):
 
         A leaving one keeps no copies. But it confirms what every member must, as those that stay store that too.
         """
-        standing, is_for_all = self.members.me.standing, all(self.must_stop([one]) for one in message.changes)
-        takes_part = standing is Standing.MEMBER or (standing is Standing.LEAVING and is_for_all)
+        takes_part = self.members.me.standing is Standing.MEMBER
+        if self.members.me.standing is Standing.LEAVING:
+            takes_part = all(self.must_stop([one]) for one in message.changes)
         if (self.history.on_hold and not self.history.fenced) or not takes_part:
             return "cannot keep a copy now"
         if self.members.may_be_removed(sender):

@@ -17,7 +17,7 @@ from ringipam import Client
 from ringipam.api import legacy
 from ringipam.core.durable import Stored
 from ringipam.core.members.election import FOUNDED_ALONE
-from ringipam.core.ring.intervals import difference, merged
+from ringipam.core.ring.intervals import difference
 from ringipam.core.settings import name_of
 from ringipam.errors import NotReadyError, RequestError, RequestTimeoutError, RingIpamError
 from ringipam.features.setup import checks, greetings, service
@@ -254,7 +254,7 @@ class _Setup:
         if options.password_file is not None and config.password_file is None:
             yield "no password"
         given = self._as_given()
-        if difference(merged(given.excluded), merged(config.excluded)):
+        if difference(given.excluded, config.excluded):
             yield f"exclude = {', '.join(config.exclude)}" if config.exclude else "no exclude"
         if given.default_subnet not in (None, config.default_subnet):
             yield f"subnet = {config.subnet}" if config.subnet else "no subnet"
