@@ -15,8 +15,8 @@ from ringipam.errors import NotReadyError
 from ringipam.features.virtual.groups import PINNED
 from ringipam.features.virtual.voters import Voters
 from ringipam.model.address import address_text
-from ringipam.model.lease import group_id
-from ringipam.model.plan import AVAILABLE, GROUP_PREFIX, MAJORITY, Plan
+from ringipam.model.lease import Lease, group_id
+from ringipam.model.plan import AVAILABLE, GROUP_PREFIX, MAJORITY, Group, Plan
 
 GROWS = "grows/"
 """The documents about groups that got mode `available` only because there were fewer than three hosts."""
@@ -37,7 +37,6 @@ class Modes(GroupPlans):
         plan = self._with_modes(plan)
         self._check_modes(plan)
         self._check_owners(plan)
-        self._check_leaving(plan)
         return plan
 
     def documents(self, asked: Plan, plan: Plan) -> dict[str, str]:
@@ -123,31 +122,22 @@ class Modes(GroupPlans):
                 )
 
     def _check_owners(self, plan: Plan) -> None:
-        """Refuse a change that takes an address down until its owner, who cannot be reached, has changed the lease."""
+        """Refuse a change that takes an address down until its owner, who cannot do so now, has changed the lease."""
         for name, group in plan.group.items():
             for address, *_ in group.placed if group != self.shared.plan.group.get(name) else ():
                 lease, owner = self.register.at(address), self.possession.ring.at(address).owner
-                if lease is None or lease.class_ != "group" or owner == self.me or self.members.reachable(owner):
-                    continue
-                if lease.id != group_id(name) or (lease.mode, group.mode) == (MAJORITY, AVAILABLE):
-                    raise NotReadyError(
-                        f"group {name}: {name_of(owner)} owns {lease.address} and cannot be reached: start it again,"
-                        " or remove it if it is off for good"
-                    )
+                if lease is not None and lease.class_ == "group" and (why := self._obstacle(owner, lease, name, group)):
+                    raise NotReadyError(f"group {name}: {name_of(owner)} owns {lease.address} and {why}")
 
-    def _check_leaving(self, plan: Plan) -> None:
-        """Refuse another mode or name while the owner of an address is leaving: it cannot change the lease."""
-        for name, group in plan.group.items():
-            known = self.shared.plan.group.get(name)
-            for address, *_ in group.placed:
-                lease, owner = self.register.at(address), self.possession.ring.at(address).owner
-                if lease is None or lease.class_ != "group" or self.members.standing(owner) is not Standing.LEAVING:
-                    continue
-                is_changed = known is None or known.mode != group.mode or self.shared.group_at.get(address) != name
-                if is_changed and (lease.id, lease.mode) != (group_id(name), group.mode):
-                    raise NotReadyError(
-                        f"group {name}: {name_of(owner)} owns {lease.address} and is leaving: wait until it has left"
-                    )
+    def _obstacle(self, owner: str, lease: Lease, name: str, group: Group) -> str:
+        """Why the owner cannot change a lease as a group needs it, or ""."""
+        goes_down = lease.id != group_id(name) or (lease.mode, group.mode) == (MAJORITY, AVAILABLE)
+        if goes_down and owner != self.me and not self.members.reachable(owner):
+            return "cannot be reached: start it again, or remove it if it is off for good"
+        is_changed = self.shared.group_at.get(lease.at) != name or self.shared.plan.group[name].mode != group.mode
+        if is_changed and (goes_down or lease.mode != group.mode) and self.members.standing(owner) is Standing.LEAVING:
+            return "is leaving: wait until it has left"
+        return ""
 
     def notes(self, plan: Plan, changed: list[str]) -> list[str]:
         """Say what a mode means in a cluster without three hosts."""
