@@ -265,6 +265,7 @@ def test_a_release_does_not_say_that_a_brought_user_outside_the_ranges_has_no_ad
 
     assert isinstance(answer(world, "h1", AddRange(EXTRA, 10_000)), dict)
     world.run_for(10_000)
+    assert not any("range add" in str(answer(world, host, ShowStatus())) for host in GIVEN_UP)
     assert isinstance(answer(world, "h5", Release("user:bob")), LeaseList)
 
 

@@ -108,6 +108,8 @@ class Brought(Part):
 
     def _is_settled(self, brought: Lease) -> bool:
         """Take the next step for a lease. Returns whether there is none left."""
+        if self.ranges.of(brought.at) is not None:
+            self.effects.warnings.pop(f"brought {brought.address}", None)
         if self._is_keeper(brought):
             return self._dismiss_others(brought)
         lease = self._lasting.as_here(brought)
@@ -126,7 +128,6 @@ class Brought(Part):
                 " of that ring have joined, add a range that contains it (`ringipam range add`)",
             )
             return False
-        self.effects.warnings.pop(f"brought {lease.address}", None)
         asked = self._asked.get(lease.at)
         if self._rules.may_bring(lease):
             self._lasting.issue(lease)

@@ -50,6 +50,8 @@ def uninstall(options: Namespace) -> None:
             kept += [PASSWORD] if PASSWORD.exists() and "password" not in record.made and not stays else []
             kept += [SYSTEM_DATA] if SYSTEM_DATA.exists() and not options.delete_data else []
             steps = [*_departure(options, dialogue), *_removals(record, kept)]
+        elif options.delete_data and (SYSTEM_DATA / DATABASE).exists():
+            kept = [SYSTEM_DATA]
         dialogue.carry_out(steps)
         result = {
             "dry_run": options.dry_run,

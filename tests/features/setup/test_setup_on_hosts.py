@@ -109,7 +109,8 @@ def _data_and_an_edited_configuration_stay(h1: Installation, first: dict[str, st
     assert "--drop-leases" in h1.refuses("uninstall", "--delete-data")
     result(h1.start("allocate", "c1", "--json"))
     assert h1.json("uninstall")["kept"] == ["/var/lib/ringipam"]
-    assert not h1.json("uninstall", "--delete-data")["changed"]
+    repeated = h1.json("uninstall", "--delete-data")
+    assert (repeated["changed"], repeated["kept"]) == (False, ["/var/lib/ringipam"])
 
     assert "--use-data" in h1.refuses(*setup)
     again = h1.json(*setup, "--use-data")
