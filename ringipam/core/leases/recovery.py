@@ -125,14 +125,15 @@ class Recovery(Part):
         usable: list[str] = []
         # A host with an old disk may not know a later peer of its own yet.
         for peer in self._rules.former_peers(dict.fromkeys([*self.members.others(), *found.replicas])):
-            replica, _ = found.replicas.get(peer, (None, ""))
+            replica, source = found.replicas.get(peer, (None, ""))
             if self._rules.may_be_running(peer, found, self._links.linked()):
                 if self.effects.now < (self._hold_until_ms or 0):
                     return  # the links of its former process may be about to end
                 continue
             elsewhere = replica is not None and not self._rules.is_of_this_boot(replica)
             if elsewhere or replica is None:
-                self._seek(peer, found.not_ahead(peer))
+                asked_again = {source} if peer == self.me and len(self.leases) else set()  # after `rejoin`, for claims
+                self._seek(peer, found.not_ahead(peer) - asked_again)
             if elsewhere or (replica is None and peer != self.me and not found.waiting):
                 self._rules.settled.add(peer)
                 self._timer.within()
@@ -212,11 +213,14 @@ class Recovery(Part):
             self.use.begin(lease)
             self.use.compare_with_lasting(lease)
         self.rng.continue_after(self.leases.last)
-        for rival in lost:
-            self.possession.add_conflict(*rival.span, (self.me, peer), peer)
-            self.history.rivals.add(rival)
+        self._add_rivals(peer, lost)
         self.history.add_former(former)
         self.effects.log("warning", f"restored {len(new)} leases of {peer} from a copy on another host")
+
+    def _add_rivals(self, peer: str, rivals: Iterable[Lease]) -> None:
+        for rival in rivals:
+            self.possession.add_conflict(*rival.span, (self.me, peer), peer)
+            self.history.rivals.add(rival)
 
     # ── members that answer late ─────────────────────────────────────────────────────────────────
 
@@ -250,9 +254,10 @@ class Recovery(Part):
         replica, source = found.replicas.get(peer, (None, ""))
         reached = found.reached(peer)
         has_rebooted = replica is not None and not self._rules.is_of_this_boot(replica)
-        if replica is None or not self._rules.counts_late(peer, replica, reached, commit):
+        counts = replica is not None and self._rules.counts_late(peer, replica, reached, commit)
+        if not (counts or (has_rebooted and not commit and self._rules.may_hide_claims(peer))):
             self._fetched_late(peer, found.not_ahead(peer), [])
-        elif self._rules.may_have_returned(peer, found):
+        elif counts and self._rules.may_have_returned(peer, found):
             self._searching = False
         else:  # an old disk may have written this replica, so the other members are asked again
             done = partial(self._fetched_late, peer, {source}, is_partial=bool(reached), has_rebooted=has_rebooted)
@@ -273,6 +278,8 @@ class Recovery(Part):
             return
         copied = self._rules.from_replicas(leases)
         self._seek(peer, answered, leases=() if is_partial else leases)
+        if has_rebooted:
+            self._add_rivals(peer, self._rules.hidden_claims(peer, leases, sought.after))
         counting = self._rules.outliving_reboot(peer, leases) if has_rebooted else leases
         for lease in counting:
             own = self.leases.by_number.get(lease.lease, lease)

@@ -95,6 +95,10 @@ class Restoring(Part):
         matters = self.is_of_this_boot(replica) or self.use.is_learning or self.shared.was_restored_by(peer)
         return matters and max(replica.commit, reached) > commit
 
+    def may_hide_claims(self, peer: str) -> bool:
+        """Whether to read the replica of an earlier boot for `hidden_claims`."""
+        return self._was_old(peer) and len(self.leases) > 0
+
     def known_until(self, after: str, leases: Iterable[Lease]) -> str:
         """The number up to which this host knew the leases of a whole replica. A partial one still has ended ones.
 
@@ -179,6 +183,20 @@ class Restoring(Part):
         """The leases from another boot that count: claims, blocks and marks whose addresses this peer would issue."""
         lasting = (one for one in leases if one.class_ != "container") if self.shared.was_restored_by(peer) else ()
         return [one for one in lasting if self.possession.ring.at(one.at).owner == self.me]
+
+    def hidden_claims(self, peer: str, leases: Iterable[Lease], after: str) -> list[Lease]:
+        """The claims and blocks that an old disk has forgotten, and whose addresses it leases to other holders.
+
+        What was asked for by hand outlives a reboot. Its lease cannot be repeated, so it becomes a rival (S34).
+        """
+
+        def is_hidden(lease: Lease) -> bool:
+            own = (one for one in self.use.held(*lease.span) if one.lease in self.leases.by_number)
+            return any(one.id != lease.id and exclude_each_other(one, lease) for one in own)
+
+        by_hand = (one for one in leases if one.class_ in (STATIC, BLOCK) and not (one.via or spare_pool(one.id)))
+        forgotten = (one for one in by_hand if one.lease > after and self.ranges.of(one.at) is not None)
+        return list(filter(is_hidden, forgotten)) if self._was_old(peer) else []
 
     def from_replicas(self, leases: Iterable[Lease]) -> set[str]:
         """The leases here with the same ids that earlier replicas have brought.

@@ -1,0 +1,62 @@
+"""An old disk leases an address that was claimed for somebody else since, and the host was rebooted (S27, S34)."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+import pytest
+from holders import answer, in_doubt, leased
+from test_replicas import leases_on, world_of
+
+from ringipam.api.cluster import Rejoin, RemovePeers
+from ringipam.api.leases import Allocate, ClaimAddress, Release
+from ringipam.api.views import ShowConflicts
+from ringipam.model.lease import Lease
+from sim.cluster import World
+
+
+def rejoined(later: str, *, fenced_ms: int = 15_000, has_ended: bool = False) -> tuple[World, Lease]:
+    """The disk of h2 has a lease for `old`. Its address was claimed for `later` after the snapshot."""
+    world = world_of(4)
+    host = world.hosts["h2"]
+    lease = leased(answer(world, "h2", Allocate("old", None, 5_000)))
+    world.run_for(5_000)
+    snapshot = host.disk.read()
+    answer(world, "h2", Release("old"))
+    leased(answer(world, "h2", ClaimAddress(later, lease.at, lease.prefix_len, 5_000)))
+    if has_ended:
+        answer(world, "h2", Release(later))
+    world.run_for(15_000)
+    world.crash("h2")
+    world.went_back(host, snapshot, "a snapshot")
+    host.settings = replace(host.settings, boot_id="next")
+    world.restart("h2")
+    world.run_for(fenced_ms)
+    former = answer(world, "h2", Rejoin())["from"]
+    world.run_for(1_000)
+    assert isinstance(removed := answer(world, "h2", RemovePeers((former,), 20_000, off=True)), dict), removed
+    return world, lease
+
+
+@pytest.mark.parametrize("fenced_ms", [500, 15_000])
+def test_the_old_holder_does_not_get_the_address_again(fenced_ms: int) -> None:
+    world, _ = rejoined("printer", fenced_ms=fenced_ms)
+
+    assert "in doubt" in str(answer(world, "h2", Allocate("old", None, 5_000)))
+    assert "printer" in str(answer(world, "h2", ShowConflicts()))
+
+
+def test_the_claim_gets_its_lease_when_the_old_one_is_released() -> None:
+    world, _ = rejoined("printer")
+
+    answer(world, "h2", Release("old"))
+
+    assert list(leases_on(world, "h2")) == ["printer"]
+
+
+@pytest.mark.parametrize(("later", "has_ended"), [("old", False), ("printer", True)])
+def test_a_claim_of_the_same_holder_or_one_that_has_ended_is_no_conflict(later: str, has_ended: bool) -> None:
+    world, lease = rejoined(later, has_ended=has_ended)
+
+    assert not in_doubt(world, "h2")
+    assert leased(answer(world, "h2", Allocate("old", None, 5_000))).at == lease.at
