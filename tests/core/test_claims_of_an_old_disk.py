@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 from holders import answer, in_doubt, leased
-from test_replicas import leases_on, world_of
+from test_replicas import copies_of, leases_on, world_of
 
 from ringipam.api.cluster import Rejoin, RemovePeers
 from ringipam.api.leases import Allocate, ClaimAddress, Release
@@ -15,9 +15,12 @@ from ringipam.model.lease import Lease
 from sim.cluster import World
 
 
-def rejoined(later: str, *, fenced_ms: int = 15_000, has_ended: bool = False) -> tuple[World, Lease]:
-    """The disk of h2 has a lease for `old`. Its address was claimed for `later` after the snapshot."""
-    world = world_of(4)
+def rejoined(later: str, *, fenced_ms: int = 15_000, has_ended: bool = False, dead: int = 0) -> tuple[World, Lease]:
+    """The disk of h2 has a lease for `old`. Its address was claimed for `later` after the snapshot.
+
+    With `dead`, the first or second host with a copy fails before the rejoin, and is removed too.
+    """
+    world = world_of(5)
     host = world.hosts["h2"]
     lease = leased(answer(world, "h2", Allocate("old", None, 5_000)))
     world.run_for(5_000)
@@ -32,15 +35,20 @@ def rejoined(later: str, *, fenced_ms: int = 15_000, has_ended: bool = False) ->
     host.settings = replace(host.settings, boot_id="next")
     world.restart("h2")
     world.run_for(fenced_ms)
+    gone = [world.hosts[list(copies_of(world, "h2"))[dead - 1]]] if dead else []
+    for other in gone:
+        world.crash(other.name)
+        world.run_for(30_000)
     former = answer(world, "h2", Rejoin())["from"]
     world.run_for(1_000)
-    assert isinstance(removed := answer(world, "h2", RemovePeers((former,), 20_000, off=True)), dict), removed
+    peers = former, *(other.settings.peer for other in gone)
+    assert isinstance(removed := answer(world, "h2", RemovePeers(peers, 20_000, off=True)), dict), removed
     return world, lease
 
 
-@pytest.mark.parametrize("fenced_ms", [500, 15_000])
-def test_the_old_holder_does_not_get_the_address_again(fenced_ms: int) -> None:
-    world, _ = rejoined("printer", fenced_ms=fenced_ms)
+@pytest.mark.parametrize(("fenced_ms", "dead"), [(500, 0), (15_000, 0), (15_000, 1), (15_000, 2)])
+def test_the_old_holder_does_not_get_the_address_again(fenced_ms: int, dead: int) -> None:
+    world, _ = rejoined("printer", fenced_ms=fenced_ms, dead=dead)
 
     assert "in doubt" in str(answer(world, "h2", Allocate("old", None, 5_000)))
     assert "printer" in str(answer(world, "h2", ShowConflicts()))
@@ -60,3 +68,21 @@ def test_a_claim_of_the_same_holder_or_one_that_has_ended_is_no_conflict(later: 
 
     assert not in_doubt(world, "h2")
     assert leased(answer(world, "h2", Allocate("old", None, 5_000))).at == lease.at
+
+
+def test_a_clone_does_not_take_the_claim_of_its_running_original() -> None:
+    world = world_of(4, checked=False)
+    lease = leased(answer(world, "h2", Allocate("old", None, 5_000)))
+    world.run_for(5_000)
+    world.copy_host(world.hosts["h2"], "clone")
+    answer(world, "h2", Release("old"))
+    leased(answer(world, "h2", ClaimAddress("printer", lease.at, lease.prefix_len, 5_000)))
+    world.run_for(5_000)
+    world.restart("clone")
+    world.run_for(15_000)
+    assert isinstance(answer(world, "clone", Rejoin()), dict)
+    world.run_for(15_000)
+
+    answer(world, "clone", Release("old"))
+
+    assert not leases_on(world, "clone")

@@ -125,15 +125,15 @@ class Recovery(Part):
         usable: list[str] = []
         # A host with an old disk may not know a later peer of its own yet.
         for peer in self._rules.former_peers(dict.fromkeys([*self.members.others(), *found.replicas])):
-            replica, source = found.replicas.get(peer, (None, ""))
+            replica, _ = found.replicas.get(peer, (None, ""))
             if self._rules.may_be_running(peer, found, self._links.linked()):
                 if self.effects.now < (self._hold_until_ms or 0):
                     return  # the links of its former process may be about to end
                 continue
             elsewhere = replica is not None and not self._rules.is_of_this_boot(replica)
             if elsewhere or replica is None:
-                asked_again = {source} if peer == self.me and len(self.leases) else set()  # after `rejoin`, for claims
-                self._seek(peer, found.not_ahead(peer) - asked_again)
+                is_read_later = elsewhere and self._rules.may_hide_claims(peer)
+                self._seek(peer, () if is_read_later else found.not_ahead(peer))
             if elsewhere or (replica is None and peer != self.me and not found.waiting):
                 self._rules.settled.add(peer)
                 self._timer.within()
@@ -255,9 +255,9 @@ class Recovery(Part):
         reached = found.reached(peer)
         has_rebooted = replica is not None and not self._rules.is_of_this_boot(replica)
         counts = replica is not None and self._rules.counts_late(peer, replica, reached, commit)
-        if not (counts or (has_rebooted and not commit and self._rules.may_hide_claims(peer))):
+        if not (counts or (has_rebooted and self._rules.may_hide_claims(peer))):
             self._fetched_late(peer, found.not_ahead(peer), [])
-        elif counts and self._rules.may_have_returned(peer, found):
+        elif peer in found.linked or (counts and self._rules.may_have_returned(peer, found)):
             self._searching = False
         else:  # an old disk may have written this replica, so the other members are asked again
             done = partial(self._fetched_late, peer, {source}, is_partial=bool(reached), has_rebooted=has_rebooted)

@@ -187,7 +187,7 @@ class Restoring(Part):
     def hidden_claims(self, peer: str, leases: Iterable[Lease], after: str) -> list[Lease]:
         """The claims and blocks that an old disk has forgotten, and whose addresses it leases to other holders.
 
-        What was asked for by hand outlives a reboot. Its lease cannot be repeated, so it becomes a rival (S34).
+        Their holders outlive a reboot, and cannot claim these addresses again. So they become rivals (S34).
         """
 
         def is_hidden(lease: Lease) -> bool:
