@@ -255,8 +255,13 @@ class Strangers:
         return group is not None and address_text(address) in self.searched(group)
 
     def searched(self, group: str) -> list[str]:
-        """The mode of a group, and its addresses outside the ranges that were up."""
-        return self._shared.contents.get(f"{SEARCHED}{group}", "").partition(GONE)[0].split()
+        """The mode of a group, and its addresses outside the ranges that were up.
+
+        After changes on both sides of a partition, either side may have given an address to somebody else.
+        """
+        versions = self._shared.documents.get(f"{SEARCHED}{group}", ())
+        first, *others = [one.content.partition(GONE)[0].split() for one in versions] or [[]]
+        return first[:1] + [address for address in first[1:] if all(address in one for one in others)]
 
     def is_accepted(self, address: int) -> bool:
         """Whether an operator has said that this answer is fine."""

@@ -104,7 +104,8 @@ class Modes(GroupPlans):
     def _check_modes(self, plan: Plan) -> None:
         """Refuse to change a group to `majority` while a host that does not hear of it may go on without the voters.
 
-        Inside the ranges, the leases of the addresses say what each host has confirmed (addresses.py).
+        Inside the ranges, the leases of the addresses say what each host has confirmed (addresses.py). There, an
+        address that another group had would be down in mode `available` until all hosts have confirmed that.
         """
         silent = [name_of(peer) for peer in self.members.others() if not self.members.reachable(peer)]
         for name, group in plan.group.items():
@@ -119,6 +120,13 @@ class Modes(GroupPlans):
                 raise NotReadyError(
                     f"group {name}: {', '.join(silent)} cannot be reached, and may have its addresses up in mode"
                     " available: start it again, or remove it if it is off for good"
+                )
+            leases = filter(None, (self.register.at(at) for at, *_ in group.placed))
+            needs_all = any(one.is_passed and one.mode == MAJORITY for one in leases)
+            if silent and needs_all and known is not None and (known.mode, group.mode) == (MAJORITY, AVAILABLE):
+                raise NotReadyError(
+                    f"group {name}: {', '.join(silent)} cannot be reached, and may know an address of it under a former"
+                    " name: start it again, or remove it if it is off for good"
                 )
 
     def _check_owners(self, plan: Plan) -> None:

@@ -1,4 +1,4 @@
-"""A change to mode `majority` takes no group down, also if a member is leaving or off."""
+"""A change of mode takes no group down, also if a member is leaving or off."""
 
 from __future__ import annotations
 
@@ -59,4 +59,20 @@ def test_the_holder_hands_the_group_over_only_once_all_have_confirmed() -> None:
     world.restart("h4")
     world.run_for(60_000)
 
+    assert daemons.up(WEB) == ["h2"]
+
+
+@pytest.mark.parametrize("first", ["web", "former"])
+def test_a_change_to_available_beside_an_absent_host_is_refused_if_the_group_would_go_down(first: str) -> None:
+    world, daemons = ring_with_daemons(4)
+    for name in first, "web":
+        apply(world, "h1", **{name: BY_MAJORITY})
+        world.run_for(20_000)
+    world.crash("h4")
+    world.run_for(30_000)
+
+    found = answer(world, "h1", Apply(Plan(group={"web": Group(("10.0.0.20/24",), prefer="h2", mode="available")})))
+    world.run_for(15_000)
+
+    assert ("under a former name" in str(found)) == (first == "former")
     assert daemons.up(WEB) == ["h2"]

@@ -40,3 +40,23 @@ def test_a_group_stays_down_while_a_container_on_another_host_has_its_address(pr
     answer(world, "h2", Release("c"))
     world.run_for(15_000)
     assert world.hosts[preferred].peer.state.use.configured == {ADDRESS}
+
+
+def test_a_group_that_was_deleted_on_one_side_and_shrunk_on_the_other_asks_again() -> None:
+    world = world_of(3, copies=0, checked=False)
+    Daemons(world)
+    for host in world.hosts:
+        answer(world, host, LookAround())
+    apply(world, "h1", web=Group(("10.60.0.2/32", "10.60.0.3/32", "10.60.0.4/32"), prefer="h1"))
+    world.run_for(20_000)
+    cut_off(world, "h3")
+    world.run_for(10_000)
+    apply(world, "h1")
+    apply(world, "h3", web=Group(("10.60.0.2/32", "10.60.0.3/32"), prefer="h1"))
+    world.run_for(40_000)
+    leased(answer(world, "h2", RecordLease("", "c", ADDRESS, 29, "container", {TICKET: "1"})))
+
+    world.network.mend_all()
+    world.run_for(40_000)
+
+    assert [host.peer.state.use.configured for host in world.hosts.values()] == [{ADDRESS + 1}, set(), set()]
