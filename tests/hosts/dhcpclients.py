@@ -2,13 +2,27 @@
 
 from __future__ import annotations
 
+import struct
 import subprocess
+import sys
 from itertools import count
+from socket import inet_aton
 
 from lab import Host, entering, run
 
 BUSYBOX = "/bin/busybox"
 SCRIPT = '#!/bin/sh\n[ "$1" = bound ] && echo "$ip $subnet $router $dns"\nexit 0\n'
+BROADCAST = """
+import socket, sys
+client = socket.socket(type=socket.SOCK_DGRAM)
+client.setsockopt(socket.SOL_SOCKET, socket.SO_BROADCAST, 1)
+client.setsockopt(socket.SOL_SOCKET, socket.SO_BINDTODEVICE, b"eth0")
+client.bind(("", 68))
+client.settimeout(2)
+client.sendto(bytes.fromhex(sys.argv[1]), ("<broadcast>", 67))
+for _ in range(5):
+    print(socket.inet_ntoa(client.recv(2000)[16:20]))
+"""
 
 
 class Nic:
@@ -43,6 +57,13 @@ class Nic:
         return self._run(
             *(BUSYBOX, "udhcpc", "-i", "eth0", "-f", "-q", "-n", "-t", "1", "-T", "1", "-s", str(self.script))
         ).strip()
+
+    def answers_to_choice(self, server: str, address: str) -> list[str]:
+        """Accept the offer of one server. Returns the address in each answer: 0.0.0.0 in a refusal."""
+        options = b"\x35\x01\x03\x32\x04" + inet_aton(address) + b"\x36\x04" + inet_aton(server) + b"\xff"
+        head = struct.pack("!4BI2H16x208s", 1, 1, 6, 0, 7, 0, 0x8000, bytes.fromhex(self.mac.replace(":", "")))
+        self._run(BUSYBOX, "ifconfig", "eth0", "192.168.77.99")
+        return self._run(sys.executable, "-c", BROADCAST, (head + b"\x63\x82\x53\x63" + options).hex()).split()
 
     def boot_with_dhclient(self) -> str:
         leases = self.host.directory / f"{self.namespace}.leases"

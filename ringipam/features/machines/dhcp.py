@@ -129,14 +129,15 @@ class Dhcp(Users):
 
     def _allowed(self) -> dict[str, Pool]:
         """The parts of these pools that all members know of. A pool may have got another size since."""
-        known = (one for one in self.shared.dhcp.get(self.me, ()) if one not in self._notice.unknown)
-        told = sorted(known, key=lambda one: one.size)
-        return {
-            name: pool if one.range.covers(pool.subnet.range) else replace(pool, cidr=str(one))
-            for name, pool in self._wanted().items()
-            for one in told
-            if one.range.intersect(pool.subnet.range)
-        }
+        told = [one for one in self.shared.dhcp.get(self.me, ()) if one not in self._notice.unknown]
+        found = {}
+        for name, pool in self._wanted().items():
+            if any(one.range.covers(pool.subnet.range) for one in told):
+                found[name] = pool
+            else:
+                parts = (one for one in told if pool.subnet.range.covers(one.range))
+                found |= {f"{name} {one}": replace(pool, cidr=str(one)) for one in parts}
+        return found
 
     def _publish(self, is_settled: bool, has_server: bool) -> None:
         """Tell the others which subnets this host serves: before it begins, and after it has ended.

@@ -61,6 +61,8 @@ class DhcpKeeper:
         """Names the directory that was used last, so that its entries can be removed."""
         self._relays: dict[Cidr, Relay] = {}
         """One in each network of this host in which it can serve."""
+        self._server_ids: dict[Cidr, list[int]] = {}
+        """Network → the addresses by which dnsmasq may name itself: that of the relay, or one before it on its card."""
         self._config = ""
         """That of our own server, or "" if it does not run."""
         self._process: trio.Process | None = None
@@ -158,10 +160,15 @@ class DhcpKeeper:
     async def _open_relays(self, *, is_needed: bool) -> None:
         """Make the relays follow the addresses of this host."""
         found: dict[Cidr, tuple[int, str]] = {}
+        on_card: dict[int, list[int]] = {}
         for (device, address, length), _, tag in present_addresses(self._host.table.netlink) if is_needed else ():
             network = enclosing(address, length)
-            if not tag and network.family == 4 and length < 31 and not to_address(address).is_loopback:
-                found.setdefault(network, (address, link_name(self._host.table.netlink, device)))
+            if network.family != 4:
+                continue
+            on_card.setdefault(device, []).append(address)
+            if not tag and length < 31 and not to_address(address).is_loopback and network not in found:
+                found[network] = address, link_name(self._host.table.netlink, device)
+                self._server_ids[network] = list(on_card[device])
         for network, relay in list(self._relays.items()):
             if found.get(network) != (relay.own, relay.device):
                 self._relays.pop(network).close()
@@ -191,7 +198,8 @@ class DhcpKeeper:
         elif new:
             self._hosts.add(new)
         if self._server == DHCP_OWN:
-            await self._configure(_config(pools, served, self._hosts.directory, self._leases) if served else "")
+            ids = [address for relay in served for address in self._server_ids[relay.network]]
+            await self._configure(_config(pools, served, ids, self._hosts.directory, self._leases) if served else "")
         elif served and not answer.check and not find_readers(self._hosts.directory):
             raise OSError(0, f"no dnsmasq reads {self._hosts.directory}: see docs/machines.md")
         return await self._check({at: mac for at, mac in answer.check.items() if mac})
@@ -264,7 +272,9 @@ def _pools_in(network: Cidr, pools: Mapping[str, Pool]) -> list[Pool]:
     return [pool for pool in pools.values() if network.range.covers(pool.subnet.range)]
 
 
-def _config(pools: Mapping[str, Pool], served: list[Relay], directory: Path, leases: Path) -> str:
+def _config(
+    pools: Mapping[str, Pool], served: list[Relay], server_ids: list[int], directory: Path, leases: Path
+) -> str:
     """Return the configuration of a server that gives addresses only to known interfaces."""
     lines = [
         "port=0",
@@ -273,6 +283,10 @@ def _config(pools: Mapping[str, Pool], served: list[Relay], directory: Path, lea
         "pid-file=",
         f"dhcp-leasefile={leases}",
         "dhcp-authoritative",
+        # An authoritative dnsmasq would refuse a client that has chosen another server (option 54).
+        "dhcp-match=set:chosen,54",
+        *(f"dhcp-match=set:here,54,{address_text(address)}" for address in server_ids),
+        "dhcp-ignore=tag:chosen,tag:!here",
         "quiet-dhcp",
         f"dhcp-hostsdir={directory}",
         "dhcp-option=option:router",  # none, unless a pool has a gateway

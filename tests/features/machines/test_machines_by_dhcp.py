@@ -89,6 +89,15 @@ def test_m4_a_machine_gets_its_address_on_the_first_try(site: Lab) -> None:
         assert nic.boot() == ""
 
 
+def test_a_server_does_not_refuse_a_client_that_has_chosen_another_one(site: Lab) -> None:
+    nic = Nic(site.hosts[2])
+    assert nic.answers_to_choice("192.168.77.100", "192.168.77.101") == [], "a guest of the router"
+
+    machine(site.hosts[2], "add", "chooses", "--mac", nic.mac)
+    address = address_of(site.hosts[2], "chooses")
+    assert nic.answers_to_choice(site.hosts[0].address, address) == [address]
+
+
 def test_a_machine_also_gets_its_router_and_name_server(site: Lab) -> None:
     nic = Nic(site.hosts[0])
     machine(site.hosts[2], "add", "options", "--mac", nic.mac)
