@@ -97,6 +97,8 @@ class SharedDocuments:
         """Virtual address → its group."""
         self._contested: dict[str, str] = {}
         """Group that is left out → another one that has an address of it."""
+        self.left_out_at: dict[int, str] = {}
+        """Address that only such a group has → that group. It keeps the lease until the plan is corrected."""
         for name, versions in sorted(stored.documents.items()):
             self._keep(name, versions)
         self._read_plan()
@@ -242,6 +244,8 @@ class SharedDocuments:
         placed = (place for group in self.plan.group.values() for place in group.placed)
         self.named = frozenset((enclosing(at, length), device) for at, length, device in placed if device)
         self.group_at = {address: name for name, group in groups.items() for address, *_ in group.placed}
+        left_out = ((at, name) for name in self._contested for at, *_ in plan.group[name].placed)
+        self.left_out_at = {at: name for at, name in left_out if at not in self.group_at}
         served = self.pools.with_dhcp()
         self.pools.set(self.plan.pool, self.group_at)
         if served - self.pools.with_dhcp():

@@ -438,6 +438,8 @@ class Strangers:
         # The host of a group can announce an address before the others hear that it is up. It answers, too.
         for address in list(filter(self.is_groups, self.taken)):
             del self.taken[address]
+        for address in [at for at in self._shared.group_at if at in self._clear and self.is_groups(at)]:
+            self.begins(address)
         left, self._searched = self._searched.difference(answers), set()
         self.want(left)  # the daemon has not got to these
         self._effects.retry_requests |= bool(answers)

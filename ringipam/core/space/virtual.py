@@ -116,6 +116,7 @@ class GroupUse(Part):
             for lease in self.register.held_within()
             if lease.class_ == "group"
             and group_id(self.shared.group_at.get(lease.at, "")) != lease.id
+            and group_id(self.shared.left_out_at.get(lease.at, "")) != lease.id
             and self.possession.may_end_leases(lease.at)
         }
 

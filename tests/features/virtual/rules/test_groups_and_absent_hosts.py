@@ -15,6 +15,7 @@ from test_holder_meetings import leased
 
 from ringipam.api.cluster import Apply
 from ringipam.api.leases import Allocate, ClaimAddress
+from ringipam.api.views import ShowStatus
 from ringipam.core.wire.gossip import Members
 from ringipam.core.wire.links import Envelope
 from ringipam.core.wire.space import SpaceRequest
@@ -162,3 +163,19 @@ def test_no_group_is_handed_over_to_a_host_that_waits_for_verify(mode: str, pref
     for _ in range(40):
         world.run_for(1_000)
         assert daemons.up(WEB) == ["h2"]
+
+
+def test_two_groups_that_get_one_address_on_two_sides_keep_the_leases_of_their_others() -> None:
+    world, _ = ring_with_daemons(3)
+    groups = {"db": Group(("10.0.0.21/24",)), "web": Group(("10.0.0.20/24",))}
+    apply(world, "h1", **groups)
+    world.run_for(20_000)
+    cut_off(world, "h3")
+    world.run_for(10_000)
+    for host, name in ("h1", "web"), ("h3", "db"):
+        apply(world, host, **groups | {name: Group((*groups[name].addresses, "10.0.0.22/24"))})
+    world.network.mend_all()
+    world.run_for(120_000)
+
+    assert "the group web is nowhere" in str(answer(world, "h2", ShowStatus()))
+    assert "group:web" in str(answer(world, "h2", ClaimAddress("other", WEB, 24, 5_000)))

@@ -60,14 +60,16 @@ def test_if_a_host_dies_as_it_takes_a_group_the_others_do_not_mistake_it_for_a_s
     assert network.solo.peer.shared.contents["searched/web"] == "available 192.0.2.50"
 
 
-def test_a_group_that_is_added_again_does_not_come_up_over_a_printer() -> None:
+@pytest.mark.parametrize("later_ms", [1_000, VALID_MS])
+def test_a_group_that_is_added_again_does_not_come_up_over_a_printer(later_ms: int) -> None:
     network = Network(Solo(), near=(parse_cidr("192.0.2.0/24"),))
     plan = Plan(group={"web": Group(("192.0.2.50/24",), mode="available")})
     network.answer(Apply(plan))
     assert is_up(network)
+    network.look()
     network.answer(Apply(Plan()))
     network.solo.answer(KeepGroups(frozenset()))
-    network.solo.wait(VALID_MS)
+    network.solo.wait(later_ms)
     network.strangers.add(ip("192.0.2.50"))
     network.look()
 
