@@ -5,7 +5,6 @@ from __future__ import annotations
 from functools import partial
 
 from ringipam.core.leases.confirmations import Confirmations
-from ringipam.core.leases.register import Register
 from ringipam.core.members.leaving import Leaving
 from ringipam.core.members.pledges import Pledges
 from ringipam.core.members.rounds import Rounds
@@ -41,11 +40,6 @@ MUTANTS = (
             "if newer or any(self.possession.ring.at(change.address) > change.claim for change in message.changes):",
             "if newer:",
         ),
-    ),
-    _mutant(
-        "late-messages-win",
-        "A message that comes late replaces a newer change.",
-        Edit(Register.put, "known is not None and known.stamp >= change.stamp", "known == change"),
     ),
     _mutant(
         "confirms-older-changes",
@@ -88,11 +82,6 @@ MUTANTS = (
         "late-release-ends-the-next-lease",
         "The release of a former lease, repeated late, ends the lease that has the address now.",
         Edit(Confirmations.asked, "replace(known.lease, lease=message.lease)", "known.lease"),
-    ),
-    _mutant(
-        "confirmation-joins-an-earlier-one",
-        "A late release ends a lease that its holder has asked for again while another request was running.",
-        Edit(Confirmations._decide, "and task.keeps_lease", "and False"),
     ),
     _mutant(
         "release-outlives-its-caller",

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from ringipam.core.leases.confirmations import Confirmations
+from ringipam.core.leases.register import Register
 from ringipam.core.leases.repeated import asked_again
 from ringipam.core.members.rejoin import Rejoins
 from ringipam.core.members.scopes import Scopes
@@ -97,5 +99,17 @@ MUTANTS = (
         82,
         "The coordinator of a removal keeps the addresses that the host behind the removed peer still leases.",
         Edit(Scopes.divided, "filter(None, map(piece.intersect, view.leased))", "()"),
+    ),
+    one_user(
+        "late-messages-win",
+        35,
+        "A message that comes late replaces a newer change.",
+        Edit(Register.put, "known is not None and known.stamp >= change.stamp", "known == change"),
+    ),
+    one_user(
+        "confirmation-joins-an-earlier-one",
+        44,
+        "A late release ends a lease that its holder has asked for again while another request was running.",
+        Edit(Confirmations._decide, "and task.keeps_lease", "and False"),
     ),
 )

@@ -84,6 +84,12 @@ MUTANTS = (
         Edit(Confirming.unready, "if not task.withdraws:", "if True:"),
         Edit(Lasting.check_servers, "map(name_of, self._servers.unreached(lease))", "()"),
     ),
+    one_user(
+        "answer-before-the-server-offers",
+        50,
+        "A host confirms a lease before its DHCP server offers the address.",
+        Edit(Confirmations.store, "self._when_done_here(message.changes, answer)", "answer('')"),
+    ),
 )
 TESTED = (
     *_HARDWARE,
@@ -128,12 +134,6 @@ TESTED = (
         "newcomer-trusts-the-plan-of-today",
         "A newcomer issues the address of a machine that was just removed, as its pool has no DHCP any more.",
         Edit(Use._note_offer, " and self._register.compared", ""),
-    ),
-    caught_by_tests(
-        "M4",
-        "answer-before-the-server-offers",
-        "A host confirms a lease before its DHCP server offers the address.",
-        Edit(Confirmations.store, "self._when_done_here(message.changes, answer)", "answer('')"),
     ),
     caught_by_tests(
         "S30",
