@@ -78,9 +78,14 @@ def test_a_clone_does_not_take_the_claim_of_its_running_original() -> None:
     answer(world, "h2", Release("old"))
     leased(answer(world, "h2", ClaimAddress("printer", lease.at, lease.prefix_len, 5_000)))
     world.run_for(5_000)
-    world.restart("clone")
+    world.crash("h2")
+    for name in "clone", "h2":
+        world.run_for(15_000)
+        world.restart(name)
     world.run_for(15_000)
     assert isinstance(answer(world, "clone", Rejoin()), dict)
+    world.run_for(90_000)
+    world.crash("h2")
     world.run_for(15_000)
 
     answer(world, "clone", Release("old"))

@@ -132,7 +132,7 @@ class Recovery(Part):
                 continue
             elsewhere = replica is not None and not self._rules.is_of_this_boot(replica)
             if elsewhere or replica is None:
-                is_read_later = elsewhere and self._rules.may_hide_claims(peer)
+                is_read_later = elsewhere and self._rules.may_hide_claims(peer, found)
                 self._seek(peer, () if is_read_later else found.not_ahead(peer))
             if elsewhere or (replica is None and peer != self.me and not found.waiting):
                 self._rules.settled.add(peer)
@@ -255,7 +255,7 @@ class Recovery(Part):
         reached = found.reached(peer)
         has_rebooted = replica is not None and not self._rules.is_of_this_boot(replica)
         counts = replica is not None and self._rules.counts_late(peer, replica, reached, commit)
-        if not (counts or (has_rebooted and self._rules.may_hide_claims(peer))):
+        if not (counts or (has_rebooted and self._rules.may_hide_claims(peer, found))):
             self._fetched_late(peer, found.not_ahead(peer), [])
         elif peer in found.linked or (counts and self._rules.may_have_returned(peer, found)):
             self._searching = False

@@ -20,6 +20,9 @@ from ringipam.core.wire.leases import ReplicaInfo
 from ringipam.model.address import ALL_ADDRESSES
 from ringipam.model.lease import ACTIVE, BLOCK, STATIC, Lease, spare_pool
 
+LINGER_MS = 30_000
+"""The links of a process that has ended are gone by then."""
+
 
 class Fetched(NamedTuple):
     """The leases of a former peer that are to be restored."""
@@ -41,6 +44,8 @@ class Restoring(Part):
         """The peers that the disk knew at the start. With an old disk, later peers of this host are not among them."""
         self.settled: set[str] = set()
         """Former peers whose leases cannot be restored."""
+        self._linked_ms: dict[str, int] = {}
+        """Former peer → when a late search first found a member linked with it."""
 
     # ── replicas ───────────────────────────────────────────────────────────────────────────────────
 
@@ -95,8 +100,11 @@ class Restoring(Part):
         matters = self.is_of_this_boot(replica) or self.use.is_learning or self.shared.was_restored_by(peer)
         return matters and max(replica.commit, reached) > commit
 
-    def may_hide_claims(self, peer: str) -> bool:
-        """Whether to read the replica of an earlier boot for `hidden_claims`."""
+    def may_hide_claims(self, peer: str, found: Found) -> bool:
+        """Whether to read the replica of an earlier boot for `hidden_claims`. A clone leaves them to its original."""
+        now = self.effects.now
+        if peer != self.me and peer in found.linked and now >= self._linked_ms.setdefault(peer, now) + LINGER_MS:
+            return False
         return self._was_old(peer) and len(self.leases) > 0
 
     def known_until(self, after: str, leases: Iterable[Lease]) -> str:

@@ -439,7 +439,7 @@ class Strangers:
         for address in list(filter(self.is_groups, self.taken)):
             del self.taken[address]
         for address in [at for at in self._shared.group_at if at in self._clear and self.is_groups(at)]:
-            self.begins(address)
+            self.begins(address)  # the search before its first start does not count for the next holder
         left, self._searched = self._searched.difference(answers), set()
         self.want(left)  # the daemon has not got to these
         self._effects.retry_requests |= bool(answers)

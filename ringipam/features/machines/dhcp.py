@@ -136,7 +136,7 @@ class Dhcp(Users):
                 found[name] = pool
             else:
                 parts = (one for one in told if pool.subnet.range.covers(one.range))
-                found |= {f"{name} {one}": replace(pool, cidr=str(one)) for one in parts}
+                found |= {f"{name} {one}": replace(pool, cidr=str(one)) for one in parts}  # only the values count
         return found
 
     def _publish(self, is_settled: bool, has_server: bool) -> None:

@@ -61,8 +61,8 @@ class DhcpKeeper:
         """Names the directory that was used last, so that its entries can be removed."""
         self._relays: dict[Cidr, Relay] = {}
         """One in each network of this host in which it can serve."""
-        self._server_ids: dict[Cidr, list[int]] = {}
-        """Network → the addresses by which dnsmasq may name itself: that of the relay, or one before it on its card."""
+        self._server_ids: dict[str, list[int]] = {}
+        """Card → the addresses by which dnsmasq may name itself there: up to this host's first one in each network."""
         self._config = ""
         """That of our own server, or "" if it does not run."""
         self._process: trio.Process | None = None
@@ -161,14 +161,17 @@ class DhcpKeeper:
         """Make the relays follow the addresses of this host."""
         found: dict[Cidr, tuple[int, str]] = {}
         on_card: dict[int, list[int]] = {}
+        self._server_ids, seen = {}, set()
         for (device, address, length), _, tag in present_addresses(self._host.table.netlink) if is_needed else ():
             network = enclosing(address, length)
             if network.family != 4:
                 continue
             on_card.setdefault(device, []).append(address)
-            if not tag and length < 31 and not to_address(address).is_loopback and network not in found:
-                found[network] = address, link_name(self._host.table.netlink, device)
-                self._server_ids[network] = list(on_card[device])
+            if not tag and length < 31 and not to_address(address).is_loopback and (device, network) not in seen:
+                seen.add((device, network))
+                card = link_name(self._host.table.netlink, device)
+                found.setdefault(network, (address, card))
+                self._server_ids[card] = list(on_card[device])
         for network, relay in list(self._relays.items()):
             if found.get(network) != (relay.own, relay.device):
                 self._relays.pop(network).close()
@@ -198,7 +201,7 @@ class DhcpKeeper:
         elif new:
             self._hosts.add(new)
         if self._server == DHCP_OWN:
-            ids = [address for relay in served for address in self._server_ids[relay.network]]
+            ids = [address for relay in served for address in self._server_ids[relay.device]]
             await self._configure(_config(pools, served, ids, self._hosts.directory, self._leases) if served else "")
         elif served and not answer.check and not find_readers(self._hosts.directory):
             raise OSError(0, f"no dnsmasq reads {self._hosts.directory}: see docs/machines.md")

@@ -102,7 +102,7 @@ class Modes(GroupPlans):
         }
 
     def _check_modes(self, plan: Plan) -> None:
-        """Refuse to change a group to `majority` while a host that does not hear of it may go on without the voters.
+        """Refuse a change of mode while a host that does not hear of it may go on with the addresses as before.
 
         Inside the ranges, the leases of the addresses say what each host has confirmed (addresses.py). There, an
         address that another group had would be down in mode `available` until all hosts have confirmed that.
