@@ -61,8 +61,6 @@ class DhcpKeeper:
         """Names the directory that was used last, so that its entries can be removed."""
         self._relays: dict[Cidr, Relay] = {}
         """One in each network of this host in which it can serve."""
-        self._server_ids: dict[str, list[int]] = {}
-        """Card → the addresses by which dnsmasq may name itself there: up to this host's first one in each network."""
         self._config = ""
         """That of our own server, or "" if it does not run."""
         self._process: trio.Process | None = None
@@ -161,7 +159,7 @@ class DhcpKeeper:
         """Make the relays follow the addresses of this host."""
         found: dict[Cidr, tuple[int, str]] = {}
         on_card: dict[int, list[int]] = {}
-        self._server_ids, seen = {}, set()
+        server_ids, seen = {}, set()
         for (device, address, length), _, tag in present_addresses(self._host.table.netlink) if is_needed else ():
             network = enclosing(address, length)
             if network.family != 4:
@@ -171,7 +169,7 @@ class DhcpKeeper:
                 seen.add((device, network))
                 card = link_name(self._host.table.netlink, device)
                 found.setdefault(network, (address, card))
-                self._server_ids[card] = list(on_card[device])
+                server_ids[card] = list(on_card[device])
         for network, relay in list(self._relays.items()):
             if found.get(network) != (relay.own, relay.device):
                 self._relays.pop(network).close()
@@ -180,6 +178,7 @@ class DhcpKeeper:
                 relay = Relay(network, *place)
                 await relay.open()
                 self._relays[network] = relay
+            self._relays[network].server_ids = server_ids[place[1]]
 
     # ── the answer of the core ───────────────────────────────────────────────────────────────────
 
@@ -201,8 +200,7 @@ class DhcpKeeper:
         elif new:
             self._hosts.add(new)
         if self._server == DHCP_OWN:
-            ids = [address for relay in served for address in self._server_ids[relay.device]]
-            await self._configure(_config(pools, served, ids, self._hosts.directory, self._leases) if served else "")
+            await self._configure(_config(pools, served, self._hosts.directory, self._leases) if served else "")
         elif served and not answer.check and not find_readers(self._hosts.directory):
             raise OSError(0, f"no dnsmasq reads {self._hosts.directory}: see docs/machines.md")
         return await self._check({at: mac for at, mac in answer.check.items() if mac})
@@ -275,9 +273,7 @@ def _pools_in(network: Cidr, pools: Mapping[str, Pool]) -> list[Pool]:
     return [pool for pool in pools.values() if network.range.covers(pool.subnet.range)]
 
 
-def _config(
-    pools: Mapping[str, Pool], served: list[Relay], server_ids: list[int], directory: Path, leases: Path
-) -> str:
+def _config(pools: Mapping[str, Pool], served: list[Relay], directory: Path, leases: Path) -> str:
     """Return the configuration of a server that gives addresses only to known interfaces."""
     lines = [
         "port=0",
@@ -288,7 +284,7 @@ def _config(
         "dhcp-authoritative",
         # An authoritative dnsmasq would refuse a client that has chosen another server (option 54).
         "dhcp-match=set:chosen,54",
-        *(f"dhcp-match=set:here,54,{address_text(address)}" for address in server_ids),
+        *(f"dhcp-match=set:here,54,{address_text(address)}" for relay in served for address in relay.server_ids),
         "dhcp-ignore=tag:chosen,tag:!here",
         "quiet-dhcp",
         f"dhcp-hostsdir={directory}",

@@ -35,6 +35,8 @@ class Relay:
         self.network = network
         self.own = own
         self.device = device
+        self.server_ids = [own]
+        """The addresses by which dnsmasq may name itself on this card: up to the host's first one in each network."""
         self._own = pack_address(own)
         self._server = address_text(own), SERVER_PORT
         self._out = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
@@ -67,8 +69,8 @@ class Relay:
 
     def release(self, address: int, mac: str) -> None:
         """End the lease of an interface, which no longer gets this address, if that is in this network."""
-        if address in self.network.range:
-            options = bytes([SERVER, 4]) + self._own
+        for server in self.server_ids if address in self.network.range else ():
+            options = bytes([SERVER, 4]) + pack_address(server)
             self._send(RELEASE, mac, client=pack_address(address), options=options)
 
     def _send(
