@@ -110,6 +110,8 @@ def _losses(changes: list[dict[str, Any]], groups: list[dict[str, Any]]) -> list
 def _used_pools(changes: list[dict[str, Any]], daemon: Client) -> Iterator[str]:
     """The pools whose leases are left without a pool or without DHCP by these changes."""
     leases = cache(partial(daemon.leases, cluster=True))
+    pools = (change["after"] or {} for change in changes if change["name"].startswith("pool/"))
+    served = [parse_cidr(pool["cidr"]).range for pool in pools if "dhcp" in pool.get("announce", ())]
     for change in changes:
         (kind, _, name), before, after = change["name"].partition("/"), change["before"], change["after"]
         if kind != "pool" or before is None:
@@ -118,7 +120,8 @@ def _used_pools(changes: list[dict[str, Any]], daemon: Client) -> Iterator[str]:
         goes_on = after is not None and (not had_dhcp or "dhcp" in after.get("announce", ()))
         old, new = parse_cidr(before["cidr"]).range, parse_cidr(after["cidr"]).range if goes_on else Range(0, 0)
         if not new.covers(old) and (count := sum(lease.at in old and lease.at not in new for lease in leases())):
-            loss = "DHCP ends for them" if had_dhcp else "they stay, but requests that name the pool do not get them"
+            ends = had_dhcp and not any(one.covers(old) for one in served)
+            loss = "DHCP ends for them" if ends else "they stay, but requests that name the pool do not get them"
             yield f"the pool {name} loses {count_text(count, 'lease')}: {loss}"
 
 

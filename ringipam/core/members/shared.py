@@ -361,7 +361,9 @@ class SharedDocuments:
         planned = (
             (name, versions) for name, versions in sorted(self.documents.items()) if name.startswith(BY_OPERATORS)
         )
-        found = [self._conflict(name) for name, versions in planned if versions[1:]]
+        found = [
+            self._conflict(name) for name, versions in planned if versions[1:] and any(one.content for one in versions)
+        ]
         found += [
             f"the group {name} is nowhere, as {other} has an address of it: correct that with `ringipam apply`"
             for name, other in self._contested.items()

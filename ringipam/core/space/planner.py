@@ -191,6 +191,10 @@ class Planner(Part):
             raise RequestError("the address plan was changed meanwhile: apply yours again")
         before = {name: text for name, text in self.shared.contents.items() if name.startswith(PLANNED)}
         after = plan.documents() | verb.plan.descriptions()
+        for name, versions in self.shared.documents.items():  # a deletion that has won against a change is repeated
+            for lost in versions[1:]:
+                if lost.content and name.startswith(PLANNED) and name not in after:
+                    before.setdefault(name, lost.content)
         contested = {name for name in before if self.shared.documents[name][1:]}
         changed = [
             name for name in sorted({*before, *after}) if before.get(name) != after.get(name) or name in contested

@@ -76,3 +76,13 @@ def test_a_change_to_available_beside_an_absent_host_is_refused_if_the_group_wou
 
     assert ("under a former name" in str(found)) == (first == "former")
     assert daemons.up(WEB) == ["h2"]
+
+
+def test_a_group_moves_while_it_waits_for_the_address_of_one_in_mode_available() -> None:
+    world, daemons = available_on_h1()
+    world.crash("h4")
+    for host in "h1", "h2":
+        apply(world, "h1", db=Group(("10.0.0.20/24", "10.0.0.21/24"), prefer=host, mode="majority"))
+        world.run_for(45_000)
+
+    assert (daemons.up(WEB), daemons.up(WEB + 1)) == ([], ["h2"])

@@ -179,3 +179,21 @@ def test_two_groups_that_get_one_address_on_two_sides_keep_the_leases_of_their_o
 
     assert "the group web is nowhere" in str(answer(world, "h2", ShowStatus()))
     assert "group:web" in str(answer(world, "h2", ClaimAddress("other", WEB, 24, 5_000)))
+
+
+@pytest.mark.parametrize("other", [{"web": Group(("10.0.0.21/24",))}, {}], ids=["changed", "deleted too"])
+def test_apply_ends_the_warning_about_a_group_that_was_deleted_on_one_side(other: dict[str, Group]) -> None:
+    world, _ = ring_with_daemons(3)
+    apply(world, "h1", web=Group(("10.0.0.20/24",)))
+    world.run_for(10_000)
+    cut_off(world, "h3")
+    world.run_for(10_000)
+    apply(world, "h1", **other)
+    apply(world, "h3")
+    world.network.mend_all()
+    world.run_for(20_000)
+    assert ("at the same time" in str(answer(world, "h2", ShowStatus()))) == bool(other)
+
+    apply(world, "h2")
+
+    assert "at the same time" not in str(answer(world, "h2", ShowStatus()))
