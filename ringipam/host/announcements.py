@@ -128,7 +128,7 @@ class Announcements:
             known.pop(place, None)
         self._has_changed = True
 
-    async def find_others(self, device: int, addresses: Collection[int]) -> dict[int, str]:
+    async def find_others(self, device: int, addresses: Collection[int], source: int = 0) -> dict[int, str]:
         """Return which of these addresses others have, with their MAC addresses. Takes 0.3 s."""
         sought = dict.fromkeys(((device, address) for address in addresses), "")
         self._searches.append(sought)
@@ -136,7 +136,7 @@ class Announcements:
         try:
             for _ in range(SEARCHES):
                 for address in addresses:
-                    self._announcer.search(device, address)
+                    self._announcer.search(device, address, source)
                 await trio.sleep(SEARCH_S)
                 self._listener.catch_up()
             return {address: mac for (_, address), mac in sought.items() if mac}

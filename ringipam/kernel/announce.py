@@ -80,14 +80,18 @@ class Announcer(WithSocket):
         for other in listed:
             self._send(name, ETH_P_ARP, EVERYONE, _request(own, address, other))
 
-    def search(self, device: int, address: int) -> None:
-        """Ask whether another host has an address, before this one does (RFC 5227, 2.1.1; RFC 4862, 5.4.2)."""
+    def search(self, device: int, address: int, source: int = 0) -> None:
+        """Ask whether another host has an address, before this one does (RFC 5227, 2.1.1; RFC 4862, 5.4.2).
+
+        Whoever checks that address just then gives it up. A request from `source`, an own address, disturbs nobody.
+        """
         name, wanted = link_name(self, device), pack_address(address)
         if family_of(address) == 4:
-            self._send(name, ETH_P_ARP, EVERYONE, _request(self._hardware(name)[1], IPV4, address))  # from 0.0.0.0
+            self._send(name, ETH_P_ARP, EVERYONE, _request(self._hardware(name)[1], source or IPV4, address))
         else:
             group = SOLICITED_NODE + wanted[-3:]
-            packet = _icmp(bytes(16), group, bytes([SOLICITATION, *bytes(7)]) + wanted)
+            option = struct.pack("BB6s", 1, 1, self._hardware(name)[1]) if source else b""  # where to answer
+            packet = _icmp(source.to_bytes(16), group, bytes([SOLICITATION, *bytes(7)]) + wanted + option)
             self._send(name, ETH_P_IPV6, _mac_of(group), packet)
 
     def _hardware(self, name: str) -> tuple[int, bytes]:

@@ -10,6 +10,7 @@ from test_holder_rings import give_up, two_rings
 from test_hostile_and_rare import C
 from test_weave_defects import B
 
+from ringipam.api.cluster import Apply
 from ringipam.api.leases import Allocate, ClaimAddress
 from ringipam.api.request import Verb
 from ringipam.core.wire.claims import Claim, Segment
@@ -17,6 +18,7 @@ from ringipam.core.wire.gossip import Rumour
 from ringipam.core.wire.members import Health, Member, Standing
 from ringipam.features.routes.requests import FindRoutes, FoundRoutes, PrefixOwner
 from ringipam.model.address import Range, parse_cidr
+from ringipam.model.plan import Group, Plan, Pool
 from sim.cluster import World
 
 HOP = ip("192.168.77.1")
@@ -130,3 +132,18 @@ def test_no_route_leads_to_the_host_that_only_keeps_the_lease_of_a_user_of_anoth
     world.run_for(5_000)
 
     assert [one.host for one in ask(world, "h2", FindRoutes()).others if lease.at in one.prefix.range] == ["h1"]
+
+
+def test_groups_and_devices_get_no_route_if_their_range_is_a_part_of_the_hosts_network() -> None:
+    world = World(hosts=2, address_range="10.0.0.0/24", init="consensus=2", copies=1)
+    ask(world, "h1", Allocate("c1", None, 5_000))
+    plan = Plan(pool={"printers": Pool("10.0.0.16/28", managed=False)}, group={"web": Group(("10.0.0.200/23",))})
+    assert isinstance(ask(world, "h1", Apply(plan)), dict)
+
+    def without_route(network: str) -> set[int]:
+        answer = ask(world, "h1", FindRoutes(near=(parse_cidr(network),)))
+        prefixes = *answer.own, *(one.prefix for one in answer.others)
+        return {last for last in range(256) if not any(ip(f"10.0.0.{last}") in one.range for one in prefixes)}
+
+    assert without_route("10.0.0.0/23") == {*range(16, 32), 200}
+    assert without_route("192.168.77.0/24") == set()

@@ -20,13 +20,14 @@ async def watch_use(host: Host) -> None:
     await trio.sleep(BEGIN_S)
     while True:
         with going_on():
-            near = networks(host.table.read())
+            near = networks(there := host.table.read())
+            own = {one.interface.network: one.interface.address for one in there if not one.tag}
             where = tuple(network for network, _ in near)
             unseen = (await answer_to(host.node, NoteUse(frozenset(), where))).unseen
             seen = {one.interface.address for one in host.table.read()}.intersection(unseen)
             for network, device in near:
                 if wanted := [address for address in unseen if address in network.range]:
-                    seen |= (await host.announcements.find_others(device, wanted)).keys()
+                    seen |= (await host.announcements.find_others(device, wanted, own[network, device])).keys()
             if seen:
                 await host.node.ask(NoteUse(frozenset(seen), where))
         await trio.sleep(LOOK_S)

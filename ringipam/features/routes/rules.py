@@ -51,6 +51,7 @@ class NextHops(Part):
             [(member.peer, member.address, member.next_hops, member.strays) for member in members.values()],
             list(self.ranges.excluded),
             self.pools.all,
+            self.shared.group_at,
             verb.near,
             foreign := verb.foreign | {at for at, need in self.strangers.needed.items() if need.use == OWN},
         )
@@ -106,6 +107,10 @@ class NextHops(Part):
             strays += [Stretch(*piece, member.peer) for piece in difference(within, known)]
         local = [pool.subnet.range for pool in self.pools.all.values() if pool.announce]
         local += [network.range for network in self._near if one.range.covers(network.range)]
+        # Groups and devices in the hosts' network are not behind the owners of their addresses.
+        on_link = [pool.subnet.range for pool in self.pools.all.values() if not pool.managed]
+        on_link += to_ranges(sorted(self.shared.group_at))
+        local += [span for span in on_link if any(network.range.covers(span) for network in self._near)]
         foreign = to_ranges(sorted(address for address in self._foreign if address in one.range))
         around = (*self.ranges.excluded.within(*one.range), *filter(None, map(one.range.intersect, local)), *foreign)
         reached = merged(sorted(around))

@@ -109,8 +109,9 @@ class Modes(GroupPlans):
         """
         silent = [name_of(peer) for peer in self.members.others() if not self.members.reachable(peer)]
         for name, group in plan.group.items():
-            outside = {address_text(at) for at, *_ in group.placed if self.ranges.of(at) is None}
             known = self.shared.plan.group.get(name)
+            settled = {at for at, *_ in known.placed} if known is not None and known.mode == MAJORITY else set()
+            outside = {address_text(at) for at, *_ in group.placed if self.ranges.of(at) is None and at not in settled}
             was_available = (known is not None and known.mode == AVAILABLE and outside) or any(
                 outside & {*content.split()}  # also of a group that was deleted since
                 for document, content in self.shared.contents.items()

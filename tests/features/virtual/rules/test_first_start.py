@@ -60,3 +60,20 @@ def test_a_group_that_was_deleted_on_one_side_and_shrunk_on_the_other_asks_again
     world.run_for(40_000)
 
     assert [host.peer.state.use.configured for host in world.hosts.values()] == [{ADDRESS + 1}, set(), set()]
+
+
+def test_the_mode_that_a_group_had_under_a_former_name_blocks_no_later_plan() -> None:
+    world = world_of(3, copies=0, checked=False)
+    Daemons(world).shared.add(ADDRESS)
+    for host in world.hosts:
+        answer(world, host, LookAround())
+    for name, mode in ("former", "available"), ("web", "available"), ("web", "majority"):
+        apply(world, "h1", **{name: Group(("10.60.0.2/32",), prefer="h1", mode=mode)})
+        world.run_for(20_000)
+    world.crash("h3")
+    world.run_for(30_000)
+
+    apply(world, "h1", web=Group(("10.60.0.2/32",), prefer="h2"))
+    world.run_for(30_000)
+
+    assert world.hosts["h2"].peer.state.use.configured == {ADDRESS}
