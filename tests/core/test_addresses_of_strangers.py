@@ -553,3 +553,14 @@ def test_a_device_that_another_host_has_recorded_is_not_listed_as_one_without_a_
     world.run_for(1_000)
 
     assert len(answer_of(world, "h1", ShowConflicts())["conflicts"]) == (not answers)
+
+
+def test_a_search_during_a_partition_does_not_count_after_it() -> None:
+    solo = Solo()
+    solo.peer.state.members.learn([Member(B, "", 1, Health.DEAD, ())], B)
+    network = Network(solo)
+    network.strangers.add(ip("10.0.0.1"))
+
+    solo.peer.state.members.learn([Member(B, "", 2, Health.ALIVE, ())], B)
+
+    assert allocate(network) == "10.0.0.2"

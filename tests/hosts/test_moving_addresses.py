@@ -237,3 +237,18 @@ def test_a_busy_daemon_misses_no_answer_to_a_search(machines: list[Machine]) -> 
             await trio.sleep(0)
 
     assert sorted(host.call(partial(trio.run, search))) == used
+
+
+@pytest.mark.parametrize(("own", "used"), [("192.168.77.1", "192.168.77.2"), ("fd40::1", "fd40::2")])
+def test_a_search_from_an_own_address_finds_a_neighbour(machines: list[Machine], own: str, used: str) -> None:
+    host, other, _ = machines
+
+    async def search() -> dict[int, str]:
+        announcements = Announcements(None)
+        async with trio.open_nursery() as nursery:
+            await nursery.start(announcements.run)
+            found = await announcements.find_others(host.device, [parse_address(used)], parse_address(own))
+            nursery.cancel_scope.cancel()
+        return found
+
+    assert host.call(partial(trio.run, search)) == {parse_address(used): other.mac.hex(":")}

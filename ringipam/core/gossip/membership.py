@@ -51,6 +51,8 @@ class Membership:
         """How many members have left or were removed. Caches that depend on them compare this number."""
         self.standings = 0
         """The same for how often a member was new, began to leave, has left or was removed."""
+        self.returns = 0
+        """The same for how often a dead member was alive again."""
         self._others: list[str] | None = None
         """The cached result of `others`."""
         self._store(me, 0)
@@ -157,6 +159,7 @@ class Membership:
         departs = member.standing.gone and not (known and known.standing.gone)
         self.departures += departs
         self.standings += known is None or known.standing is not member.standing
+        self.returns += known is not None and known.health is Health.DEAD and member.health is not Health.DEAD
         if known is None or departs:
             self._others = None
         if known is None or departs or (member.health is Health.ALIVE) is not (known.health is Health.ALIVE):

@@ -123,6 +123,10 @@ class Strangers:
         """For how long this peer has run since then. While the whole process is frozen, the daemon cannot speak."""
         self._clear = SortedDict()
         """Address → until when it counts that nobody has answered."""
+        self._returns = 0
+        """`Members.returns` when these were searched for."""
+        self._of_groups: set[int] = set()
+        """The addresses for which `is_groups` held when the daemon last spoke."""
         self.taken: SortedDict = SortedDict()
         """Address → who answered."""
         self.wanted: dict[int, None] = {}
@@ -421,6 +425,10 @@ class Strangers:
         """
         now = self._effects.now
         self.forget_old()
+        self._forget_partition()
+        before, self._of_groups = self._of_groups, set(filter(self.is_groups, self._shared.group_at))
+        for address in self._of_groups - before:
+            self.begins(address)
         if (near, bridged) != self._told:
             self._clear.clear()
             self.wanted, self._searched = {}, set()
@@ -438,8 +446,6 @@ class Strangers:
         # The host of a group can announce an address before the others hear that it is up. It answers, too.
         for address in list(filter(self.is_groups, self.taken)):
             del self.taken[address]
-        for address in [at for at in self._shared.group_at if at in self._clear and self.is_groups(at)]:
-            self.begins(address)  # the search before its first start does not count for the next holder
         left, self._searched = self._searched.difference(answers), set()
         self.want(left)  # the daemon has not got to these
         self._effects.retry_requests |= bool(answers)
@@ -454,6 +460,13 @@ class Strangers:
     def _catch_up(self) -> None:
         """After the process was frozen, a request can come before the daemon's news."""
         if self.silent_ms < SILENT_MS <= self._effects.now - self._heard_ms:
+            self._clear.clear()
+        self._forget_partition()
+
+    def _forget_partition(self) -> None:
+        """If a member is back, so may be devices that could not answer the searches until then."""
+        if self._returns != self._members.returns:
+            self._returns = self._members.returns
             self._clear.clear()
 
     def forget_old(self) -> None:

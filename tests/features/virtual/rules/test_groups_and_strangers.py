@@ -10,7 +10,7 @@ from solo import Solo, ip
 from test_addresses_of_strangers import NEAR, PRINTER, Network
 from test_weave_defects import B
 
-from ringipam.api.cluster import Apply
+from ringipam.api.cluster import AddRange, Apply
 from ringipam.api.leases import ClaimAddress
 from ringipam.core.space.strangers import AGAIN_MS, VALID_MS
 from ringipam.core.wire.gossip import Members
@@ -102,3 +102,19 @@ def test_the_answer_of_a_host_of_an_earlier_release_does_not_count_once_it_has_g
         solo.answer(ShowGroups())
         network.look()
         assert bool(solo.peer.state.use.stranger(address)) == bool(holds)
+
+
+def test_a_group_that_is_up_gets_its_lease_in_a_new_range() -> None:
+    solo, lan, address = Solo(), parse_cidr("192.0.2.0/24"), ip("192.0.2.50")
+    solo.settings = replace(solo.settings, copies=1)
+    solo.restart()
+    network = Network(solo, near=(lan,))
+    network.answer(Apply(Plan(group={"web": Group(("192.0.2.50/24",), mode="available")})))
+    assert is_up(network)
+    network.answer(AddRange(lan, 5_000))
+    for _ in range(70):
+        solo.answer(KeepGroups(frozenset({address})))
+        solo.wait(1_000)
+        network.look()
+
+    assert network.answer(ClaimAddress("group:web", address, 24, 5_000)).lease.at == address
