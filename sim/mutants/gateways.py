@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from ringipam.core.leases.explaining import Explaining
 from ringipam.core.space.gateways import Gateways
-from ringipam.core.space.holders import Holders
 from ringipam.core.space.planner import Planner
 from ringipam.core.space.use import Use
 from sim.mutants.mutant import Edit, caught_by_tests, one_user
@@ -51,12 +50,6 @@ MUTANTS = (
         4,
         "The owner issues an address that another host has just taken as a gateway.",
         Edit(Explaining.asked, "if query.is_wanted:", "if False:"),
-    ),
-    one_user(
-        "user-claims-a-shared-gateway",
-        20,
-        "A user or machine gets an address that several hosts have.",
-        Edit(Holders.check_not_shared, "> 1", "< 0"),
     ),
 )
 TESTED = (

@@ -540,6 +540,12 @@ TESTED = (
     ),
     caught_by_tests(
         "S37",
+        "user-claims-a-shared-gateway",
+        "A user or machine gets an address that several hosts have.",
+        Edit(Holders.check_not_shared, "> 1", "< 0"),
+    ),
+    caught_by_tests(
+        "S37",
         "machine-claims-a-printer",
         "DHCP gives a machine an address for which other hardware answers.",
         Edit(Holders.check_hardware, "if not mac:", "if True:"),

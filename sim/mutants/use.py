@@ -25,7 +25,7 @@ MUTANTS = (
     ),
     one_user(
         "conflict-ends-unheard",
-        0,
+        6,
         "A conflict ends although the host that reported it was not heard since.",
         Edit(Resolutions._check, "elif all(self._agrees", "elif True or all(self._agrees"),
     ),

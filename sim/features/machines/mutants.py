@@ -73,7 +73,7 @@ MUTANTS = (
     ),
     one_user(
         "late-second-step",
-        46,
+        16,
         "The owner carries out a second step although the lease was changed after the first one.",
         Edit(Confirming._against_request, "self._stopped.get(known.address) == known.number", "not known.lease.mac"),
     ),

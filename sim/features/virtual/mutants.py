@@ -191,7 +191,7 @@ MUTANTS = (
     ),
     one_user(
         "containers-get-virtual-addresses",
-        0,
+        17,
         "Addresses of groups are issued like all others.",
         Edit(Pools.set, "list(to_ranges(sorted(virtual)))", "[]"),
         Edit(Holders._held_at, ", *self._register.held_within(start, end)", ""),
