@@ -83,7 +83,7 @@ class Announcer(WithSocket):
     def search(self, device: int, address: int, source: int = 0) -> None:
         """Ask whether another host has an address, before this one does (RFC 5227, 2.1.1; RFC 4862, 5.4.2).
 
-        Whoever checks that address just then gives it up. A request from `source`, an own address, disturbs nobody.
+        Without `source`, an address of this host, this can make another host's check for duplicates fail.
         """
         name, wanted = link_name(self, device), pack_address(address)
         if family_of(address) == 4:

@@ -147,3 +147,13 @@ def test_groups_and_devices_get_no_route_if_their_range_is_a_part_of_the_hosts_n
 
     assert without_route("10.0.0.0/23") == {*range(16, 32), 200}
     assert without_route("192.168.77.0/24") == set()
+
+
+def test_a_container_keeps_its_route_when_a_pool_of_devices_is_laid_over_it() -> None:
+    world, near = World(hosts=2, address_range="10.0.0.0/24", init="consensus=2"), (parse_cidr("10.0.0.0/23"),)
+    lease = ask(world, "h1", Allocate("c1", None, 5_000)).lease
+    ask(world, "h1", Apply(Plan(pool={"printers": Pool("10.0.0.0/25", managed=False)})))
+    ask(world, "h1", FindRoutes((HOP,), near=near))
+    world.run_for(5_000)
+
+    assert f"{lease.address}/32" in [str(one.prefix) for one in ask(world, "h2", FindRoutes(near=near)).others]

@@ -125,8 +125,6 @@ class Strangers:
         """Address → until when it counts that nobody has answered."""
         self._returns = 0
         """`Members.returns` when these were searched for."""
-        self._of_groups: set[int] = set()
-        """The addresses for which `is_groups` held when the daemon last spoke."""
         self.taken: SortedDict = SortedDict()
         """Address → who answered."""
         self.wanted: dict[int, None] = {}
@@ -349,9 +347,9 @@ class Strangers:
         return bool(unknown)
 
     def _answered(self, address: int) -> bool:
-        """Whether something has answered for an address just now."""
+        """Whether something has answered for an address just now, or answers mean nothing, as a group has it."""
         found = self.taken.get(address)
-        return found is not None and self._effects.now < found.seen_ms + AGAIN_MS
+        return (found is not None and self._effects.now < found.seen_ms + AGAIN_MS) or self.is_groups(address)
 
     def pick(
         self, space: Space, pieces: Sequence[Range], waiting: int, named: tuple[int, int]
@@ -426,9 +424,6 @@ class Strangers:
         now = self._effects.now
         self.forget_old()
         self._forget_partition()
-        before, self._of_groups = self._of_groups, set(filter(self.is_groups, self._shared.group_at))
-        for address in self._of_groups - before:
-            self.begins(address)
         if (near, bridged) != self._told:
             self._clear.clear()
             self.wanted, self._searched = {}, set()
@@ -444,8 +439,8 @@ class Strangers:
             if not answer or self.is_accepted(address):
                 self._clear[address] = now + CLEAR_MS
         # The host of a group can announce an address before the others hear that it is up. It answers, too.
-        for address in list(filter(self.is_groups, self.taken)):
-            del self.taken[address]
+        for address in filter(self.is_groups, self._shared.group_at):
+            self.begins(address)
         left, self._searched = self._searched.difference(answers), set()
         self.want(left)  # the daemon has not got to these
         self._effects.retry_requests |= bool(answers)

@@ -41,6 +41,7 @@ class NextHops(Part):
         return {FindRoutes: self._find}
 
     def _find(self, request: int, verb: FindRoutes) -> None:
+        self._near = verb.near
         if verb.next_hops is not None:
             self._publish(verb.next_hops)
             self.strangers.talked_to = verb.foreign
@@ -56,7 +57,7 @@ class NextHops(Part):
             foreign := verb.foreign | {at for at, need in self.strangers.needed.items() if need.use == OWN},
         )
         if at != self._found_for:
-            self._foreign, self._near = foreign, verb.near
+            self._foreign = foreign
             self._found, self._found_for = self._routes(members), at
         self.effects.reply(request, self._found)
 
@@ -71,14 +72,25 @@ class NextHops(Part):
             self.members.spread((), (self.members.publish(next_hops=hops, strays=strays),), self.me)
 
     def _leased_and_excluded(self) -> set[int]:
-        """Return the excluded addresses that were claimed here. No route covers the others, which are not ours."""
-        excluded = list(self.ranges.excluded)
-        at = excluded, len(self.leases), self.leases.by_number.keys()[-1:]  # the newest lease
+        """Return the addresses of holders here among excluded ones or devices. No route covers the others."""
+        excluded, devices = list(self.ranges.excluded), self._of_devices()
+        at = excluded, devices, len(self.leases), self.leases.by_number.keys()[-1:]  # the newest lease
         if at != self._claimed_for:
             leased = self.leases.addresses() if excluded else ()
             self._claimed = {address for address in leased if address in self.ranges.excluded}
+            earlier = (lease for span in devices for lease in self.use.leases_within(*span))
+            self._claimed.update(lease.at for lease in earlier if lease.class_ == "container")
             self._claimed_for = at
         return self._claimed
+
+    def _of_devices(self) -> list[Range]:
+        """The pools of devices that would get routes, although they lie in the hosts' network."""
+        return self._on_link(one.subnet.range for one in self.pools.all.values() if not (one.managed or one.announce))
+
+    def _on_link(self, spans: Iterable[Range]) -> list[Range]:
+        """Groups and devices in a network of the hosts are not behind the owners of their addresses."""
+        partly = [net.range for net in self._near if not any(one.range.covers(net.range) for one in self.ranges.all)]
+        return [span for span in spans if any(network.covers(span) for network in partly)]
 
     def _routes(self, members: Mapping[str, Member]) -> FoundRoutes:
         mine: dict[Cidr, str] = {}
@@ -107,10 +119,7 @@ class NextHops(Part):
             strays += [Stretch(*piece, member.peer) for piece in difference(within, known)]
         local = [pool.subnet.range for pool in self.pools.all.values() if pool.announce]
         local += [network.range for network in self._near if one.range.covers(network.range)]
-        # Groups and devices in the hosts' network are not behind the owners of their addresses.
-        on_link = [pool.subnet.range for pool in self.pools.all.values() if not pool.managed]
-        on_link += to_ranges(sorted(self.shared.group_at))
-        local += [span for span in on_link if any(network.range.covers(span) for network in self._near)]
+        local += self._on_link(to_ranges(sorted(self.shared.group_at))) + self._of_devices()
         foreign = to_ranges(sorted(address for address in self._foreign if address in one.range))
         around = (*self.ranges.excluded.within(*one.range), *filter(None, map(one.range.intersect, local)), *foreign)
         reached = merged(sorted(around))

@@ -108,9 +108,9 @@ class Modes(GroupPlans):
         address that another group had would be down in mode `available` until all hosts have confirmed that.
         """
         silent = [name_of(peer) for peer in self.members.others() if not self.members.reachable(peer)]
+        settled = {at for at, name in self.shared.group_at.items() if self.shared.plan.group[name].mode == MAJORITY}
         for name, group in plan.group.items():
             known = self.shared.plan.group.get(name)
-            settled = {at for at, *_ in known.placed} if known is not None and known.mode == MAJORITY else set()
             outside = {address_text(at) for at, *_ in group.placed if self.ranges.of(at) is None and at not in settled}
             was_available = (known is not None and known.mode == AVAILABLE and outside) or any(
                 outside & {*content.split()}  # also of a group that was deleted since

@@ -73,7 +73,7 @@ def test_the_mode_that_a_group_had_under_a_former_name_blocks_no_later_plan() ->
     world.crash("h3")
     world.run_for(30_000)
 
-    apply(world, "h1", web=Group(("10.60.0.2/32",), prefer="h2"))
+    apply(world, "h1", www=Group(("10.60.0.2/32",), prefer="h2"))
     world.run_for(30_000)
 
     assert world.hosts["h2"].peer.state.use.configured == {ADDRESS}

@@ -104,7 +104,8 @@ def test_the_answer_of_a_host_of_an_earlier_release_does_not_count_once_it_has_g
         assert bool(solo.peer.state.use.stranger(address)) == bool(holds)
 
 
-def test_a_group_that_is_up_gets_its_lease_in_a_new_range() -> None:
+@pytest.mark.parametrize("answers", [False, True], ids=["alone", "also up on another host"])
+def test_a_group_that_is_up_gets_its_lease_in_a_new_range(answers: bool) -> None:
     solo, lan, address = Solo(), parse_cidr("192.0.2.0/24"), ip("192.0.2.50")
     solo.settings = replace(solo.settings, copies=1)
     solo.restart()
@@ -112,6 +113,7 @@ def test_a_group_that_is_up_gets_its_lease_in_a_new_range() -> None:
     network.answer(Apply(Plan(group={"web": Group(("192.0.2.50/24",), mode="available")})))
     assert is_up(network)
     network.answer(AddRange(lan, 5_000))
+    network.strangers.update([address] if answers else [])
     for _ in range(70):
         solo.answer(KeepGroups(frozenset({address})))
         solo.wait(1_000)
