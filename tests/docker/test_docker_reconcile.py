@@ -10,7 +10,7 @@ import copy
 import json
 import logging
 from collections.abc import AsyncIterator, Awaitable, Callable
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
@@ -96,8 +96,9 @@ class Api:
             if happens is not None:
                 await happens()
             answer = self.spoil(target, self.answer(target))
-            for start in range(0, len(answer), 100):  # real answers do not arrive in one piece either
-                await stream.send_all(answer[start : start + 100])
+            with suppress(trio.BrokenResourceError):  # the client was cancelled
+                for start in range(0, len(answer), 100):  # real answers do not arrive in one piece either
+                    await stream.send_all(answer[start : start + 100])
 
 
 def http(body: bytes, status: str = "200 OK") -> bytes:
