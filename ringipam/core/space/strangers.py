@@ -439,8 +439,9 @@ class Strangers:
             if not answer or self.is_accepted(address):
                 self._clear[address] = now + CLEAR_MS
         # The host of a group can announce an address before the others hear that it is up. It answers, too.
-        for address in filter(self.is_groups, self._shared.group_at):
-            self.begins(address)
+        for address in self._shared.group_at:
+            if (address in self.taken or address in self._clear) and self.is_groups(address):
+                self.begins(address)
         left, self._searched = self._searched.difference(answers), set()
         self.want(left)  # the daemon has not got to these
         self._effects.retry_requests |= bool(answers)
