@@ -39,6 +39,7 @@ HOOKS = (
     "committed",
     "restarted",
     "crashed",
+    "rebooted",
     "wiped",
     "asked",
     "answered",
@@ -485,6 +486,11 @@ class World:
             request.lost = True
         self._open[host.name].clear()
         for hook in self._hooks["crashed"]:
+            hook(host)
+
+    def rebooted(self, host: Host) -> None:
+        self.trace.note(self.elapsed_ms, host.name, "reboot")
+        for hook in self._hooks["rebooted"]:
             hook(host)
 
     def log(self, host: Host, level: str, text: str) -> None:

@@ -139,6 +139,9 @@ class NamedGateways(Checker):
     def crashed(self, host: Host) -> None:
         self._abort(host.name)
 
+    def rebooted(self, host: Host) -> None:
+        self._up = [add for add in self._up if add.host != host.name]
+
     def _check(self, add: _Add) -> None:
         add.is_certain = False
         add.checked_ms, add.heard_by = self.world.loop.now, {_process(self.world.hosts[add.host])}

@@ -14,7 +14,7 @@ from sim.checkers.base import Checker
 from sim.checkers.healing import ConvergesInTime
 from sim.checkers.recovery import RisesFromEveryRecord
 from sim.cluster import World
-from sim.faults import besides, draw, plans, schedule, snapshots, upgrades
+from sim.faults import besides, draw, plans, reboots, schedule, snapshots, upgrades
 from sim.features.world import RANGES, Features, second_ring
 from sim.host import Host
 from sim.limits import small_limits
@@ -115,7 +115,7 @@ class Run:
                 more = besides(world.stream("ranges"), "range-add", various.added, list(world.hosts), plan.faulty_ms)
                 self.faults = sorted([*self.faults, *more], key=lambda fault: fault.at_ms)
             if self.features is not None:
-                for kind in snapshots.KINDS if plan.faults in ("swarm", "careful", "all") else ():
+                for kind in snapshots.KINDS | reboots.KINDS if plan.faults in ("swarm", "careful", "all") else ():
                     own = world.stream(kind)
                     self.faults += besides(own, kind, own.chance(snapshots.SHARE), list(world.hosts), plan.faulty_ms)
                 changes = plans.changes(world.stream("changes"), list(world.hosts), plan.quiet_ms, plan.faulty_ms)

@@ -112,6 +112,9 @@ class Checker:
 
     def crashed(self, host: Host) -> None: ...
 
+    def rebooted(self, host: Host) -> None:
+        """The machine of a host that has just crashed has lost power."""
+
     def wiped(self, host: Host) -> None:
         """The disk of a host that is down was emptied or put back to an earlier state."""
 

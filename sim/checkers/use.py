@@ -164,7 +164,7 @@ class EachAddressHasOneUser(Checker):
         return [use for use in self._told.values() if use.holder == holder]
 
     def stop(self, use: Use) -> None:
-        """An operator stops a container that the host does not list."""
+        """A container ends without a release: its machine reboots, or an operator stops it."""
         if use.lease is not None:
             self._told.pop(use.lease.lease, None)
 

@@ -7,7 +7,19 @@ from dataclasses import replace
 
 from ringipam.core.rng import Rng
 from sim.cluster import World
-from sim.faults import clocks, departures, disks, mistakes, moments, network, operators, plans, processes, snapshots
+from sim.faults import (
+    clocks,
+    departures,
+    disks,
+    mistakes,
+    moments,
+    network,
+    operators,
+    plans,
+    processes,
+    reboots,
+    snapshots,
+)
 from sim.faults.fault import Fault, Kind
 
 __all__ = ["KINDS", "Fault", "besides", "draw", "schedule", "upgrades"]
@@ -26,6 +38,7 @@ KINDS: dict[str, Kind] = {
     **mistakes.KINDS,
     **plans.KINDS,
     **snapshots.KINDS,
+    **reboots.KINDS,
 }
 
 

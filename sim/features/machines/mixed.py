@@ -52,6 +52,9 @@ class DhcpServers(Servers):
             pool = request.verb.plan.pool.get(POOL)
             self._pool = self._pool.intersect(pool.subnet.range) if pool is not None else None
 
+    def rebooted(self, host: Host) -> None:
+        self.offers.get(host.name, {}).clear()
+
     def _promised(self, host: Host) -> dict[int, str]:
         """A machine that was removed goes on to use its address (S38)."""
         world, ring = self.world, host.disk.durable.meta.get("cluster")

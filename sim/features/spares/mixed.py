@@ -48,6 +48,11 @@ class SpareKernels(Interfaces):
         if isinstance(request.verb, Leave):
             self.used[request.host].clear()
 
+    def rebooted(self, host: Host) -> None:
+        if host.name in self.on:
+            self.on[host.name].clear()
+            self.used[host.name].clear()
+
     def stop(self, name: str, listed: set[tuple[str, int]]) -> None:
         """An operator stops services on addresses that the host does not list."""
         self.used[name] &= {at for holder, at in listed if holder.startswith(SPARE)}

@@ -21,6 +21,7 @@ from sim.features.virtual.daemon import Kernels
 if TYPE_CHECKING:
     from sim.cluster import Request, World
     from sim.faults.fault import Fault
+    from sim.host import Host
 
 GROUPS = ("web", "db", "api")
 
@@ -46,6 +47,9 @@ class GroupKernels(Kernels):
         if answer.unleased and now >= self._lease_ms.get(request.host, 0):
             self._lease_ms[request.host] = now + LEASE_MS
             self.world.loop.after(1, self._lease, request.host, answer.unleased)
+
+    def rebooted(self, host: Host) -> None:
+        self.until.get(host.name, {}).clear()
 
     def _lease(self, host: str, new: list[tuple[str, int, int]]) -> None:
         for holder, address, prefix_len in new:

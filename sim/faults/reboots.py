@@ -1,0 +1,82 @@
+"""Machines that lose power, in runs with all features.
+
+Such a machine gets a new boot id, and its kernel has no addresses. Its containers have ended without a release, and
+some start again. Blocks and what was claimed by hand stay in use, as their holders do not ask again.
+"""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from ringipam.api.leases import Allocate
+from ringipam.model.lease import BLOCK, Lease
+from sim.checkers.base import Checker
+from sim.checkers.use import EachAddressHasOneUser
+from sim.cluster import World
+from sim.faults import mistakes, operators
+from sim.faults.fault import Fault, Kind, crash_for
+from sim.features.feature import TIMEOUT_MS
+from sim.host import Host
+from sim.workload import BRIDGE, OTHERS
+
+LATER, RESTARTS = 500, 600
+"""The shares, in per mille, of a host's later crashes that are reboots too, and of containers that start again."""
+START_MS = 3_000
+"""Containers start within this time after their daemon."""
+
+
+class _Reboots(Checker):
+    """Checks nothing. It turns crashes into reboots, so these meet all other faults."""
+
+    def __init__(self, world: World, uses: EachAddressHasOneUser) -> None:
+        super().__init__(world)
+        self._uses = uses
+        self._rng = world.stream("reboots")
+        self._stopped: dict[str, list[Lease]] = {}
+        """Host that has rebooted → the leases of the containers that wait for its daemon."""
+
+    def crashed(self, host: Host) -> None:
+        if host.name in self._stopped and not self._rng.chance(LATER):
+            return
+        stopped = self._stopped.setdefault(host.name, [])
+        host.settings = replace(host.settings, boot_id=f"{host.name}-{self.world.new_uid(self._rng)}")
+        for use in self._uses.on(host.name):
+            if use.lease is not None and use.kind != BLOCK and not use.holder.startswith(BRIDGE):
+                self._uses.stop(use)
+                if not (use.lease.ticket or use.holder.startswith(OTHERS)) and self._rng.chance(RESTARTS):
+                    stopped.append(use.lease)
+        self.world.rebooted(host)
+
+    def restarted(self, host: Host) -> None:
+        while stopped := self._stopped.get(host.name):
+            lease = stopped.pop()
+            verb = Allocate(lease.id, lease.block, TIMEOUT_MS)
+            self.world.loop.after(1 + self._rng.below(START_MS), self.world.ask, host.name, verb)
+
+
+def _reboot(world: World, fault: Fault) -> bool:
+    """All machines lose power, or one does and comes back with an empty or an old disk."""
+    if world.features is None:
+        return False
+    if not any(isinstance(one, _Reboots) for one in world.checkers):
+        world.watch(_Reboots(world, world.features.uses))
+    match fault.for_ms % 3:
+        case 0:
+            for name in list(world.hosts):
+                crash_for(world, name, 1 + world.stream(f"power of {name}").below(fault.for_ms))
+            return True
+        case 1:
+            return operators.KINDS["lost-disk"].strike(world, fault)
+        case _:
+            return mistakes.KINDS["rollback"].strike(world, fault)
+
+
+KINDS: dict[str, Kind] = {
+    "reboot": Kind(
+        _reboot,
+        "with `--features`: all machines reboot, or one does with an empty or old disk",
+        None,
+        apart=True,
+        mixed=True,
+    )
+}
