@@ -564,3 +564,17 @@ def test_a_search_during_a_partition_does_not_count_after_it() -> None:
     solo.peer.state.members.learn([Member(B, "", 2, Health.ALIVE, ())], B)
 
     assert allocate(network) == "10.0.0.2"
+
+
+def test_a_search_that_began_during_a_partition_is_repeated() -> None:
+    solo = Solo()
+    solo.peer.state.members.learn([Member(B, "", 1, Health.DEAD, ())], B)
+    network = Network(solo, "10.0.0.1", near=())
+    network.near = (NEAR,)
+    request = solo.ask(LookAround(network.near))
+    solo.wait(0)
+
+    solo.peer.state.members.learn([Member(B, "", 2, Health.ALIVE, ())], B)
+    network.look(dict.fromkeys(solo.answers[request].search, ""))
+
+    assert allocate(network) == "10.0.0.2"

@@ -355,3 +355,17 @@ def test_a_claim_that_became_a_device_is_in_no_conflict_with_its_own_old_replica
 
     assert in_doubt(world, "h2") == []
     assert [lease.lease for lease in answer(world, "h2", Leases("laser")).leases] == [claimed.lease]
+
+
+def test_a_claim_is_for_a_device_while_a_pool_from_the_other_side_of_a_partition_overlaps() -> None:
+    world = world_of()
+    cut_off(world, "h1")
+    answer(world, "h1", Apply(Plan(pool={"apps": Pool("10.0.0.128/25")})))
+    answer(world, "h3", Apply(Plan(pool={"printers": Pool("10.0.0.240/28", managed=False)})))
+    world.network.mend_all()
+    world.run_for(20_000)
+
+    answer(world, "h3", ClaimAddress("laser", ip("10.0.0.242"), 28, 5_000))
+    world.run_for(5_000)
+
+    assert [str(lease.address) for lease in answer(world, "h1", Leases("laser")).leases] == ["10.0.0.242"]

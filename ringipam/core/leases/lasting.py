@@ -62,8 +62,7 @@ class Lasting(Part):
 
     def is_for_device(self, claim: Lease | ClaimAddress, address: int) -> bool:
         """Whether somebody claims an address by hand that no host issues. That lasts longer than this host."""
-        pool = self.pools.all.get(self.pools.of(address))
-        if pool is None or pool.managed:
+        if address not in self.pools.of_devices:
             return False
         return claim.class_ == STATIC and VIA not in claim.labels and claim.id != EXPOSED and self.settings.copies > 0
 

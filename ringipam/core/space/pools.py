@@ -25,6 +25,8 @@ class Pools:
         """The addresses that this host never issues."""
         self.had_dhcp = Intervals(had_dhcp)
         """The addresses of pools that have or had DHCP. Machines go on when their pool is removed."""
+        self.of_devices = Intervals()
+        """The addresses of pools that are not managed. After a partition, other pools can overlap these."""
         self._virtual: list[Range] = []
         """The addresses of groups, which are issued to nobody else."""
         self._borders: list[int] = []
@@ -42,6 +44,7 @@ class Pools:
             self._names[first + 1 : last + 1] = [name] * (last - first)
         for span in self.with_dhcp():
             self.had_dhcp.add(*span)
+        self.of_devices = Intervals(merged(pool.subnet.range for pool in pools.values() if not pool.managed))
         self._virtual = list(to_ranges(sorted(virtual)))
         spans = [
             span

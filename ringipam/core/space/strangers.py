@@ -131,6 +131,7 @@ class Strangers:
         """The addresses to search for next."""
         self._searched: set[int] = set()
         """Those that the daemon searches for at the moment."""
+        self._returns_at_search = 0
         self.talked_to: frozenset[int] = frozenset()
         """Addresses in the ranges that this host reaches outside the cluster, such as that of an operator."""
         self.named: frozenset[tuple[Cidr, str]] = frozenset()
@@ -407,7 +408,7 @@ class Strangers:
         found = list(islice(self.wanted, WANTED_MAX))
         for address in found:
             del self.wanted[address]
-        self._searched = set(found)
+        self._searched, self._returns_at_search = set(found), self._members.returns
         return found
 
     def heard(
@@ -424,6 +425,8 @@ class Strangers:
         now = self._effects.now
         self.forget_old()
         self._forget_partition()
+        if self._returns_at_search != self._returns:
+            answers = {address: answer for address, answer in answers.items() if answer}
         if (near, bridged) != self._told:
             self._clear.clear()
             self.wanted, self._searched = {}, set()

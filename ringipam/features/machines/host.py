@@ -7,6 +7,7 @@ import signal
 import subprocess
 from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager, suppress
+from functools import cache, partial
 from os import kill
 from pathlib import Path
 from typing import Any
@@ -21,7 +22,7 @@ from ringipam.features.machines.sightings import watch_use
 from ringipam.host import Host
 from ringipam.host.upkeep import answer_to, logger, running
 from ringipam.kernel.addresses import present_addresses
-from ringipam.kernel.links import link_name
+from ringipam.kernel.links import is_running, link_name
 from ringipam.model.address import Cidr, address_text, enclosing, parse_address, to_address
 from ringipam.model.config import DHCP_NOTE, DHCP_OWN
 from ringipam.model.lease import network as network_of
@@ -156,18 +157,21 @@ class DhcpKeeper:
         await former.check_unread(self._relays.values())
 
     async def _open_relays(self, *, is_needed: bool) -> None:
-        """Make the relays follow the addresses of this host."""
+        """Make the relays follow the addresses of this host. Of two cards in a network, one that runs is used."""
         found: dict[Cidr, tuple[int, str]] = {}
         on_card: dict[int, list[int]] = {}
         server_ids, seen = {}, set()
-        for (device, address, length), _, tag in present_addresses(self._host.table.netlink) if is_needed else ():
+        netlink = self._host.table.netlink
+        present = present_addresses(netlink) if is_needed else []
+        is_up = cache(partial(is_running, netlink))
+        for (device, address, length), _, tag in sorted(present, key=lambda one: not is_up(one.interface.device)):
             network = enclosing(address, length)
             if network.family != 4:
                 continue
             on_card.setdefault(device, []).append(address)
             if not tag and length < 31 and not to_address(address).is_loopback and (device, network) not in seen:
                 seen.add((device, network))
-                card = link_name(self._host.table.netlink, device)
+                card = link_name(netlink, device)
                 found.setdefault(network, (address, card))
                 server_ids[card] = list(on_card[device])
         for network, relay in list(self._relays.items()):

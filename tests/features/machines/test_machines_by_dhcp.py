@@ -408,3 +408,21 @@ def test_status_says_why_dnsmasq_does_not_start(tmp_path: Path) -> None:
         host.cli("apply", str(tmp_path / "plan"), "--yes")
 
         until("status says why", lambda: told(host, "dnsmasq has ended: failed to change group-id"), 60)
+
+
+def test_of_two_cards_in_a_network_the_server_uses_one_that_runs(tmp_path: Path) -> None:
+    with Lab(tmp_path, 1, POOL) as lab:
+        (host,) = lab.hosts
+        serve(lab, [host])
+        nic = Nic(host)
+        machine(host, "add", "m1", "--mac", nic.mac)
+        address = address_of(host, "m1")
+        for command in (
+            "link add br1 up type bridge",
+            "address add 192.168.77.11/24 dev br1",
+            "link set veth0 master br1",
+            "link set br0 down",
+        ):
+            run(*host.inside, "ip", *command.split())
+
+        until("the second card serves", lambda: nic.boot() == address)
