@@ -6,7 +6,7 @@ import pytest
 
 from ringipam.core.rng import Rng
 from sim.cluster import World
-from sim.faults import KINDS, Fault, draw, plans, schedule
+from sim.faults import KINDS, Fault, draw, plans, reboots, schedule
 from sim.marks import SITUATIONS
 from sim.run import Plan, run
 
@@ -19,7 +19,7 @@ def test_there_are_faults_of_every_class_the_catalogue_names() -> None:
     assert len({*SITUATIONS}) == len(SITUATIONS)
 
 
-@pytest.mark.parametrize("kind", [kind for kind in KINDS if kind not in plans.KINDS])
+@pytest.mark.parametrize("kind", [kind for kind in KINDS if kind not in plans.KINDS | reboots.KINDS])
 def test_a_fault_strikes_alone_without_a_violation_and_leaves_its_mark(kind: str) -> None:
     struck = 0
     for seed in range(SEEDS):

@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import pytest
 
+from sim.faults import Fault
 from sim.mutants import MUTANTS
 from sim.mutants.command import hunt, plan_of, shown
 from sim.plan import Plan
-from sim.run import run
+from sim.run import Run, run
 
 
 @pytest.mark.parametrize("seed", [2000, 2001, 2002])
@@ -37,3 +38,12 @@ def test_a_broken_rule_is_noticed(name: str) -> None:
     found = hunt(MUTANTS[name], [shown(MUTANTS[name]), *(plan_of(MUTANTS[name], seed) for seed in range(40))])
 
     assert found.caught_by == "EachAddressHasOneUser"
+
+
+@pytest.mark.parametrize(("for_ms", "rebooted"), [(6_000, 5), (6_001, 1), (6_002, 1)], ids=["all", "empty", "old"])
+def test_no_address_has_two_users_after_a_reboot(for_ms: int, rebooted: int) -> None:
+    world_run = Run(Plan(2001, seconds=40, faults="none", copies=2, features=True))
+    world_run.faults.append(Fault(25_000, "reboot", ("h2",), for_ms, 0))
+
+    assert world_run.complete().violation is None
+    assert sum(host.settings.boot_id != name for name, host in world_run.world.hosts.items()) == rebooted
