@@ -20,6 +20,8 @@ ANNOUNCED_S = 0.0, 1.1, 2.2
 REFRESH_S = 60.0
 SEARCHES, SEARCH_S = 3, 0.1
 """How often another user of an address is searched for, and how long it may take to answer."""
+CROWD, SEARCHES_MAX = 8, 30
+"""If so many addresses answer at once, the socket may have lost further answers. Then the others are asked once more."""
 WATCHED_S = 70.0
 """How long a free address is watched. That is longer than the result of its search counts."""
 RECHECK_S = 3.0
@@ -41,6 +43,8 @@ class Announcements:
         self._listener: Listener
         self._searches: list[dict[tuple[int, int], str]] = []
         """For each search under way: device and address → the MAC address of another host that has it."""
+        self._answered = 0
+        """How many addresses all searches have found."""
         self._free: dict[tuple[int, int], float] = {}
         """Device and address that nobody had when it was searched for → until when it is watched."""
         self._rivals: dict[Interface, str] = {}
@@ -129,16 +133,22 @@ class Announcements:
         self._has_changed = True
 
     async def find_others(self, device: int, addresses: Collection[int], source: int = 0) -> dict[int, str]:
-        """Return which of these addresses others have, with their MAC addresses. Takes 0.3 s."""
+        """Return which of these addresses others have, with their MAC addresses. Takes 0.3 s or more."""
         sought = dict.fromkeys(((device, address) for address in addresses), "")
         self._searches.append(sought)
         self._watch()
         try:
-            for _ in range(SEARCHES):
-                for address in addresses:
+            left = SEARCHES
+            for _ in range(SEARCHES_MAX):
+                before = self._answered
+                for address in (one for one in addresses if not sought[device, one]):
                     self._announcer.search(device, address, source)
                 await trio.sleep(SEARCH_S)
                 self._listener.catch_up()
+                if self._answered < before + CROWD or all(sought.values()):
+                    left -= 1
+                if not left:
+                    break
             return {address: mac for (_, address), mac in sought.items() if mac}
         finally:
             self._searches = [other for other in self._searches if other is not sought]
@@ -188,6 +198,7 @@ class Announcements:
         where, mac = claim[:2], claim.mac.hex(":")
         searches = [sought for sought in self._searches if where in sought]
         for sought in searches:
+            self._answered += not sought[where]
             sought[where] = mac
         if not searches and where in self._free:
             del self._free[where]

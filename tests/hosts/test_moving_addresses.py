@@ -252,3 +252,21 @@ def test_a_search_from_an_own_address_finds_a_neighbour(machines: list[Machine],
         return found
 
     assert host.call(partial(trio.run, search)) == {parse_address(used): other.mac.hex(":")}
+
+
+def test_a_search_finds_more_devices_than_its_socket_holds_answers(machines: list[Machine]) -> None:
+    host, *others = machines
+    used = [parse_address("10.77.0.0") + number for number in range(1, 601)]
+    for other in others:
+        for address in used:
+            put_address(other.netlink, other.device, address, 16, 60)
+
+    async def search() -> dict[int, str]:
+        announcements = Announcements(None)
+        async with trio.open_nursery() as nursery:
+            await nursery.start(announcements.run)
+            found = await announcements.find_others(host.device, used)
+            nursery.cancel_scope.cancel()
+        return found
+
+    assert sorted(host.call(partial(trio.run, search))) == used
