@@ -578,3 +578,13 @@ def test_a_search_that_began_during_a_partition_is_repeated() -> None:
     network.look(dict.fromkeys(solo.answers[request].search, ""))
 
     assert allocate(network) == "10.0.0.2"
+
+
+def test_a_guest_that_answers_inside_a_block_can_be_claimed() -> None:
+    network = Network(Solo())
+    network.answer(AllocateBlock("net", 28, parse_cidr("10.0.0.144/28"), 5_000))
+    network.strangers.add(address := ip("10.0.0.146"))
+    network.look({address: PRINTER})
+    assert network.answer(ShowConflicts())["conflicts"] == []
+
+    assert network.answer(ClaimAddress("vm", address, 28, 5_000)).lease.at == address

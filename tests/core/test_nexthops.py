@@ -145,6 +145,8 @@ def test_groups_and_devices_get_no_route_if_their_range_is_a_part_of_the_hosts_n
         prefixes = *answer.own, *(one.prefix for one in answer.others)
         return {last for last in range(256) if not any(ip(f"10.0.0.{last}") in one.range for one in prefixes)}
 
+    assert without_route("10.0.0.0/23") == {*range(16, 32)}, "a container may still have the address of the group"
+    ask(world, "h1", ClaimAddress("group:web", ip("10.0.0.200"), 23, 5_000))
     assert without_route("10.0.0.0/23") == {*range(16, 32), 200}
     assert without_route("192.168.77.0/24") == set()
 

@@ -62,9 +62,9 @@ def compare_register(register: Comparable, salt: bytes) -> CompareRegister:
     return CompareRegister(salt, tuple(part_fingerprints(register, *ALL_ADDRESSES, salt)))
 
 
-def compare_members(roster: Roster, salt: bytes) -> CompareMembers:
+def compare_members(roster: Roster, salt: bytes, plan: bytes) -> CompareMembers:
     """Return the message that begins the comparison of two lists of members and shared documents."""
-    return CompareMembers(salt, tuple(part_fingerprints(roster, *POSITIONS, salt)))
+    return CompareMembers(salt, tuple(part_fingerprints(roster, *POSITIONS, salt)), plan)
 
 
 def find_differences(

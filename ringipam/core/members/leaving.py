@@ -17,7 +17,7 @@ from ringipam.core.leases.wording import instead_of_release
 from ringipam.core.members.history import still_asks
 from ringipam.core.members.pledges import Pledges
 from ringipam.core.members.rounds import Rounds
-from ringipam.core.members.shared import BY_OPERATORS
+from ringipam.core.members.shared import BY_OPERATORS, PLAN
 from ringipam.core.part import Messages, Part, Verbs
 from ringipam.core.ring.intervals import difference
 from ringipam.core.ring.shares import divide_among_heirs
@@ -285,7 +285,8 @@ class Leaving(Part):
             self.effects.send(peer, compare_register(self.register, self.rng.bits64().to_bytes(8, "big")))
             return
         if farewell.documents not in (b"", self.shared.hash_of(BY_OPERATORS, self.me)):
-            self.effects.send(peer, compare_members(self.members.roster, self.rng.bits64().to_bytes(8, "big")))
+            salt = self.rng.bits64().to_bytes(8, "big")
+            self.effects.send(peer, compare_members(self.members.roster, salt, self.shared.hash_of(PLAN)))
             return
         departure.answered[peer] = max(farewell.number, departure.answered.get(peer, 0))
         departure.willing[peer] = farewell.willing

@@ -31,6 +31,10 @@ from ringipam.model.plan import Plan, overlaps, read_documents, without_conteste
 
 BY_OPERATORS = "pool/", "group/", MACHINE
 """The documents that operators change begin with one of these. The hosts write the others."""
+SEARCHED = "searched/"
+"""The documents that name the mode of a group, and its addresses outside the ranges that were up."""
+PLAN = "pool/", "group/", SEARCHED
+"""These documents travel together: with a part of them, the addresses of a renamed pool would be free (S40)."""
 NAMESAKES = "namesakes/"
 """The documents that name the hosts of which there are two."""
 KEPT = "brought/"
@@ -51,7 +55,8 @@ HERE = OWN, LOST
 """The uses of an address that is on a host now."""
 DOCUMENTS_MAX, MACHINES_MAX = 5_000, 100_000
 """Including deleted ones, which stay so that no late message brings them back."""
-TOGETHER_MAX = 64
+TOGETHER_MAX, PLAN_TOGETHER_MAX = 64, 1_000
+"""The versions in one message. Of the plan, it has as many as are sure to fit into a frame."""
 VERSIONS_MAX = 4
 """Versions of one document that are kept if they were made at the same time."""
 
@@ -157,6 +162,10 @@ class SharedDocuments:
             self._hashes[kinds, writer] = blake2b(repr(known).encode(), digest_size=8).digest()
         return self._hashes[kinds, writer]
 
+    def plan_pages(self) -> list[tuple[DocumentVersion, ...]]:
+        """All versions of the documents of the plan, for a host whose hash of them differs."""
+        return _pages([one for name, known in self.documents.items() if name.startswith(PLAN) for one in known])
+
     def within(self, spans: Iterable[Range]) -> tuple[DocumentVersion, ...]:
         """All versions of the documents in these ranges of positions."""
         found = (name for span in spans for name in self._members.roster.within(*span))
@@ -173,9 +182,7 @@ class SharedDocuments:
         if rumour is not None:
             self._members.rumours.add(rumour, source)
         else:
-            # What was changed at once is learned at once: else addresses of a renamed pool could be issued.
-            for at in range(0, len(news), TOGETHER_MAX):
-                told = tuple(news[at : at + TOGETHER_MAX])
+            for told in _pages(news):
                 self._members.rumours.begin((), (), "" if source == self._me else source, told)
 
     def _add(self, new: DocumentVersion) -> bool:
@@ -382,6 +389,15 @@ class SharedDocuments:
             f"the {name.replace('/', ' ')} was changed on {' and '.join(hosts)} at the same time, and the change of"
             f" {hosts[0]} is in effect: {advice}"
         )
+
+
+def _pages(versions: list[DocumentVersion]) -> list[tuple[DocumentVersion, ...]]:
+    """Divide versions into messages. If the plan needs several, its pools come first, and deletions after the rest."""
+    size = TOGETHER_MAX
+    if len(versions) > size and any(one.name.startswith(PLAN) for one in versions):
+        size = PLAN_TOGETHER_MAX
+        versions = sorted(versions, key=lambda one: (not one.content, not one.name.startswith("pool/")))
+    return [tuple(versions[at : at + size]) for at in range(0, len(versions), size)]
 
 
 def _rank(version: DocumentVersion) -> tuple[int, str, str]:

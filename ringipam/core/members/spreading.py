@@ -21,7 +21,7 @@ from ringipam.core.gossip.antientropy import (
 from ringipam.core.gossip.ringparts import RingParts
 from ringipam.core.gossip.roster import POSITIONS
 from ringipam.core.members.links import Links
-from ringipam.core.members.shared import NAMESAKES
+from ringipam.core.members.shared import NAMESAKES, PLAN
 from ringipam.core.part import Messages, Part
 from ringipam.core.settings import NEVER, name_of
 from ringipam.core.space.possession import check_ranges
@@ -360,7 +360,7 @@ class Spreading(Part):
         if ring.fingerprint(*ALL_ADDRESSES, salt) != digest.ring:
             self.effects.send(sender, Compare(salt, tuple(part_fingerprints(ring, *ALL_ADDRESSES, salt))))
         if roster.fingerprint(*POSITIONS, salt) != digest.members:
-            self.effects.send(sender, compare_members(roster, salt))
+            self.effects.send(sender, compare_members(roster, salt, self.shared.hash_of(PLAN)))
         else:
             self._learned_documents()
         if self.register.fingerprint(*ALL_ADDRESSES, salt) != digest.register:
@@ -412,6 +412,11 @@ class Spreading(Part):
 
     def compared_members(self, sender: str, compare: CompareMembers) -> None:
         check_ranges(compare.prints, POSITIONS)
+        if compare.plan not in (b"", plan := self.shared.hash_of(PLAN)):
+            for versions in self.shared.plan_pages():
+                self.effects.send(sender, Members((), (), versions))
+            if compare.prints:  # the sender does the same before it answers the messages below
+                self.effects.send(sender, CompareMembers(compare.salt, (), plan))
         finer, differing = find_differences(self.members.roster, compare.prints, compare.salt)
         for page in pages(finer, PRINTS_PAGE):
             self.effects.send(sender, CompareMembers(compare.salt, page))
@@ -435,7 +440,8 @@ class Spreading(Part):
         newer = [m for m in self.members.within(message.spans) if m.peer not in theirs or m.stamp > theirs[m.peer]]
         for page in pages(newer, MEMBERS_PAGE):
             self.effects.send(sender, Members(page, ()))
-        self._learned_documents()
+        if message.spans or message.members or not all(one.name.startswith(PLAN) for one in message.documents):
+            self._learned_documents()  # the plan comes ahead of the other documents
         lacking = [one for one in self.shared.within(message.spans) if one not in message.documents]
         for versions in pages(lacking, VERSIONS_PAGE):
             self.effects.send(sender, Members((), (), versions))

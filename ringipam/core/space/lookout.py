@@ -142,6 +142,8 @@ class Lookout(Part):
 
     def _is_held(self, address: int) -> bool:
         """Whether an address has a holder, here or perhaps on another host."""
+        if self.strangers.is_searched(address) and self._is_in_block(address):
+            return False  # a claim waits for this answer
         elsewhere = self.ranges.of(address) is not None and not self.possession.possesses(address, address + 1)
         return elsewhere or self._lease_of(address) is not None
 

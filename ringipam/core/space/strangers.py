@@ -27,7 +27,7 @@ from sortedcontainers import SortedDict
 from ringipam.core.effects import Effects
 from ringipam.core.leases.register import Register
 from ringipam.core.members.members import Members
-from ringipam.core.members.shared import SharedDocuments
+from ringipam.core.members.shared import PLAN, SEARCHED, SharedDocuments
 from ringipam.core.ring.intervals import difference, merged, to_ranges
 from ringipam.core.ring.space import Space
 from ringipam.core.settings import Settings, name_of
@@ -36,6 +36,7 @@ from ringipam.core.space.ranges import Ranges
 from ringipam.errors import RequestError
 from ringipam.model.address import Cidr, Range, address_text, parse_address
 from ringipam.model.config import parse_endpoint
+from ringipam.model.plan import AVAILABLE
 
 HOUR_MS = 3_600_000
 VALID_MS = 600_000
@@ -49,8 +50,6 @@ AHEAD = 32
 WANTED_MAX = 1_024
 SILENT_MS = 15_000
 """Without news from the daemon for this long, nothing is searched, and addresses are issued all the same."""
-SEARCHED = "searched/"
-"""The documents that name the mode of a group, and its addresses outside the ranges that were up."""
 GONE = "gone"
 """In such a document, addresses that the group has no more come after this word."""
 ACCEPTED = "accepted/"
@@ -266,6 +265,19 @@ class Strangers:
         first, *others = [one.content.partition(GONE)[0].split() for one in versions] or [[]]
         return first[:1] + [address for address in first[1:] if all(address in one for one in others)]
 
+    def left_by_groups(self, plan: bytes, addresses: list[int]) -> set[int]:
+        """Those addresses outside the ranges that a host with this hash of the plan may take for a group's by mistake.
+
+        It would not ask who has them by now (S40).
+        """
+        shared = self._shared
+        if not addresses or plan in (b"", shared.hash_of(PLAN)):
+            return set()
+        notes = (one for name, known in shared.documents.items() if name.startswith(SEARCHED) for one in known)
+        gone = {text for one in notes for text in one.content.partition(GONE)[2].split()}
+        left = (at for at in addresses if address_text(at) in gone and self._ranges.of(at) is None)
+        return {at for at in left if not self.is_groups(at) or shared.plan.group[shared.group_at[at]].mode == AVAILABLE}
+
     def is_accepted(self, address: int) -> bool:
         """Whether an operator has said that this answer is fine."""
         found = self.taken.get(address)
@@ -402,6 +414,9 @@ class Strangers:
     def want(self, addresses: Iterable[int], *, urgent: bool = False) -> None:
         new = {at: None for at in addresses if at not in self._searched}
         self.wanted = {**new, **self.wanted} if urgent else {**self.wanted, **new}
+
+    def is_searched(self, address: int) -> bool:
+        return address in self._searched
 
     def next_search(self) -> list[int]:
         """Return the addresses that the daemon searches for now."""

@@ -4,7 +4,7 @@ from typing import Annotated, NamedTuple, Self
 
 from ringipam.core.wire import limits
 from ringipam.core.wire.claims import Segments, bounds_after
-from ringipam.core.wire.fields import Body, Check, Count, Hash, PeerId, Random, Span, message
+from ringipam.core.wire.fields import Added, Body, Check, Count, Hash, PeerId, Random, Span, message
 from ringipam.core.wire.kinds import Kind, PeerTable, Reader, unexpected, wide
 from ringipam.core.wire.members import Member
 from ringipam.model.plan import DOCUMENT_LENGTH_MAX
@@ -123,6 +123,8 @@ class CompareMembers(Body):
 
     salt: Hash
     prints: Prints
+    plan: Added[Hash] = b""
+    """A hash of the sender's address plan. If the receiver has another, it first sends all of that."""
 
 
 @message(51)

@@ -52,7 +52,7 @@ class NextHops(Part):
             [(member.peer, member.address, member.next_hops, member.strays) for member in members.values()],
             list(self.ranges.excluded),
             self.pools.all,
-            self.shared.group_at,
+            self._of_groups(),
             verb.near,
             foreign := verb.foreign | {at for at, need in self.strangers.needed.items() if need.use == OWN},
         )
@@ -87,6 +87,11 @@ class NextHops(Part):
         """The pools of devices that would get routes, although they lie in the hosts' network."""
         return self._on_link(one.subnet.range for one in self.pools.all.values() if not (one.managed or one.announce))
 
+    def _of_groups(self) -> list[Range]:
+        """Like `_of_devices`. Until a group has the lease of an address, a container may have that."""
+        leases = filter(None, map(self.register.at, self.shared.group_at))
+        return self._on_link(to_ranges(sorted(lease.at for lease in leases if lease.class_ == "group")))
+
     def _on_link(self, spans: Iterable[Range]) -> list[Range]:
         """Groups and devices in a network of the hosts are not behind the owners of their addresses."""
         partly = [net.range for net in self._near if not any(one.range.covers(net.range) for one in self.ranges.all)]
@@ -119,7 +124,7 @@ class NextHops(Part):
             strays += [Stretch(*piece, member.peer) for piece in difference(within, known)]
         local = [pool.subnet.range for pool in self.pools.all.values() if pool.announce]
         local += [network.range for network in self._near if one.range.covers(network.range)]
-        local += self._on_link(to_ranges(sorted(self.shared.group_at))) + self._of_devices()
+        local += self._of_groups() + self._of_devices()
         foreign = to_ranges(sorted(address for address in self._foreign if address in one.range))
         around = (*self.ranges.excluded.within(*one.range), *filter(None, map(one.range.intersect, local)), *foreign)
         reached = merged(sorted(around))

@@ -8,7 +8,7 @@ from functools import partial
 
 from ringipam.core.durable import PutMeta
 from ringipam.core.leases.users import Users
-from ringipam.core.space.strangers import SEARCHED
+from ringipam.core.members.shared import SEARCHED
 from ringipam.core.space.virtual import INTRODUCED, UNKNOWN_MS, GroupUse
 from ringipam.core.state import State
 from ringipam.core.timers import Timer

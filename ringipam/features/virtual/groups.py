@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 from functools import partial
 from hashlib import blake2b
 
+from ringipam.core.members.shared import PLAN
 from ringipam.core.part import Messages, Part, Verbs
 from ringipam.core.settings import NEVER, name_of
 from ringipam.core.state import State
@@ -225,7 +226,7 @@ class Groups(Part):
                 answers.pop(number, None)
         for address in wanted:
             self._answers.setdefault(address, {})
-        beat = Beat(self._beat, voters.number, wanted, support_ms)
+        beat = Beat(self._beat, voters.number, wanted, support_ms, self.shared.hash_of(PLAN))
         for voter in voters.members:
             if voter != self.me:
                 self.effects.send(voter, beat)

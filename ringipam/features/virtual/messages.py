@@ -10,7 +10,7 @@ from msgspec import DecodeError, json
 
 from ringipam.core.wire import limits
 from ringipam.core.wire.election import Ballot
-from ringipam.core.wire.fields import Added, Body, Count, PeerId, Wide, message, record_of
+from ringipam.core.wire.fields import Added, Body, Count, Hash, PeerId, Wide, message, record_of
 from ringipam.core.wire.kinds import Kind, PeerTable, Reader, wide
 from ringipam.core.wire.members import Groups
 from ringipam.errors import PeerError
@@ -67,6 +67,8 @@ class Beat(Body):
     addresses: Addresses
     support_ms: Added[Annotated[int, SUPPORT_MS]] = SUPPORT_MS
     """How long the voter should support the sender, at most `SUPPORT_MS`."""
+    plan: Added[Hash] = b""
+    """A hash of the sender's address plan."""
 
 
 @message(55)

@@ -11,6 +11,7 @@ from test_replicas import world_of
 from ringipam.api.host import LookAround
 from ringipam.api.leases import Release
 from ringipam.api.views import ShowStatus
+from ringipam.core.wire.gossip import Members, Rumour
 from ringipam.features.by_routes.requests import RecordLease
 from ringipam.model.lease import TICKET
 from ringipam.model.plan import Group
@@ -77,3 +78,24 @@ def test_the_mode_that_a_group_had_under_a_former_name_blocks_no_later_plan() ->
     world.run_for(30_000)
 
     assert world.hosts["h2"].peer.state.use.configured == {ADDRESS}
+
+
+def test_a_deleted_group_does_not_come_up_if_the_voters_answer_before_gossip_does() -> None:
+    world = world_of(3, copies=0, checked=False)
+    daemons = Daemons(world)
+    for host in world.hosts:
+        answer(world, host, LookAround())
+    apply(world, "h1", web=Group(("10.60.0.2/32",), prefer="h3"))
+    world.run_for(20_000)
+    assert daemons.up(ADDRESS) == ["h3"]
+    cut_off(world, "h3")
+    world.run_for(10_000)
+    apply(world, "h1")
+    world.run_for(40_000)
+    leased(answer(world, "h2", RecordLease("", "c", ADDRESS, 29, "container", {TICKET: "1"})))
+
+    world.network.mend_all()
+    for kind in (Members, Rumour) * 100:
+        world.drop_next(kind)
+
+    assert not world.run_until(lambda: bool(daemons.up(ADDRESS)), 30_000)
