@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 from collections.abc import Callable, Collection, Iterable
 from contextlib import suppress
 from itertools import chain
@@ -21,7 +22,7 @@ REFRESH_S = 60.0
 SEARCHES, SEARCH_S = 3, 0.1
 """How often another user of an address is searched for, and how long it may take to answer."""
 CROWD, SEARCHES_MAX = 8, 30
-"""If so many addresses answer at once, the socket may have lost further answers. Then the others are asked once more."""
+"""If so many addresses answer at once, the socket may have lost further answers. The others are asked once more."""
 WATCHED_S = 70.0
 """How long a free address is watched. That is longer than the result of its search counts."""
 RECHECK_S = 3.0
@@ -148,8 +149,8 @@ class Announcements:
                 if self._answered < before + CROWD or all(sought.values()):
                     left -= 1
                 if not left:
-                    break
-            return {address: mac for (_, address), mac in sought.items() if mac}
+                    return {address: mac for (_, address), mac in sought.items() if mac}
+            raise OSError(errno.ENOBUFS, "too many devices answer at once")
         finally:
             self._searches = [other for other in self._searches if other is not sought]
             self._has_changed = True

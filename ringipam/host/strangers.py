@@ -43,6 +43,8 @@ AROUND_BITS = 8
 """As many are taken from the /24 or /120 around a network of `CONTROLS` addresses or fewer: a device may fill that."""
 DISTRUST = 8
 """A card that answers for so many of the searched addresses is tested like that."""
+PROXY_S = 10.0
+"""For so long, a card that answers for all is not tested again."""
 NAME_SERVER = re.compile(r"^[ \t]*nameserver[ \t]+([^\s%]+)", re.MULTILINE)
 
 
@@ -82,6 +84,8 @@ class Surroundings:
         self._telling = trio.CancelScope()
         self._proxies: dict[tuple[int, Cidr, str], bool] = {}
         """Interface, network and MAC address → whether that card answers for every address."""
+        self._checked_s: dict[tuple[int, Cidr, str], float] = {}
+        """When each proxy was last tested again."""
         announcements.on_claim = self._claimed
 
     def warnings(self) -> list[str]:
@@ -273,6 +277,7 @@ class Surroundings:
         is_new = trio.current_time() < (self._up_s or {}).get(device, 0.0) + QUIET_S
         if is_new and (network, device) not in self._only_parents and not self._is_forwarding(link, found.values()):
             return {}
+        await self._check_proxies(device, network)
         for mac, count in Counter(found.values()).items():
             key = device, network, mac
             if count >= min(DISTRUST, len(addresses)) and network.size > 2 and key not in self._proxies:
@@ -293,14 +298,28 @@ class Surroundings:
         self._answers[address] = self._answer(device, mac)
         self._asking.cancel()
 
+    async def _check_proxies(self, device: int, network: Cidr) -> None:
+        """Believe a card again that has stopped to answer for all. A few lost answers do not show that."""
+        for key in [key for key, is_proxy in self._proxies.items() if is_proxy and key[:2] == (device, network)]:
+            if now_s() >= self._checked_s.get(key, 0.0) + PROXY_S:
+                self._checked_s[key] = now_s()
+                answers = await self._ask_controls(device, network)
+                if 4 * answers.count(key[2]) < len(answers):
+                    self._proxies.pop(key, None)
+
     async def _answers_for_all(self, device: int, network: Cidr, mac: str) -> bool:
+        answers = await self._ask_controls(device, network)
+        # Some proxies leave it to a real device to answer for its address.
+        return all(answers) and 2 * answers.count(mac) > len(answers)
+
+    async def _ask_controls(self, device: int, network: Cidr) -> list[str]:
+        """Return who answers for each of some random addresses; "" for nobody."""
         own = set(_own(self._table.read()))
         random = SystemRandom()
         around = enclosing(network.start, network.bits - AROUND_BITS) if network.size <= CONTROLS else network
         chosen = {random.randrange(*one.issuable) for one in {network, around} for _ in range(CONTROLS)} - own
         answers = await self._announcements.find_others(device, chosen)
-        # Some proxies leave it to a real device to answer for its address.
-        return len(answers) == len(chosen) and 2 * list(answers.values()).count(mac) > len(chosen)
+        return [answers.get(address, "") for address in chosen]
 
     def _answer(self, device: int, mac: str) -> str:
         with suppress(OSError):  # the interface is gone

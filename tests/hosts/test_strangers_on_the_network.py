@@ -443,3 +443,22 @@ def test_a_node_of_the_library_spares_its_host_its_router_and_a_device(tmp_path:
         run(*entering(lab.switch), "ip", "address", "add", "10.99.0.3/24", "dev", "br0")
 
         assert run(*lab.hosts[0].inside, sys.executable, "-c", PROGRAM, str(tmp_path / "data")).strip() == "10.99.0.4"
+
+
+def test_a_router_that_has_stopped_to_answer_for_all_keeps_its_own_address(tmp_path: Path) -> None:
+    with Lab(tmp_path, 1, RANGE) as lab:
+        (host,), router = lab.hosts, entering(lab.switch)
+        run(*host.inside, "ip", "address", "add", "10.99.0.1/22", "dev", "br0")
+        run(*router, "ip", "address", "add", "10.99.0.200/22", "dev", "br0")
+        run(*host.inside, "ip", "route", "add", "default", "via", "10.99.0.254")
+        run(*router, "ip", "link", "set", "lo", "up")
+        run(*router, "ip", "route", "add", "local", RANGE, "dev", "lo")
+        host.launch("--init", "alone")
+        host.allocate("c1")
+        assert "answers for every address" in host.cli("status")
+
+        run(*router, "ip", "route", "delete", "local", RANGE, "dev", "lo")
+        asked = (cni(host, f"pod{n}", f"10.99.0.{n}") for n in range(100, 200))
+        until("the warning ends", lambda: next(asked) and "answers for every address" not in host.cli("status"))
+
+        assert "is used by" in str(cni(host, "fixed", "10.99.0.200"))
