@@ -1,7 +1,7 @@
 """Machines that lose power, in runs with all features.
 
 Such a machine gets a new boot id, and its kernel has no addresses. Its containers have ended without a release, and
-some start again. Blocks and what was claimed by hand stay in use, as their holders do not ask again.
+some start again. Blocks, and the addresses of devices and virtual machines, stay in use without a new request.
 """
 
 from __future__ import annotations

@@ -321,6 +321,12 @@ TESTED = (
         Edit(Confirming._against_request, "if ends and not have_stopped", "if False"),
     ),
     caught_by_tests(
+        "S40",
+        "plan-comes-piece-by-piece",
+        "A host hears that a renamed pool was deleted before it hears of the new name.",
+        Edit(Spreading.compared_members, "if compare.plan not in", "if False and compare.plan not in"),
+    ),
+    caught_by_tests(
         "S39",
         "reaper-ends-what-was-asked-for",
         "A lease of CNI that somebody else has asked for ends with the first container.",

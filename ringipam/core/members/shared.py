@@ -7,7 +7,7 @@ document again and so has seen them.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Container, Iterable, Mapping
 from contextlib import suppress
 from hashlib import blake2b
 
@@ -55,8 +55,9 @@ HERE = OWN, LOST
 """The uses of an address that is on a host now."""
 DOCUMENTS_MAX, MACHINES_MAX = 5_000, 100_000
 """Including deleted ones, which stay so that no late message brings them back."""
-TOGETHER_MAX, PLAN_TOGETHER_MAX = 64, 1_000
-"""The versions in one message. Of the plan, it has as many as are sure to fit into a frame."""
+TOGETHER_MAX = 64
+PLAN_TOGETHER_MAX = 1_000
+"""So many versions of documents always fit into a frame."""
 VERSIONS_MAX = 4
 """Versions of one document that are kept if they were made at the same time."""
 
@@ -162,9 +163,11 @@ class SharedDocuments:
             self._hashes[kinds, writer] = blake2b(repr(known).encode(), digest_size=8).digest()
         return self._hashes[kinds, writer]
 
-    def plan_pages(self) -> list[tuple[DocumentVersion, ...]]:
-        """All versions of the documents of the plan, for a host whose hash of them differs."""
-        return _pages([one for name, known in self.documents.items() if name.startswith(PLAN) for one in known])
+    def plan_within(
+        self, spans: Iterable[Range], known: Container[DocumentVersion] = ()
+    ) -> list[tuple[DocumentVersion, ...]]:
+        """Like `within`, for the versions of the plan that a host may lack. Each tuple is for one message."""
+        return _pages([one for one in self.within(spans) if one.name.startswith(PLAN) and one not in known])
 
     def within(self, spans: Iterable[Range]) -> tuple[DocumentVersion, ...]:
         """All versions of the documents in these ranges of positions."""
@@ -392,11 +395,11 @@ class SharedDocuments:
 
 
 def _pages(versions: list[DocumentVersion]) -> list[tuple[DocumentVersion, ...]]:
-    """Divide versions into messages. If the plan needs several, its pools come first, and deletions after the rest."""
+    """Divide versions into messages. If the plan needs several, its pools come first."""
     size = TOGETHER_MAX
     if len(versions) > size and any(one.name.startswith(PLAN) for one in versions):
         size = PLAN_TOGETHER_MAX
-        versions = sorted(versions, key=lambda one: (not one.content, not one.name.startswith("pool/")))
+        versions = sorted(versions, key=lambda one: (not one.name.startswith("pool/"), not one.content))
     return [tuple(versions[at : at + size]) for at in range(0, len(versions), size)]
 
 

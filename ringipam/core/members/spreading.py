@@ -23,6 +23,7 @@ from ringipam.core.gossip.roster import POSITIONS
 from ringipam.core.members.links import Links
 from ringipam.core.members.shared import NAMESAKES, PLAN
 from ringipam.core.part import Messages, Part
+from ringipam.core.ring.intervals import merged
 from ringipam.core.settings import NEVER, name_of
 from ringipam.core.space.possession import check_ranges
 from ringipam.core.space.usage import Usage
@@ -41,7 +42,7 @@ from ringipam.core.wire.gossip import (
 from ringipam.core.wire.leases import StoreLasting
 from ringipam.core.wire.links import Position, Recall, RecallQuery
 from ringipam.core.wire.members import Ack, Free, Ping, PingRequest
-from ringipam.model.address import ALL_ADDRESSES
+from ringipam.model.address import ALL_ADDRESSES, Range
 
 T = TypeVar("T")
 
@@ -412,16 +413,20 @@ class Spreading(Part):
 
     def compared_members(self, sender: str, compare: CompareMembers) -> None:
         check_ranges(compare.prints, POSITIONS)
-        if compare.plan not in (b"", plan := self.shared.hash_of(PLAN)):
-            for versions in self.shared.plan_pages():
-                self.effects.send(sender, Members((), (), versions))
-            if compare.prints:  # the sender does the same before it answers the messages below
-                self.effects.send(sender, CompareMembers(compare.salt, (), plan))
         finer, differing = find_differences(self.members.roster, compare.prints, compare.salt)
+        if compare.plan not in (b"", self.shared.hash_of(PLAN)):
+            self._send_plan(sender, tuple(merged([*differing, *((one.start, one.end) for one in finer)])))
         for page in pages(finer, PRINTS_PAGE):
             self.effects.send(sender, CompareMembers(compare.salt, page))
         for spans in pages(differing, SPANS_PAGE):
             self.effects.send(sender, Members(tuple(self.members.within(spans)), spans, self.shared.within(spans)))
+
+    def _send_plan(self, peer: str, spans: tuple[Range, ...]) -> None:
+        """Exchange the plan before the comparison goes on, which would bring it piece by piece (safety.md S40)."""
+        *first, last = self.shared.plan_within(spans) or [()]
+        for versions in first:
+            self.effects.send(peer, Members((), (), versions))
+        self.effects.send(peer, Members((), (), last, spans))
 
     def ranges_told(self, sender: str, ranges: Ranges) -> None:
         self.possession.check_segments(ranges.segments)
@@ -434,8 +439,11 @@ class Spreading(Part):
 
     def members_told(self, sender: str, message: Members) -> None:
         check_ranges(message.spans, POSITIONS)
+        check_ranges(message.plan_spans, POSITIONS)
         self.members.learn(message.members, sender)
         self.shared.learn(message.documents, sender)
+        for versions in self.shared.plan_within(message.plan_spans, set(message.documents)):
+            self.effects.send(sender, Members((), (), versions))
         theirs = {member.peer: member.stamp for member in message.members}
         newer = [m for m in self.members.within(message.spans) if m.peer not in theirs or m.stamp > theirs[m.peer]]
         for page in pages(newer, MEMBERS_PAGE):

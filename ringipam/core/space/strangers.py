@@ -27,7 +27,7 @@ from sortedcontainers import SortedDict
 from ringipam.core.effects import Effects
 from ringipam.core.leases.register import Register
 from ringipam.core.members.members import Members
-from ringipam.core.members.shared import PLAN, SEARCHED, SharedDocuments
+from ringipam.core.members.shared import SEARCHED, SharedDocuments
 from ringipam.core.ring.intervals import difference, merged, to_ranges
 from ringipam.core.ring.space import Space
 from ringipam.core.settings import Settings, name_of
@@ -265,18 +265,15 @@ class Strangers:
         first, *others = [one.content.partition(GONE)[0].split() for one in versions] or [[]]
         return first[:1] + [address for address in first[1:] if all(address in one for one in others)]
 
-    def left_by_groups(self, plan: bytes, addresses: list[int]) -> set[int]:
-        """Those addresses outside the ranges that a host with this hash of the plan may take for a group's by mistake.
-
-        It would not ask who has them by now (S40).
-        """
-        shared = self._shared
-        if not addresses or plan in (b"", shared.hash_of(PLAN)):
-            return set()
-        notes = (one for name, known in shared.documents.items() if name.startswith(SEARCHED) for one in known)
-        gone = {text for one in notes for text in one.content.partition(GONE)[2].split()}
-        left = (at for at in addresses if address_text(at) in gone and self._ranges.of(at) is None)
-        return {at for at in left if not self.is_groups(at) or shared.plan.group[shared.group_at[at]].mode == AVAILABLE}
+    def may_have_left_group(self, address: int, peer: str) -> bool:
+        """Whether a peer with another plan may take an address for a group's by mistake, and ask nobody (S40)."""
+        if self._ranges.of(address) is not None:
+            return False  # its lease decides
+        if not self.is_groups(address):
+            return True
+        name, member = self._shared.group_at[address], self._members.get(peer)
+        has_it = member is not None and member.serving is not None and name in member.serving.holds
+        return self._shared.plan.group[name].mode == AVAILABLE and not has_it
 
     def is_accepted(self, address: int) -> bool:
         """Whether an operator has said that this answer is fine."""

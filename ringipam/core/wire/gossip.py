@@ -124,7 +124,7 @@ class CompareMembers(Body):
     salt: Hash
     prints: Prints
     plan: Added[Hash] = b""
-    """A hash of the sender's address plan. If the receiver has another, it first sends all of that."""
+    """A hash of the sender's address plan. If the receiver has another, it sends the differing parts of that first."""
 
 
 @message(51)
@@ -151,3 +151,5 @@ class Members(Body):
     spans: Annotated[tuple[Span, ...], limits.PRINTS_MAX]
     """The ranges of positions for which this message is complete. The receiver returns newer records there."""
     documents: Documents = ()
+    plan_spans: Added[Annotated[tuple[Span, ...], limits.PRINTS_MAX]] = ()
+    """Like `spans`, but only for the documents of the address plan."""

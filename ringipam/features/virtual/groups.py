@@ -7,7 +7,6 @@ from dataclasses import dataclass, field
 from functools import partial
 from hashlib import blake2b
 
-from ringipam.core.members.shared import PLAN
 from ringipam.core.part import Messages, Part, Verbs
 from ringipam.core.settings import NEVER, name_of
 from ringipam.core.state import State
@@ -18,7 +17,7 @@ from ringipam.features.virtual.requests import GroupsToKeep, KeepGroups
 from ringipam.features.virtual.support import Supporter
 from ringipam.features.virtual.voters import Voters
 from ringipam.model.lease import group_id
-from ringipam.model.plan import AVAILABLE, TAKEOVER_S, Group
+from ringipam.model.plan import AVAILABLE, GROUP_PREFIX, TAKEOVER_S, Group
 
 BEAT_MS = 500
 HOLD_MS = 3_000
@@ -226,7 +225,7 @@ class Groups(Part):
                 answers.pop(number, None)
         for address in wanted:
             self._answers.setdefault(address, {})
-        beat = Beat(self._beat, voters.number, wanted, support_ms, self.shared.hash_of(PLAN))
+        beat = Beat(self._beat, voters.number, wanted, support_ms, self.shared.hash_of((GROUP_PREFIX,)))
         for voter in voters.members:
             if voter != self.me:
                 self.effects.send(voter, beat)

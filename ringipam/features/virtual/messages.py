@@ -67,8 +67,8 @@ class Beat(Body):
     addresses: Addresses
     support_ms: Added[Annotated[int, SUPPORT_MS]] = SUPPORT_MS
     """How long the voter should support the sender, at most `SUPPORT_MS`."""
-    plan: Added[Hash] = b""
-    """A hash of the sender's address plan."""
+    groups: Added[Hash] = b""
+    """A hash of the groups in the sender's address plan."""
 
 
 @message(55)

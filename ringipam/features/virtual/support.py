@@ -8,6 +8,7 @@ from ringipam.core.part import Messages, Part
 from ringipam.core.state import State
 from ringipam.features.virtual.messages import Beat, GiveUp, NewerVoters, Support
 from ringipam.features.virtual.voters import Voters
+from ringipam.model.plan import GROUP_PREFIX
 
 ADDRESSES_MAX = 20_000
 """A hostile member could otherwise name addresses without end."""
@@ -48,12 +49,14 @@ class Supporter(Part):
             return None
         if len(self._supported) > ADDRESSES_MAX:
             self._supported = {at: one for at, one in self._supported.items() if one.until_ms > now}
-        outdated = self.strangers.left_by_groups(beat.plan, [at for at in beat.addresses if self._is_open(at)])
+        has_other_plan = beat.groups not in (b"", self.shared.hash_of((GROUP_PREFIX,)))
         refused, left_ms = [], 0
         for address in beat.addresses:
             known = self._supported.get(address)
             others = known is not None and known.peer != sender and known.until_ms > now
-            if others or address in outdated or (known is None and len(self._supported) > ADDRESSES_MAX):
+            is_new = known is None or known.until_ms <= now
+            is_doubtful = has_other_plan and is_new and self.strangers.may_have_left_group(address, sender)
+            if others or is_doubtful or (known is None and len(self._supported) > ADDRESSES_MAX):
                 refused.append(address)
                 left_ms = max(left_ms, known.until_ms - now if known is not None else 0)
                 continue
@@ -62,9 +65,6 @@ class Supporter(Part):
                 latest, until_ms = max(latest, known.beat), max(until_ms, known.until_ms)
             self._supported[address] = _Supported(sender, latest, until_ms)
         return Support(beat.number, beat.voters, tuple(sorted(refused)), left_ms)
-
-    def _is_open(self, address: int) -> bool:
-        return address not in self._supported or self._supported[address].until_ms <= self.effects.now
 
     def given_up(self, sender: str, message: GiveUp) -> None:
         """Support the sender no longer. A copy that arrives after a later beat is ignored."""

@@ -199,6 +199,12 @@ MUTANTS = (
 )
 TESTED = (
     caught_by_tests(
+        "S40",
+        "supports-a-former-address",
+        "A host that has missed the deletion of a group gets support for its address outside the ranges.",
+        Edit(Supporter.answer, "others or is_doubtful", "others"),
+    ),
+    caught_by_tests(
         "V2",
         "counts-answers-from-their-arrival",
         "An answer that was on its way for long keeps an address up after the support has ended.",

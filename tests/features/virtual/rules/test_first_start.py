@@ -80,7 +80,8 @@ def test_the_mode_that_a_group_had_under_a_former_name_blocks_no_later_plan() ->
     assert world.hosts["h2"].peer.state.use.configured == {ADDRESS}
 
 
-def test_a_deleted_group_does_not_come_up_if_the_voters_answer_before_gossip_does() -> None:
+@pytest.mark.parametrize("later", [{}, {"web": Group(("10.60.0.20/32",))}], ids=["deleted", "changed"])
+def test_a_former_address_does_not_come_up_if_the_voters_answer_before_gossip_does(later: dict[str, Group]) -> None:
     world = world_of(3, copies=0, checked=False)
     daemons = Daemons(world)
     for host in world.hosts:
@@ -90,7 +91,7 @@ def test_a_deleted_group_does_not_come_up_if_the_voters_answer_before_gossip_doe
     assert daemons.up(ADDRESS) == ["h3"]
     cut_off(world, "h3")
     world.run_for(10_000)
-    apply(world, "h1")
+    apply(world, "h1", **later)
     world.run_for(40_000)
     leased(answer(world, "h2", RecordLease("", "c", ADDRESS, 29, "container", {TICKET: "1"})))
 
