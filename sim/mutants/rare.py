@@ -322,6 +322,12 @@ TESTED = (
     ),
     caught_by_tests(
         "S40",
+        "issues-before-it-has-the-plan",
+        "After a start, a host issues as soon as all members have answered, although they know a later plan.",
+        Edit(Spreading._confirm, "self._with_later_documents() or ", ""),
+    ),
+    caught_by_tests(
+        "S40",
         "plan-comes-piece-by-piece",
         "A host hears that a renamed pool was deleted before it hears of the new name.",
         Edit(Spreading.compared_members, "if compare.plan not in", "if False and compare.plan not in"),

@@ -1,12 +1,17 @@
-"""A host learns a change of the address plan as a whole (S40)."""
+"""A host learns a change of the address plan as a whole, and after a start before it issues (S40)."""
 
 from __future__ import annotations
 
 import pytest
 from holders import answer, cut_off
+from solo import ip
 from test_replicas import world_of
 
 from ringipam.api.cluster import Apply
+from ringipam.api.host import LookAround
+from ringipam.api.leases import Allocate
+from ringipam.core.space.needs import OWN
+from ringipam.model.address import parse_cidr
 from ringipam.model.plan import Plan, Pool
 
 POOLS = 64
@@ -31,3 +36,22 @@ def test_renamed_pools_of_devices_are_never_open_to_containers(away: str) -> Non
 
     assert not world.run_until(lambda: any(pools.of_devices.size < 4 * POOLS for pools in known), 30_000)
     assert [pools.all for pools in known] == [devices("new").plan.pool] * 3
+
+
+@pytest.mark.parametrize("missed", ["a gateway", "the address of a member"])
+def test_a_host_that_starts_issues_nothing_before_it_has_what_it_has_missed(missed: str) -> None:
+    world = world_of(3, checked=False)
+    owner = world.owner_of("10.0.0.17")
+    other = next(name for name in world.hosts if name != owner)
+    world.crash(owner)
+    if missed == "a gateway":
+        answer(world, other, Apply(Plan(pool={"pods": Pool("10.0.0.16/28", gateway="10.0.0.17")})))
+    else:
+        answer(world, other, LookAround(needs={ip("10.0.0.17"): OWN}))
+    world.run_for(20_000)
+    for name in world.hosts.keys() - {owner}:
+        world.network.slow(name, owner, 50)
+
+    world.restart(owner)
+
+    assert answer(world, owner, Allocate("c", parse_cidr("10.0.0.16/28"), 1_900)).lease.at == ip("10.0.0.18")

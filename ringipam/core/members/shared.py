@@ -99,6 +99,8 @@ class SharedDocuments:
         """Networks of virtual addresses, with each interface that a group names for them."""
         self.plan = Plan()
         """The plan in effect. A new object after every change of a document."""
+        self.plan_number = 0
+        """The sum of the numbers of its documents. A host with a lower sum has missed a change."""
         self.group_at: dict[int, str] = {}
         """Virtual address → its group."""
         self._contested: dict[str, str] = {}
@@ -144,8 +146,14 @@ class SharedDocuments:
         return told | {at: use for at, use in further.items() if use == LOST or told.get(at) not in HERE}
 
     def _next(self, name: str, content: str) -> DocumentVersion:
-        known = self.documents.get(name, ())
-        return DocumentVersion(name, known[0].number + 1 if known else 1, self._me, content, self.seen(name))
+        return DocumentVersion(name, self._number(name) + 1, self._me, content, self.seen(name))
+
+    def _number(self, name: str) -> int:
+        return self.documents[name][0].number if name in self.documents else 0
+
+    def needs_number(self, peer: str) -> int:
+        """Like `plan_number`, for what a peer has told of its own addresses."""
+        return self._number(f"{NEEDS}{peer}") + self._number(f"{NEEDS}{peer}{FURTHER}")
 
     def seen(self, name: str) -> tuple[Seen, ...]:
         """Return what the next version of a document replaces."""
@@ -219,6 +227,8 @@ class SharedDocuments:
 
     def _keep(self, name: str, versions: tuple[DocumentVersion, ...]) -> None:
         self._machines += name.startswith(MANY) and name not in self.documents
+        if name.startswith(PLAN):
+            self.plan_number += versions[0].number - self._number(name)
         self.documents[name] = versions
         self._hashes = {key: one for key, one in self._hashes.items() if not name.startswith(key[0])}
         self._members.roster.put_entry(name, repr(versions))

@@ -33,6 +33,7 @@ from ringipam.core.wire.gossip import (
     CompareMembers,
     CompareRegister,
     Digest,
+    Documents,
     Members,
     Offer,
     Ranges,
@@ -85,6 +86,8 @@ class Spreading(Part):
         """When to warn that no other host was reached. None if one was, or if there was no ring at the start."""
         self._last: dict[str, Position] = {}
         """The latest position that each peer reported of its own history."""
+        self._ahead: dict[str, Recall] = {}
+        """The members that knew later documents when they confirmed this host's data."""
         self._parts: RingParts | None = None
         self._parts_at = -1
         self._teacher = ""
@@ -272,6 +275,7 @@ class Spreading(Part):
             self._cycling.within()  # others can be reached now: ask them at once
         self.history.hear(sender)
         if self.history.unconfirmed:
+            self._ahead[sender] = recall
             self._confirm()
 
     def lost(self, peer: str) -> None:
@@ -307,11 +311,23 @@ class Spreading(Part):
         """Confirm this host's data if every member has said what it remembers, or if that takes too long."""
         if self.effects.now < self.history.listens_until_ms or self._awaits_peer():
             return
-        awaited = self.history.silent() or self.history.with_leases - self.history.heard  # they may be no members yet
+        # Those with leases may be no members yet.
+        awaited = self._with_later_documents() or self.history.silent() or self.history.with_leases - self.history.heard
         if self.history.trusts_from_ms is not None and self.effects.now >= self.history.trusts_from_ms:
             self.history.confirm("")
         elif not awaited and (self.history.heard or not self._knows_nobody) and not self._may_lack_leases():
             self.history.confirm("every other host")
+
+    def _with_later_documents(self) -> list[str]:
+        """The members in reach that know a gateway, pool or address of a host which this one could issue (S40)."""
+        plan, needs_of = self.shared.plan_number, self.shared.needs_number
+        self._ahead = {peer: one for peer, one in self._ahead.items() if one.plan > plan or one.needs > needs_of(peer)}
+        return [peer for peer in self._ahead if self.members.reachable(peer) or self._links.link_to(peer) is not None]
+
+    def _learn(self, documents: Documents, sender: str, rumour: Rumour | None = None) -> None:
+        self.shared.learn(documents, sender, rumour)
+        if self._ahead and self.history.unconfirmed:
+            self._confirm()
 
     def _awaits_peer(self) -> bool:
         """Whether a host that was alone has heard no PEER. Newcomers do not know who joined after a snapshot."""
@@ -352,7 +368,7 @@ class Spreading(Part):
         self.members.rumours.mark_seen(rumour.rumour)
         self.possession.join(rumour.segments, sender, rumour=rumour)
         self.members.learn(rumour.members, sender, rumour=rumour)
-        self.shared.learn(rumour.documents, sender, rumour=rumour)
+        self._learn(rumour.documents, sender, rumour)
 
     def opened(self, sender: str, digest: Digest) -> None:
         if digest.ranges < len(self.ranges.all):
@@ -441,7 +457,7 @@ class Spreading(Part):
         check_ranges(message.spans, POSITIONS)
         check_ranges(message.plan_spans, POSITIONS)
         self.members.learn(message.members, sender)
-        self.shared.learn(message.documents, sender)
+        self._learn(message.documents, sender)
         for versions in self.shared.plan_within(message.plan_spans, set(message.documents)):
             self.effects.send(sender, Members((), (), versions))
         theirs = {member.peer: member.stamp for member in message.members}

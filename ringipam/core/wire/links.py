@@ -97,6 +97,9 @@ class Recall(Body):
     epoch: Added[Count] = 0
     released: Added[PeerIds] = ()
     """As in `QueryRound`. The receiver has to know that before it issues anything."""
+    plan: Added[Count] = 0
+    needs: Added[Count] = 0
+    """How often the address plan and the sender's own addresses have changed. The receiver has to catch up first."""
 
 
 @message(29)

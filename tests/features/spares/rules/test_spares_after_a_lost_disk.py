@@ -21,6 +21,7 @@ from ringipam.api.leases import Allocate, AllocateBlock, ClaimAddress, Release
 from ringipam.api.views import ShowConflicts, ShowStatus
 from ringipam.core.durable import Stored
 from ringipam.core.space.needs import OWN
+from ringipam.core.wire.leases import CopyLeases
 from ringipam.errors import InUseError, NotReadyError
 from ringipam.features.spares.requests import KeepSpares, UseSpare
 from ringipam.features.spares.rules import RECOVERY_MS
@@ -202,6 +203,8 @@ def test_a_spare_address_that_was_given_up_in_the_last_second_does_not_come_back
     restart(world, "h2")
     answer(world, "h2", KeepSpares(frozenset({first.at, surplus.at})))
     world.run_for(SOON_MS)
+    for _ in range(world.copies):
+        world.drop_next(CopyLeases)
     for configured in ({first.at, surplus.at}, {first.at}):
         answer(world, "h2", KeepSpares(frozenset(configured)))
     leased(world, "h2", ClaimAddress("container", surplus.at, 27, 5_000))
