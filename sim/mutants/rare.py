@@ -324,7 +324,7 @@ TESTED = (
         "S40",
         "issues-before-it-has-the-plan",
         "After a start, a host issues as soon as all members have answered, although they know a later plan.",
-        Edit(Spreading._confirm, "self._with_later_documents() or ", ""),
+        Edit(Spreading._confirm, "self._with_other_documents() or ", ""),
     ),
     caught_by_tests(
         "S40",

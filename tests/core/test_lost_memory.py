@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from copy import deepcopy
 from dataclasses import replace
+from unittest.mock import ANY
 
 import pytest
 from msgspec import structs
@@ -235,7 +236,7 @@ def test_s12_a_member_keeps_the_furthest_point_of_each_other_durably_and_holds_i
 
     messages = [effect.message for effect in effects if isinstance(effect, Send)]
     sent = [message.body for message in messages if isinstance(message, Envelope)]
-    assert Recall(Position("n1", 110, 5), members=2) in sent
+    assert Recall(Position("n1", 110, 5), members=2, documents=ANY) in sent
 
 
 def test_s12_what_a_newcomer_heard_of_a_rolled_back_peer_does_not_make_others_forget() -> None:
@@ -249,7 +250,7 @@ def test_s12_what_a_newcomer_heard_of_a_rolled_back_peer_does_not_make_others_fo
     solo.sent.clear()
     solo.link(C)
 
-    assert solo.sent_to(C)[0] == Recall(Position("m1", 110, 5), members=3)
+    assert solo.sent_to(C)[0] == Recall(Position("m1", 110, 5), members=3, documents=ANY)
 
 
 # ── S13: copies of a disk ────────────────────────────────────────────────────────────────────────
@@ -317,8 +318,8 @@ def test_s13_of_two_twins_each_is_told_of_the_other_by_whoever_hears_both() -> N
     one, other = Position("n1", 101, 5), Position("n2", 101, 6)
 
     assert [body for body in solo.receive(B, Ping(1, one)) if isinstance(body, Recall)] == []
-    assert Recall(one, members=2) in solo.receive(B, Ping(2, other))
-    assert Recall(other, members=2) in solo.receive(B, Ping(3, one))
+    assert Recall(one, members=2, documents=ANY) in solo.receive(B, Ping(2, other))
+    assert Recall(other, members=2, documents=ANY) in solo.receive(B, Ping(3, one))
 
 
 @pytest.mark.parametrize("order", [("n1", "n2"), ("n2", "n1")])
@@ -360,7 +361,7 @@ def test_s13_a_member_that_is_linked_with_two_processes_of_a_peer_confirms_neith
 
     effects = greet(solo, 2, boot=copy)
 
-    assert said_over(2, effects)[0] == Recall(None, contested=True, members=2)
+    assert said_over(2, effects)[0] == Recall(None, contested=True, members=2, documents=ANY)
     older = 1 if copy == 3 else 2
     ping = next(body for body in said_over(older, effects) if isinstance(body, Ping))
     effects = solo.step(Received(older, Envelope(solo.ring_id(), Ack(ping.sequence))))
@@ -373,13 +374,13 @@ def test_s13_a_new_process_is_confirmed_once_the_older_one_does_not_answer() -> 
     greet(solo, 1, boot=1)
     greet(solo, 2, boot=2)
     query = Received(2, Envelope(solo.ring_id(), RecallQuery()))
-    assert said_over(2, solo.step(query)) == [Recall(None, contested=True, members=2)]
+    assert said_over(2, solo.step(query)) == [Recall(None, contested=True, members=2, documents=ANY)]
 
     solo.wait(GREETING_TIMEOUT_MS)
     assert any(isinstance(effect, Close) and effect.link == 1 for effect in solo.effects)
     solo.step(LinkDown(1, "a later start of this peer is linked"))
 
-    assert said_over(2, solo.step(query)) == [Recall(None, members=2)]
+    assert said_over(2, solo.step(query)) == [Recall(None, members=2, documents=ANY)]
 
 
 def test_s13_a_contested_answer_does_not_confirm_the_data_of_a_host() -> None:
@@ -547,9 +548,9 @@ def test_a_host_that_asks_is_told_how_far_its_history_had_come() -> None:
     solo = owner_of_all()
     position = Position("nonce", 7, 7)
     solo.link(B)
-    assert solo.receive(B, RecallQuery()) == [Recall(None, members=2)]
+    assert solo.receive(B, RecallQuery()) == [Recall(None, members=2, documents=ANY)]
     solo.receive(B, Ping(1, position))
-    assert solo.receive(B, RecallQuery()) == [Recall(position, members=2)]
+    assert solo.receive(B, RecallQuery()) == [Recall(position, members=2, documents=ANY)]
 
 
 def test_with_verify_a_host_that_is_alone_has_nobody_to_ask() -> None:

@@ -38,12 +38,17 @@ def test_renamed_pools_of_devices_are_never_open_to_containers(away: str) -> Non
     assert [pools.all for pools in known] == [devices("new").plan.pool] * 3
 
 
+@pytest.mark.parametrize("has_own_change", [False, True])
 @pytest.mark.parametrize("missed", ["a gateway", "the address of a member"])
-def test_a_host_that_starts_issues_nothing_before_it_has_what_it_has_missed(missed: str) -> None:
-    world = world_of(3, checked=False)
+def test_a_host_that_starts_issues_nothing_before_it_has_what_it_has_missed(missed: str, has_own_change: bool) -> None:
+    world = world_of(3, address_range="10.0.0.0/23", checked=False)
     owner = world.owner_of("10.0.0.17")
     other = next(name for name in world.hosts if name != owner)
+    cut_off(world, owner)
+    if has_own_change:
+        answer(world, owner, devices("own"))
     world.crash(owner)
+    world.network.mend_all()
     if missed == "a gateway":
         answer(world, other, Apply(Plan(pool={"pods": Pool("10.0.0.16/28", gateway="10.0.0.17")})))
     else:
@@ -54,4 +59,4 @@ def test_a_host_that_starts_issues_nothing_before_it_has_what_it_has_missed(miss
 
     world.restart(owner)
 
-    assert answer(world, owner, Allocate("c", parse_cidr("10.0.0.16/28"), 1_900)).lease.at == ip("10.0.0.18")
+    assert answer(world, owner, Allocate("c", parse_cidr("10.0.0.16/28"), 5_000)).lease.at == ip("10.0.0.18")

@@ -320,8 +320,8 @@ class Links(Part):
         commit = replica.commit if (replica := self._replicas.known.get(peer)) is not None else 0
         position, released = self.history.positions.get(peer), self.members.released_from(peer)
         epoch = self.members.awaited[peer].epoch if released else 0
-        plan, needs = self.shared.plan_number, self.shared.needs_number(self.me)
-        return Recall(position, contested, len(self.members), unreported, commit, epoch, released, plan, needs)
+        documents = self.shared.hash_for_start(self.me)
+        return Recall(position, contested, len(self.members), unreported, commit, epoch, released, documents)
 
     def _send(self, link: int, body: Body) -> None:
         """Send over a link that may not be usable."""

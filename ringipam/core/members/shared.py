@@ -99,8 +99,6 @@ class SharedDocuments:
         """Networks of virtual addresses, with each interface that a group names for them."""
         self.plan = Plan()
         """The plan in effect. A new object after every change of a document."""
-        self.plan_number = 0
-        """The sum of the numbers of its documents. A host with a lower sum has missed a change."""
         self.group_at: dict[int, str] = {}
         """Virtual address → its group."""
         self._contested: dict[str, str] = {}
@@ -146,14 +144,8 @@ class SharedDocuments:
         return told | {at: use for at, use in further.items() if use == LOST or told.get(at) not in HERE}
 
     def _next(self, name: str, content: str) -> DocumentVersion:
-        return DocumentVersion(name, self._number(name) + 1, self._me, content, self.seen(name))
-
-    def _number(self, name: str) -> int:
-        return self.documents[name][0].number if name in self.documents else 0
-
-    def needs_number(self, peer: str) -> int:
-        """Like `plan_number`, for what a peer has told of its own addresses."""
-        return self._number(f"{NEEDS}{peer}") + self._number(f"{NEEDS}{peer}{FURTHER}")
+        known = self.documents.get(name, ())
+        return DocumentVersion(name, known[0].number + 1 if known else 1, self._me, content, self.seen(name))
 
     def seen(self, name: str) -> tuple[Seen, ...]:
         """Return what the next version of a document replaces."""
@@ -170,6 +162,13 @@ class SharedDocuments:
             known = sorted(one for one in found if any(writer in ("", version.writer) for version in one[1]))
             self._hashes[kinds, writer] = blake2b(repr(known).encode(), digest_size=8).digest()
         return self._hashes[kinds, writer]
+
+    def hash_for_start(self, peer: str) -> bytes:
+        """A hash of the plan and of a peer's own addresses; b"" if hosts cannot agree, as there are too many names."""
+        if self._has_too_many(PLAN[0]) or self._has_too_many(NEEDS):
+            return b""
+        needs = [self.contents.get(f"{NEEDS}{peer}{end}", "") for end in ("", FURTHER)]
+        return blake2b(repr(needs).encode(), digest_size=8, key=self.hash_of(PLAN)).digest()
 
     def plan_within(
         self, spans: Iterable[Range], known: Container[DocumentVersion] = ()
@@ -227,8 +226,6 @@ class SharedDocuments:
 
     def _keep(self, name: str, versions: tuple[DocumentVersion, ...]) -> None:
         self._machines += name.startswith(MANY) and name not in self.documents
-        if name.startswith(PLAN):
-            self.plan_number += versions[0].number - self._number(name)
         self.documents[name] = versions
         self._hashes = {key: one for key, one in self._hashes.items() if not name.startswith(key[0])}
         self._members.roster.put_entry(name, repr(versions))

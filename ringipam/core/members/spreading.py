@@ -86,8 +86,6 @@ class Spreading(Part):
         """When to warn that no other host was reached. None if one was, or if there was no ring at the start."""
         self._last: dict[str, Position] = {}
         """The latest position that each peer reported of its own history."""
-        self._ahead: dict[str, Recall] = {}
-        """The members that knew later documents when they confirmed this host's data."""
         self._parts: RingParts | None = None
         self._parts_at = -1
         self._teacher = ""
@@ -275,7 +273,7 @@ class Spreading(Part):
             self._cycling.within()  # others can be reached now: ask them at once
         self.history.hear(sender)
         if self.history.unconfirmed:
-            self._ahead[sender] = recall
+            self.history.ahead[sender] = recall.documents
             self._confirm()
 
     def lost(self, peer: str) -> None:
@@ -312,21 +310,21 @@ class Spreading(Part):
         if self.effects.now < self.history.listens_until_ms or self._awaits_peer():
             return
         # Those with leases may be no members yet.
-        awaited = self._with_later_documents() or self.history.silent() or self.history.with_leases - self.history.heard
+        awaited = self._with_other_documents() or self.history.silent() or self.history.with_leases - self.history.heard
         if self.history.trusts_from_ms is not None and self.effects.now >= self.history.trusts_from_ms:
             self.history.confirm("")
         elif not awaited and (self.history.heard or not self._knows_nobody) and not self._may_lack_leases():
             self.history.confirm("every other host")
 
-    def _with_later_documents(self) -> list[str]:
-        """The members in reach that know a gateway, pool or address of a host which this one could issue (S40)."""
-        plan, needs_of = self.shared.plan_number, self.shared.needs_number
-        self._ahead = {peer: one for peer, one in self._ahead.items() if one.plan > plan or one.needs > needs_of(peer)}
-        return [peer for peer in self._ahead if self.members.reachable(peer) or self._links.link_to(peer) is not None]
+    def _with_other_documents(self) -> list[str]:
+        """The members that may know a gateway, a pool or an own address which this host would issue (S40)."""
+        history, here = self.history, self.shared.hash_for_start
+        history.ahead = {peer: told for peer, told in history.ahead.items() if told and here(peer) not in (b"", told)}
+        return [peer for peer in history.others() if peer in history.ahead] if history.ahead else []
 
     def _learn(self, documents: Documents, sender: str, rumour: Rumour | None = None) -> None:
         self.shared.learn(documents, sender, rumour)
-        if self._ahead and self.history.unconfirmed:
+        if self.history.ahead and self.history.unconfirmed:
             self._confirm()
 
     def _awaits_peer(self) -> bool:
@@ -345,7 +343,7 @@ class Spreading(Part):
     def _ask_silent(self) -> None:
         """Only time calls this, as a question for each answer would flood the network."""
         if self.history.unconfirmed:
-            silent = self.history.silent()
+            silent = self.history.silent() + self._with_other_documents()
         else:
             silent = list(filter(self.members.reachable, self.history.not_heard()))
         for peer in islice(self.rng.drawn(silent), QUERIES_MAX):

@@ -5,7 +5,20 @@ from typing import Annotated, NamedTuple
 from msgspec import Struct
 
 from ringipam.core.wire import limits
-from ringipam.core.wire.fields import Added, Body, Cidrs, Count, PeerId, PeerIds, Random, Reason, Spans, Word, message
+from ringipam.core.wire.fields import (
+    Added,
+    Body,
+    Cidrs,
+    Count,
+    Hash,
+    PeerId,
+    PeerIds,
+    Random,
+    Reason,
+    Spans,
+    Word,
+    message,
+)
 
 Cluster = Annotated[str, limits.CLUSTER_LENGTH_MAX]
 Endpoint = Annotated[str, limits.ENDPOINT_LENGTH_MAX]
@@ -97,9 +110,8 @@ class Recall(Body):
     epoch: Added[Count] = 0
     released: Added[PeerIds] = ()
     """As in `QueryRound`. The receiver has to know that before it issues anything."""
-    plan: Added[Count] = 0
-    needs: Added[Count] = 0
-    """How often the address plan and the sender's own addresses have changed. The receiver has to catch up first."""
+    documents: Added[Hash] = b""
+    """A hash of the address plan and of the sender's own addresses. The receiver has to catch up first."""
 
 
 @message(29)

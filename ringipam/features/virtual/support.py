@@ -49,13 +49,13 @@ class Supporter(Part):
             return None
         if len(self._supported) > ADDRESSES_MAX:
             self._supported = {at: one for at, one in self._supported.items() if one.until_ms > now}
-        has_other_plan = beat.groups not in (b"", self.shared.hash_of((GROUP_PREFIX,)))
+        has_other_groups = beat.groups not in (b"", self.shared.hash_of((GROUP_PREFIX,)))
         refused, left_ms = [], 0
         for address in beat.addresses:
             known = self._supported.get(address)
             others = known is not None and known.peer != sender and known.until_ms > now
             is_new = known is None or known.until_ms <= now
-            is_doubtful = has_other_plan and is_new and self.strangers.may_have_left_group(address, sender)
+            is_doubtful = has_other_groups and is_new and self.strangers.may_have_left_group(address, sender)
             if others or is_doubtful or (known is None and len(self._supported) > ADDRESSES_MAX):
                 refused.append(address)
                 left_ms = max(left_ms, known.until_ms - now if known is not None else 0)
