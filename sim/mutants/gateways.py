@@ -17,7 +17,7 @@ MUTANTS = (
     ),
     one_user(
         "gateway-claimed-elsewhere",
-        4,
+        8,
         "A user claims an address that another host has as its gateway.",
         Edit(Use.may_claim, "self.check_not_of_another(address, address + 1)", "pass"),
     ),
@@ -35,7 +35,7 @@ MUTANTS = (
     ),
     one_user(
         "gateway-of-a-silent-owner",
-        4,
+        15,
         "A host takes a new gateway although the owner of the address has not answered.",
         Edit(Gateways.against_gateway, "if owner in silent and", "if False and"),
     ),

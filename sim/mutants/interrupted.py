@@ -33,7 +33,7 @@ MUTANTS = (
     ),
     one_user(
         "late-release-ends-a-confirmed-lease",
-        23,
+        26,
         "The release of a lease, repeated late, ends it although its holder has asked for it again.",
         Edit(Confirming._against_request, "ends and known.number > task.known", "False"),
     ),

@@ -25,13 +25,13 @@ MUTANTS = (
     ),
     one_user(
         "conflict-ends-unheard",
-        6,
+        0,
         "A conflict ends although the host that reported it was not heard since.",
         Edit(Resolutions._check, "elif all(self._agrees", "elif True or all(self._agrees"),
     ),
     one_user(
         "no-time-to-object",
-        7,
+        4,
         "A group or a fixed container gets an address whose former holder was not heard yet.",
         Edit(Use.must_rest, "return any(rest.strict for rest in self.resting(start, end))", "return False"),
     ),
@@ -71,7 +71,7 @@ MUTANTS = (
         "A host with an old disk drops the leases that it has made before it knew that.",
         ("RecoveryKeepsWhatWasTold",),
         (Edit(Restoring.restorable, " or lease.lease > latest", ""),),
-        shown=Shown(6, seconds=80),
+        shown=Shown(115, seconds=80),
         features=True,
     ),
     Mutant(
