@@ -142,8 +142,7 @@ class Announcements:
             left = SEARCHES
             for _ in range(SEARCHES_MAX):
                 before = self._answered
-                for address in (one for one in addresses if not sought[device, one]):
-                    self._announcer.search(device, address, source)
+                await self._probe(device, [one for one in addresses if not sought[device, one]], source)
                 await trio.sleep(SEARCH_S)
                 self._listener.catch_up()
                 if self._answered < before + CROWD or all(sought.values()):
@@ -154,6 +153,16 @@ class Announcements:
         finally:
             self._searches = [other for other in self._searches if other is not sought]
             self._has_changed = True
+
+    async def _probe(self, device: int, addresses: Iterable[int], source: int) -> None:
+        """Ask for each address once. Wait for a full queue, unless the device takes nothing for a whole round."""
+        sent_s = now_s()
+        for address in addresses:
+            while not self._announcer.search(device, address, source):
+                if now_s() >= sent_s + SEARCH_S:
+                    return
+                await trio.sleep(SEARCH_S / 10)
+            sent_s = now_s()
 
     def watch(self, device: int, free: Iterable[int]) -> None:
         """Notice for a while if somebody claims one of these addresses."""

@@ -80,27 +80,29 @@ class Announcer(WithSocket):
         for other in listed:
             self._send(name, ETH_P_ARP, EVERYONE, _request(own, address, other))
 
-    def search(self, device: int, address: int, source: int = 0) -> None:
+    def search(self, device: int, address: int, source: int = 0) -> bool:
         """Ask whether another host has an address, before this one does (RFC 5227, 2.1.1; RFC 4862, 5.4.2).
 
         Without `source`, an address of this host, this can make another host's check for duplicates fail.
+        Returns whether the device has taken the packet.
         """
         name, wanted = link_name(self, device), pack_address(address)
         if family_of(address) == 4:
-            self._send(name, ETH_P_ARP, EVERYONE, _request(self._hardware(name)[1], source or IPV4, address))
-        else:
-            group = SOLICITED_NODE + wanted[-3:]
-            option = struct.pack("BB6s", 1, 1, self._hardware(name)[1]) if source else b""  # where to answer
-            packet = _icmp(source.to_bytes(16), group, bytes([SOLICITATION, *bytes(7)]) + wanted + option)
-            self._send(name, ETH_P_IPV6, _mac_of(group), packet)
+            return self._send(name, ETH_P_ARP, EVERYONE, _request(self._hardware(name)[1], source or IPV4, address))
+        group = SOLICITED_NODE + wanted[-3:]
+        option = struct.pack("BB6s", 1, 1, self._hardware(name)[1]) if source else b""  # where to answer
+        packet = _icmp(source.to_bytes(16), group, bytes([SOLICITATION, *bytes(7)]) + wanted + option)
+        return self._send(name, ETH_P_IPV6, _mac_of(group), packet)
 
     def _hardware(self, name: str) -> tuple[int, bytes]:
         """Return the kind and the MAC address of a device."""
         return HARDWARE.unpack(fcntl.ioctl(self._socket, SIOCGIFHWADDR, struct.pack("32s", name.encode())))
 
-    def _send(self, name: str, protocol: int, mac: bytes, packet: bytes) -> None:
+    def _send(self, name: str, protocol: int, mac: bytes, packet: bytes) -> bool:
         with ignoring(errno.EAGAIN, errno.ENOBUFS):  # the device is too busy: callers repeat it anyway
             self._socket.sendto(packet, (name, protocol, 0, 0, mac))
+            return True
+        return False
 
 
 def _mac_of(group: bytes) -> bytes:

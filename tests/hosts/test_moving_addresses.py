@@ -254,8 +254,10 @@ def test_a_search_from_an_own_address_finds_a_neighbour(machines: list[Machine],
     assert host.call(partial(trio.run, search)) == {parse_address(used): other.mac.hex(":")}
 
 
-def test_a_search_finds_more_devices_than_its_socket_holds_answers(machines: list[Machine]) -> None:
+@pytest.mark.parametrize("queue", ["noqueue", "tbf rate 1mbit burst 1600 limit 300"])
+def test_a_search_finds_more_devices_than_its_queues_hold(machines: list[Machine], queue: str) -> None:
     host, *others = machines
+    host.call(lambda: run("tc", "qdisc", "replace", "dev", socket.if_indextoname(host.device), "root", *queue.split()))
     used = [parse_address("10.77.0.0") + number for number in range(1, 601)]
     for other in others:
         for address in used:
@@ -265,7 +267,7 @@ def test_a_search_finds_more_devices_than_its_socket_holds_answers(machines: lis
         announcements = Announcements(None)
         async with trio.open_nursery() as nursery:
             await nursery.start(announcements.run)
-            found = await announcements.find_others(host.device, used)
+            found = await announcements.find_others(host.device, [*range(used[-1] + 1, used[-1] + 200), *used])
             nursery.cancel_scope.cancel()
         return found
 

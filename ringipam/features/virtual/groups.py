@@ -96,6 +96,8 @@ class Groups(Part):
         self._beating = self.timers.new(self._tick)
         """It runs while there are groups."""
         self._begun_ms = self.effects.now
+        self._offline_ms: dict[str, int] = {}
+        """Group → when this host last could not have it, before it had heard a member. Its network can come late."""
         self.seen: dict[str, tuple[str, int]] = {}
         """Group → the host that has it, and since when this one knows that."""
         self._holders: dict[str, str] = {}
@@ -130,6 +132,8 @@ class Groups(Part):
         """Note what is configured here, and answer what may be, and for how long."""
         self._present, self._kept_ms = verb.present, self.effects.now
         self._virtual.rules.report(verb.present)
+        if not self.members.heard_ms:
+            self._offline_ms |= dict.fromkeys(verb.unfit, self.effects.now)
         barred = self._virtual.barred()
         self._unfit, self._unfit_why = tuple(sorted({*verb.unfit, *barred})), {**verb.why, **barred}
         self._note_changes()
@@ -308,7 +312,8 @@ class Groups(Part):
         if self._is_invited(name):
             return True
         if group.mode == AVAILABLE:
-            young = self.effects.now < self._begun_ms + MATURE_MS and len(self.members) > 1  # it learns who has it
+            since_ms = self._offline_ms.get(name, self._begun_ms)
+            young = self.effects.now < since_ms + MATURE_MS and len(self.members) > 1  # it learns the plan and holder
             waits = young and self._is_down(group)
         else:  # after a restart of all hosts no voter answers yet, and an attempt in vain costs time
             waits = self.effects.now < self._voters.silent_until_ms and self._is_down(group)

@@ -100,3 +100,21 @@ def test_a_former_address_does_not_come_up_if_the_voters_answer_before_gossip_do
         world.drop_next(kind)
 
     assert not world.run_until(lambda: bool(daemons.up(ADDRESS)), 30_000)
+
+
+def test_a_host_whose_network_comes_late_hears_the_others_before_it_takes_a_group() -> None:
+    world = world_of(3, copies=0, checked=False)
+    daemons = Daemons(world)
+    apply(world, "h1", web=Group(("10.60.0.2/32",), prefer="h1", mode="available"))
+    world.run_for(10_000)
+    world.crash("h3")
+    apply(world, "h1")
+    cut_off(world, "h3")
+    daemons.unfit["h3"] = ("web",)
+    world.restart("h3")
+    world.run_for(12_000)
+
+    daemons.unfit.clear()
+    world.loop.after(1_000, world.network.mend_all)
+
+    assert not world.run_until(lambda: bool(daemons.up(ADDRESS)), 20_000)
