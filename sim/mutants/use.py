@@ -108,7 +108,7 @@ MUTANTS = (
     ),
     one_user(
         "confirmation-joins-an-earlier-one",
-        44,
+        151,
         "A late release ends a lease that its holder has asked for again while another request was running.",
         Edit(Confirmations._decide, "and task.keeps_lease", "and False"),
     ),
