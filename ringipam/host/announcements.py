@@ -142,7 +142,9 @@ class Announcements:
             left = SEARCHES
             for _ in range(SEARCHES_MAX):
                 before = self._answered
-                await self._probe(device, [one for one in addresses if not sought[device, one]], source)
+                silent = [one for one in addresses if not sought[device, one]]
+                first = len(silent) * (SEARCHES - left) // SEARCHES  # a switch drops the end of a burst
+                await self._probe(device, silent[first:] + silent[:first], source)
                 await trio.sleep(SEARCH_S)
                 self._listener.catch_up()
                 if self._answered < before + CROWD or all(sought.values()):
