@@ -338,7 +338,9 @@ class Views(Part):
         return ConflictsReport([*shown, *map(self._stranger, unleased)])
 
     def _is_recorded(self, address: int) -> bool:
-        """Whether the device that has answered here has got a lasting lease since, on another host."""
+        """Whether the device that has answered here is in a block, or has got a lasting lease on another host."""
+        if self.leases.block_over(address) is not None:
+            return True
         lease, mac = self.register.at(address), self.strangers.taken[address].answer.partition(" ")[0]
         return lease is not None and mac in (lease.mac, lease.foreign.partition(" ")[0])
 

@@ -584,7 +584,10 @@ def test_a_guest_that_answers_inside_a_block_can_be_claimed() -> None:
     network = Network(Solo())
     network.answer(AllocateBlock("net", 28, parse_cidr("10.0.0.144/28"), 5_000))
     network.strangers.add(address := ip("10.0.0.146"))
-    network.look({address: PRINTER})
+    for _ in range(14):
+        network.solo.wait(5_000)
+        network.look()
+    assert PRINTER in str(network.answer(ClaimAddress("new", address, 28, 5_000, is_new=True)))
     assert network.answer(ShowConflicts())["conflicts"] == []
 
     assert network.answer(ClaimAddress("vm", address, 28, 5_000)).lease.at == address
