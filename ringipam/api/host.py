@@ -42,6 +42,8 @@ class FindPool(Request[Pool], frozen=True):
     """Return a pool of the address plan. If this host may not have heard of it yet, that is NotReadyError."""
 
     name: str
+    to_issue: bool = False
+    """Raise UnverifiedError while this host waits for the members, as the pool may change before it issues (S40)."""
 
 
 CHECKED_MS = 5_000
@@ -70,4 +72,4 @@ class Farewell(Request[None], frozen=True):
 
 
 class UnverifiedError(NotReadyError):
-    """`--on-restart verify` holds a request back. The daemon repeats it until the members have answered."""
+    """The wait after a start holds a request back. The daemon repeats it until the members have answered."""

@@ -9,7 +9,7 @@ import trio
 from msgspec import convert
 
 from ringipam.api.cluster import ShowPlan
-from ringipam.api.host import FindPool
+from ringipam.api.host import FindPool, UnverifiedError
 from ringipam.api.leases import LeaseList, Leases, Release
 from ringipam.api.request import Json, as_json
 from ringipam.api.views import ShowStatus
@@ -56,11 +56,22 @@ async def planned_pools(asker: Asker) -> Mapping[str, Pool]:
     return convert(answer.plan, Plan).pool
 
 
-async def planned_pool(asker: Asker, name: str) -> Pool:
-    """Return a pool of the address plan. Raises NotFoundError, or NotReadyError while the plan is not known."""
-    answer = await asker.ask(FindPool(name))
-    assert isinstance(answer, Pool)
-    return answer
+async def planned_pool(asker: Asker, name: str, wait_s: float = 0.0) -> Pool:
+    """Return a pool of the address plan. Raises NotFoundError, or NotReadyError while the plan is not known.
+
+    With `wait_s`, a host that has just started first catches up with the plan, for so long at most.
+    """
+    due_s = trio.current_time() + wait_s
+    while True:
+        try:
+            answer = await asker.ask(FindPool(name, to_issue=wait_s > 0))
+        except UnverifiedError:
+            if trio.current_time() >= due_s:
+                raise
+            await trio.sleep(AGAIN_S)
+        else:
+            assert isinstance(answer, Pool)
+            return answer
 
 
 async def status_of(asker: Asker) -> Json:

@@ -55,7 +55,7 @@ from ringipam.model.address import Range
 from ringipam.model.lease import STATIC, TICKET, Lease, lasting_class
 from ringipam.model.plan import TRIES_PER_REQUEST, Plan, Pool
 from ringipam.model.tickets import encoded
-from ringipam.server.questions import leases_of, ranges
+from ringipam.server.questions import leases_of, planned_pool, ranges
 from ringipam.server.routes import Asker
 
 BOOT_ID = Path("/proc/sys/kernel/random/boot_id")
@@ -143,6 +143,8 @@ class ByRoutesAsker:
         is_named = not isinstance(verb, Allocate) or verb.pool
         if not verb.settle_ms and not (is_named and self._may_have_pools()):
             return None  # the most frequent requests need no plan
+        if isinstance(verb, Allocate) and verb.pool in await self._planned():
+            await planned_pool(self._asker, verb.pool, verb.timeout_ms / 1000)  # it may have changed before the start
         return source_of(verb, await self._planned())
 
     async def _lease_all(
@@ -278,7 +280,7 @@ class ByRoutesAsker:
 
     async def _timeout_s(self, verb: Single, source: Scope) -> float:
         """The caller has left time for further tries, but does not know that a pool waits longer."""
-        now = await self._source(verb) or source  # the plan may be new
+        now = source_of(verb, await self._planned()) or source  # the plan may be new
         longer_s = now.settle_s - verb.settle_ms / 1000 if verb.settle_ms else 0
         return verb.timeout_ms / 1000 + TRIES_PER_REQUEST * longer_s
 

@@ -26,7 +26,7 @@ from ringipam.runtimes.cni.errors import (
     CniError,
     cni_error,
 )
-from ringipam.runtimes.cni.issuer import Issuer, address_request
+from ringipam.runtimes.cni.issuer import ADD_MS, Issuer, address_request
 from ringipam.runtimes.cni.leftovers import Leftovers
 from ringipam.runtimes.cni.netns import is_quick
 from ringipam.runtimes.cni.ranges import Ipam, RangeSet, range_with, read_ipam, read_sets
@@ -113,7 +113,7 @@ class Plugin:
     async def _add(self, call: Call, network: NetworkConfig) -> bytes:
         if not self.tombstones.empty:
             await self.tombstones.clear()
-        ipam = await read_ipam(network, self._leases.asker)
+        ipam = await read_ipam(network, self._leases.asker, ADD_MS / 1000)
         args = read_args(call.args)
         sets = await self._sets(network, ipam)
         requested = read_requested(network, args, sets)

@@ -14,6 +14,8 @@ from ringipam.api.leases import Allocate
 from ringipam.model.address import IPV4, address_text
 from ringipam.model.config import parse_init
 from ringipam.model.plan import Plan, Pool
+from ringipam.runtimes.cni.call import read_network
+from ringipam.runtimes.cni.ranges import read_ipam
 
 POOL = Pool("192.0.2.0/24", unique_by="routes", settle=25)
 
@@ -49,5 +51,27 @@ def test_a_plan_that_arrives_during_the_wait_prolongs_it(tries: int) -> None:
                 lost = tuple(address_text(IPV4 | chosen) for chosen in asker.holdings.held if tries > 1)
                 answer(world, "h2", Apply(Plan(pool={"edge": replace(POOL, exclude=lost)})))
             assert int(trio.current_time()) == tries * POOL.settle
+
+    in_own_network(play)
+
+
+@pytest.mark.root
+@pytest.mark.parametrize("caller", ["allocate", "CNI"])
+def test_a_request_at_the_start_follows_a_pool_that_has_moved_while_its_host_was_off(caller: str) -> None:
+    async def play() -> None:
+        world, moved = world_of(2, checked=False), replace(POOL, cidr="198.51.100.0/24")
+        answer(world, "h2", Apply(Plan(pool={"edge": POOL})))
+        world.run_for(5_000)
+        world.crash("h2")
+        answer(world, "h1", Apply(Plan(pool={"edge": moved})))
+        world.network.slow("h1", "h2", 100)
+        world.restart("h2")
+        async with daemon(world, "h2") as asker, trio.open_nursery() as nursery:
+            nursery.start_soon(pass_time, world, 60)
+            if caller == "CNI":
+                network = read_network(b'{"cniVersion": "1.0.0", "name": "n", "ipam": {"pool": "edge"}}')
+                assert (await read_ipam(network, asker, 10)).text("subnet") == moved.cidr
+            else:
+                assert (await asker.ask(Allocate("c", None, 60_000, pool="edge"))).lease.at in moved.subnet.range
 
     in_own_network(play)
