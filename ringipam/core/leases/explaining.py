@@ -76,6 +76,8 @@ class Explaining(Part):
             is_certain = owner not in silent if owner else self.possession.complete() and not silent
             heard = Heard(_leases(inquiry, self._leases_at(address)), inquiry.answers, silent)
             refusal = self.use.against_gateway(verb, heard, partial(why_holders_are_unknown, self))
+            if refusal is None:
+                self.use.note_answer(address)
             self.effects.reply(request, refusal or GatewayAllowed(is_certain and not was_on_hold))
 
         self.use.note_gateway(address)
@@ -141,6 +143,8 @@ class Explaining(Part):
         past = tuple(one._replace(id=one.id.replace(" ", "")) for one in past)  # messages allow none in ids
         if query is None:
             return
+        if query.is_gateway:
+            self.use.note_answer(query.address)
         leases = *self._leases_at(query.address), *self.use.further_holders(query)
         is_owner = self.possession.ring.at(query.address).owner == self.me
         unready = self._confirmations.unready.get(query.address, set()) if is_owner else set()

@@ -98,6 +98,11 @@ class Gateways(Planned):
         if self.holder_of_gateway(address, self.held(address, address + 1)) is None:
             self._asked_ms[address] = self._effects.now
 
+    def note_answer(self, address: int) -> None:
+        """That question is answered now. A holder may have ended since it was asked, and then refuses nothing."""
+        if not self._was_asked_for(address, CHECKED_MS):
+            self.note_gateway(address)
+
     def _was_asked_for(self, address: int, within_ms: int) -> bool:
         return address in self._asked_ms and self._effects.now < self._asked_ms[address] + within_ms
 
