@@ -23,6 +23,8 @@ SEARCHES, SEARCH_S = 3, 0.1
 """How often another user of an address is searched for, and how long it may take to answer."""
 CROWD, SEARCHES_MAX = 8, 30
 """If so many addresses answer at once, the socket may have lost further answers. The others are asked once more."""
+QUEUED_S = 0.5
+"""How long a round waits for a busy card in all. Searches on other cards wait meanwhile."""
 WATCHED_S = 70.0
 """How long a free address is watched. That is longer than the result of its search counts."""
 RECHECK_S = 3.0
@@ -157,11 +159,11 @@ class Announcements:
             self._has_changed = True
 
     async def _probe(self, device: int, addresses: Iterable[int], source: int) -> None:
-        """Ask for each address once. Wait for a full queue, unless the device takes nothing for a whole round."""
-        sent_s = now_s()
+        """Ask for each address once. Wait a while for a full queue, unless the device takes nothing at all."""
+        begun_s = sent_s = now_s()
         for address in addresses:
             while not self._announcer.search(device, address, source):
-                if now_s() >= sent_s + SEARCH_S:
+                if now_s() >= min(sent_s + SEARCH_S, begun_s + QUEUED_S):
                     return
                 await trio.sleep(SEARCH_S / 10)
             sent_s = now_s()

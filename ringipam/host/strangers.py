@@ -33,6 +33,8 @@ ROUTES_S = 60.0
 QUIET_S = 31.0
 """How long an interface may forward nothing after it came up, as its switch first looks for loops (spanning tree)."""
 REPEAT_S = 1.0
+ALIVE_S = 5.0
+"""How often the core hears of a long search. It issues without searches if the daemon is silent."""
 TELL_S = 10.0
 """How long a container waits at most until the core knows the parent of its network."""
 BATCH_MAX = 200
@@ -171,9 +173,10 @@ class Surroundings:
 
         The core names again what it wants to be searched for, so its answer is not needed.
         """
+        long_s = trio.current_time() + ALIVE_S
         while True:
-            with trio.CancelScope() as self._telling:
-                if self._has_new:
+            with trio.move_on_after(ALIVE_S) as self._telling:
+                if self._has_new or trio.current_time() >= long_s:
                     with going_on():
                         await self._asker.ask(self._question(near, {}))
                 await trio.sleep_forever()

@@ -254,21 +254,33 @@ def test_a_search_from_an_own_address_finds_a_neighbour(machines: list[Machine],
     assert host.call(partial(trio.run, search)) == {parse_address(used): other.mac.hex(":")}
 
 
-@pytest.mark.parametrize("queue", ["noqueue", "tbf rate 1mbit burst 1600 limit 300"])
-def test_a_search_finds_more_devices_than_its_queues_hold(machines: list[Machine], queue: str) -> None:
-    host, *others = machines
-    host.call(lambda: run("tc", "qdisc", "replace", "dev", socket.if_indextoname(host.device), "root", *queue.split()))
-    used = [parse_address("10.77.0.0") + number for number in range(1, 601)]
-    for other in others:
-        for address in used:
-            put_address(other.netlink, other.device, address, 16, 60)
-
+def found_among(host: Machine, addresses: range) -> list[int]:
     async def search() -> dict[int, str]:
         announcements = Announcements(None)
         async with trio.open_nursery() as nursery:
             await nursery.start(announcements.run)
-            found = await announcements.find_others(host.device, [*range(used[-1] + 1, used[-1] + 200), *used])
+            found = await announcements.find_others(host.device, addresses)
             nursery.cancel_scope.cancel()
         return found
 
-    assert sorted(host.call(partial(trio.run, search))) == used
+    return sorted(host.call(partial(trio.run, search)))
+
+
+@pytest.mark.parametrize(
+    ("queue", "sought", "used"),
+    [
+        ("br0 root noqueue", 600, 600),
+        ("br0 root tbf rate 1mbit burst 1600 limit 300", 200, 3),
+        ("eth0 root tbf rate 1mbit burst 1600 limit 3000", 200, 3),
+    ],
+    ids=["more answers than the socket holds", "the card refuses probes", "a port drops them"],
+)
+def test_a_large_search_finds_its_last_addresses(machines: list[Machine], queue: str, sought: int, used: int) -> None:
+    host, *others = machines
+    host.run("tc", "qdisc", "replace", "dev", *queue.split())
+    addresses = range(first := parse_address("10.77.0.1"), first + sought)
+    for other in others:
+        for address in addresses[-used:]:
+            put_address(other.netlink, other.device, address, 16, 60)
+
+    assert found_among(host, addresses) == list(addresses[-used:])

@@ -36,6 +36,7 @@ from ringipam.core.space.ranges import Ranges
 from ringipam.errors import RequestError
 from ringipam.model.address import Cidr, Range, address_text, parse_address
 from ringipam.model.config import parse_endpoint
+from ringipam.model.lease import Lease
 from ringipam.model.plan import AVAILABLE
 
 HOUR_MS = 3_600_000
@@ -389,9 +390,10 @@ class Strangers:
             return None, True
         return resting, False
 
-    def look_ahead(self, space: Space, pieces: Iterable[Range]) -> None:
-        """Search for the addresses of `pieces` that are issued next."""
-        for piece in pieces:
+    def look_ahead(self, space: Space, pieces: Sequence[Range], block_over: Callable[[int], Lease | None]) -> None:
+        """Search for the addresses of `pieces` that are issued next, but not through a block that its holder fills."""
+        filled = {block.span for block in map(block_over, self.taken.keys()[AHEAD::AHEAD]) if block is not None}
+        for piece in difference(pieces, sorted(filled)) if filled else pieces:
             for one in self.near:
                 if (span := one.range.intersect(piece)) is not None:
                     self._look_ahead(space, span, AHEAD)
@@ -467,6 +469,11 @@ class Strangers:
             del self._clear[address]
         if address in self.taken:
             del self.taken[address]
+
+    def forget_guests(self, start: int, end: int) -> None:
+        """A block has ended. What answered there is searched for again."""
+        for address in list(self.taken.irange(start, end - 1)):
+            self.begins(address)
 
     def _catch_up(self) -> None:
         """After the process was frozen, a request can come before the daemon's news."""

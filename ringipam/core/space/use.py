@@ -194,7 +194,7 @@ class Use(Gateways):
         """Search for strangers at the addresses that are issued next."""
         pools = self._shared.pools
         for span in (*self._ranges.prefetched, *(one.subnet.range for one in pools.all.values() if one.managed)):
-            self._strangers.look_ahead(self.space, pools.available(span))
+            self._strangers.look_ahead(self.space, pools.available(span), self._leases.block_over)
 
     # ── leases begin and end ─────────────────────────────────────────────────────────────────────
 
@@ -266,6 +266,8 @@ class Use(Gateways):
         start, end = lease.span
         self._drop(lease)
         self._strangers.begins(start)
+        if end - start > 1:
+            self._strangers.forget_guests(start, end)
         self._effects.emit(LeaseEnded(lease, self._effects.now + self._effects.behind_ms))
         for rival in self._history.rivals.within(start, end):
             is_alone = not any(exclude_each_other(rival, other) for other in self.held(*rival.span))
