@@ -271,7 +271,7 @@ def found_among(host: Machine, addresses: range) -> list[int]:
     [
         ("br0 root noqueue", 600, 600),
         ("br0 root tbf rate 1mbit burst 1600 limit 300", 200, 3),
-        ("eth0 root tbf rate 1mbit burst 1600 limit 3000", 200, 3),
+        ("eth0 root tbf rate 300kbit burst 1600 limit 3000", 200, 3),
     ],
     ids=["more answers than the socket holds", "the card refuses probes", "a port drops them"],
 )

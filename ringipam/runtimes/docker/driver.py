@@ -187,11 +187,12 @@ class Driver:
 
     async def _planned_gateway(self, pool: DockerPool) -> int | None:
         """Return the gateway that the address plan names for this subnet."""
-        for name, one in (await planned_pools(self._asker)).items():
-            if one.subnet == pool.subnet and one.gateway:
-                with suppress(NotFoundError):  # a host that has just started first catches up with the plan
-                    await planned_pool(self._asker, name, TIMEOUT_MS / 1000)
-        named = [one.gateway for one in (await planned_pools(self._asker)).values() if one.subnet == pool.subnet]
+        pools = await planned_pools(self._asker)
+        if name := next((name for name, one in pools.items() if one.subnet == pool.subnet), ""):
+            with suppress(NotFoundError):  # a host that has just started first catches up with the plan
+                await planned_pool(self._asker, name, TIMEOUT_MS / 1000)
+            pools = await planned_pools(self._asker)
+        named = [one.gateway for one in pools.values() if one.subnet == pool.subnet]
         return next((parse_address(gateway) for gateway in named if gateway), None)
 
     async def _is_gateway_of_block(self, pool: DockerPool, address: int) -> bool:
