@@ -36,6 +36,8 @@ class LookAround(Request[ToSearch], frozen=True):
     """Those of the interfaces of this host; none if they are unknown."""
     spare: frozenset[int] = frozenset()
     """The addresses that a daemon has put on an interface here as spare ones."""
+    is_searching: bool = False
+    """The last search goes on, so the daemon begins no other."""
 
 
 class FindPool(Request[Pool], frozen=True):

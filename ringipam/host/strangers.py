@@ -13,6 +13,7 @@ from pathlib import Path
 from random import SystemRandom
 
 import trio
+from msgspec.structs import replace
 
 from ringipam.api.host import LookAround
 from ringipam.core.space.needs import OWN
@@ -169,16 +170,13 @@ class Surroundings:
                 await self._search_near(near, search)
 
     async def _tell_meanwhile(self, near: Sequence[tuple[Cidr, Link]]) -> None:
-        """Tell the core of new addresses during a search. That goes on, as they may come faster than a search ends.
-
-        The core names again what it wants to be searched for, so its answer is not needed.
-        """
+        """Tell the core of new addresses during a search, and that this goes on. They may come faster than it ends."""
         long_s = trio.current_time() + ALIVE_S
         while True:
             with trio.move_on_after(ALIVE_S) as self._telling:
                 if self._has_new or trio.current_time() >= long_s:
                     with going_on():
-                        await self._asker.ask(self._question(near, {}))
+                        await self._asker.ask(replace(self._question(near, {}), is_searching=True))
                 await trio.sleep_forever()
 
     async def _search_near(self, near: Iterable[tuple[Cidr, Link]], search: Collection[int]) -> None:

@@ -575,6 +575,7 @@ def test_a_search_that_began_during_a_partition_is_repeated() -> None:
     solo.wait(0)
 
     solo.peer.state.members.learn([Member(B, "", 2, Health.ALIVE, ())], B)
+    solo.ask(LookAround(network.near, is_searching=True))
     network.look(dict.fromkeys(solo.answers[request].search, ""))
 
     assert allocate(network) == "10.0.0.2"

@@ -119,7 +119,7 @@ class History:
         """This host has met such peers, and has not waited for their reports yet."""
         self.heard: set[str] = set()
         """The peers that have said since then what they remember of this host, before anybody contradicted."""
-        self.ahead: dict[str, bytes] = {}
+        self.differing: dict[str, bytes] = {}
         """Those of them whose documents were not the same as here → their hash."""
         self.once_heard: set[str] = set()
         """All that were among them since the start. This process may have written their replicas."""
@@ -165,7 +165,7 @@ class History:
         is_doubted = self.unconfirmed and not self.fenced
         silent = self.silent(removed) if is_doubted else []
         if is_doubted and (silent or not removed):
-            silent = silent or [peer for peer in self.others() if peer in self.ahead]
+            silent = silent or [peer for peer in self.others() if peer in self.differing]
             names = ", ".join(map(name_of, silent[:NAMES_MAX])) or "another host"
             more = f" and {len(silent) - NAMES_MAX} more" if len(silent) > NAMES_MAX else ""
             advice = " (--on-restart verify; remove hosts that are off for good)"
@@ -235,7 +235,7 @@ class History:
             self.unconfirmed = True
             self.trusts_from_ms = None if verify else self._effects.now + TRUST_MS
         self.heard.clear()
-        self.ahead.clear()
+        self.differing.clear()
 
     def note_known(self) -> None:
         """The wait of `verify` may have begun or ended. It outlasts restarts."""

@@ -273,7 +273,7 @@ class Spreading(Part):
             self._cycling.within()  # others can be reached now: ask them at once
         self.history.hear(sender)
         if self.history.unconfirmed:
-            self.history.ahead[sender] = recall.documents
+            self.history.differing[sender] = recall.documents
             self._confirm()
 
     def lost(self, peer: str) -> None:
@@ -319,12 +319,14 @@ class Spreading(Part):
     def _with_other_documents(self) -> list[str]:
         """The members that may know a gateway, a pool or an own address which this host would issue (S40)."""
         history, here = self.history, self.shared.hash_for_start
-        history.ahead = {peer: told for peer, told in history.ahead.items() if told and here(peer) not in (b"", told)}
-        return [peer for peer in history.others() if peer in history.ahead] if history.ahead else []
+        history.differing = {
+            peer: told for peer, told in history.differing.items() if told and here(peer) not in (b"", told)
+        }
+        return [peer for peer in history.others() if peer in history.differing] if history.differing else []
 
     def _learn(self, documents: Documents, sender: str, rumour: Rumour | None = None) -> None:
         self.shared.learn(documents, sender, rumour)
-        if self.history.ahead and self.history.unconfirmed:
+        if self.history.differing and self.history.unconfirmed:
             self._confirm()
 
     def _awaits_peer(self) -> bool:

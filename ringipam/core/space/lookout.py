@@ -57,7 +57,7 @@ class Lookout(Part):
 
     def _look(self, request: int, verb: LookAround) -> None:
         is_first = not self.strangers.is_watched
-        self.strangers.heard(verb.near, verb.bridged, verb.answers, self._is_held)
+        self.strangers.heard(verb.near, verb.bridged, verb.answers, self._is_held, is_searching=verb.is_searching)
         self.effects.retry_requests |= self.strangers.named != verb.named
         self.strangers.named, self.strangers.macs = verb.named, verb.macs
         told = {**dict.fromkeys(sorted(self.strangers.talked_to), TALKS), **verb.needs, **self._gateways()}
@@ -187,5 +187,5 @@ class Lookout(Part):
         for request, verb in self._parked.items() if at_once or is_new or self.strangers.wanted else ():
             self._parked.answer(request, self._next(verb))
 
-    def _next(self, _: LookAround) -> ToSearch:
-        return ToSearch(self.strangers.next_search(), self.shared.named)
+    def _next(self, verb: LookAround) -> ToSearch:
+        return ToSearch([] if verb.is_searching else self.strangers.next_search(), self.shared.named)

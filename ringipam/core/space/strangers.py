@@ -37,7 +37,6 @@ from ringipam.errors import RequestError
 from ringipam.model.address import Cidr, Range, address_text, parse_address
 from ringipam.model.config import parse_endpoint
 from ringipam.model.lease import Lease
-from ringipam.model.plan import AVAILABLE
 
 HOUR_MS = 3_600_000
 VALID_MS = 600_000
@@ -266,16 +265,6 @@ class Strangers:
         first, *others = [one.content.partition(GONE)[0].split() for one in versions] or [[]]
         return first[:1] + [address for address in first[1:] if all(address in one for one in others)]
 
-    def may_have_left_group(self, address: int, peer: str) -> bool:
-        """Whether a peer with another plan may take an address for a group's by mistake, and ask nobody (S40)."""
-        if self._ranges.of(address) is not None:
-            return False  # its lease decides
-        if not self.is_groups(address):
-            return True
-        name, member = self._shared.group_at[address], self._members.get(peer)
-        has_it = member is not None and member.serving is not None and name in member.serving.holds
-        return self._shared.plan.group[name].mode == AVAILABLE and not has_it
-
     def is_accepted(self, address: int) -> bool:
         """Whether an operator has said that this answer is fine."""
         found = self.taken.get(address)
@@ -392,6 +381,7 @@ class Strangers:
 
     def look_ahead(self, space: Space, pieces: Sequence[Range], block_over: Callable[[int], Lease | None]) -> None:
         """Search for the addresses of `pieces` that are issued next, but not through a block that its holder fills."""
+        # A block with so many answers is sure to be in this sample.
         filled = {block.span for block in map(block_over, self.taken.keys()[AHEAD::AHEAD]) if block is not None}
         for piece in difference(pieces, sorted(filled)) if filled else pieces:
             for one in self.near:
@@ -431,6 +421,8 @@ class Strangers:
         bridged: tuple[tuple[Cidr, ...], ...],
         answers: Mapping[int, str],
         is_ours: Callable[[int], bool],
+        *,
+        is_searching: bool = False,
     ) -> None:
         """The daemon says where it can search, and who answered for which address; "" for nobody.
 
@@ -459,8 +451,9 @@ class Strangers:
         for address in self._shared.group_at:
             if (address in self.taken or address in self._clear) and self.is_groups(address):
                 self.begins(address)
-        left, self._searched = self._searched.difference(answers), set()
-        self.want(left)  # the daemon has not got to these
+        if not is_searching:
+            left, self._searched = self._searched.difference(answers), set()
+            self.want(left)  # the daemon has not got to these
         self._effects.retry_requests |= bool(answers)
 
     def begins(self, address: int) -> None:

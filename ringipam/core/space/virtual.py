@@ -42,6 +42,17 @@ def was_introduced(stored: Stored) -> bool:
     return bool(stored.meta.get(INTRODUCED, "cluster" in stored.meta))
 
 
+def may_have_left_group(voter: Part, address: int, peer: str) -> bool:
+    """Whether a peer with another plan may take an address for a group's by mistake, and ask nobody (S40)."""
+    if voter.ranges.of(address) is not None:
+        return False  # its lease decides
+    if not voter.strangers.is_groups(address):
+        return True
+    name, member = voter.shared.group_at[address], voter.members.get(peer)
+    has_it = member is not None and member.serving is not None and name in member.serving.holds
+    return voter.shared.plan.group[name].mode == AVAILABLE and not has_it
+
+
 class GroupUse(Part):
     def __init__(self, state: State, *, is_introduced: bool = True) -> None:
         super().__init__(state)

@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from ringipam.core.part import Messages, Part
+from ringipam.core.space.virtual import may_have_left_group
 from ringipam.core.state import State
 from ringipam.features.virtual.messages import Beat, GiveUp, NewerVoters, Support
 from ringipam.features.virtual.voters import Voters
@@ -55,7 +56,7 @@ class Supporter(Part):
             known = self._supported.get(address)
             others = known is not None and known.peer != sender and known.until_ms > now
             is_new = known is None or known.until_ms <= now
-            is_doubtful = has_other_groups and is_new and self.strangers.may_have_left_group(address, sender)
+            is_doubtful = has_other_groups and is_new and may_have_left_group(self, address, sender)
             if others or is_doubtful or (known is None and len(self._supported) > ADDRESSES_MAX):
                 refused.append(address)
                 left_ms = max(left_ms, known.until_ms - now if known is not None else 0)
