@@ -57,7 +57,7 @@ DOCUMENTS_MAX, MACHINES_MAX = 5_000, 100_000
 """Including deleted ones, which stay so that no late message brings them back."""
 TOGETHER_MAX = 64
 PLAN_TOGETHER_MAX = 1_000
-"""So many versions of documents always fit into a frame."""
+"""A message with this many versions stays below the size limit of a frame."""
 VERSIONS_MAX = 4
 """Versions of one document that are kept if they were made at the same time."""
 

@@ -157,7 +157,7 @@ class DhcpKeeper:
         await former.check_unread(self._relays.values())
 
     async def _open_relays(self, *, is_needed: bool) -> None:
-        """Make the relays follow the addresses of this host. Of two cards in a network, one that runs is used."""
+        """Make the relays follow the addresses of this host. If two cards share a network, prefer one that is up."""
         found: dict[Cidr, tuple[int, str]] = {}
         on_card: dict[int, list[int]] = {}
         server_ids, seen = {}, set()
