@@ -47,3 +47,4 @@ def test_no_address_has_two_users_after_a_reboot(for_ms: int, rebooted: int) -> 
 
     assert world_run.complete().violation is None
     assert sum(host.settings.boot_id != name for name, host in world_run.world.hosts.items()) >= rebooted
+    assert world_run.world.hosts["h2"].settings.boot_id != "h2"
