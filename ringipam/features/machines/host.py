@@ -23,7 +23,7 @@ from ringipam.host import Host
 from ringipam.host.upkeep import answer_to, logger, running
 from ringipam.kernel.addresses import present_addresses
 from ringipam.kernel.links import is_running, link_name
-from ringipam.model.address import Cidr, address_text, enclosing, parse_address, to_address
+from ringipam.model.address import Cidr, address_text, enclosing, family_of, parse_address, to_address
 from ringipam.model.config import DHCP_NOTE, DHCP_OWN
 from ringipam.model.lease import network as network_of
 from ringipam.model.plan import DHCP_LEASE_S, Pool
@@ -163,11 +163,10 @@ class DhcpKeeper:
         server_ids, seen = {}, set()
         netlink = self._host.table.netlink
         present = present_addresses(netlink) if is_needed else []
+        present = [one for one in present if family_of(one.interface.address) == 4]
         is_up = cache(partial(is_running, netlink))
         for (device, address, length), _, tag in sorted(present, key=lambda one: not is_up(one.interface.device)):
             network = enclosing(address, length)
-            if network.family != 4:
-                continue
             on_card.setdefault(device, []).append(address)
             if not tag and length < 31 and not to_address(address).is_loopback and (device, network) not in seen:
                 seen.add((device, network))
