@@ -96,9 +96,13 @@ class Announcements:
         while True:
             await trio.sleep(RECHECK_S)
             for device in {place.device for place in self._rivals}:
-                places, found = [place for place in self._rivals if place.device == device], {}
-                with suppress(OSError):  # the interface is down
+                places = [place for place in self._rivals if place.device == device]
+                try:
                     found = await self.find_others(device, [place.address for place in places])
+                except OSError as error:
+                    if error.errno == errno.ENOBUFS:
+                        continue
+                    found = {}  # the interface is down
                 for place in places:
                     if place.address not in found:
                         self._rivals.pop(place, None)
@@ -136,37 +140,43 @@ class Announcements:
         self._has_changed = True
 
     async def find_others(self, device: int, addresses: Collection[int], source: int = 0) -> dict[int, str]:
-        """Return which of these addresses others have, with their MAC addresses. Takes 0.3 s or more."""
+        """Return which of these addresses others have, with their MAC addresses. Takes 0.3 s or more.
+
+        A busy card gets more rounds, until it has sent each probe. One that sends none counts as cut off.
+        """
         sought = dict.fromkeys(((device, address) for address in addresses), "")
         self._searches.append(sought)
         self._watch()
         try:
-            left = SEARCHES
+            left, asked = SEARCHES, set[int]()
             for _ in range(SEARCHES_MAX):
                 before = self._answered
                 silent = [one for one in addresses if not sought[device, one]]
                 first = len(silent) * (SEARCHES - left) // SEARCHES  # a switch drops the end of a burst
-                await self._probe(device, silent[first:] + silent[:first], source)
+                unasked_first = sorted(silent[first:] + silent[:first], key=lambda one: one in asked)
+                asked.update(await self._probe(device, unasked_first, source))
                 await trio.sleep(SEARCH_S)
                 self._listener.catch_up()
-                if self._answered < before + CROWD or all(sought.values()):
+                is_behind = bool(asked) and not asked.issuperset(silent)
+                if (self._answered < before + CROWD and not is_behind) or all(sought.values()):
                     left -= 1
                 if not left:
                     return {address: mac for (_, address), mac in sought.items() if mac}
-            raise OSError(errno.ENOBUFS, "too many devices answer at once")
+            raise OSError(errno.ENOBUFS, "the card is too busy for a search, or too many devices answer at once")
         finally:
             self._searches = [other for other in self._searches if other is not sought]
             self._has_changed = True
 
-    async def _probe(self, device: int, addresses: Iterable[int], source: int) -> None:
-        """Ask for each address once. Wait a while for a full queue, unless the device takes nothing at all."""
+    async def _probe(self, device: int, addresses: list[int], source: int) -> list[int]:
+        """Ask for each address once, and return those whose probes were sent. Waits a while for a full queue."""
         begun_s = sent_s = now_s()
-        for address in addresses:
+        for count, address in enumerate(addresses):
             while not self._announcer.search(device, address, source):
                 if now_s() >= min(sent_s + SEARCH_S, begun_s + QUEUED_S):
-                    return
+                    return addresses[:count]
                 await trio.sleep(SEARCH_S / 10)
             sent_s = now_s()
+        return addresses
 
     def watch(self, device: int, free: Iterable[int]) -> None:
         """Notice for a while if somebody claims one of these addresses."""

@@ -271,9 +271,10 @@ def found_among(host: Machine, addresses: range) -> list[int]:
     [
         ("br0 root noqueue", 600, 600),
         ("br0 root tbf rate 1mbit burst 1600 limit 300", 200, 3),
+        ("br0 root tbf rate 20kbit burst 300 limit 100", 200, 3),
         ("eth0 root tbf rate 300kbit burst 1600 limit 3000", 200, 3),
     ],
-    ids=["more answers than the socket holds", "the card refuses probes", "a port drops them"],
+    ids=["more answers than the socket holds", "the card refuses probes", "most of them", "a port drops them"],
 )
 def test_a_large_search_finds_its_last_addresses(machines: list[Machine], queue: str, sought: int, used: int) -> None:
     host, *others = machines
