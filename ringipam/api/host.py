@@ -7,7 +7,7 @@ from msgspec import Struct
 from ringipam.api.request import Request
 from ringipam.errors import NotReadyError
 from ringipam.model.address import Cidr
-from ringipam.model.plan import Pool
+from ringipam.model.plan import Plan, Pool
 
 
 class ToSearch(Struct, frozen=True):
@@ -38,14 +38,18 @@ class LookAround(Request[ToSearch], frozen=True):
     """The addresses that a daemon has put on an interface here as spare ones."""
     is_searching: bool = False
     """The last search goes on, so the daemon begins no other."""
+    on_ports: frozenset[int] = frozenset()
+    """The addresses on veths without a network or a next hop. CNI's `ptp` puts its gateways there."""
 
 
 class FindPool(Request[Pool], frozen=True):
     """Return a pool of the address plan. If this host may not have heard of it yet, that is NotReadyError."""
 
     name: str
-    to_issue: bool = False
-    """Raise UnverifiedError while this host waits for the members, as the pool may change before it issues (S40)."""
+
+
+class CurrentPools(Request[Plan], frozen=True):
+    """Return the pools to issue by. Raises UnverifiedError while this host waits for the members' plans (S40)."""
 
 
 CHECKED_MS = 5_000

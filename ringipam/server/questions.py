@@ -6,10 +6,8 @@ from collections.abc import Mapping
 from typing import Any
 
 import trio
-from msgspec import convert
 
-from ringipam.api.cluster import ShowPlan
-from ringipam.api.host import FindPool, UnverifiedError
+from ringipam.api.host import CurrentPools, FindPool, UnverifiedError
 from ringipam.api.leases import LeaseList, Leases, Release
 from ringipam.api.request import Json, as_json
 from ringipam.api.views import ShowStatus
@@ -50,28 +48,31 @@ async def release(asker: Asker, holder: str, number: str) -> bool:
     return True
 
 
-async def planned_pools(asker: Asker) -> Mapping[str, Pool]:
-    """Return the pools of the address plan by name."""
-    answer: Any = await asker.ask(ShowPlan())
-    return convert(answer.plan, Plan).pool
-
-
-async def planned_pool(asker: Asker, name: str, wait_s: float = 0.0) -> Pool:
-    """Return a pool of the address plan. Raises NotFoundError, or NotReadyError while the plan is not known.
-
-    With `wait_s`, a host that has just started first catches up with the plan, for so long at most.
-    """
-    due_s = trio.current_time() + wait_s
+async def planned_pools(asker: Asker, timeout_ms: int) -> Mapping[str, Pool]:
+    """Return the pools by name, once this host has caught up with the plan after its start. Raises NotReadyError."""
+    due_s = trio.current_time() + timeout_ms / 1000
     while True:
         try:
-            answer = await asker.ask(FindPool(name, to_issue=wait_s > 0))
+            answer = await asker.ask(CurrentPools())
         except UnverifiedError:
             if trio.current_time() >= due_s:
                 raise
             await trio.sleep(AGAIN_S)
         else:
-            assert isinstance(answer, Pool)
-            return answer
+            assert isinstance(answer, Plan)
+            return answer.pool
+
+
+async def planned_pool(asker: Asker, name: str, timeout_ms: int = 0) -> Pool:
+    """Return a pool of the address plan. Raises NotFoundError, or NotReadyError while the plan is not known.
+
+    With a timeout, it waits like `planned_pools`.
+    """
+    if timeout_ms and (pool := (await planned_pools(asker, timeout_ms)).get(name)):
+        return pool
+    answer = await asker.ask(FindPool(name))
+    assert isinstance(answer, Pool)
+    return answer
 
 
 async def status_of(asker: Asker) -> Json:

@@ -10,7 +10,7 @@ from msgspec import DecodeError, json
 from msgspec.structs import replace
 
 from ringipam.api.cluster import Apply, ChangeReport, ChangesReport, PlanReport
-from ringipam.api.host import FindPool, UnverifiedError
+from ringipam.api.host import CurrentPools, FindPool, UnverifiedError
 from ringipam.core.leases.explaining import Explaining
 from ringipam.core.leases.wording import may_lack_pool
 from ringipam.core.members.naming import host_meant
@@ -75,11 +75,14 @@ class Planner(Part):
         self._requests: Waiting[Apply] = Waiting(state)
 
     def verbs(self) -> Verbs:
-        return {Apply: self.apply, FindPool: self._find_pool}
+        return {Apply: self.apply, CurrentPools: self._current_pools, FindPool: self._find_pool}
+
+    def _current_pools(self, request: int, verb: CurrentPools) -> None:
+        if self.history.unconfirmed and not self.history.fenced and not self.members.gone(self.me):
+            raise UnverifiedError(f"nothing was issued: {self.history.on_hold}")
+        self.effects.reply(request, Plan(dict(self.pools.all)))
 
     def _find_pool(self, request: int, verb: FindPool) -> None:
-        if verb.to_issue and self.history.unconfirmed and not self.history.fenced and not self.members.gone(self.me):
-            raise UnverifiedError(f"nothing was issued: {self.history.on_hold}")
         if may_lack_pool(self, verb.name):
             raise NotReadyError(f"this host has not learned the address plan, and knows no pool {verb.name[:80]!r} yet")
         self.effects.reply(request, pool_named(self.pools.all, verb.name))

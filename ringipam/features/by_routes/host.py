@@ -55,7 +55,7 @@ from ringipam.model.address import Range
 from ringipam.model.lease import STATIC, TICKET, Lease, lasting_class
 from ringipam.model.plan import TRIES_PER_REQUEST, Plan, Pool
 from ringipam.model.tickets import encoded
-from ringipam.server.questions import leases_of, planned_pool, ranges
+from ringipam.server.questions import leases_of, planned_pools, ranges
 from ringipam.server.routes import Asker
 
 BOOT_ID = Path("/proc/sys/kernel/random/boot_id")
@@ -94,10 +94,7 @@ class ByRoutesAsker:
     async def ask(self, verb: Verb) -> Answer:
         match verb:
             case Allocate() | ClaimAddress():
-                source = await self._source(verb)
-                if source is None:
-                    return await self._asker.ask(verb)
-                return (await self._lease_all((verb,), {0: source}, verb.timeout_ms))[0]
+                return await self._lease(verb)
             case AllocateAll():
                 if sources := {n: scope for n, one in enumerate(verb.requests) if (scope := await self._source(one))}:
                     return AllLeased(await self._lease_all(verb.requests, sources, verb.timeout_ms))
@@ -120,6 +117,15 @@ class ByRoutesAsker:
         if isinstance(verb, Leave | Rejoin):
             self.holdings.compare_soon()  # leases may have been dropped
         return answer
+
+    async def _lease(self, verb: Single) -> Answer:
+        if (source := await self._source(verb)) is None:
+            try:
+                return await self._asker.ask(verb)
+            except OutOfRangeError:  # the node may have learned of the pool while the request waited there
+                if (source := await self._source(verb)) is None:
+                    raise
+        return (await self._lease_all((verb,), {0: source}, verb.timeout_ms))[0]
 
     async def _end(self, verb: Release | Reconcile) -> Answer:
         try:
@@ -144,7 +150,7 @@ class ByRoutesAsker:
         if not verb.settle_ms and not (is_named and self._may_have_pools()):
             return None  # the most frequent requests need no plan
         if isinstance(verb, Allocate) and verb.pool in await self._planned():
-            await planned_pool(self._asker, verb.pool, verb.timeout_ms / 1000)  # it may have changed before the start
+            await planned_pools(self._asker, verb.timeout_ms)  # it may have changed before the start
         return source_of(verb, await self._planned())
 
     async def _lease_all(

@@ -113,7 +113,7 @@ class Plugin:
     async def _add(self, call: Call, network: NetworkConfig) -> bytes:
         if not self.tombstones.empty:
             await self.tombstones.clear()
-        ipam = await read_ipam(network, self._leases.asker, ADD_MS / 1000)
+        ipam = await read_ipam(network, self._leases.asker, ADD_MS)
         args = read_args(call.args)
         sets = await self._sets(network, ipam)
         requested = read_requested(network, args, sets)

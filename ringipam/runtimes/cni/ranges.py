@@ -71,15 +71,15 @@ class Ipam(Section):
         """How long to wait for the routes of other hosts, or 0 if the ring decides."""
 
 
-async def read_ipam(network: NetworkConfig, asker: Asker, wait_s: float = 0.0) -> Ipam:
-    """Return `ipam`, with the subnet and gateway of its `pool`. `wait_s` is for `planned_pool`."""
+async def read_ipam(network: NetworkConfig, asker: Asker, timeout_ms: int = 0) -> Ipam:
+    """Return `ipam`, with the subnet and gateway of its `pool`. `timeout_ms` is for `planned_pool`."""
     ipam, name = _written_ipam(network)
     if isinstance(ipam, Ipam):
         return ipam
     if ipam.text("subnet"):
         raise RequestError("ipam names a subnet and a pool: remove one of them")
     try:
-        pool = await planned_pool(asker, name, wait_s)
+        pool = await planned_pool(asker, name, timeout_ms)
     except NotFoundError as error:
         raise RequestError(f"ipam.pool: {error.message}") from None
     shared = {"subnet": pool.cidr, "uniqueBy": pool.unique_by, "settle": pool.settle, "excludeEnds": pool.exclude_ends}

@@ -30,7 +30,7 @@ from ringipam.runtimes.cni import results
 from ringipam.runtimes.cni.attachments import Attachments
 from ringipam.runtimes.cni.call import Call, NetworkConfig, brief, check_names
 from ringipam.runtimes.cni.errors import BAD_ENVIRONMENT, CniError, about
-from ringipam.runtimes.cni.issuer import UNDO_S, address_request
+from ringipam.runtimes.cni.issuer import ADD_MS, UNDO_S, address_request
 from ringipam.runtimes.cni.ranges import AddressRange, Ipam
 from ringipam.runtimes.cni.requested import split_args
 from ringipam.server.questions import leases_of, planned_pools
@@ -93,7 +93,7 @@ class RouteTable:
 
     async def _ipam(self, subnet: Cidr) -> Ipam:
         """A pool with just these addresses says how long to wait for other hosts, and what else to exclude."""
-        for name, pool in (await planned_pools(self._leases.asker)).items():
+        for name, pool in (await planned_pools(self._leases.asker, ADD_MS)).items():
             if pool.subnet == subnet and pool.unique_by == "routes":
                 return Ipam({"uniqueBy": "routes", "pool": name, "settle": pool.settle})
         return Ipam({"uniqueBy": "routes"})

@@ -16,7 +16,7 @@ from msgspec.structs import replace
 from ringipam.api.leases import Allocate, AllocateBlock, ClaimAddress, Leased, LeaseList, Leases
 from ringipam.core.space.gateways import may_share
 from ringipam.core.space.planned import check_in_no_block
-from ringipam.errors import InUseError, NoSpaceError, NotFoundError, OutOfRangeError, RequestError, RingIpamError
+from ringipam.errors import InUseError, NoSpaceError, OutOfRangeError, RequestError, RingIpamError
 from ringipam.model.address import Cidr, address_text, parse_address
 from ringipam.model.lease import ANONYMOUS, NAMED, ROLE, SHARED_GATEWAY, VIA, Lease
 from ringipam.runtimes.docker import pools
@@ -115,7 +115,7 @@ class Driver:
 
     async def _subnet_of(self, name: str) -> str:
         """Return the subnet of a pool of the address plan."""
-        pool = await planned_pool(self._asker, name)
+        pool = await planned_pool(self._asker, name, TIMEOUT_MS)
         check_in_no_block(name, pool, await recovered_leases(self._asker, TIMEOUT_MS))
         return pool.cidr
 
@@ -187,11 +187,7 @@ class Driver:
 
     async def _planned_gateway(self, pool: DockerPool) -> int | None:
         """Return the gateway that the address plan names for this subnet."""
-        pools = await planned_pools(self._asker)
-        if name := next((name for name, one in pools.items() if one.subnet == pool.subnet), ""):
-            with suppress(NotFoundError):  # a host that has just started first catches up with the plan
-                await planned_pool(self._asker, name, TIMEOUT_MS / 1000)
-            pools = await planned_pools(self._asker)
+        pools = await planned_pools(self._asker, TIMEOUT_MS)
         named = [one.gateway for one in pools.values() if one.subnet == pool.subnet]
         return next((parse_address(gateway) for gateway in named if gateway), None)
 

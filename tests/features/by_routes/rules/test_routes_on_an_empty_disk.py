@@ -57,10 +57,11 @@ def test_a_plan_that_arrives_during_the_wait_prolongs_it(tries: int) -> None:
 
 @pytest.mark.root
 @pytest.mark.parametrize("caller", ["allocate", "CNI"])
-def test_a_request_at_the_start_follows_a_pool_that_has_moved_while_its_host_was_off(caller: str) -> None:
+@pytest.mark.parametrize("before", [{"edge": POOL}, {}], ids=["moved", "added"])
+def test_a_request_at_the_start_follows_a_pool_that_has_changed_while_its_host_was_off(caller: str, before) -> None:
     async def play() -> None:
         world, moved = world_of(2, checked=False), replace(POOL, cidr="198.51.100.0/24")
-        answer(world, "h2", Apply(Plan(pool={"edge": POOL})))
+        answer(world, "h2", Apply(Plan(pool=before)))
         world.run_for(5_000)
         world.crash("h2")
         answer(world, "h1", Apply(Plan(pool={"edge": moved})))
@@ -70,7 +71,7 @@ def test_a_request_at_the_start_follows_a_pool_that_has_moved_while_its_host_was
             nursery.start_soon(pass_time, world, 60)
             if caller == "CNI":
                 network = read_network(b'{"cniVersion": "1.0.0", "name": "n", "ipam": {"pool": "edge"}}')
-                assert (await read_ipam(network, asker, 10)).text("subnet") == moved.cidr
+                assert (await read_ipam(network, asker, 10_000)).text("subnet") == moved.cidr
             else:
                 assert (await asker.ask(Allocate("c", None, 60_000, pool="edge"))).lease.at in moved.subnet.range
 
