@@ -348,7 +348,7 @@ class Views(Part):
         """This host's addresses that somebody has leased, and its leases whose address a host has got by itself."""
         name = self.settings.name
         here = {held.at: (held, "itself") for held in self.use.other_machines()}
-        here |= {held.at: (held, "on a bridge") for held in self.use.beside_gateways()}
+        here |= {held.at: (held, "as a gateway") for held in self.use.beside_gateways()}
         for held, how in here.values():
             advice = f"{name} has the address of {held.id} {how}: give one of them another address"
             yield ConflictReport.of(Range(*held.span), [held], held.since, advice, used_by=str(Need(name, OWN)))

@@ -64,6 +64,8 @@ class Surroundings:
         """The networks in which this host has a /128 or /32, as from DHCPv6, with their interfaces."""
         self._outward: dict[int, int] = {}
         """The ports that lead out of this host → their bridges."""
+        self._ports: set[int] = set()
+        """The veths without a network or a next hop, which lead to containers."""
         self._macs: frozenset[str] = frozenset()
         self._routes_s = self._looked_s = 0.0
         self._up_s: dict[int, float] | None = None
@@ -228,7 +230,10 @@ class Surroundings:
         own = tuple(one for one, link in near if link.number not in bridges)
         bridged = tuple(map(tuple, bridges.values()))
         spare = frozenset(one.interface.address for one in there if one.tag == SPARE)
-        return LookAround(own, bridged, needs, answers, self._named, self._kept, self._macs, spare)
+        on_ports = frozenset(
+            one.interface.address for one in there if one.interface.device in self._ports and not one.tag
+        )
+        return LookAround(own, bridged, needs, answers, self._named, self._kept, self._macs, spare, on_ports=on_ports)
 
     def _near(self) -> list[tuple[Cidr, Link]]:
         """Return the networks in which this daemon can search, with their interfaces."""
@@ -245,6 +250,8 @@ class Surroundings:
         self._up_s = {number: (self._up_s or {}).get(number, since) for number in known}
         own = (one for one in networks(self._table.read()) if _has_others(one[0]))
         attached = dict.fromkeys((*self._numbered(self._named), *self._on_link, *own))
+        cards = {*self._next_hops.values(), *(device for _, device in attached)}
+        self._ports = {link.number for link in found if link.kind == "veth"} - cards
         self._only_parents = {
             (network, device)
             for network, device in self._numbered(chain(*self._parents.values()))

@@ -462,3 +462,24 @@ def test_a_router_that_has_stopped_to_answer_for_all_keeps_its_own_address(tmp_p
         until("the warning ends", lambda: next(asked) and "answers for every address" not in host.cli("status"))
 
         assert "is used by" in str(cni(host, "fixed", "10.99.0.200"))
+
+
+def test_the_user_of_another_ring_is_in_conflict_with_a_gateway_of_ptp(tmp_path: Path) -> None:
+    with Lab(tmp_path, 2, RANGE) as lab:
+        stays, comes = lab.hosts
+        ptp = "link add port type veth peer name inside\naddress add 10.99.0.1/32 dev port\n"
+        card = "link add card type veth\naddress add 10.99.0.2/32 dev card\naddress add 198.51.100.1/24 dev card\n"
+        run(*stays.inside, "ip", "-batch", "-", input_text=ptp + card)
+        for host in lab.hosts:
+            host.launch("--init", "alone")
+        comes.cli("claim", "user:ann", "10.99.0.1/22")
+        comes.cli("claim", "user:floating", "10.99.0.2/22")
+
+        comes.cli("connect", *lab.peers_of(comes))
+        until("the rings have met", lambda: "refusing" in comes.cli("status"))
+        comes.cli("rejoin", "--yes")
+        until("both users have come", lambda: stays.cli("list", "--cluster").count("user:") == 2)
+
+        shown = stays.http("GET", "/v1/conflicts")[1]
+        assert "has the address of user:ann as a gateway" in shown
+        assert "user:floating" not in shown

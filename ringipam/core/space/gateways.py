@@ -132,8 +132,8 @@ class Gateways(Planned):
         return holder is None or (holder.lease is None and address not in self.configured)
 
     def beside_gateways(self) -> list[Lease]:
-        """The leases that conflict with a gateway on a bridge here. One that was claimed here means this host."""
-        there = [at for at in self._strangers.on_bridges() if at not in self.configured]
+        """The leases that conflict with a gateway of this host. One that was claimed here means this host."""
+        there = [at for at in self._strangers.gateways_here() if at not in self.configured]
         lasting = filter(None, map(self._register.at, there))
         others = (one for one in lasting if one.class_ == "group" or one.host != self._settings.name)
         containers = filter(_is_in_container, filter(None, map(self._leases.at, there)))

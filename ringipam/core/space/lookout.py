@@ -59,7 +59,7 @@ class Lookout(Part):
         is_first = not self.strangers.is_watched
         self.strangers.heard(verb.near, verb.bridged, verb.answers, self._is_held, is_searching=verb.is_searching)
         self.effects.retry_requests |= self.strangers.named != verb.named
-        self.strangers.named, self.strangers.macs = verb.named, verb.macs
+        self.strangers.named, self.strangers.macs, self.strangers.on_ports = verb.named, verb.macs, verb.on_ports
         told = {**dict.fromkeys(sorted(self.strangers.talked_to), TALKS), **verb.needs, **self._gateways()}
         needs = {at: use for at, use in told.items() if not self._is_ours(at)}
         kept = {at: OWN for at in verb.kept if not self._is_ours(at)}

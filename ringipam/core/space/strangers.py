@@ -141,6 +141,8 @@ class Strangers:
         """Those of `own` whose leases a holder here has lost: spare ones, and those on no interface of this host."""
         self.macs: frozenset[str] = frozenset()
         """As `LookAround.macs`."""
+        self.on_ports: frozenset[int] = frozenset()
+        """As `LookAround.on_ports`."""
         self.leased_own: frozenset[int] = frozenset()
         """The others on its interfaces, such as a gateway. They become its own if they outlive their leases."""
         self.own_in_blocks: frozenset[int] = frozenset()
@@ -246,10 +248,11 @@ class Strangers:
         others = (peer for peer in self._members.others() if self.has_told_as_own(peer, address))
         return sorted({*map(name_of, others), *([name_of(self._me)] if address in self.own else ())})
 
-    def on_bridges(self) -> list[int]:
-        """The addresses of this host in the networks of bridges that only its containers may be connected to."""
+    def gateways_here(self) -> list[int]:
+        """The addresses of this host on the bridges and ports that only its containers may be connected to."""
         networks = [network.range for bridge in self._told[1] for network in bridge]
-        return sorted(at for at in self.own | self.leased_own if any(at in network for network in networks))
+        own = self.own | self.leased_own
+        return sorted(at for at in own if at in self.on_ports or any(at in network for network in networks))
 
     def is_groups(self, address: int) -> bool:
         """Whether a group has had this address. Then a member answers, or did so when it died."""
