@@ -255,6 +255,8 @@ class Views(Part):
             found.append(f"{len(self.possession.conflicts)} ranges are in doubt: see `ringipam conflicts`")
         if own := sum(1 for _ in self._own_addresses()):
             found.append(f"{own} leased addresses are also a host's own: see `ringipam conflicts`")
+        if routers := sum(1 for _ in self.use.at_pool_gateways()):
+            found.append(f"{routers} leased addresses are also the gateway of a pool: see `ringipam conflicts`")
         return found
 
     def _is_default(self, one: Cidr) -> bool:
@@ -332,7 +334,7 @@ class Views(Part):
         shown += self._own_addresses()
         for pool, held in self.use.at_pool_gateways():
             router = f"the gateway of the pool {pool}"
-            advice = f"{held.id} has {router}: give it another address"
+            advice = f"{held.id} has {router}: give it another address, or claim this one for it if it is the router"
             shown.append(ConflictReport.of(Range(*held.span), [held], held.since, advice, used_by=router))
         unleased = (at for at in self.strangers.taken if self.use.stranger(at) and not self._is_recorded(at))
         return ConflictsReport([*shown, *map(self._stranger, unleased)])

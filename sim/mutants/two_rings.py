@@ -9,9 +9,16 @@ from ringipam.core.members.links import Links
 from ringipam.core.members.rejoin import Rejoins
 from ringipam.core.space.beginning import Beginning
 from ringipam.core.space.disputes import Disputes
+from ringipam.core.space.holders import Holders
 from sim.mutants.mutant import Edit, caught_by_tests
 
 MUTANTS = (
+    caught_by_tests(
+        "S30",
+        "router-offered-to-a-machine",
+        "DHCP offers the gateway of a pool to a machine that has brought it from another ring.",
+        Edit(Holders.against_offer, "if self.is_pool_gateway(address) and", "if False and"),
+    ),
     caught_by_tests(
         "S32",
         "ring-given-up-for-none",

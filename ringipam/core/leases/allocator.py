@@ -37,6 +37,7 @@ from ringipam.model.lease import (
     LAST_USE,
     LASTING,
     MAC_LABEL,
+    NAMED,
     NO_LABELS,
     STATIC,
     USED_BY,
@@ -167,7 +168,10 @@ class Allocator(Part):
         self._stop_searches(pending)
         if isinstance(answer, Leased) and answer.lease.class_ in LASTING:
             self._unconfirmed.add(request, answer)
-            note = new_description(answer.lease, pending.items[0].verb.labels)
+            verb = pending.items[0].verb
+            note = new_description(answer.lease, verb.labels)
+            if isinstance(verb, ClaimAddress) and self.use.is_pool_gateway(verb.address):
+                note = {**note, NAMED: "1"}  # for `may_be_router`
             self._lasting.confirm(answer.lease, pending.due_ms, partial(self._confirmed, request, answer), note)
         elif isinstance(answer, AllLeased) and (
             devices := [one.lease for one in answer.leased if one.lease.class_ in LASTING]

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from ringipam.api.host import CHECKED_MS, CheckGateway
 from ringipam.core.settings import name_of
-from ringipam.core.space.holders import Holder, may_still_use
+from ringipam.core.space.holders import Holder, may_be_router, may_still_use
 from ringipam.core.space.planned import Planned, is_no_router
 from ringipam.core.wire.leases import AddressFound, AddressQuery, Registration
 from ringipam.errors import InUseError, NotReadyError, RingIpamError
@@ -139,11 +139,14 @@ class Gateways(Planned):
         containers = filter(_is_in_container, filter(None, map(self._leases.at, there)))
         return [*(lease for lease in others if not self.may_keep_gateway(lease.at)), *containers]
 
-    def at_pool_gateways(self) -> list[tuple[str, Lease]]:
-        """The pools whose gateway this host has issued before it heard of them, with that lease."""
+    def at_pool_gateways(self) -> Iterator[tuple[str, Lease]]:
+        """The pools whose gateway was issued by a host or ring that did not know them, with that lease."""
         pools = self._shared.plan.pool.items()
-        found = ((name, self._leases.covering(parse_address(pool.gateway))) for name, pool in pools if pool.gateway)
-        return [(name, one) for name, one in found if one and is_no_router(one) and not one.is_named]
+        for name, address in ((name, parse_address(pool.gateway)) for name, pool in pools if pool.gateway):
+            if (own := self._leases.covering(address)) and is_no_router(own) and not own.is_named:
+                yield name, own
+            if (lasting := self._register.at(address)) and not may_be_router(lasting):
+                yield name, lasting
 
     def is_gateway_already(self, address: int, *apart_from: str) -> bool:
         """Whether a host other than these, such as its owner, has an address, or had it lately.

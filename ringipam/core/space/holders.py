@@ -14,7 +14,7 @@ from ringipam.core.space.needs import OWN
 from ringipam.core.space.strangers import Need
 from ringipam.core.wire.leases import Registration
 from ringipam.errors import InUseError
-from ringipam.model.address import ALL_ADDRESSES, Range, address_text, parse_address
+from ringipam.model.address import ALL_ADDRESSES, Range, address_text
 from ringipam.model.lease import (
     BLOCK,
     STATIC,
@@ -98,6 +98,8 @@ class Holders:
         change = self._register.changes[address]
         if (other := self._leases.covering(address)) is not None:
             return f"{other.id} has it too: run `ringipam conflicts`"
+        if self.is_pool_gateway(address) and not may_be_router(change.lease):
+            return "it is the gateway of its pool: run `ringipam conflicts`"
         for peer, addresses in sorted(self._shared.twice.items()):
             if address in addresses and peer != self._me and not self._members.gone(peer):
                 return f"somebody on {name_of(peer)} has it too: run `ringipam conflicts` there"
@@ -194,7 +196,7 @@ class Holders:
         """
         shown, left_ms = address_text(address), self._strangers.expected_ms.get(address, 0) - self._effects.now
         pools = self._shared.plan.pool.values()
-        if left_ms > 0 and not (is_named and self._is_pool_gateway(address)):  # the router of a pool can be claimed
+        if left_ms > 0 and not (is_named and self.is_pool_gateway(address)):  # the router of a pool can be claimed
             wait = age_text(left_ms / 1000 + 1)
             raise InUseError(f"{shown} was just asked for as a gateway or for a group: try again in {wait}")
         if not is_named and any(address in span for pool in pools for span in pool.never_issued):
@@ -212,7 +214,7 @@ class Holders:
             return
         if (need := self.own_of_another(lease.at)) is not None:
             raise InUseError(f"{lease.address} is used by {need}")
-        if not lease.is_named and self._is_pool_gateway(lease.at):
+        if not lease.is_named and self.is_pool_gateway(lease.at):
             raise InUseError(f"{lease.address} is the gateway of its pool")
 
     def against_range(self, new: Range) -> str:
@@ -232,8 +234,8 @@ class Holders:
                 return f"has just started, and may have to release {lease.id}: {error.message}"
         return ""
 
-    def _is_pool_gateway(self, address: int) -> bool:
-        return any(pool.gateway and parse_address(pool.gateway) == address for pool in self._shared.plan.pool.values())
+    def is_pool_gateway(self, address: int) -> bool:
+        return address in self._shared.pools.gateways
 
     def check_hardware(self, address: int, holder: str) -> None:
         """Raise an error if DHCP would give a machine an address that other hardware has (S37)."""
@@ -398,6 +400,11 @@ class Holders:
     def _leased(self) -> list[Range]:
         """The addresses of all leases that lie in the cluster's ranges; of a block only the first."""
         return list(to_ranges(sorted(address for address in self._leases.addresses() if self._ranges.of(address))))
+
+
+def may_be_router(lasting: Lease) -> bool:
+    """A user or machine can be the router of a pool only if it has claimed that gateway, or an address in use (S37)."""
+    return lasting.class_ == "group" or is_device(lasting) or lasting.is_named or bool(lasting.foreign)
 
 
 def may_still_use(ended: Lease) -> InUseError:

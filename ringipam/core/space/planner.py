@@ -149,11 +149,10 @@ class Planner(Part):
 
     def _ask_holders(self, plan: Plan, request: int) -> None:
         """Ask all hosts who has the new gateways and the new virtual addresses outside the ranges, then finish."""
-        known = {parse_address(pool.gateway) for pool in self.shared.plan.pool.values() if pool.gateway}
         wanted = {
             parse_address(pool.gateway): f"the gateway of {name}"
             for name, pool in plan.pool.items()
-            if pool.gateway and parse_address(pool.gateway) not in known
+            if pool.gateway and parse_address(pool.gateway) not in self.pools.gateways
         }
         virtual = {
             address: f"an address of group {name}"

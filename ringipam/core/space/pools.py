@@ -9,7 +9,7 @@ from bisect import bisect_left, bisect_right
 from collections.abc import Iterable, Mapping
 
 from ringipam.core.ring.intervals import Intervals, difference, merged, to_ranges
-from ringipam.model.address import Cidr, Range
+from ringipam.model.address import Cidr, Range, parse_address
 from ringipam.model.plan import Pool
 
 CACHED_MAX = 1_000
@@ -21,6 +21,7 @@ class Pools:
         self._tags = tags
         self.all: Mapping[str, Pool] = {}
         """By name. A new object after every change."""
+        self.gateways: frozenset[int] = frozenset()
         self.never_issued: tuple[Range, ...] = ()
         """The addresses that this host never issues."""
         self.had_dhcp = Intervals(had_dhcp)
@@ -37,6 +38,7 @@ class Pools:
 
     def set(self, pools: Mapping[str, Pool], virtual: Iterable[int]) -> None:
         self.all = pools
+        self.gateways = frozenset(parse_address(pool.gateway) for pool in pools.values() if pool.gateway)
         self._borders = borders = sorted({border for pool in pools.values() for border in pool.subnet.range})
         self._names = [""] * (len(borders) + 1)
         for name, pool in reversed(list(pools.items())):  # where pools overlap, the first one counts

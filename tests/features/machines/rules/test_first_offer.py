@@ -6,7 +6,7 @@ from dataclasses import replace
 from unittest.mock import patch
 
 import pytest
-from holders import answer, leased
+from holders import answer, in_doubt, leased
 from test_holder_rings import give_up, two_rings
 
 from ringipam.api.cluster import Apply, Connect, Rejoin, RemovePeers
@@ -410,3 +410,39 @@ def test_s30_a_host_whose_data_is_not_confirmed_yet_holds_an_offer_back_too() ->
 
     assert "waiting for h3" in answer(world, "h4", ShowStatus())["reason"]
     assert servers.offers["h1"] == {}
+
+
+@pytest.mark.parametrize("holder", ["machine:m1", "user:bob"])
+def test_s30_the_gateway_of_a_pool_is_in_conflict_and_not_offered_until_its_holder_claims_it(holder: str) -> None:
+    (world, _), address = two_rings(), SPAN.start + 3
+    claim = ClaimAddress(holder, address, SPAN.prefix_len, 8_000)
+    answer(world, "h4", PutMachine("m1", MAC))
+    leased(answer(world, "h4", claim))
+    servers = Servers(world, world.stream("faults"), "h2")
+    answer(world, "h1", Apply(Plan(pool={POOL: Pool(str(SPAN), gateway="10.0.0.3", announce=("dhcp",))})))
+
+    give_up(world)
+
+    assert servers.offers["h2"] == {}
+    assert "10.0.0.3" in in_doubt(world, "h4")
+    assert "also the gateway of a pool" in str(answer(world, "h1", ShowStatus()))
+
+    answer(world, "h1", PutMachine("m1", MAC))
+    leased(answer(world, "h1", claim))
+    world.run_for(10_000)
+
+    assert "10.0.0.3" not in in_doubt(world, "h4")
+    assert servers.offers["h2"] == ({address: MAC} if holder == "machine:m1" else {})
+
+
+def test_a_router_that_claims_the_gateway_of_its_pool_is_offered_it_at_once() -> None:
+    (world, _), address = two_rings(), SPAN.start + 3
+    servers = Servers(world, world.stream("faults"), "h1", "h2")
+    answer(world, "h1", Apply(Plan(pool={POOL: Pool(str(SPAN), gateway="10.0.0.3", announce=("dhcp",))})))
+    answer(world, "h1", PutMachine("m1", MAC))
+    world.run_for(30_000)
+
+    leased(answer(world, "h1", ClaimAddress("machine:m1", address, SPAN.prefix_len, 8_000)))
+
+    assert servers.offers == {"h1": {address: MAC}, "h2": {address: MAC}}
+    assert not in_doubt(world, "h1")
