@@ -140,9 +140,16 @@ class Announcements:
         self._has_changed = True
 
     async def find_others(self, device: int, addresses: Collection[int], source: int = 0) -> dict[int, str]:
-        """Return which of these addresses others have, with their MAC addresses. Takes 0.3 s or more.
+        """Return which of these addresses others have, with their MAC addresses. Takes 0.3 s or more."""
+        answers: dict[int, str] = {}
+        while left := [address for address in addresses if address not in answers]:
+            answers |= await self.search(device, left, source)
+        return {address: mac for address, mac in answers.items() if mac}
 
-        A busy card gets more rounds, until it has sent each probe. One that sends none counts as cut off.
+    async def search(self, device: int, addresses: Collection[int], source: int = 0) -> dict[int, str]:
+        """Return who answers for each address, or "" if nobody does.
+
+        Addresses whose probes a busy card refuses are left out. A card that refuses all counts as cut off.
         """
         sought = dict.fromkeys(((device, address) for address in addresses), "")
         self._searches.append(sought)
@@ -157,12 +164,11 @@ class Announcements:
                 asked.update(await self._probe(device, unasked_first, source))
                 await trio.sleep(SEARCH_S)
                 self._listener.catch_up()
-                is_behind = bool(asked) and not asked.issuperset(silent)
-                if (self._answered < before + CROWD and not is_behind) or all(sought.values()):
+                if self._answered < before + CROWD or all(sought.values()):
                     left -= 1
                 if not left:
-                    return {address: mac for (_, address), mac in sought.items() if mac}
-            raise OSError(errno.ENOBUFS, "the card is too busy for a search, or too many devices answer at once")
+                    return {at: mac for (_, at), mac in sought.items() if mac or at in asked or not asked}
+            raise OSError(errno.ENOBUFS, "too many devices answer at once")
         finally:
             self._searches = [other for other in self._searches if other is not sought]
             self._has_changed = True

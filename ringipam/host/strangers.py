@@ -193,9 +193,8 @@ class Surroundings:
                 answers = await self._search(link, network, addresses)
             self._answers |= {address: answer for address, answer in answers.items() if answer}
             silent.update(answers)
-            if not answers:
-                must_repeat = True
-                uncertain.update(() if self._is_inner(link) else addresses)
+            must_repeat |= not answers
+            uncertain.update(() if self._is_inner(link) else set(addresses).difference(answers))
 
         for batches in _rounds(near, search):
             async with trio.open_nursery() as nursery:
@@ -279,20 +278,21 @@ class Surroundings:
         return {address: use for address, use in needs.items() if _is_global(address)}
 
     async def _search(self, link: Link, network: Cidr, addresses: Collection[int]) -> dict[int, str]:
-        """Return who answered for each address, or "" if nobody did; nothing if that is not certain yet."""
+        """Return who answered for each address, or "" if nobody did. Those that are not certain yet are left out."""
         device = link.number
-        found = await self._announcements.find_others(device, addresses)
+        answers = await self._announcements.search(device, addresses)
+        found = {address: mac for address, mac in answers.items() if mac}
         is_new = trio.current_time() < (self._up_s or {}).get(device, 0.0) + QUIET_S
         if is_new and (network, device) not in self._only_parents and not self._is_forwarding(link, found.values()):
             return {}
         await self._check_proxies(device, network)
         for mac, count in Counter(found.values()).items():
             key = device, network, mac
-            if count >= min(DISTRUST, len(addresses)) and network.size > 2 and key not in self._proxies:
+            if count >= min(DISTRUST, len(answers)) and network.size > 2 and key not in self._proxies:
                 self._proxies[key] = await self._answers_for_all(device, network, mac)
         strangers = {at: mac for at, mac in found.items() if not self._proxies.get((device, network, mac))}
-        self._announcements.watch(device, [address for address in addresses if address not in strangers])
-        return dict.fromkeys(addresses, "") | {at: self._answer(device, mac) for at, mac in strangers.items()}
+        self._announcements.watch(device, [address for address in answers if address not in strangers])
+        return dict.fromkeys(answers, "") | {at: self._answer(device, mac) for at, mac in strangers.items()}
 
     def _is_forwarding(self, link: Link, answered: Iterable[str]) -> bool:
         """Whether the switch has let a neighbour answer since an interface came up. Containers answer without it."""
