@@ -6,7 +6,7 @@ from dataclasses import replace
 from unittest.mock import patch
 
 import pytest
-from holders import answer, in_doubt, leased
+from holders import answer, cut_off, in_doubt, leased
 from test_holder_rings import give_up, two_rings
 
 from ringipam.api.cluster import Apply, Connect, Rejoin, RemovePeers
@@ -446,3 +446,20 @@ def test_a_router_that_claims_the_gateway_of_its_pool_is_offered_it_at_once() ->
 
     assert servers.offers == {"h1": {address: MAC}, "h2": {address: MAC}}
     assert not in_doubt(world, "h1")
+
+
+def test_a_router_whose_claim_has_no_mark_keeps_its_offer() -> None:
+    """Release 65d34e1 makes such leases, and so does a host that has not heard of the gateway."""
+    (world, _), address = two_rings(), SPAN.start + 3
+    cut_off(world, "h3")
+    answer(world, "h3", Apply(Plan(pool={POOL: Pool(str(SPAN), gateway="10.0.0.3", announce=("dhcp",))})))
+    answer(world, "h1", PutMachine("m1", MAC))
+    assert not leased(answer(world, "h1", ClaimAddress("machine:m1", address, SPAN.prefix_len, 20_000))).is_named
+    for host in ("h1", "h2"):
+        world.mend("h3", host)
+
+    servers = Servers(world, world.stream("faults"), "h2")
+    world.run_for(40_000)
+
+    assert servers.offers["h2"] == {address: MAC}
+    assert "10.0.0.3" in in_doubt(world, "h1")
