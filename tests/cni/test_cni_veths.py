@@ -7,7 +7,7 @@ from unittest.mock import AsyncMock
 
 import pytest
 import trio
-from calling import Host, Netns, conf
+from calling import Host, Netns, body, conf
 from test_cni_leftovers import next_lease
 
 from ringipam.model.lease import TICKET
@@ -72,6 +72,13 @@ async def test_so_does_one_for_an_unknown_namespace_whose_path_is_gone(cni: Host
 async def test_so_does_one_that_leaves_the_interface(cni: Host, netns: Netns, behind: set[int]) -> None:
     await add(cni, behind, netns.path)
     await cni("DEL", NETWORK, netns=netns.path, RINGIPAM_FAILED_ADD="1")
+    await assert_ends_with_the_veth(cni, behind)
+
+
+async def test_so_does_a_stored_one_as_it_may_be_from_an_old_disk(cni: Host, netns: Netns, behind: set[int]) -> None:
+    await add(cni, behind, netns.path)
+    env = {"CNI_COMMAND": "DEL", "CNI_CONTAINERID": "c1", "CNI_IFNAME": "eth0", "CNI_NETNS": netns.path}
+    await cni.plugin.replay(body(env, NETWORK))
     await assert_ends_with_the_veth(cni, behind)
 
 

@@ -107,16 +107,18 @@ class Attachments(RuntimeLeases):
             used |= await self.in_use([one for one in leases if one.at not in used])
         return [lease for lease in leases if lease.at in used]
 
-    async def outliving_del(self, leases: Sequence[Lease], netns: str, *, may_stay: bool = False) -> list[Lease]:
+    async def outliving_del(
+        self, leases: Sequence[Lease], netns: str, *, may_stay: bool = False, is_stored: bool = False
+    ) -> list[Lease]:
         """Return the leases whose address stays after a DEL. It is repeated for those in `pending_del`.
 
-        Veths count unless the main plugin can remove the interface: `ptp` does that only after the release.
+        Veths count unless the main plugin can still remove the interface: `ptp` does that only after the release.
         """
         used = await self.used_elsewhere(leases, netns, may_stay=may_stay)
         rest = [one for one in leases if one not in used]
         found: set[int] = set()
         if netns and not may_stay:
-            rest = [one for one in rest if await self._has_left(one, netns)]
+            rest = [one for one in rest if is_stored or await self._has_left(one, netns)]
             found = await self.in_use(rest)  # the DEL and the labels can both be from an old disk
         found |= await self.behind_veths([one for one in rest if one.at not in found])
         delayed = [one for one in rest if one.at in found]

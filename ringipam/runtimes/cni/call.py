@@ -57,6 +57,8 @@ class Call:
     CNI_IFNAME is not there. The main plugin then removes none of them."""
     undoes_add: bool
     """The main plugin sends this DEL as its ADD has failed. It may leave the address on the interface."""
+    is_stored: bool = False
+    """This DEL is a tombstone, so its main plugin has ended. One from an old disk can be older than the last ADD."""
 
 
 def parse_call(body: bytes) -> Call:

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from dataclasses import replace
+from functools import partial
 from pathlib import Path
 
 import trio
@@ -99,7 +101,7 @@ class Plugin:
         call = parse_call(body)
         if call.command != "DEL":
             raise CniError(BAD_CONFIG, f"only a DEL can be left for later, not {brief(call.command)}")
-        await self.answer(call)
+        await self.answer(replace(call, is_stored=True))
 
     async def _sets(self, network: NetworkConfig, ipam: Ipam) -> list[RangeSet]:
         """Return the sets of ranges. Those that are unique by routes need no ring."""
@@ -220,9 +222,10 @@ class Plugin:
                 one for one in await self._leases.held(call, network.name) if not self._is_of_a_later_add(one, call)
             ]
             may_stay = call.undoes_add or any(str(lease.address) in call.addresses for lease in held)
-            if used := await self._leases.outliving_del(held, call.netns, may_stay=may_stay):
+            outliving = partial(self._leases.outliving_del, may_stay=may_stay, is_stored=call.is_stored)
+            if used := await outliving(held, call.netns):
                 await trio.sleep(ENDING_S)
-                used = await self._leases.outliving_del(used, call.netns, may_stay=may_stay)
+                used = await outliving(used, call.netns)
             ended = [lease for lease in held if lease not in used]
             try:
                 await self._leases.release_all(ended)
