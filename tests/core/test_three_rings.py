@@ -9,7 +9,7 @@ from holders import answer, in_doubt, leased
 from test_holder_rings import two_rings
 from test_replicas import leases_on
 
-from ringipam.api.cluster import Connect, Prime, Rejoin, RemovePeers, Resolve
+from ringipam.api.cluster import Connect, Leave, Prime, Rejoin, RemovePeers, Resolve
 from ringipam.api.leases import Allocate, ClaimAddress, Leased, Release
 from ringipam.api.request import Verb
 from ringipam.errors import RequestError
@@ -256,3 +256,10 @@ def test_a_restored_lease_that_had_ended_in_the_wrong_ring_is_in_conflict_with_t
     assert not isinstance(answer(world, "h2", Allocate("web", None, 5_000)), Leased)
     assert in_doubt(world, "h2") == [str(web.address)]
     assert "first remove that" in str(answer(world, "h3", Resolve(web.at, web.at + 1, take=True)))
+
+
+def test_a_host_that_has_left_does_not_list_the_users_of_its_ring_as_its_own() -> None:
+    world, user = two_rings()
+    answer(world, "h5", Leave(timeout_ms=20_000))
+
+    assert user.id not in str(answer(world, "h5", Rejoin(dry_run=True))["leases"])

@@ -198,8 +198,9 @@ class Rejoins(Part):
 
     def _plan(self, verb: Rejoin, successor: str | None) -> RejoinReport:
         # Without such a neighbour the host changes to another ring, fenced or not.
-        owns_still = bool(self.history.fenced and self._witnesses()) and not self.members.gone(self.me)
-        leases = *self._kept_leases(), *self.history.rivals, *([] if owns_still else self._shared_leases())
+        same_ring = bool(self.history.fenced and self._witnesses())
+        owns_still = same_ring and not self.members.gone(self.me)
+        leases = *self._kept_leases(), *self.history.rivals, *([] if same_ring else self._shared_leases())
         return RejoinReport(
             from_=self.me,
             to=successor,
