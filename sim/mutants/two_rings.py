@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from ringipam.core.leases.brought import Brought
+from ringipam.core.leases.lasting import Lasting
 from ringipam.core.members.election import Election
 from ringipam.core.members.history import History
 from ringipam.core.members.links import Links
@@ -13,6 +14,12 @@ from ringipam.core.space.holders import Holders
 from sim.mutants.mutant import Edit, caught_by_tests
 
 MUTANTS = (
+    caught_by_tests(
+        "S36",
+        "unknown-hardware-is-its-namesake",
+        "A machine gets the address that one with its name and without a MAC address has brought from another ring.",
+        Edit(Lasting.as_brought, "if lease.first_mac or", "if True or"),
+    ),
     caught_by_tests(
         "S30",
         "router-offered-to-a-machine",
@@ -59,7 +66,7 @@ MUTANTS = (
         "S36",
         "old-disk-keeps-no-user",
         "The others leave a brought user to a host whose old disk lacks the lease.",
-        Edit(Brought._check, "self._insist_on(self._lasting.as_here(lease))", "pass"),
+        Edit(Brought._check, "self._insist_on(self._lasting.as_brought(lease))", "pass"),
     ),
     caught_by_tests(
         "S36",

@@ -82,7 +82,7 @@ class Brought(Part):
             if self._has(lease):
                 self._note_kept(lease)  # a new peer has the leases of its former one, but not its `meta`
             elif self._rules.must_keep_again(lease, self._published(lease), self._kept_here):
-                self._insist_on(self._lasting.as_here(lease))
+                self._insist_on(self._lasting.as_brought(lease))
         self._queue.clear()
         if not self._may_ask():
             return
@@ -112,7 +112,7 @@ class Brought(Part):
             self.effects.warnings.pop(f"brought {brought.address}", None)
         if self._is_keeper(brought):
             return self._dismiss_others(brought)
-        lease = self._lasting.as_here(brought)
+        lease = self._lasting.as_brought(brought)
         keeper = self._published(lease)
         if self._rules.stands_by(lease, keeper):
             self._stop(lease.at)

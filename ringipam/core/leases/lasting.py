@@ -147,6 +147,15 @@ class Lasting(Part):
         macs = (one.first_mac or (one.mac if one.id == machine_of(one.id) else "") for one in namesakes)
         return self.shared.as_here(lease, next(filter(None, macs), ""))
 
+    def as_brought(self, lease: Lease) -> Lease:
+        """Like `as_here`, before a lease enters this ring. Unknown hardware is not the machine with its name here."""
+        name = machine_of(lease.id)
+        if lease.first_mac or not (here := self.shared.mac_of(name)):
+            return self.as_here(lease)
+        if lease.id != name and (self.shared.mac_of(lease.id) == here or self.register.of(lease.id)):
+            return lease  # that machine has this interface
+        return replace(lease, id=f"{lease.id.partition(':')[2]}.brought", class_=DEVICE, labels={})
+
     # ── release ──────────────────────────────────────────────────────────────────────────────────
 
     def release(self, request: int, verb: Release) -> None:
