@@ -38,7 +38,7 @@ RESERVED, STANDBY, ACTIVE, UNMANAGED, UNALLOCATED = "reserved", "standby", "acti
 
 # The keys under which the wire, the database and JSON have the fields of the same name. See `Lease`.
 VIA, ROLE, TICKET, NAMED = "ringipam.via", "ringipam.role", "ringipam.ticket", "ringipam.named"
-ALSO_ON = "ringipam.also-on"
+ALSO_ON, BROUGHT_GATEWAY = "ringipam.also-on", "ringipam.brought"
 OUTRUN = "outrun"
 """Stands for the boot in the `TICKET` of a claim whose address was taken while its host was off."""
 SHARED_GATEWAY = "shared-gateway"
@@ -132,6 +132,8 @@ class Lease(Struct, frozen=True, gc=False):
     """While it is brought to another ring: the MAC address by which its machine was registered."""
     last_use = _Text(LAST_USE)
     """The day on which the address of a user or machine was last seen on its network."""
+    has_brought_gateway = _Flag(BROUGHT_GATEWAY)
+    """A machine has come from another ring with the address of a pool's gateway."""
     is_ending = _Flag(ENDING)
     """A lasting lease ends as soon as everybody has confirmed that they do not use the address."""
     mode = _Text(MODE)

@@ -26,6 +26,7 @@ from ringipam.core.waiting import Waiting
 from ringipam.core.wire.leases import Registration
 from ringipam.errors import NotFoundError, NotReadyError, RingIpamError
 from ringipam.model.lease import (
+    BROUGHT_GATEWAY,
     DEVICE,
     ENDING,
     EXPOSED,
@@ -150,6 +151,8 @@ class Lasting(Part):
     def as_brought(self, lease: Lease) -> Lease:
         """Like `as_here`, before a lease enters this ring. Unknown hardware is not the machine with its name here."""
         name = machine_of(lease.id)
+        if name and self.use.is_pool_gateway(lease.at):
+            lease = lease.changed({BROUGHT_GATEWAY: "1"})
         if lease.first_mac or not (here := self.shared.mac_of(name)):
             return self.as_here(lease)
         if lease.id != name and (self.shared.mac_of(lease.id) == here or self.register.of(lease.id)):

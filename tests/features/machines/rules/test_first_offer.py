@@ -422,12 +422,13 @@ def test_s30_the_gateway_of_a_pool_is_in_conflict_and_not_offered_until_its_hold
     answer(world, "h1", Apply(Plan(pool={POOL: Pool(str(SPAN), gateway="10.0.0.3", announce=("dhcp",))})))
 
     give_up(world)
+    answer(world, "h1", PutMachine("m1", MAC))
+    world.run_for(20_000)
 
     assert servers.offers["h2"] == {}
     assert "10.0.0.3" in in_doubt(world, "h4")
     assert "also the gateway of a pool" in str(answer(world, "h1", ShowStatus()))
 
-    answer(world, "h1", PutMachine("m1", MAC))
     leased(answer(world, "h1", claim))
     world.run_for(10_000)
 
