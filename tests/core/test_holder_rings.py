@@ -201,7 +201,8 @@ def test_users_keep_their_addresses_though_only_one_other_host_can_be_reached() 
     assert not {str(lease.address) for lease in users} & issued.keys()
 
 
-def test_a_host_does_not_leave_with_the_last_record_of_a_user() -> None:
+@pytest.mark.parametrize("drop_leases", [False, True])
+def test_a_host_does_not_leave_with_the_last_record_of_a_user(drop_leases: bool) -> None:
     """The ring that stays does not manage the address, so it cannot store the lease."""
     world, _ = two_rings()
     assert isinstance(answer(world, "h4", AddRange(parse_cidr("10.9.0.0/28"), 10_000)), dict)
@@ -209,7 +210,7 @@ def test_a_host_does_not_leave_with_the_last_record_of_a_user() -> None:
     world.run_for(5_000)
     give_up(world, ["h5"])
 
-    refused = answer(world, "h5", Leave(10_000))
+    refused = answer(world, "h5", Leave(10_000, drop_leases))
 
     assert isinstance(refused, RequestError)
     assert "user:bob has 10.9.0.1 from another ring" in refused.message

@@ -70,6 +70,8 @@ class Leaving(Part):
     ) -> None:
         super().__init__(state)
         self._releases = releases
+        self._has_warned = False
+        """Whether a request was refused for holders from another ring. Before, `--drop-leases` means containers."""
         self._donor = donor
         self._rounds = rounds
         self._pledges = pledges
@@ -154,12 +156,17 @@ class Leaving(Part):
 
     def _check_lasting(self, verb: Leave) -> None:
         """Raise an error if only this host knows a user, machine or device (S36). They do not end with containers."""
-        for lease in (*self.leases.lasting.values(), *self.use.reserved()):
+        brought = (*self.leases.lasting.values(), *self.use.reserved())
+        for lease in brought:
             has = f"{lease.id} has {lease.address} from another ring"
             if self.ranges.of(lease.at) is not None:
                 raise RequestError(f"{has}, which only this host knows yet: see `ringipam conflicts`, or try again")
-            if not verb.drop_leases:
-                raise RequestError(f"{has}, outside the ranges: see `ringipam status`, or --drop-leases to forget it")
+            if not (verb.drop_leases and (self._has_warned or self._departure is not None)):
+                self._has_warned = True
+                raise RequestError(
+                    f"{has}, outside the ranges: see `ringipam status`, or repeat this with --drop-leases to forget all"
+                    f" such holders ({len(brought)})"
+                )
 
     def _too_late(self, verb: Leave) -> RequestTimeoutError:
         waited = f"not left within {verb.timeout_ms / 1000:g} s"
