@@ -133,7 +133,7 @@ class Lease(Struct, frozen=True, gc=False):
     last_use = _Text(LAST_USE)
     """The day on which the address of a user or machine was last seen on its network."""
     has_brought_gateway = _Flag(BROUGHT_GATEWAY)
-    """A machine has come from another ring with the address of a pool's gateway."""
+    """The holder has come from another ring with the address of a pool's gateway."""
     is_ending = _Flag(ENDING)
     """A lasting lease ends as soon as everybody has confirmed that they do not use the address."""
     mode = _Text(MODE)

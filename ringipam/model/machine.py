@@ -5,9 +5,11 @@ from __future__ import annotations
 from json import dumps
 
 from msgspec import DecodeError, Struct, json, to_builtins
+from msgspec.structs import replace
 
 from ringipam.errors import RequestError
 from ringipam.model.address import ALL_ADDRESSES, Cidr, parse_cidr
+from ringipam.model.lease import DESCRIPTION, DEVICE, Lease
 
 MACHINE, DHCP = "machine/", "dhcp/"
 """Documents about a machine, and of a host with a DHCP server, which names the subnets that it serves."""
@@ -46,3 +48,9 @@ def read_machine(content: str) -> Machine | None:
         return None
     is_valid = len(machine.mac) == MAC_LENGTH and all(address in ALL_ADDRESSES for address in machine.floating)
     return machine if is_valid and machine.description.isprintable() else None
+
+
+def as_device(lease: Lease, suffix: str) -> Lease:
+    """Return the lease of a machine as that of the device `NAME.suffix`, with its description and user's labels."""
+    device = replace(lease, id=f"{lease.id.partition(':')[2]}.{suffix}", class_=DEVICE, labels=lease.user_labels)
+    return device.changed({DESCRIPTION: lease.description})

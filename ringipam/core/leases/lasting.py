@@ -39,6 +39,7 @@ from ringipam.model.lease import (
     Lease,
     machine_of,
 )
+from ringipam.model.machine import as_device
 from ringipam.model.plan import Pool
 
 RELEASE_MS = 4_000
@@ -151,13 +152,13 @@ class Lasting(Part):
     def as_brought(self, lease: Lease) -> Lease:
         """Like `as_here`, before a lease enters this ring. Unknown hardware is not the machine with its name here."""
         name = machine_of(lease.id)
-        if name and self.use.is_pool_gateway(lease.at):
+        if self.use.is_pool_gateway(lease.at):
             lease = lease.changed({BROUGHT_GATEWAY: "1"})
         if lease.first_mac or not (here := self.shared.mac_of(name)):
             return self.as_here(lease)
         if lease.id != name and (self.shared.mac_of(lease.id) == here or self.register.of(lease.id)):
             return lease  # that machine has this interface
-        return replace(lease, id=f"{lease.id.partition(':')[2]}.brought", class_=DEVICE, labels={})
+        return as_device(lease, "brought")
 
     # ── release ──────────────────────────────────────────────────────────────────────────────────
 

@@ -24,9 +24,9 @@ from ringipam.core.wire.gossip import DocumentVersion, Rumour, Seen
 from ringipam.core.wire.limits import COUNTER_MAX, REPLACED_MAX
 from ringipam.errors import RequestError
 from ringipam.model.address import Cidr, Range, enclosing
-from ringipam.model.lease import DEVICE, FIRST_MAC, Lease, machine_of
+from ringipam.model.lease import FIRST_MAC, Lease, machine_of
 from ringipam.model.mac import MAC
-from ringipam.model.machine import DHCP, MACHINE, Machine, read_machine, read_subnets
+from ringipam.model.machine import DHCP, MACHINE, Machine, as_device, read_machine, read_subnets
 from ringipam.model.plan import Plan, overlaps, read_documents, without_contested
 
 BY_OPERATORS = "pool/", "group/", MACHINE
@@ -339,7 +339,7 @@ class SharedDocuments:
             return lease
         if first == here:
             return lease.changed({FIRST_MAC: ""})
-        return replace(lease, id=f"{lease.id.partition(':')[2]}.{first.replace(':', '-')}", class_=DEVICE, labels={})
+        return as_device(lease, first.replace(":", "-"))
 
     def machines_with(self, address: int) -> list[str]:
         """Return the machines that use an address of a user."""

@@ -405,7 +405,8 @@ class Holders:
 
 def may_be_router(lasting: Lease) -> bool:
     """A user or machine can be the router of a pool only if it has claimed that gateway, or an address in use (S37)."""
-    return lasting.class_ == "group" or is_device(lasting) or lasting.is_named or bool(lasting.foreign)
+    has_answered = bool(lasting.foreign) and not lasting.has_brought_gateway  # the other ring may have had its own LAN
+    return lasting.class_ == "group" or is_device(lasting) or lasting.is_named or has_answered
 
 
 def may_still_use(ended: Lease) -> InUseError:

@@ -10,6 +10,7 @@ from holders import answer, cut_off, in_doubt, leased
 from test_holder_rings import give_up, two_rings
 
 from ringipam.api.cluster import Apply, Connect, Rejoin, RemovePeers
+from ringipam.api.host import LookAround
 from ringipam.api.leases import ClaimAddress, Leased, Release
 from ringipam.api.views import ShowStatus
 from ringipam.core.leases.register import ONLY_HERE
@@ -413,11 +414,16 @@ def test_s30_a_host_whose_data_is_not_confirmed_yet_holds_an_offer_back_too() ->
 
 
 @pytest.mark.parametrize("holder", ["machine:m1", "user:bob"])
-def test_s30_the_gateway_of_a_pool_is_in_conflict_and_not_offered_until_its_holder_claims_it(holder: str) -> None:
+@pytest.mark.parametrize("was_running", [False, True])
+def test_s30_the_gateway_of_a_pool_is_not_offered_until_its_holder_claims_it(holder: str, was_running: bool) -> None:
     (world, _), address = two_rings(), SPAN.start + 3
     claim = ClaimAddress(holder, address, SPAN.prefix_len, 8_000)
     answer(world, "h4", PutMachine("m1", MAC))
-    leased(answer(world, "h4", claim))
+    if was_running:
+        leased(answer(world, "h4", ClaimAddress("owner", address, SPAN.prefix_len, 8_000)))
+        answer(world, "h4", Release("owner"))
+        answer(world, "h4", LookAround(answers={address: f"{MAC} on eth0"}))
+    assert bool(leased(answer(world, "h4", claim)).foreign) == was_running
     servers = Servers(world, world.stream("faults"), "h2")
     answer(world, "h1", Apply(Plan(pool={POOL: Pool(str(SPAN), gateway="10.0.0.3", announce=("dhcp",))})))
 

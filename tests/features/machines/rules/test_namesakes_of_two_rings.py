@@ -8,16 +8,19 @@ from test_holder_rings import MAC, OTHER, STAYS, give_up, two_rings
 
 from ringipam.api.leases import Allocate, Leases
 from ringipam.features.machines.requests import PutMachine, RemoveMachine
+from ringipam.model.lease import DESCRIPTION
 
 
 @pytest.mark.parametrize("holder", ["machine:m1", f"machine:m1@{OTHER}"])
 def test_its_namesake_neither_gets_its_address_nor_frees_it(holder: str) -> None:
     world, _ = two_rings()
     answer(world, "h1", PutMachine("m1", MAC))
-    brought = leased(answer(world, "h4", Allocate(holder, None, 8_000)))
+    brought = leased(answer(world, "h4", Allocate(holder, None, 8_000, labels={DESCRIPTION: "db"})))
 
     give_up(world)
 
+    listed = answer(world, "h1", Leases(cluster=True)).leases
+    assert [one.description for one in listed if one.at == brought.at] == ["db"]
     assert leased(answer(world, "h1", Allocate("machine:m1", None, 8_000))).at != brought.at
     assert answer(world, "h1", RemoveMachine("m1")) is None
     assert str(brought.address) not in allocate_all(world, *STAYS)
