@@ -192,3 +192,15 @@ async def test_any_process_counts_for_a_lease_by_routes(cni: Host, monkeypatch: 
     monkeypatch.setattr(Attachments, "held", AsyncMock(return_value=[lease.changed({TICKET: "1"})]))
 
     assert not (await cni("ADD", NETWORK, netns="/nowhere/ns")).done
+
+
+async def test_a_stored_del_does_not_wait_for_a_process_of_another_network(
+    cni: Host, netns: Netns, behind: set[int], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    await add(cni, set(), netns.path)
+    monkeypatch.setattr(Attachments, "in_use", AsyncMock(side_effect=lambda leases: {one.at for one in leases}))
+    env = {"CNI_COMMAND": "DEL", "CNI_CONTAINERID": "c1", "CNI_IFNAME": "eth0", "CNI_NETNS": netns.path}
+
+    await cni.plugin.replay(body(env, NETWORK))
+
+    assert not await cni.leases()

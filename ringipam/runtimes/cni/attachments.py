@@ -118,8 +118,13 @@ class Attachments(RuntimeLeases):
         rest = [one for one in leases if one not in used]
         found: set[int] = set()
         if netns and not may_stay:
-            rest = [one for one in rest if is_stored or await self._has_left(one, netns)]
-            found = await self.in_use(rest)  # the DEL and the labels can both be from an old disk
+            left = [one for one in rest if await self._has_left(one, netns)]
+            found = await self.in_use(left)  # the DEL and the labels can both be from an old disk
+            if not is_stored:
+                rest = left
+            elif rest and (named := await self._at(netns)) and named != self.host_netns:
+                inside = await trio.to_thread.run_sync(self.machine.addresses_in, named)
+                found |= {one.at for one in rest if str(one.address) in inside}
         found |= await self.behind_veths([one for one in rest if one.at not in found])
         delayed = [one for one in rest if one.at in found]
         self.pending_del.update(one.lease for one in delayed)
