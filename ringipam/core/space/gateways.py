@@ -11,7 +11,7 @@ from ringipam.core.space.holders import Holder, may_be_router, may_still_use
 from ringipam.core.space.planned import Planned, is_no_router
 from ringipam.core.wire.leases import AddressFound, AddressQuery, Registration
 from ringipam.errors import InUseError, NotReadyError, RingIpamError
-from ringipam.model.address import address_text, parse_address
+from ringipam.model.address import address_text
 from ringipam.model.lease import STATIC, Lease, as_claimed, is_gateway_id, is_own_gateway
 
 if TYPE_CHECKING:
@@ -141,12 +141,11 @@ class Gateways(Planned):
 
     def at_pool_gateways(self) -> Iterator[tuple[str, Lease]]:
         """The pools whose gateway was issued by a host or ring that did not know them, with that lease."""
-        pools = self._shared.plan.pool.items()
-        for name, address in ((name, parse_address(pool.gateway)) for name, pool in pools if pool.gateway):
+        for address, names in self._shared.pools.gateways.items():
             if (own := self._leases.covering(address)) and is_no_router(own) and not own.is_named:
-                yield name, own
+                yield from ((name, own) for name in names)
             if (lasting := self._register.at(address)) and not may_be_router(lasting):
-                yield name, lasting
+                yield from ((name, lasting) for name in names)
 
     def is_gateway_already(self, address: int, *apart_from: str) -> bool:
         """Whether a host other than these, such as its owner, has an address, or had it lately.

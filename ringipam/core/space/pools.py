@@ -21,7 +21,8 @@ class Pools:
         self._tags = tags
         self.all: Mapping[str, Pool] = {}
         """By name. A new object after every change."""
-        self.gateways: frozenset[int] = frozenset()
+        self.gateways: dict[int, list[str]] = {}
+        """Address → the pools that name it as their gateway. After a partition, there can be several."""
         self.never_issued: tuple[Range, ...] = ()
         """The addresses that this host never issues."""
         self.had_dhcp = Intervals(had_dhcp)
@@ -38,7 +39,10 @@ class Pools:
 
     def set(self, pools: Mapping[str, Pool], virtual: Iterable[int]) -> None:
         self.all = pools
-        self.gateways = frozenset(parse_address(pool.gateway) for pool in pools.values() if pool.gateway)
+        self.gateways = {}
+        for name, pool in pools.items():
+            if pool.gateway:
+                self.gateways.setdefault(parse_address(pool.gateway), []).append(name)
         self._borders = borders = sorted({border for pool in pools.values() for border in pool.subnet.range})
         self._names = [""] * (len(borders) + 1)
         for name, pool in reversed(list(pools.items())):  # where pools overlap, the first one counts

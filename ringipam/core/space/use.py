@@ -154,9 +154,8 @@ class Use(Gateways):
         if self.must_search(address, address + 1):
             return False
         is_new = verb.is_new or (verb.id.startswith("group:") and address not in self.configured)
-        for name, pool in self._shared.pools.all.items() if verb.is_new else ():
-            if pool.gateway and parse_address(pool.gateway) == address:
-                raise InUseError(f"{shown} is the gateway of the pool {name}")
+        if verb.is_new and (names := self._shared.pools.gateways.get(address)):
+            raise InUseError(f"{shown} is the gateway of the pool {names[0]}")
         if not verb.id.startswith(("group:", GATEWAY)):
             if lasting_class(verb.id):
                 self.check_not_shared(address)
