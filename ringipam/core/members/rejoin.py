@@ -196,9 +196,12 @@ class Rejoins(Part):
         elif self._restored is not None:
             self._finish_restoring(*self._restored())
 
+    def _stays_in_ring(self) -> bool:
+        """Without a witness, the host changes to another ring, fenced or not."""
+        return bool(self.history.fenced and self._witnesses())
+
     def _plan(self, verb: Rejoin, successor: str | None) -> RejoinReport:
-        # Without such a neighbour the host changes to another ring, fenced or not.
-        same_ring = bool(self.history.fenced and self._witnesses())
+        same_ring = self._stays_in_ring()
         owns_still = same_ring and not self.members.gone(self.me)
         leases = *self._kept_leases(), *self.history.rivals, *([] if same_ring else self._shared_leases())
         return RejoinReport(
@@ -241,7 +244,7 @@ class Rejoins(Part):
         if len(kept := self._kept_leases()) < len(self.leases):
             self.use.keep_only(kept)
         plan = self._plan(verb, self._new_peer())
-        same_ring, shared = bool(self.history.fenced and self._witnesses()), self._shared_leases()
+        same_ring, shared = self._stays_in_ring(), self._shared_leases()
         rivals = list(self.history.rivals)
         if verb.drop_leases:
             self.use.keep_only(list(self.leases.lasting.values()) if same_ring else ())  # users are no containers
