@@ -48,3 +48,13 @@ def in_doubt(world: World, host: str) -> list[str]:
 def cut_off(world: World, host: str) -> None:
     for other in sorted(world.hosts.keys() - {host}):
         world.cut(host, other)
+
+
+def miss_a_plan(world: World, before: Plan, after: Plan) -> None:
+    """Start h2 with a plan that h1 has replaced while it was off. It catches up slowly."""
+    answer(world, "h2", Apply(before))
+    world.run_for(5_000)
+    world.crash("h2")
+    answer(world, "h1", Apply(after))
+    world.network.slow("h1", "h2", 100)
+    world.restart("h2")

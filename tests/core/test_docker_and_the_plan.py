@@ -5,10 +5,9 @@ from __future__ import annotations
 from types import SimpleNamespace
 
 import pytest
-from holders import answer
+from holders import answer, miss_a_plan
 from test_replicas import world_of
 
-from ringipam.api.cluster import Apply
 from ringipam.model.plan import Plan, Pool
 from ringipam.runtimes.docker.driver import Driver
 from ringipam.runtimes.docker.pools import DockerPool
@@ -19,12 +18,7 @@ LAN = Pool("10.0.0.16/28", gateway="10.0.0.30")
 @pytest.mark.parametrize("before", [{"lan": Pool(LAN.cidr, gateway="10.0.0.29")}, {}], ids=["changed", "added"])
 async def test_a_network_gets_the_gateway_that_was_planned_while_its_host_was_off(before, autojump_clock) -> None:
     world = world_of(2, checked=False)
-    answer(world, "h2", Apply(Plan(pool=before)))
-    world.run_for(5_000)
-    world.crash("h2")
-    answer(world, "h1", Apply(Plan(pool={"lan": LAN})))
-    world.network.slow("h1", "h2", 100)
-    world.restart("h2")
+    miss_a_plan(world, Plan(pool=before), Plan(pool={"lan": LAN}))
 
     async def ask(verb):
         if isinstance(found := answer(world, "h2", verb), Exception):

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 import trio
-from holders import answer
+from holders import answer, miss_a_plan
 from msgspec.structs import replace
 from test_holder_routes import daemon, in_own_network, pass_time
 from test_replicas import world_of
@@ -61,12 +61,7 @@ def test_a_plan_that_arrives_during_the_wait_prolongs_it(tries: int) -> None:
 def test_a_request_at_the_start_follows_a_pool_that_has_changed_while_its_host_was_off(caller: str, before) -> None:
     async def play() -> None:
         world, moved = world_of(2, checked=False), replace(POOL, cidr="198.51.100.0/24")
-        answer(world, "h2", Apply(Plan(pool=before)))
-        world.run_for(5_000)
-        world.crash("h2")
-        answer(world, "h1", Apply(Plan(pool={"edge": moved})))
-        world.network.slow("h1", "h2", 100)
-        world.restart("h2")
+        miss_a_plan(world, Plan(pool=before), Plan(pool={"edge": moved}))
         async with daemon(world, "h2") as asker, trio.open_nursery() as nursery:
             nursery.start_soon(pass_time, world, 60)
             if caller == "CNI":
