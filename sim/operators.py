@@ -43,6 +43,7 @@ HASTY, PARTED_MS = 400, 40_000
 That is longer than the addresses rest."""
 MOVABLE = ("container", "static", "user", "machine")
 ADVISED = re.compile(r"`ringipam remove-peer ([^`]+) --off`")
+RENAMED = re.compile(r"by its old name, run `ringipam claim (\S+) (\S+)/(\d+)`")
 
 Then = Callable[[Any], None]
 
@@ -134,6 +135,7 @@ class Operators(Orders):
                 self._join_first_ring(name, status)
             self._run(name, ShowConflicts(), partial(self._settle, name))
             self._run(name, ShowPeers(), partial(self._remove_dead, name, status))
+            self._confirm_renamed(name, status)
         if self.adding and state == "ready" and self._is_due("add a range"):
             self._run(name, AddRange(self._draw.pick(list(self.adding)), TIMEOUT_MS))
 
@@ -179,6 +181,12 @@ class Operators(Orders):
                 self.world.loop.after(3_000, self._run, name, Rejoin())
 
         self._run(stay[0].name, ShowStatus(), compare)
+
+    def _confirm_renamed(self, name: str, status: dict[str, Any]) -> None:
+        """Repeat the claims of machines that have become devices, so that their former names work again."""
+        for device, address, length in RENAMED.findall(" ".join(status["warnings"])):
+            if self._is_due(f"confirm {address}"):
+                self._run(name, ClaimAddress(device, parse_address(address), int(length), TIMEOUT_MS))
 
     def _has_changed(self, name: str) -> None:
         if name in self._given_up:

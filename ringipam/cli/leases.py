@@ -21,7 +21,6 @@ from ringipam.model.lease import (
     MAC_LABEL,
     SHORT_ID_LENGTH,
     Lease,
-    age_text,
     check_id,
     is_nameless,
     lasting_class,
@@ -29,7 +28,7 @@ from ringipam.model.lease import (
     user_id,
 )
 from ringipam.model.mac import check_mac
-from ringipam.model.text import read_argument
+from ringipam.model.text import age_text, read_argument
 from ringipam.terminal.arguments import (
     DAEMON,
     TIMEOUT,

@@ -8,7 +8,8 @@ from typing import Any
 
 from ringipam.errors import RequestError
 from ringipam.model.address import address_text, parse_listed, parse_span
-from ringipam.model.lease import Lease, age_text
+from ringipam.model.lease import Lease
+from ringipam.model.text import age_text
 from ringipam.terminal.arguments import (
     DAEMON,
     YES,

@@ -39,6 +39,7 @@ from ringipam.core.members.links import Links
 from ringipam.core.part import Part, Verbs
 from ringipam.core.settings import name_of
 from ringipam.core.space.disputes import Disputes
+from ringipam.core.space.namesakes import Namesakes
 from ringipam.core.space.needs import OWN
 from ringipam.core.space.obstacles import Obstacles
 from ringipam.core.space.planner import Planner
@@ -70,6 +71,7 @@ class Views(Part):
         features: Sequence[Part],
     ) -> None:
         super().__init__(state)
+        self._namesakes = Namesakes(state)
         self._links = links
         self._election = election
         self._allocator = allocator
@@ -210,6 +212,7 @@ class Views(Part):
                 f" hosts are upgraded, run ringipam range add {self.ranges.not_added}"
             )
         found += self._used_twice()
+        found += self._namesakes.warnings()
         if added := self.possession.count_withheld(*ALL_ADDRESSES):
             found.append(f"{added} addresses of a range that was added here wait until another host has stored it")
         if waiting := self.possession.suspended.size - added:

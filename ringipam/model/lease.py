@@ -38,7 +38,9 @@ RESERVED, STANDBY, ACTIVE, UNMANAGED, UNALLOCATED = "reserved", "standby", "acti
 
 # The keys under which the wire, the database and JSON have the fields of the same name. See `Lease`.
 VIA, ROLE, TICKET, NAMED = "ringipam.via", "ringipam.role", "ringipam.ticket", "ringipam.named"
-ALSO_ON, BROUGHT_GATEWAY = "ringipam.also-on", "ringipam.brought"
+ALSO_ON, BROUGHT_GATEWAY, RENAMED = "ringipam.also-on", "ringipam.brought", "ringipam.renamed"
+WAS_KEPT = {"ringipam.kept": "1"}
+"""The labels of a user, machine or device of another ring that was the lease of one host, or still is."""
 OUTRUN = "outrun"
 """Stands for the boot in the `TICKET` of a claim whose address was taken while its host was off."""
 SHARED_GATEWAY = "shared-gateway"
@@ -111,7 +113,7 @@ class Lease(Struct, frozen=True, gc=False):
     role = _Text(ROLE)
     """What a lease of Docker is for."""
     is_named = _Flag(NAMED)
-    """Somebody has asked for exactly this address for a container."""
+    """Somebody has asked for exactly this address for a container, a router or a renamed machine."""
     ticket = _Text(TICKET)
     """If it is unique by routes: its ticket, the boot in which that was published, and how long to wait for others."""
     also_on = _Text(ALSO_ON)
@@ -134,6 +136,8 @@ class Lease(Struct, frozen=True, gc=False):
     """The day on which the address of a user or machine was last seen on its network."""
     has_brought_gateway = _Flag(BROUGHT_GATEWAY)
     """The holder has come from another ring with the address of a pool's gateway."""
+    is_renamed = _Flag(RENAMED)
+    """A device was a machine in another ring, and this one has a machine of that name."""
     is_ending = _Flag(ENDING)
     """A lasting lease ends as soon as everybody has confirmed that they do not use the address."""
     mode = _Text(MODE)
@@ -316,14 +320,6 @@ def network_text(subnet: Network) -> str:
 def time_text(at: datetime) -> str:
     """Format a UTC time as in RFC 3339. Cached, as leases made in the same second share it."""
     return at.strftime("%Y-%m-%dT%H:%M:%SZ")
-
-
-def age_text(seconds: float) -> str:
-    """Format a duration in its largest unit."""
-    for unit, length in (("d", 86_400), ("h", 3_600), ("min", 60)):
-        if seconds >= length:
-            return f"{seconds / length:.0f} {unit}"
-    return f"{seconds:.0f} s"
 
 
 def lasting_class(holder: str) -> str:

@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from ringipam.errors import RequestError
 from ringipam.model.address import ALL_ADDRESSES, Cidr, parse_cidr
-from ringipam.model.lease import DESCRIPTION, DEVICE, Lease
+from ringipam.model.lease import DESCRIPTION, DEVICE, RENAMED, Lease, machine_of
 
 MACHINE, DHCP = "machine/", "dhcp/"
 """Documents about a machine, and of a host with a DHCP server, which names the subnets that it serves."""
@@ -50,7 +50,13 @@ def read_machine(content: str) -> Machine | None:
     return machine if is_valid and machine.description.isprintable() else None
 
 
-def as_device(lease: Lease, suffix: str) -> Lease:
-    """Return the lease of a machine as that of the device `NAME.suffix`, with its description and user's labels."""
+def as_device(lease: Lease) -> Lease:
+    """Return the lease of a machine as that of the device `NAME.MAC` or `NAME.brought`, with what users noted."""
+    suffix = lease.first_mac.replace(":", "-") or "brought"
     device = replace(lease, id=f"{lease.id.partition(':')[2]}.{suffix}", class_=DEVICE, labels=lease.user_labels)
-    return device.changed({DESCRIPTION: lease.description})
+    return device.changed({DESCRIPTION: lease.description, RENAMED: "1"})
+
+
+def former_machine(lease: Lease) -> str:
+    """Return the id of the machine that a device was, until an operator has repeated its claim; otherwise ""."""
+    return machine_of(f"machine:{lease.id.rpartition('.')[0]}") if lease.is_renamed and not lease.is_named else ""

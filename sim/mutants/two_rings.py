@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from ringipam.core.leases.brought import Brought
-from ringipam.core.leases.lasting import Lasting
 from ringipam.core.members.election import Election
 from ringipam.core.members.history import History
 from ringipam.core.members.links import Links
@@ -11,14 +10,27 @@ from ringipam.core.members.rejoin import Rejoins
 from ringipam.core.space.beginning import Beginning
 from ringipam.core.space.disputes import Disputes
 from ringipam.core.space.holders import Holders
+from ringipam.core.space.namesakes import Namesakes
 from sim.mutants.mutant import Edit, caught_by_tests
 
 MUTANTS = (
     caught_by_tests(
         "S36",
+        "former-name-means-the-namesake",
+        "A request for a machine that has become a device gets or frees the address of its namesake.",
+        Edit(Namesakes.check_one_meaning, "machine_of(holder)", '""'),
+    ),
+    caught_by_tests(
+        "S36",
+        "brought-machine-is-its-unknown-namesake",
+        "A machine from another ring gets the address of one with its name and without a MAC address.",
+        Edit(Namesakes._has_unknown_namesake, "bool(known) and", "False and"),
+    ),
+    caught_by_tests(
+        "S36",
         "unknown-hardware-is-its-namesake",
         "A machine gets the address that one with its name and without a MAC address has brought from another ring.",
-        Edit(Lasting.as_brought, "if lease.first_mac or", "if True or"),
+        Edit(Namesakes.as_brought, "if lease.first_mac or", "if True or"),
     ),
     caught_by_tests(
         "S30",
@@ -66,7 +78,7 @@ MUTANTS = (
         "S36",
         "old-disk-keeps-no-user",
         "The others leave a brought user to a host whose old disk lacks the lease.",
-        Edit(Brought._check, "self._insist_on(self._lasting.as_brought(lease))", "pass"),
+        Edit(Brought._check, "self._insist_on(self._lasting.namesakes.as_brought(lease))", "pass"),
     ),
     caught_by_tests(
         "S36",

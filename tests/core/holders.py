@@ -5,12 +5,14 @@ from __future__ import annotations
 from typing import Any
 
 from ringipam.api.cluster import Apply
-from ringipam.api.leases import Allocate, Leased
+from ringipam.api.leases import Allocate, ClaimAddress, Leased
 from ringipam.api.request import Answer, Verb
-from ringipam.api.views import ShowConflicts
+from ringipam.api.views import ShowConflicts, ShowStatus
+from ringipam.model.address import parse_address
 from ringipam.model.lease import Lease
 from ringipam.model.plan import Group, Plan
 from sim.cluster import World
+from sim.operators import RENAMED
 
 
 def answer(world: World, host: str, verb: Verb, limit_ms: int = 40_000) -> Answer:
@@ -58,3 +60,12 @@ def miss_a_plan(world: World, before: Plan, after: Plan) -> None:
     answer(world, "h1", Apply(after))
     world.network.slow("h1", "h2", 100)
     world.restart("h2")
+
+
+def confirm_renamed(world: World) -> None:
+    """Run the commands that `status` proposes for machines that have become devices."""
+    proposed = RENAMED.findall(" ".join(answer(world, "h1", ShowStatus())["warnings"]))
+    assert proposed
+    for device, address, length in proposed:
+        leased(answer(world, "h1", ClaimAddress(device, parse_address(address), int(length), 8_000)))
+    world.run_for(5_000)

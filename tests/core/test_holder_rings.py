@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 import pytest
-from holders import allocate_all, answer, apply, in_doubt, leased
+from holders import allocate_all, answer, apply, confirm_renamed, in_doubt, leased
 from solo import ip
 from test_replicas import leases_on
 
@@ -18,7 +18,7 @@ from ringipam.errors import RequestError
 from ringipam.features.machines.requests import AddressMachine, PutMachine, RemoveMachine, ShowMachines
 from ringipam.model.address import parse_address, parse_cidr
 from ringipam.model.config import parse_init
-from ringipam.model.lease import Lease
+from ringipam.model.lease import RENAMED, Lease
 from ringipam.model.plan import Group, Plan, Pool
 from sim.cluster import World
 
@@ -433,7 +433,7 @@ def test_a_name_that_a_cut_off_host_gives_to_a_machine_takes_no_address_from_a_b
     world.run_for(25_000)
     holder = world.hosts["h1"].disk.durable.register[brought.at].lease
 
-    expected = ("machine:m1", {"mac": MAC}) if mac == MAC else ("m1.02-00-5e-10-00-01", {})
+    expected = ("machine:m1", {"mac": MAC}) if mac == MAC else ("m1.02-00-5e-10-00-01", {RENAMED: "1"})
     assert (holder.id, holder.labels) == expected
 
 
@@ -450,6 +450,8 @@ def test_machines_of_two_rings_that_are_given_up_stay_two_although_they_have_one
         world.run_for(3_000)
         assert isinstance(answer(world, host, Rejoin()), dict)
         world.run_for(15_000)
+    if address != "10.0.0.20":
+        confirm_renamed(world)
 
     assert answer(world, "h1", RemoveMachine("m1")) is None
     world.run_for(35_000)

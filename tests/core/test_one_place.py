@@ -55,7 +55,8 @@ def test_such_decisions_are_found() -> None:
 
 
 REFUSE = {
-    f"core/space/{name}.py" for name in ("holders", "planned", "gateways", "routed", "beginning", "servers", "use")
+    f"core/space/{name}.py"
+    for name in ("holders", "planned", "gateways", "routed", "beginning", "servers", "namesakes", "use")
 }
 REFUSE_TOO = {
     "core/leases/finder.py": (2, "names the holder that the one place has found, here or on the owner"),

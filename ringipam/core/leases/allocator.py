@@ -170,8 +170,8 @@ class Allocator(Part):
             self._unconfirmed.add(request, answer)
             verb = pending.items[0].verb
             note = new_description(answer.lease, verb.labels)
-            if isinstance(verb, ClaimAddress) and self.use.is_pool_gateway(verb.address):
-                note = {**note, NAMED: "1"}  # for `may_be_router`
+            if isinstance(verb, ClaimAddress) and (answer.lease.is_renamed or self.use.is_pool_gateway(verb.address)):
+                note = {**note, NAMED: "1"}  # for `may_be_router` and `former_machine`
             self._lasting.confirm(answer.lease, pending.due_ms, partial(self._confirmed, request, answer), note)
         elif isinstance(answer, AllLeased) and (
             devices := [one.lease for one in answer.leased if one.lease.class_ in LASTING]

@@ -32,7 +32,7 @@ from ringipam.core.space.search import Searches, Waiter
 from ringipam.core.state import State
 from ringipam.errors import RequestError
 from ringipam.model.address import Range
-from ringipam.model.lease import Lease, is_device
+from ringipam.model.lease import WAS_KEPT, Lease, is_device
 
 CHECK_MS = 1_000
 CONFIRM_MS = 10_000
@@ -82,7 +82,7 @@ class Brought(Part):
             if self._has(lease):
                 self._note_kept(lease)  # a new peer has the leases of its former one, but not its `meta`
             elif self._rules.must_keep_again(lease, self._published(lease), self._kept_here):
-                self._insist_on(self._lasting.as_brought(lease))
+                self._insist_on(self._lasting.namesakes.as_brought(lease))
         self._queue.clear()
         if not self._may_ask():
             return
@@ -112,7 +112,7 @@ class Brought(Part):
             self.effects.warnings.pop(f"brought {brought.address}", None)
         if self._is_keeper(brought):
             return self._dismiss_others(brought)
-        lease = self._lasting.as_brought(brought)
+        lease = self._lasting.namesakes.as_brought(brought)
         keeper = self._published(lease)
         if self._rules.stands_by(lease, keeper):
             self._stop(lease.at)
@@ -216,5 +216,6 @@ class Brought(Part):
         self.use.end_reservation(lease.at)
         self._publish(lease, f"{self.me}{UNTOLD}")
         self._note_kept(lease)
+        lease = lease.changed(WAS_KEPT)
         # An operator has to release it here, and finds this host in the list.
         self._rules.insist_on(lease if is_device(lease) else replace(lease, host=self.settings.name))

@@ -128,6 +128,8 @@ class Finder(Part):
         if not self.settings.copies:
             raise RequestError(NO_COPIES.format("this host"))
         meant = holder_meant(self, verb.id)
+        if not isinstance(verb, ClaimAddress):
+            self._lasting.namesakes.check_one_meaning(meant)
         return verb if meant == verb.id else replace(verb, id=meant)
 
     def find(self, item: Item, taken: list[int], waiting: int) -> Leased | Vacancy | None:

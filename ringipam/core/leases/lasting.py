@@ -20,13 +20,13 @@ from ringipam.core.part import Part
 from ringipam.core.settings import name_of
 from ringipam.core.space.beginning import Beginning
 from ringipam.core.space.confirming import NOT_COMPARED
+from ringipam.core.space.namesakes import Namesakes
 from ringipam.core.space.servers import FOR_OTHER_HARDWARE, Servers
 from ringipam.core.state import State
 from ringipam.core.waiting import Waiting
 from ringipam.core.wire.leases import Registration
 from ringipam.errors import NotFoundError, NotReadyError, RingIpamError
 from ringipam.model.lease import (
-    BROUGHT_GATEWAY,
     DEVICE,
     ENDING,
     EXPOSED,
@@ -37,9 +37,7 @@ from ringipam.model.lease import (
     VIA,
     WITHHELD,
     Lease,
-    machine_of,
 )
-from ringipam.model.machine import as_device
 from ringipam.model.plan import Pool
 
 RELEASE_MS = 4_000
@@ -54,6 +52,7 @@ class Lasting(Part):
         self._rules = Beginning(state)
         self._confirmations = confirmations
         self._servers = Servers(state)
+        self.namesakes = Namesakes(state)
         self._odd: dict[int, int] = {}
         """Addresses of machines with a wrong MAC address, and the number of their last change."""
         self._releases: Waiting[Release] = Waiting(state)
@@ -137,28 +136,11 @@ class Lasting(Part):
     def of(self, holder: str) -> list[Lease]:
         """The lasting leases that a request for `holder` on this host means. Devices of two hosts can have one id."""
         leases = self.register.of(holder)
-        return leases and [one for one in leases if self.use.is_meant(one) and self.as_here(one).id == holder]
+        return leases and [one for one in leases if self.use.is_meant(one) and self.namesakes.as_here(one).id == holder]
 
     def of_all(self, holder: str) -> list[Lease]:
         """The leases that end with a holder: for a machine also those of its interfaces, but none of other hardware."""
-        return [one for one in self.register.of_all(holder, held=True) if self.as_here(one).id == one.id]
-
-    def as_here(self, lease: Lease) -> Lease:
-        """Return what a lease from another ring becomes. Machines of several rings can have one name (S36)."""
-        namesakes = self.register.of_all(machine_of(lease.id), held=True) if lease.first_mac else ()
-        macs = (one.first_mac or (one.mac if one.id == machine_of(one.id) else "") for one in namesakes)
-        return self.shared.as_here(lease, next(filter(None, macs), ""))
-
-    def as_brought(self, lease: Lease) -> Lease:
-        """Like `as_here`, before a lease enters this ring. Unknown hardware is not the machine with its name here."""
-        name = machine_of(lease.id)
-        if self.use.is_pool_gateway(lease.at):
-            lease = lease.changed({BROUGHT_GATEWAY: "1"})
-        if lease.first_mac or not (here := self.shared.mac_of(name)):
-            return self.as_here(lease)
-        if lease.id != name and (self.shared.mac_of(lease.id) == here or self.register.of(lease.id)):
-            return lease  # that machine has this interface
-        return as_device(lease, "brought")
+        return [one for one in self.register.of_all(holder, held=True) if self.namesakes.as_here(one).id == one.id]
 
     # ── release ──────────────────────────────────────────────────────────────────────────────────
 
@@ -169,6 +151,7 @@ class Lasting(Part):
         """
         held = [lease for lease in self.of_all(verb.id) if matches(lease, verb)]
         if verb.address is None and verb.lease is None:
+            self.namesakes.check_one_meaning(verb.id)
             # Each host can have claimed a device under the same id, and then releases its own.
             elsewhere = [lease for lease in held if not self.use.is_meant(lease)]
             held = [lease for lease in held if lease not in elsewhere]
@@ -274,7 +257,7 @@ class Lasting(Part):
             mac = self.shared.mac_for(lease)
             is_mine = self.possession.ring.at(lease.at).owner == self.me and lease.at not in busy
             is_possible = lease.mac_withheld == mac or not self._servers.unreached(lease)
-            if (here := self.as_here(lease)) != lease:  # it is from another ring, and its name is known now
+            if (here := self.namesakes.as_here(lease)) != lease:  # it is from another ring, and its name is known now
                 if is_mine and is_possible and self.possession.possesses(*lease.span):
                     self.issue(here)
                     self.confirm(here, self.effects.now + REPAIR_MS)

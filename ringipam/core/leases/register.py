@@ -14,6 +14,7 @@ from ringipam.core.wire.claims import Claim
 from ringipam.core.wire.leases import Registration
 from ringipam.model.address import ALL_ADDRESSES, Range
 from ringipam.model.lease import Lease, machine_of
+from ringipam.model.machine import former_machine
 
 FINGERPRINT_SIZE = 8
 SENT_MAX = 8
@@ -36,6 +37,8 @@ class Register:
         """The same for machines, with all their interfaces."""
         self._by_mac: dict[str, set[int]] = {}
         """MAC address → the addresses that it has."""
+        self.renamed: dict[str, set[int]] = {}
+        """`former_machine` → the addresses of its devices."""
         self._whole: bytes | None = None
         self.puts = 0
         """Rises with each change."""
@@ -55,6 +58,8 @@ class Register:
             self._by_machine.setdefault(machine, set()).add(change.address)
         if change.held and machine and (mac := change.lease.mac):
             self._by_mac.setdefault(mac, set()).add(change.address)
+        if change.held and (former := former_machine(change.lease)):
+            self.renamed.setdefault(former, set()).add(change.address)
 
     def put(self, change: Registration, *, overrules: bool = False) -> bool:
         """Store a change, unless a newer one is known that it does not overrule. Returns whether it was news."""
@@ -65,6 +70,7 @@ class Register:
             _discard(self._addresses, known.lease.id, change.address)
             _discard(self._by_machine, machine_of(known.lease.id), change.address)
             _discard(self._by_mac, known.lease.mac, change.address)
+            _discard(self.renamed, former_machine(known.lease), change.address)
             if (known.lease.lease, known.claim.owner) != (change.lease.lease, change.claim.owner):
                 self.note_copied(change.address)
         self.changes[change.address] = change

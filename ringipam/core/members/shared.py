@@ -339,7 +339,7 @@ class SharedDocuments:
             return lease
         if first == here:
             return lease.changed({FIRST_MAC: ""})
-        return as_device(lease, first.replace(":", "-"))
+        return as_device(lease)
 
     def machines_with(self, address: int) -> list[str]:
         """Return the machines that use an address of a user."""

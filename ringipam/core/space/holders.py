@@ -15,16 +15,8 @@ from ringipam.core.space.strangers import Need
 from ringipam.core.wire.leases import Registration
 from ringipam.errors import InUseError
 from ringipam.model.address import ALL_ADDRESSES, Range, address_text
-from ringipam.model.lease import (
-    BLOCK,
-    STATIC,
-    Lease,
-    age_text,
-    group_id,
-    is_device,
-    is_nameless,
-    machine_of,
-)
+from ringipam.model.lease import BLOCK, STATIC, Lease, group_id, is_device, is_nameless, is_own_gateway, machine_of
+from ringipam.model.text import age_text
 
 if TYPE_CHECKING:
     from ringipam.core.state import State
@@ -131,7 +123,7 @@ class Holders:
 
         It is not about a device that another host has claimed, even if that host has the same name.
         """
-        if not is_device(lease):
+        if not is_device(lease) or lease.is_renamed:
             return True
         is_certain = lease.host not in self._shared.namesakes or self._possession.ring.at(lease.at).owner == self._me
         return lease.host == self._settings.name and is_certain
@@ -143,6 +135,8 @@ class Holders:
     def beside_host(self, address: int) -> Lease | None:
         """Return the lease here that conflicts with a host's own address. A claim does not: it can mean that host."""
         lease = self._leases.covering(address)
+        if lease is not None and is_own_gateway(lease) and self.own_of_another(address):
+            return lease
         return None if lease is None or lease.class_ == STATIC or lease.foreign else lease
 
     def other_machines(self) -> list[Lease]:

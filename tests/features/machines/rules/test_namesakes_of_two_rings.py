@@ -1,12 +1,14 @@
-"""A machine that was never added in its ring is not taken for its namesake in the ring that stays (safety.md S36)."""
+"""A machine of a ring that is given up is not taken for its namesake in the ring that stays (safety.md S36)."""
 
 from __future__ import annotations
 
 import pytest
-from holders import allocate_all, answer, leased
-from test_holder_rings import MAC, OTHER, STAYS, give_up, two_rings
+from holders import allocate_all, answer, confirm_renamed, leased
+from test_holder_rings import FAR, MAC, OTHER, STAYS, give_up, two_rings
 
-from ringipam.api.leases import Allocate, Leases
+from ringipam.api.leases import Allocate, ClaimAddress, Leases, Release
+from ringipam.api.views import ShowStatus
+from ringipam.errors import InUseError
 from ringipam.features.machines.requests import PutMachine, RemoveMachine
 from ringipam.model.lease import DESCRIPTION
 
@@ -21,6 +23,7 @@ def test_its_namesake_neither_gets_its_address_nor_frees_it(holder: str) -> None
 
     listed = answer(world, "h1", Leases(cluster=True)).leases
     assert [one.description for one in listed if one.at == brought.at] == ["db"]
+    confirm_renamed(world)
     assert leased(answer(world, "h1", Allocate("machine:m1", None, 8_000))).at != brought.at
     assert answer(world, "h1", RemoveMachine("m1")) is None
     assert str(brought.address) not in allocate_all(world, *STAYS)
@@ -39,3 +42,43 @@ def test_it_stays_a_machine_if_it_is_added_afterwards_or_has_the_same_card(holde
 
     listed = answer(world, "h1", Leases(cluster=True)).leases
     assert [one.id for one in listed if one.at == brought.at] == [holder]
+
+
+@pytest.mark.parametrize(("here", "there"), [(MAC, ""), ("", OTHER), (MAC, OTHER)])
+def test_the_former_name_is_refused_until_the_claim_of_the_device_is_repeated(here: str, there: str) -> None:
+    (world, _), allocate = two_rings(), Allocate("machine:m1", None, 8_000)
+    for host, mac in ("h1", here), ("h4", there):
+        if mac:
+            answer(world, host, PutMachine("m1", mac))
+    brought = leased(answer(world, "h4", allocate))
+    stays = leased(answer(world, "h1", ClaimAddress("machine:m1", FAR[0], 27, 8_000)))
+
+    give_up(world)
+    world.crash("h2")
+    world.restart("h2")
+    world.run_for(15_000)
+
+    for verb in allocate, Release("machine:m1"), RemoveMachine("m1"), PutMachine("m1", OTHER):
+        for host in "h2", "h5":
+            refusal = answer(world, host, verb)
+            assert isinstance(refusal, InUseError)
+            assert brought.interface in refusal.message
+
+    confirm_renamed(world)
+
+    assert "another ring" not in str(answer(world, "h5", ShowStatus()))
+    assert leased(answer(world, "h5", allocate)).at == stays.at
+    assert [one.at for one in answer(world, "h5", Release("machine:m1")).leases] == [stays.at]
+
+
+def test_a_device_that_is_the_machine_after_all_can_become_that_again() -> None:
+    world, _ = two_rings()
+    answer(world, "h1", PutMachine("m1", MAC))
+    brought = leased(answer(world, "h4", Allocate("machine:m1", None, 8_000)))
+    give_up(world)
+
+    answer(world, "h1", Release("m1.brought"))
+    leased(answer(world, "h1", ClaimAddress("machine:m1", brought.at, 27, 8_000)))
+    world.run_for(15_000)
+
+    assert leased(answer(world, "h5", Allocate("machine:m1", None, 8_000))).at == brought.at

@@ -1,0 +1,60 @@
+"""Keeps machines of two rings apart that have one name (safety.md S36)."""
+
+from __future__ import annotations
+
+import shlex
+
+from ringipam.core.part import Part
+from ringipam.errors import InUseError
+from ringipam.model.lease import BROUGHT_GATEWAY, Lease, machine_of
+from ringipam.model.machine import as_device, former_machine
+
+WARNED_MAX = 20
+
+
+class Namesakes(Part):
+    def as_here(self, lease: Lease) -> Lease:
+        """Return what a lease from another ring becomes. Machines of several rings can have one name."""
+        namesakes = self.register.of_all(machine_of(lease.id), held=True) if lease.first_mac else ()
+        macs = (one.first_mac or (one.mac if one.id == machine_of(one.id) else "") for one in namesakes)
+        return self.shared.as_here(lease, next(filter(None, macs), ""))
+
+    def as_brought(self, lease: Lease) -> Lease:
+        """Like `as_here`, before a lease enters this ring. Unknown hardware of either ring is not its namesake."""
+        name = machine_of(lease.id)
+        if self.use.is_pool_gateway(lease.at):
+            lease = lease.changed({BROUGHT_GATEWAY: "1"})
+        here = self.shared.mac_of(name)
+        if lease.first_mac and not here and self._has_unknown_namesake(lease):
+            return as_device(lease)
+        if lease.first_mac or not here:
+            return self.as_here(lease)
+        if lease.id != name and (self.shared.mac_of(lease.id) == here or self.register.of(lease.id)):
+            return lease  # that machine has this interface
+        return as_device(lease)
+
+    def _has_unknown_namesake(self, brought: Lease) -> bool:
+        """Whether this ring has leases under the name of a machine, and nothing shows that it is the same hardware."""
+        known = self.register.of_all(machine_of(brought.id), held=True)
+        is_same = (one.lease == brought.lease or brought.first_mac in (one.first_mac, one.hardware) for one in known)
+        return bool(known) and not any(is_same)
+
+    def check_one_meaning(self, holder: str) -> None:
+        """Raise an error if a request may mean a machine that has become a device.
+
+        It would get the address of the namesake, or free that.
+        """
+        if addresses := self.register.renamed.get(machine_of(holder)):
+            raise InUseError(_two_meanings(self.register.changes[min(addresses)].lease))
+
+    def warnings(self) -> list[str]:
+        found = sorted(address for addresses in self.register.renamed.values() for address in addresses)
+        return [_two_meanings(self.register.changes[address].lease) for address in found[:WARNED_MAX]]
+
+
+def _two_meanings(device: Lease) -> str:
+    return (
+        f"{former_machine(device)} can also mean a machine from another ring, which is now the device {device.id}."
+        f" Once nothing asks for that one by its old name, run `ringipam claim {shlex.quote(device.id)}"
+        f" {device.interface}`"
+    )
