@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import shlex
 import sys
 from collections.abc import Collection
@@ -10,7 +11,7 @@ from contextlib import suppress
 from ringipam.api.leases import Leases
 from ringipam.client.blocking import Client
 from ringipam.errors import RingIpamError
-from ringipam.model.lease import EXPOSED, STATIC, Lease, is_nameless
+from ringipam.model.lease import EXPOSED, STATIC, WAS_KEPT, Lease, is_nameless
 
 NAMED_MAX = 20
 
@@ -18,10 +19,10 @@ NAMED_MAX = 20
 def warn_of_claims(daemon: Client, peers: Collection[str]) -> list[Lease]:
     """Return what copies know of the claims on these peers. Print those that end with them."""
     hosts = {peer.rpartition(".")[0] for peer in peers}
-    claimed = [lease for lease in _claims(daemon, cluster=True) or () if lease.host in hosts]
+    claimed = [lease for lease in _claims(daemon) or () if lease.host in hosts]
     # Asked for an id, a host lists its own claims, and those of devices, which all hosts store.
     holders = {lease.id for lease in claimed}
-    kept = {lease.lease for holder in holders for lease in _claims(daemon, holder, cluster=False) or ()}
+    kept = {lease.lease for holder in holders for lease in _listed(daemon, id=holder) or ()}
     if ending := [lease for lease in claimed if lease.lease not in kept]:
         named = ", ".join(f"{lease.id} ({lease.address})" for lease in ending[:NAMED_MAX])
         more = f" and {len(ending) - NAMED_MAX} more (`ringipam list --cluster`)" if ending[NAMED_MAX:] else ""
@@ -35,7 +36,7 @@ def warn_of_claims(daemon: Client, peers: Collection[str]) -> list[Lease]:
 
 def advise_claims(daemon: Client, claimed: list[Lease]) -> None:
     """Print a command for each one that has ended, as the removal has deleted the copies."""
-    listed = _claims(daemon, cluster=True) if claimed else []
+    listed = _claims(daemon) if claimed else []
     stay = {lease.lease for lease in listed or ()}
     if ended := [lease for lease in claimed if lease.lease not in stay]:
         state = "may have ended (`ringipam list --cluster` has failed)" if listed is None else "have ended"
@@ -45,8 +46,17 @@ def advise_claims(daemon: Client, claimed: list[Lease]) -> None:
         print(f"  ringipam claim {holder} {lease.interface}", file=sys.stderr)
 
 
-def _claims(daemon: Client, holder: str | None = None, *, cluster: bool) -> list[Lease] | None:
+def _claims(daemon: Client) -> list[Lease] | None:
+    """The claims of all hosts, and the users, machines and devices of a former ring that only one host may keep."""
+    claims = _listed(daemon, cluster=True, class_=STATIC)
+    if claims is None or (brought := _listed(daemon, cluster=True, labels=json.dumps(WAS_KEPT))) is None:
+        return None
+    by_hand = (lease for lease in claims if lease.class_ == STATIC and not lease.via and lease.id != EXPOSED)
+    kept = (lease for lease in brought if WAS_KEPT.items() <= lease.labels.items())  # old daemons ignore filters
+    return list({lease.lease: lease for lease in (*by_hand, *kept)}.values())
+
+
+def _listed(daemon: Client, **where: object) -> list[Lease] | None:
     with suppress(RingIpamError):  # advice must not prevent a removal
-        listed = daemon.perform(Leases, id=holder, cluster=cluster, class_=STATIC).leases
-        return [lease for lease in listed if lease.class_ == STATIC and not lease.via and lease.id != EXPOSED]
+        return list(daemon.perform(Leases, **where).leases)
     return None

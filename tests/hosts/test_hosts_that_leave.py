@@ -112,3 +112,24 @@ def test_a_printer_that_was_claimed_on_a_host_is_named_when_that_leaves_or_is_re
     (claim,) = [line for line in advice("--off", "--yes").splitlines() if "ringipam claim" in line]
     h1.cli(*shlex.split(claim)[1:])
     assert h1.cli("lookup", "printer").strip() == "10.34.0.9/24"
+
+
+def test_a_removal_names_the_user_of_a_former_ring_that_only_its_host_keeps(make_lab: Callable[..., Lab]) -> None:
+    h1, h2 = make_lab(2).hosts
+    for host, holder in (h1, "container"), (h2, "user:ann"):
+        host.launch("--init", "alone")
+        host.cli("claim", holder, "10.34.0.9/12")
+    h2.cli("claim", "user:bob", "10.34.0.10/12")
+    h2.cli("connect", h1.endpoint)
+    until("h2 is refused", lambda: h2.view("status")["state"] == "refusing")
+    h2.cli("rejoin", "--yes")
+    until("h2 keeps the user", lambda: "user:ann" in h1.cli("list", "--cluster"), 30)
+    until("h1 has a copy", lambda: "1 of 2: h1" in h2.cli("status") and "former ring" not in h2.cli("status"), 30)
+    h2.stop()
+    until("h2 is missed", lambda: h1.alive() == 0, 30)
+
+    command = *RINGIPAM, "remove-peer", "--socket", str(h1.socket), "h2", "--dry-run"
+
+    assert (
+        "new peer: user:ann (10.34.0.9). " in subprocess.run(command, capture_output=True, text=True, check=True).stderr
+    )
