@@ -438,3 +438,22 @@ def test_no_address_of_a_spare_block_becomes_the_gateway_of_a_pool_unnoticed(is_
         assert "spare:lan:1 has the gateway of the pool lan" in str(answer(world, "h1", ShowConflicts()))
     else:
         assert f"{gateway} cannot be the gateway of lan: spare:lan:1 on h1 has it" in str(applied)
+
+
+@pytest.mark.parametrize("other", ["h2, as", "the gateway of the pool lan"])
+def test_a_gateway_that_a_host_has_chosen_is_in_conflict_if_it_is_named_elsewhere(other: str) -> None:
+    world, subnet = World(checked=False), parse_cidr("10.0.0.0/24")
+    own = leased(answer(world, "h1", Allocate(gateway_id(subnet), None, 5_000, class_="static", labels={VIA: "cni"})))
+    world.ask("h1", LookAround((), (), {own.at: OWN}, {}))
+    world.run_for(7_000)
+    assert not in_doubt(world, "h1")
+
+    if "pool" in other:
+        answer(world, "h2", Apply(Plan(pool={"lan": Pool(str(subnet), gateway=str(own.address))})))
+    else:
+        world.ask("h2", LookAround((), (), {own.at: OWN}, {}))
+    world.run_for(7_000)
+    assert other in str(answer(world, "h1", ShowConflicts()))
+
+    answer(world, "h1", Release(own.id))
+    assert not in_doubt(world, "h1")

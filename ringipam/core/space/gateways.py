@@ -142,7 +142,8 @@ class Gateways(Planned):
     def at_pool_gateways(self) -> Iterator[tuple[str, Lease]]:
         """The pools whose gateway was issued by a host or ring that did not know them, with that lease."""
         for address, names in self._shared.pools.gateways.items():
-            if (own := self._leases.covering(address)) and is_no_router(own) and not own.is_named:
+            own = self._leases.covering(address)
+            if own is not None and (is_own_gateway(own) or (is_no_router(own) and not own.is_named)):
                 yield from ((name, own) for name in names)
             if (lasting := self._register.at(address)) and not may_be_router(lasting):
                 yield from ((name, lasting) for name in names)
