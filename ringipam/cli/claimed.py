@@ -27,7 +27,7 @@ def warn_of_claims(daemon: Client, peers: Collection[str]) -> list[Lease]:
         named = ", ".join(f"{lease.id} ({lease.address})" for lease in ending[:NAMED_MAX])
         more = f" and {len(ending) - NAMED_MAX} more (`ringipam list --cluster`)" if ending[NAMED_MAX:] else ""
         print(
-            f"these claims end, unless their host has restored them as a new peer: {named}{more}. If a device goes on"
+            f"these claims end, unless their host has restored them as a new peer: {named}{more}. If a holder goes on"
             " to use one, let the address plan exclude it before the removal, and claim it again afterwards",
             file=sys.stderr,
         )
@@ -40,7 +40,11 @@ def advise_claims(daemon: Client, claimed: list[Lease]) -> None:
     stay = {lease.lease for lease in listed or ()}
     if ended := [lease for lease in claimed if lease.lease not in stay]:
         state = "may have ended (`ringipam list --cluster` has failed)" if listed is None else "have ended"
-        print(f"claims {state}. Repeat those of devices that go on, on a host of their pool:", file=sys.stderr)
+        print(
+            f"claims {state}. Repeat those of holders that go on, on a host of their pool. If an address is in use,"
+            " give one of its two holders another:",
+            file=sys.stderr,
+        )
     for lease in ended:
         holder = "_" if is_nameless(lease) else shlex.quote(lease.id)
         print(f"  ringipam claim {holder} {lease.interface}", file=sys.stderr)
@@ -49,10 +53,10 @@ def advise_claims(daemon: Client, claimed: list[Lease]) -> None:
 def _claims(daemon: Client) -> list[Lease] | None:
     """The claims of all hosts, and the users, machines and devices of a former ring that only one host may keep."""
     claims = _listed(daemon, cluster=True, class_=STATIC)
-    if claims is None or (brought := _listed(daemon, cluster=True, labels=json.dumps(WAS_KEPT))) is None:
+    if claims is None or (brought := _listed(daemon, cluster=True, labels=json.dumps({WAS_KEPT: "1"}))) is None:
         return None
     by_hand = (lease for lease in claims if lease.class_ == STATIC and not lease.via and lease.id != EXPOSED)
-    kept = (lease for lease in brought if WAS_KEPT.items() <= lease.labels.items())  # old daemons ignore filters
+    kept = (lease for lease in brought if lease.was_kept)  # old daemons ignore filters
     return list({lease.lease: lease for lease in (*by_hand, *kept)}.values())
 
 

@@ -49,7 +49,7 @@ from ringipam.core.space.usage import Usage
 from ringipam.core.state import State
 from ringipam.core.wire.members import Health, Member, Standing
 from ringipam.model.address import ALL_ADDRESSES, Cidr, Range, address_text
-from ringipam.model.lease import BLOCK, LASTING, Lease, is_device, is_nameless, lasting_class
+from ringipam.model.lease import BLOCK, LASTING, Lease, is_device, is_nameless, is_own_gateway, lasting_class
 
 S = TypeVar("S", bound=ShareReport)
 
@@ -339,6 +339,7 @@ class Views(Part):
             router = f"the gateway of the pool {pool}"
             advice = f"{held.id} has {router}: give it another address"
             advice += ". If it is the router, repeat its claim" if lasting_class(held.id) else ""
+            advice += ". If this host is the router, see docs/operations/warnings.md" if is_own_gateway(held) else ""
             shown.append(ConflictReport.of(Range(*held.span), [held], held.since, advice, used_by=router))
         unleased = (at for at in self.strangers.taken if self.use.stranger(at) and not self._is_recorded(at))
         return ConflictsReport([*shown, *map(self._stranger, unleased)])

@@ -39,8 +39,7 @@ RESERVED, STANDBY, ACTIVE, UNMANAGED, UNALLOCATED = "reserved", "standby", "acti
 # The keys under which the wire, the database and JSON have the fields of the same name. See `Lease`.
 VIA, ROLE, TICKET, NAMED = "ringipam.via", "ringipam.role", "ringipam.ticket", "ringipam.named"
 ALSO_ON, BROUGHT_GATEWAY, RENAMED = "ringipam.also-on", "ringipam.brought", "ringipam.renamed"
-WAS_KEPT = {"ringipam.kept": "1"}
-"""The labels of a user, machine or device of another ring that was the lease of one host, or still is."""
+WAS_KEPT = "ringipam.kept"
 OUTRUN = "outrun"
 """Stands for the boot in the `TICKET` of a claim whose address was taken while its host was off."""
 SHARED_GATEWAY = "shared-gateway"
@@ -113,7 +112,7 @@ class Lease(Struct, frozen=True, gc=False):
     role = _Text(ROLE)
     """What a lease of Docker is for."""
     is_named = _Flag(NAMED)
-    """Somebody has asked for exactly this address for a container, a router or a renamed machine."""
+    """Somebody has asked for exactly this address. That is noted only where a rule depends on it."""
     ticket = _Text(TICKET)
     """If it is unique by routes: its ticket, the boot in which that was published, and how long to wait for others."""
     also_on = _Text(ALSO_ON)
@@ -138,6 +137,8 @@ class Lease(Struct, frozen=True, gc=False):
     """The holder has come from another ring with the address of a pool's gateway."""
     is_renamed = _Flag(RENAMED)
     """A device was a machine in another ring, and this one has a machine of that name."""
+    was_kept = _Flag(WAS_KEPT)
+    """A user, machine or device of another ring was the lease of one host, or still is."""
     is_ending = _Flag(ENDING)
     """A lasting lease ends as soon as everybody has confirmed that they do not use the address."""
     mode = _Text(MODE)

@@ -216,6 +216,6 @@ class Brought(Part):
         self.use.end_reservation(lease.at)
         self._publish(lease, f"{self.me}{UNTOLD}")
         self._note_kept(lease)
-        lease = lease.changed(WAS_KEPT)
+        lease = lease.changed({WAS_KEPT: "1"})
         # An operator has to release it here, and finds this host in the list.
         self._rules.insist_on(lease if is_device(lease) else replace(lease, host=self.settings.name))

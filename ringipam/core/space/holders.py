@@ -123,7 +123,7 @@ class Holders:
 
         It is not about a device that another host has claimed, even if that host has the same name.
         """
-        if not is_device(lease) or lease.is_renamed:
+        if not is_device(lease):
             return True
         is_certain = lease.host not in self._shared.namesakes or self._possession.ring.at(lease.at).owner == self._me
         return lease.host == self._settings.name and is_certain

@@ -1,4 +1,8 @@
-"""Keeps machines of two rings apart that have one name (safety.md S36)."""
+"""Keeps machines of two rings apart that have one name (safety.md S36).
+
+The one that is here first keeps the name. The other keeps its addresses as a device, unless a MAC address shows that
+both are the same hardware. Its programs may still use the name, so that is refused until an operator has seen this.
+"""
 
 from __future__ import annotations
 
@@ -27,6 +31,7 @@ class Namesakes(Part):
         here = self.shared.mac_of(name)
         if lease.first_mac and not here and self._has_unknown_namesake(lease):
             return as_device(lease)
+        here = here or next((one.first_mac for one in self.register.of_all(name, held=True) if one.first_mac), "")
         if lease.first_mac or not here:
             return self.as_here(lease)
         if lease.id != name and (self.shared.mac_of(lease.id) == here or self.register.of(lease.id)):

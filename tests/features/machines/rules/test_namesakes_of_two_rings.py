@@ -6,11 +6,13 @@ import pytest
 from holders import allocate_all, answer, confirm_renamed, leased
 from test_holder_rings import FAR, MAC, OTHER, STAYS, give_up, two_rings
 
+from ringipam.api.cluster import Connect, Rejoin
 from ringipam.api.leases import Allocate, ClaimAddress, Leases, Release
 from ringipam.api.views import ShowStatus
 from ringipam.errors import InUseError
 from ringipam.features.machines.requests import PutMachine, RemoveMachine
 from ringipam.model.lease import DESCRIPTION
+from sim.cluster import World
 
 
 @pytest.mark.parametrize("holder", ["machine:m1", f"machine:m1@{OTHER}"])
@@ -77,8 +79,29 @@ def test_a_device_that_is_the_machine_after_all_can_become_that_again() -> None:
     brought = leased(answer(world, "h4", Allocate("machine:m1", None, 8_000)))
     give_up(world)
 
-    answer(world, "h1", Release("m1.brought"))
+    answer(world, "h1", Release("m1.brought", brought.at))
     leased(answer(world, "h1", ClaimAddress("machine:m1", brought.at, 27, 8_000)))
     world.run_for(15_000)
 
     assert leased(answer(world, "h5", Allocate("machine:m1", None, 8_000))).at == brought.at
+
+
+@pytest.mark.parametrize("added_on", ["h1", "h2", "h3"])
+def test_machines_of_two_further_rings_keep_their_own_addresses_whichever_ring_has_added_the_name(
+    added_on: str,
+) -> None:
+    world = World(hosts=3, init="alone", address_range="10.0.0.0/27", copies=1, checked=False, dial=lambda _: [])
+    leased(answer(world, "h1", Allocate("first", None, 10_000)))
+    answer(world, added_on, PutMachine("m1", MAC))
+    had = {"h2": FAR[0], "h3": FAR[1]}
+    for host, address in had.items():
+        leased(answer(world, host, ClaimAddress("machine:m1", address, 27, 8_000)))
+        answer(world, host, Connect("h1:6783"))
+        world.run_for(3_000)
+        answer(world, host, Rejoin())
+        world.run_for(15_000)
+    confirm_renamed(world)
+
+    holders = {one.at: one.id for one in answer(world, "h1", Leases(cluster=True)).leases}
+    for host, address in had.items():
+        assert [one.at for one in answer(world, host, Release(holders[address])).leases] == [address]
