@@ -5,7 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from typing import Any
 
-from ringipam.model.lease import Lease, machine_of, time_text
+from ringipam.model.lease import Lease, machine_of
+from ringipam.model.times import time_text
 
 SEEN = ("user", "machine")
 """The classes whose addresses can be unused. Other leases end with their use."""

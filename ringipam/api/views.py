@@ -11,7 +11,8 @@ from ringipam.api.leases import LeaseReport
 from ringipam.api.request import Outer, Report, Request, about, served
 from ringipam.model.address import Range, address_text
 from ringipam.model.config import ROUTES
-from ringipam.model.lease import Lease, time_text
+from ringipam.model.lease import Lease
+from ringipam.model.times import time_text
 
 R = TypeVar("R")
 

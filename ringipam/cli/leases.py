@@ -28,7 +28,8 @@ from ringipam.model.lease import (
     user_id,
 )
 from ringipam.model.mac import check_mac
-from ringipam.model.text import age_text, read_argument
+from ringipam.model.text import read_argument
+from ringipam.model.times import age_text
 from ringipam.terminal.arguments import (
     DAEMON,
     TIMEOUT,

@@ -9,7 +9,7 @@ from typing import Any
 from ringipam.cli.claimed import advise_claims, warn_of_claims
 from ringipam.errors import RequestError
 from ringipam.model.address import parse_range
-from ringipam.model.text import age_text
+from ringipam.model.times import age_text
 from ringipam.terminal.arguments import (
     DAEMON,
     SOCKET,

@@ -9,7 +9,7 @@ from typing import Any
 from ringipam.errors import RequestError
 from ringipam.model.address import address_text, parse_listed, parse_span
 from ringipam.model.lease import Lease
-from ringipam.model.text import age_text
+from ringipam.model.times import age_text
 from ringipam.terminal.arguments import (
     DAEMON,
     YES,

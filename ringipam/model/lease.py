@@ -17,6 +17,7 @@ from ringipam.errors import RequestError
 from ringipam.model.address import IPV4, Address, Cidr, Network, Range, number_of
 from ringipam.model.mac import MAC_SPELLINGS, check_mac
 from ringipam.model.text import typed
+from ringipam.model.times import parse_time, time_text
 
 ID_LENGTH_MAX = 256
 NAME_LENGTH_MAX = 64
@@ -304,23 +305,8 @@ def parse_network(text: str) -> Network:
 
 
 @lru_cache(maxsize=1024)
-def parse_time(text: str) -> datetime:
-    """Parse a time as `time_text` formats it; raises ValueError."""
-    when = datetime.fromisoformat(text)
-    if when.tzinfo is not UTC:
-        raise ValueError(f"not a time in UTC: {text!r}")
-    return when
-
-
-@lru_cache(maxsize=1024)
 def network_text(subnet: Network) -> str:
     return str(subnet)
-
-
-@lru_cache(maxsize=64)
-def time_text(at: datetime) -> str:
-    """Format a UTC time as in RFC 3339. Cached, as leases made in the same second share it."""
-    return at.strftime("%Y-%m-%dT%H:%M:%SZ")
 
 
 def lasting_class(holder: str) -> str:

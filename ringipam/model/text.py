@@ -121,11 +121,3 @@ def place_in_toml(text: str, name: str, keys: Sequence[str]) -> str:
     except (ValueError, LookupError, TypeError, StopIteration):
         return name
     return f"{name}, line {number}"
-
-
-def age_text(seconds: float) -> str:
-    """Format a duration in its largest unit."""
-    for unit, length in (("d", 86_400), ("h", 3_600), ("min", 60)):
-        if seconds >= length:
-            return f"{seconds / length:.0f} {unit}"
-    return f"{seconds:.0f} s"

@@ -17,7 +17,8 @@ import trio
 
 from ringipam.core.wire.leases import PastLease
 from ringipam.model.address import address_text
-from ringipam.model.lease import Lease, time_text
+from ringipam.model.lease import Lease
+from ringipam.model.times import time_text
 
 DIRECTORY = "past"
 KEPT_DAYS = 30

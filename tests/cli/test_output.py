@@ -8,7 +8,7 @@ import sys
 
 import pytest
 
-from ringipam.model.text import age_text
+from ringipam.model.times import age_text
 from ringipam.terminal.output import print_table, size_text
 
 LAUNCH = (sys.executable, "-m", "ringipam", "launch")

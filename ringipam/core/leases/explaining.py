@@ -25,7 +25,7 @@ from ringipam.core.wire.leases import AddressFound, AddressQuery, PastLease
 from ringipam.model.address import Range, address_text
 from ringipam.model.lease import SPARE, Lease, as_claimed, machine_of
 from ringipam.model.plan import description_in
-from ringipam.model.text import age_text
+from ringipam.model.times import age_text
 
 READS_MAX = 100
 """Questions of other hosts that wait for the disk. A hostile member could otherwise send them without end."""

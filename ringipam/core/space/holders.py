@@ -16,7 +16,7 @@ from ringipam.core.wire.leases import Registration
 from ringipam.errors import InUseError
 from ringipam.model.address import ALL_ADDRESSES, Range, address_text
 from ringipam.model.lease import BLOCK, STATIC, Lease, group_id, is_device, is_nameless, is_own_gateway, machine_of
-from ringipam.model.text import age_text
+from ringipam.model.times import age_text
 
 if TYPE_CHECKING:
     from ringipam.core.state import State

@@ -16,7 +16,7 @@ from ringipam.features.page.requests import EventReport, EventsReport, NameRelea
 from ringipam.host import Host
 from ringipam.host.journal import Line
 from ringipam.model.config import Config, is_loopback, parse_endpoint
-from ringipam.model.lease import time_text
+from ringipam.model.times import time_text
 from ringipam.server.http import Response
 from ringipam.server.routes import Arguments, Asker, Route
 from ringipam.server.v1 import refusal

@@ -27,18 +27,9 @@ from ringipam.kernel.links import is_connected
 from ringipam.kernel.netlink import Netlink
 from ringipam.kernel.sockets import NETLINK_SOCK_DIAG, processes_of, used_addresses
 from ringipam.model.address import Cidr, Range, address_text
-from ringipam.model.lease import (
-    BLOCK,
-    RESERVED,
-    SPARE,
-    STATE,
-    Lease,
-    LeaseFilter,
-    is_configured_spare,
-    spare_pool,
-    time_text,
-)
+from ringipam.model.lease import BLOCK, RESERVED, SPARE, STATE, Lease, LeaseFilter, is_configured_spare, spare_pool
 from ringipam.model.marks import BY_HAND
+from ringipam.model.times import time_text
 
 KEEP_S = 0.5
 """How soon a server on a spare address is noticed."""

@@ -40,10 +40,10 @@ from ringipam.model.lease import (
     Lease,
     spare_id,
     spare_pool,
-    time_text,
 )
 from ringipam.model.marks import FIRST, WHOLE, bits_of, mark_of
 from ringipam.model.plan import Pool
+from ringipam.model.times import time_text
 
 STEPS = {
     (UNALLOCATED, RESERVED),

@@ -21,8 +21,9 @@ from ringipam.features.virtual.requests import (
 )
 from ringipam.features.virtual.voters import Voters
 from ringipam.model.address import address_text
-from ringipam.model.lease import group_id, time_text
+from ringipam.model.lease import group_id
 from ringipam.model.plan import GROUP_PREFIX, Group, description_in
+from ringipam.model.times import time_text
 
 
 class GroupReports(Part):
