@@ -24,11 +24,11 @@ from tqdm import tqdm
 from ringipam.api.leases import LeaseList, Leases
 from ringipam.core.settings import name_of
 from ringipam.errors import DaemonUnreachableError, RequestError, RingIpamError
-from ringipam.features.importing.changes import Changes, Cluster, with_entries
+from ringipam.features.importing.changes import Changes, Cluster, Step, with_entries
 from ringipam.features.importing.found import Remark
 from ringipam.features.importing.requests import MadeLease
 from ringipam.features.importing.subnets import Subnets
-from ringipam.model.address import parse_address, parse_cidr
+from ringipam.model.address import enclosing, parse_address, parse_cidr, parse_interface
 from ringipam.model.lease import ANONYMOUS, BLOCK, LASTING, Lease, is_nameless
 from ringipam.terminal.output import of_both_families, warn
 
@@ -217,8 +217,7 @@ def _make(
         check()
         begun.machines += machines
         daemon.import_batch(machines=machines, timeout=timeout)
-    blocks = sum(step.kind == BLOCK for step in changes.steps)
-    for steps in (changes.steps[:blocks], changes.steps[blocks:]):
+    for steps in _in_order(changes.steps):
         for start, claims in _batches([step.claim for step in steps], "addresses"):
             check()
             begun.steps += steps[start : start + len(claims)]
@@ -233,6 +232,17 @@ def _make(
         with _unless_refused(begun.groups, changes.groups):
             daemon.apply(with_entries(cluster.plan, changes.pools, changes.groups), based_on=version)
         check()
+
+
+def _in_order(steps: Sequence[Step]) -> tuple[list[Step], ...]:
+    """Claims in a block follow it. Others come first: after a removal, a block waits until anybody can get them."""
+    blocks = [step for step in steps if step.kind == BLOCK]
+    subnets = Subnets(enclosing(*parse_interface(step.claim.address)) for step in blocks)
+    outside: list[Step] = []
+    inside: list[Step] = []
+    for step in (one for one in steps if one.kind != BLOCK):
+        (inside if subnets.of(parse_interface(step.claim.address)[0]) else outside).append(step)
+    return outside, blocks, inside
 
 
 @contextmanager

@@ -530,3 +530,29 @@ def test_two_machines_with_one_id_do_not_become_one(launch: Launch, run: Run, tm
     rows = (("machine:m1", f"10.44.0.{n}/24", "machine", {"mac": f"02:00:5e:10:00:0{n}"}) for n in (1, 2))
 
     assert "would both be the machine m1" in run("import", listed(tmp_path / "file", *rows), "--dry-run").out
+
+
+def test_no_claim_outside_a_block_waits_for_that(launch: Launch, run: Run, tmp_path: Path) -> None:
+    """After a removal, a block is leased only when the rest of all addresses ends."""
+    _, client = launch()
+    rows = (
+        ("net", "10.44.0.0/24", "block", {}),
+        ("in", "10.44.0.9/24", "static", {}),
+        ("vm", "10.45.0.9/24", "static", {}),
+    )
+
+    assert run("import", listed(tmp_path / "file", *rows), "--yes").status == 0
+
+    assert [one.id for one in sorted(client.leases(), key=lambda one: one.lease)] == ["vm", "net", "in"]
+
+
+def test_the_dynamic_leases_of_dhcpd_are_not_left_out_silently(launch: Launch, run: Run, tmp_path: Path) -> None:
+    launch()
+    (path := tmp_path / "dhcpd.leases").write_text(
+        "lease 10.44.0.60 {\n binding state active;\n}\nhost web {\n dynamic;\n fixed-address 10.44.0.9;\n}\n"
+    )
+
+    refused = run("import", path, "--yes", "--prefix-len", "24")
+
+    assert refused.status == 1
+    assert "the dynamic lease of 10.44.0.60" in refused.out
