@@ -4,12 +4,13 @@ from __future__ import annotations
 
 from unittest.mock import ANY
 
+from holders import answer, in_doubt, leased
 from solo import ME, Solo, granted, ip, request
 from test_hostile_and_rare import C
 from test_weave_defects import B, conflicts, segment
 
-from ringipam.api.cluster import Resolve
-from ringipam.api.leases import Allocate, Leased
+from ringipam.api.cluster import Rejoin, RemovePeers, Resolve
+from ringipam.api.leases import Allocate, ClaimAddress, Leased
 from ringipam.api.request import Answer
 from ringipam.api.views import ShowRing
 from ringipam.core.durable import PutTokens
@@ -21,6 +22,7 @@ from ringipam.core.wire.space import Denial, Denied, Dispute, Disputed, SpaceReq
 from ringipam.errors import FencedError, NoSpaceError, NotFoundError, NotReadyError
 from ringipam.model.address import Range
 from ringipam.model.lease import Lease
+from sim.cluster import World
 
 
 def told(solo: Solo) -> list[Dispute]:
@@ -304,3 +306,22 @@ def test_what_a_carried_lease_and_another_both_use_is_told_to_the_other() -> Non
     address = lease.at
     assert [entry["peers"] for entry in conflicts(solo)] == [[B, ME]]
     assert told(solo)[0].ranges == (Range(address, address + 1),)
+
+
+def test_a_host_with_many_leases_claims_more_of_them_at_once_after_a_rejoin() -> None:
+    world = World(address_range="10.0.0.0/20", checked=False)
+    first = leased(answer(world, "h1", Allocate("first", None, 9_000)))
+    for number in range(1, 400):
+        world.ask("h1", ClaimAddress(f"d{number}", first.at + 2 * number, 20, 9_000))
+    world.run_for(9_000)
+    world.crash("h1")
+    world.run_for(20_000)
+    answer(world, "h2", RemovePeers((world.hosts["h1"].settings.peer,), 30_000, off=True))
+    world.restart("h1")
+    world.run_for(15_000)
+    assert len(in_doubt(world, "h2")) == 400
+
+    answer(world, "h1", Rejoin())
+    world.run_for(30_000)
+
+    assert not in_doubt(world, "h2")

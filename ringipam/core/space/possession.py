@@ -7,7 +7,10 @@ and the peer is not fenced. Only then may it issue the address, grant it, or wri
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
+from itertools import takewhile
 from typing import Protocol
+
+from sortedcontainers import SortedDict
 
 from ringipam.core.durable import (
     Conflict,
@@ -101,7 +104,8 @@ class Possession:
         """Counts how often another peer has taken addresses from this one."""
         self.epoch = max([int(stored.meta.get("epoch", "0")), *(claim.epoch for claim in stored.tokens.values())])
         """The highest epoch promised or seen (safety.md S9)."""
-        self.conflicts = dict(stored.conflicts)
+        self.conflicts: SortedDict = SortedDict(stored.conflicts)
+        """By start and end. None overlaps another."""
         self.in_conflict = Intervals(self.conflicts)
         """The addresses of all conflicts."""
         self.suspended = Intervals(stored.suspended.items())
@@ -367,7 +371,8 @@ class Possession:
     def conflicts_within(self, start: int, end: int) -> list[Conflict]:
         if self.in_conflict.first(start, end) is None:
             return []
-        return [found for found in self.conflicts.values() if found.start < end and start < found.end]
+        earlier = takewhile(lambda span: span[1] > start, self.conflicts.irange(maximum=(end, end), reverse=True))
+        return [self.conflicts[span] for span in sorted(earlier)]
 
     def end_conflict(self, start: int, end: int, source: str = "") -> None:
         """End the conflicts over `[start, end)`.
