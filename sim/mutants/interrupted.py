@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from ringipam.core.members.leaving import Leaving
+from ringipam.core.members.members import Members
 from ringipam.core.members.outcomes import Outcomes
 from ringipam.core.members.pledges import Pledges
 from ringipam.core.members.scopes import Scopes
@@ -40,6 +41,12 @@ MUTANTS = (
 )
 
 TESTED = (
+    caught_by_tests(
+        "S10",
+        "running-target-forgotten-with-its-coordinator",
+        "The removal of a coordinator lets the members forget that its target has run since.",
+        Edit(Members.note_released, "self.released_from(coordinator)", "()"),
+    ),
     caught_by_tests(
         "S10",
         "leftovers-of-a-running-host-are-free",

@@ -89,6 +89,33 @@ def test_what_that_target_was_granted_since_is_in_doubt_after_the_removal_of_ano
     assert str(granted.address) not in allocate_all(world, "h2")
 
 
+@pytest.mark.parametrize("starts_first", [True, False])
+def test_so_it_is_if_the_coordinator_was_removed_before_it_told_anybody(starts_first: bool) -> None:
+    world = removed_unannounced(small_world())
+
+    def remove(host: str) -> None:
+        world.run_for(15_000)
+        removal = RemovePeers((world.hosts[host].settings.peer,), 30_000, off=True, force=not starts_first)
+        assert isinstance(answer(world, "h2", removal), dict)
+
+    if starts_first:
+        world.restart("h3")
+    remove("h1")
+    if not starts_first:
+        world.restart("h3")
+    world.run_for(40_000)
+    granted = leased(answer(world, "h3", ClaimAddress("c", world.hosts["h4"].peer.possessed()[0].start, 27, 5_000)))
+    world.crash("h3")
+    world.restart("h1")
+    world.run_for(10_000)
+    world.crash("h4")
+
+    remove("h4")
+    world.run_for(40_000)
+
+    assert str(granted.address) not in allocate_all(world, "h2")
+
+
 def test_it_is_in_doubt_too_if_the_links_of_the_coordinator_stay_open() -> None:
     world = about_to_announce(small_world())
     for other in "h2", "h4":

@@ -23,7 +23,7 @@ NOT_UPGRADED = "not upgraded"
 """The key in `meta` of the peers that this one has not heard since it was upgraded from a release that speaks no common
 protocol."""
 STILL_RUNNING = "still running"
-"""The key in `meta` of `Members.still_running`."""
+"""The key in `meta` of `Members._running`."""
 
 
 class Members(Membership):
@@ -56,8 +56,8 @@ class Members(Membership):
         """Coordinator → a pledge to it of which a target has run since, although its outcome is not known yet."""
         self.not_upgraded = stored.meta.get(NOT_UPGRADED, "").split()
         """Peers that may still run a release which cannot talk to this one, and issue addresses there."""
-        self.still_running = stored.meta.get(STILL_RUNNING, "").split()
-        """Peers that have run after they were removed, so their machines are not off (safety.md S34)."""
+        self._running = stored.meta.get(STILL_RUNNING, "").split()
+        """Peers that have run after a removal, also one whose outcome is not known yet."""
         self.heard_ms: dict[str, int] = {}
         """When each peer last sent a probe or an answer with confirmed data, directly or by relay."""
         for peer, (address, standing) in sorted(stored.members.items()):
@@ -104,18 +104,30 @@ class Members(Membership):
         targets = awaited.targets if awaited is not None else ()
         return tuple(peer for peer in targets if peer not in silent) or targets
 
+    @property
+    def still_running(self) -> list[str]:
+        """Peers that have run after they were removed, so their machines are not off (safety.md S34)."""
+        return list(filter(self.gone, self._running))
+
     def note_running(self, peer: str) -> None:
         """A peer has reported leases, or a member has seen it run."""
-        if self.gone(peer) and peer not in self.still_running:
-            self._store_running([*self.still_running, peer])
+        if self.gone(peer) and peer not in self._running:
+            self._store_running([*self._running, peer])
+
+    def note_released(self, coordinator: str) -> None:
+        """A removed coordinator tells no outcome. If it is started again, it still spreads its removals (S10)."""
+        if new := [
+            peer for peer in self.released_from(coordinator) if not self.gone(peer) and peer not in self._running
+        ]:
+            self._store_running([*self._running, *new])
 
     def note_stopped(self, peer: str) -> None:
-        """A peer was removed once more, or its host has become a new one."""
-        if peer in self.still_running:
-            self._store_running([one for one in self.still_running if one != peer])
+        """A peer was removed once more or has left, or its host has become a new one."""
+        if peer in self._running:
+            self._store_running([one for one in self._running if one != peer])
 
     def _store_running(self, peers: list[str]) -> None:
-        self.still_running = peers
+        self._running = peers
         self._effects.change(PutMeta(STILL_RUNNING, " ".join(peers)))
 
     def await_outcome(self, coordinator: str, pledge: Pledge) -> None:
@@ -161,6 +173,8 @@ class Members(Membership):
             if found.peer in self.not_upgraded and (found.incarnation or found.standing.gone):
                 self.not_upgraded.remove(found.peer)
                 self._effects.change(PutMeta(NOT_UPGRADED, " ".join(self.not_upgraded)))
+            if known is not None and known.standing is not Standing.LEFT and found.standing is Standing.LEFT:
+                self.note_stopped(found.peer)
             news.append(found)
         if news:
             self._effects.retry_requests = True  # there may be a new donor, or one less
