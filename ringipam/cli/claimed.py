@@ -1,17 +1,17 @@
-"""Names the claimed addresses that a removal frees. Unlike containers, a printer is not off with their host."""
+"""Names the claims and blocks that a removal frees. Unlike containers, a printer is not off with their host."""
 
 from __future__ import annotations
 
 import json
 import shlex
 import sys
-from collections.abc import Collection
+from collections.abc import Collection, Iterator
 from contextlib import suppress
 
 from ringipam.api.leases import Leases
 from ringipam.client.blocking import Client
 from ringipam.errors import RingIpamError
-from ringipam.model.lease import EXPOSED, STATIC, WAS_KEPT, Lease, is_nameless
+from ringipam.model.lease import BLOCK, EXPOSED, STATIC, WAS_KEPT, Lease, is_nameless, spare_pool
 
 NAMED_MAX = 20
 
@@ -24,11 +24,14 @@ def warn_of_claims(daemon: Client, peers: Collection[str]) -> list[Lease]:
     holders = {lease.id for lease in claimed}
     kept = {lease.lease for holder in holders for lease in _listed(daemon, id=holder) or ()}
     if ending := [lease for lease in claimed if lease.lease not in kept]:
-        named = ", ".join(f"{lease.id} ({lease.address})" for lease in ending[:NAMED_MAX])
+        named = ", ".join(
+            f"{lease.id} ({lease.subnet if lease.class_ == BLOCK else lease.address})" for lease in ending[:NAMED_MAX]
+        )
         more = f" and {len(ending) - NAMED_MAX} more (`ringipam list --cluster`)" if ending[NAMED_MAX:] else ""
         print(
             f"these claims end, unless their host has restored them as a new peer: {named}{more}. If a holder goes on"
-            " to use one, let the address plan exclude it before the removal, and claim it again afterwards",
+            " to use one, let the address plan exclude it before the removal, and claim it again afterwards"
+            + (". Exclude nothing in a block" if any(lease.class_ == BLOCK for lease in ending) else ""),
             file=sys.stderr,
         )
     return claimed
@@ -45,19 +48,43 @@ def advise_claims(daemon: Client, claimed: list[Lease]) -> None:
             " give one of its two holders another:",
             file=sys.stderr,
         )
-    for lease in ended:
-        holder = "_" if is_nameless(lease) else shlex.quote(lease.id)
-        print(f"  ringipam claim {holder} {lease.interface}", file=sys.stderr)
+    for command in _commands(ended):
+        print(f"  {command}", file=sys.stderr)
+
+
+def _commands(ended: list[Lease]) -> Iterator[str]:
+    """All blocks wait together for the rest of their addresses. A claim in one would prevent it."""
+    blocks = [lease for lease in ended if lease.class_ == BLOCK]
+    inside: list[str] = []
+    for lease in (one for one in ended if one.class_ != BLOCK):
+        claim = f"ringipam claim {_holder(lease)} {lease.interface}"
+        if any(lease.address in block.subnet for block in blocks):
+            inside.append(claim)
+        else:
+            yield claim
+    for block in blocks:
+        yield f"ringipam allocate {_holder(block)} --block {block.prefix_len} --subnet {block.subnet} --timeout 60 &"
+    if blocks:
+        yield "wait"
+    yield from inside
+
+
+def _holder(lease: Lease) -> str:
+    return "_" if is_nameless(lease) else shlex.quote(lease.id)
 
 
 def _claims(daemon: Client) -> list[Lease] | None:
-    """The claims of all hosts, and the users, machines and devices of a former ring that only one host may keep."""
-    claims = _listed(daemon, cluster=True, class_=STATIC)
-    if claims is None or (brought := _listed(daemon, cluster=True, labels=json.dumps({WAS_KEPT: "1"}))) is None:
-        return None
-    by_hand = (lease for lease in claims if lease.class_ == STATIC and not lease.via and lease.id != EXPOSED)
-    kept = (lease for lease in brought if lease.was_kept)  # old daemons ignore filters
-    return list({lease.lease: lease for lease in (*by_hand, *kept)}.values())
+    """The leases of all hosts whose holders can outlive them."""
+    found: dict[str, Lease] = {}
+    for where in {"class_": STATIC}, {"class_": BLOCK}, {"labels": json.dumps({WAS_KEPT: "1"})}:
+        if (listed := _listed(daemon, cluster=True, **where)) is None:
+            return None
+        found.update((lease.lease, lease) for lease in listed if lease.was_kept or _is_by_hand(lease))
+    return list(found.values())
+
+
+def _is_by_hand(lease: Lease) -> bool:
+    return lease.class_ in (STATIC, BLOCK) and not (lease.via or lease.id == EXPOSED or spare_pool(lease.id))
 
 
 def _listed(daemon: Client, **where: object) -> list[Lease] | None:

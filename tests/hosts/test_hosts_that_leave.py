@@ -133,3 +133,23 @@ def test_a_removal_names_the_user_of_a_former_ring_that_only_its_host_keeps(make
     assert (
         "new peer: user:ann (10.34.0.9). " in subprocess.run(command, capture_output=True, text=True, check=True).stderr
     )
+
+
+def test_the_commands_that_a_removal_prints_lease_a_block_and_the_claim_in_it(make_lab: Callable[..., Lab]) -> None:
+    lab = make_lab(2)
+    h1, h2 = lab.hosts
+    lab.launch_all("--init", "consensus=2")
+    h2.cli("allocate", "net", "--block", "28", "--subnet", "10.34.0.32/28")
+    h2.cli("claim", "router", "10.34.0.33/28")
+    h2.cli("claim", "printer", "10.35.0.9/24")
+    until("h1 has a copy", lambda: "1 of 2: h1" in h2.cli("status"))
+    h2.stop()
+    until("h2 is missed", lambda: h1.alive() == 0, 30)
+    command = *RINGIPAM, "remove-peer", "--socket", str(h1.socket), "h2", "--off", "--yes"
+    advice = subprocess.run(command, capture_output=True, text=True, check=True).stderr
+
+    program = f'ringipam() {{ {shlex.join(RINGIPAM)} "$@" --socket {h1.socket}; }}'
+    script = [program, *(line for line in advice.splitlines() if line.startswith("  "))]
+    subprocess.run(["sh", "-ec", "\n".join(script)], check=True, timeout=90)
+
+    assert {lease["id"] for lease in h1.view("leases")["leases"]} == {"net", "router", "printer"}
