@@ -13,7 +13,7 @@ from ringipam.api.cluster import Rejoin, RemovePeers, Resolve
 from ringipam.api.leases import Allocate, ClaimAddress, Leased
 from ringipam.api.request import Answer
 from ringipam.api.views import ShowRing
-from ringipam.core.durable import PutTokens
+from ringipam.core.durable import Conflict, PutTokens
 from ringipam.core.wire.claims import Claim, Segment
 from ringipam.core.wire.gossip import Members, Rumour
 from ringipam.core.wire.links import Position
@@ -325,3 +325,15 @@ def test_a_host_with_many_leases_claims_more_of_them_at_once_after_a_rejoin() ->
     world.run_for(30_000)
 
     assert not in_doubt(world, "h2")
+
+
+def test_a_conflict_of_the_first_release_is_found_although_another_one_lies_in_it() -> None:
+    world = World(checked=False)
+    start, host = leased(answer(world, "h1", Allocate("first", None, 9_000))).at, world.hosts["h1"]
+    world.crash("h1")
+    outer, inner = (Conflict(start + lo, start + hi, (host.settings.peer, B), 0, B) for lo, hi in ((1, 9), (2, 3)))
+    host.disk.durable.conflicts.update({one[:2]: one for one in (outer, inner)})
+
+    world.restart("h1")
+
+    assert host.peer.state.possession.conflicts_within(start + 5, start + 6) == [outer]

@@ -28,8 +28,10 @@ from ringipam.model.address import ALL_ADDRESSES, Cidr, Range
 
 TELL_INTERVAL_MS = 5_000
 CLAIM_INTERVAL_MS = 1_000
-CLAIMS_MIN, CLAIMS_MAX, CLAIMED_PART = 8, 128, 8
-"""Addresses of carried leases that are claimed at the same time: a part of all, as each check looks at all."""
+CLAIMS_MIN, CLAIMS_MAX = 8, 128
+"""How many addresses of carried leases are claimed at the same time."""
+CARRIED_PER_CLAIM = 8
+"""Each check reads all carried leases. So with more of them, it makes more claims."""
 RETRY_MS = 5_000
 """When to repeat a claim that was refused."""
 RESTORE_MS = 10_000
@@ -236,7 +238,7 @@ class Disputes(Part):
                 del self._claims[piece]
                 self._searches.remove_waiter(claim)
         self._retry_ms = {piece: due for piece, due in self._retry_ms.items() if due > self.effects.now}
-        at_once = min(max(CLAIMS_MIN, len(self._carried) // CLAIMED_PART), CLAIMS_MAX)
+        at_once = min(max(CLAIMS_MIN, len(self._carried) // CARRIED_PER_CLAIM), CLAIMS_MAX)
         for piece in self._carried:
             if len(self._claims) >= at_once:
                 return

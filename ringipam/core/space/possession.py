@@ -105,9 +105,11 @@ class Possession:
         self.epoch = max([int(stored.meta.get("epoch", "0")), *(claim.epoch for claim in stored.tokens.values())])
         """The highest epoch promised or seen (safety.md S9)."""
         self.conflicts: SortedDict = SortedDict(stored.conflicts)
-        """By start and end. None overlaps another."""
+        """`(start, end)` → `Conflict`."""
         self.in_conflict = Intervals(self.conflicts)
         """The addresses of all conflicts."""
+        self._conflicts_overlap = sum(end - start for start, end in self.conflicts) > self.in_conflict.size
+        """Only those that release a8de303 has stored can."""
         self.suspended = Intervals(stored.suspended.items())
         """Addresses that this peer owns but must not issue yet. Either they were granted by a peer that is gone or
         being removed (safety.md S1), or they belong to a new range that no other member has stored yet (S26)."""
@@ -371,6 +373,8 @@ class Possession:
     def conflicts_within(self, start: int, end: int) -> list[Conflict]:
         if self.in_conflict.first(start, end) is None:
             return []
+        if self._conflicts_overlap:
+            return [found for found in self.conflicts.values() if found.start < end and start < found.end]
         earlier = takewhile(lambda span: span[1] > start, self.conflicts.irange(maximum=(end, end), reverse=True))
         return [self.conflicts[span] for span in sorted(earlier)]
 
