@@ -235,7 +235,7 @@ def _make(
 
 
 def _in_order(steps: Sequence[Step]) -> tuple[list[Step], ...]:
-    """Claims in a block follow it. Others come first: after a removal, a block waits until anybody can get them."""
+    """Claims in a block follow it. The others come first, as a block can wait for the rest after a removal."""
     blocks = [step for step in steps if step.kind == BLOCK]
     subnets = Subnets(enclosing(*parse_interface(step.claim.address)) for step in blocks)
     outside: list[Step] = []

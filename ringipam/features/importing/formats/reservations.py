@@ -80,8 +80,14 @@ def _read_block(outer: Statement, found: Found) -> None:
                 found.note(one.place, DYNAMIC)
             case "fixed-prefix6":
                 found.note(one.place, f"{one.word(1)} is not taken over: make it a pool with `managed = false`")
-            case "lease" | "iaaddr" | "iaprefix":
-                found.problem(one.place, f"the dynamic lease of {one.word(1)} is not taken over: claim or exclude it")
+            case "lease" | "iaaddr" | "iaprefix" if one.value("binding", "state") not in (
+                "free",
+                "released",
+                "expired",
+            ):
+                found.problem(
+                    one.place, f"the dynamic lease of {one.word(1)} is not taken over: exclude it if it is in use"
+                )
             case "include":
                 found.problem(one.place, INCLUDED.format(one.word(1)))
             case _:
