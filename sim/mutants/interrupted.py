@@ -45,7 +45,7 @@ TESTED = (
         "S10",
         "running-target-forgotten-with-its-coordinator",
         "The removal of a coordinator lets the members forget that its target has run since.",
-        Edit(Members.note_released, "self.released_from(coordinator)", "()"),
+        Edit(Members.note_released_from, "self.released_from(coordinator)", "()"),
     ),
     caught_by_tests(
         "S10",

@@ -116,6 +116,23 @@ def test_so_it_is_if_the_coordinator_was_removed_before_it_told_anybody(starts_f
     assert str(granted.address) not in allocate_all(world, "h2")
 
 
+def test_so_it_is_if_only_gossip_has_told_of_the_removal() -> None:
+    world = removed_unannounced(small_world())
+    world.restart("h3")
+    world.run_for(30_000)
+    granted = leased(answer(world, "h3", ClaimAddress("c", world.hosts["h4"].peer.possessed()[0].start, 27, 5_000)))
+    world.crash("h3")
+    world.restart("h1")
+    world.run_until(lambda: world.hosts["h2"].peer.state.members.gone(world.hosts["h3"].settings.peer), 10_000)
+    world.crash("h1")
+    world.run_for(15_000)
+
+    assert isinstance(answer(world, "h2", RemovePeers((world.hosts["h1"].settings.peer,), 30_000, off=True)), dict)
+    world.run_for(40_000)
+
+    assert str(granted.address) not in allocate_all(world, "h2")
+
+
 def test_it_is_in_doubt_too_if_the_links_of_the_coordinator_stay_open() -> None:
     world = about_to_announce(small_world())
     for other in "h2", "h4":

@@ -114,8 +114,8 @@ class Members(Membership):
         if self.gone(peer) and peer not in self._running:
             self._store_running([*self._running, peer])
 
-    def note_released(self, coordinator: str) -> None:
-        """A removed coordinator tells no outcome. If it is started again, it still spreads its removals (S10)."""
+    def note_released_from(self, coordinator: str) -> None:
+        """Note the targets that have run. Their removal can become known by gossip, without the outcome (S10)."""
         if new := [
             peer for peer in self.released_from(coordinator) if not self.gone(peer) and peer not in self._running
         ]:

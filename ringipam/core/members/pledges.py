@@ -301,7 +301,6 @@ class Pledges(Part):
             known = self.members.get(peer) or Member(peer, "", 0, Health.DEAD, ())
             self.members.learn([known._replace(health=Health.DEAD, standing=Standing.REMOVED)], self.me)
             self.members.note_stopped(peer)
-            self.members.note_released(peer)
             self.members.outcome_known(peer)  # this removal has also collected what that peer's rounds changed
         self._forget_range()
         # A pledge to a departed coordinator is still needed while one of its targets is a member.
@@ -326,8 +325,7 @@ class Pledges(Part):
                 self.members.await_outcome(coordinator, pledge)  # at once, as the target may stop again
             self._ask_outcome(coordinator, pledge)
         for coordinator, pledge in self.members.awaited.items():
-            if self.members.gone(coordinator):
-                self.members.note_released(coordinator)
+            self.members.note_released_from(coordinator)
             if coordinator not in self.members.pledges:
                 self._ask_outcome(coordinator, pledge)
         self._tell_range()
