@@ -338,7 +338,7 @@ class Machines(Part):
             for same in by_subnet.values():
                 if len(same) > 1:
                     both = " and ".join(f"{one.address} ({one.id})" for one in same)
-                    found.append(f"one interface has {both}: find out which one it uses, and release the other one")
+                    found.append(f"one interface has {both}: release one only if the machine does not use it")
         return found
 
 
