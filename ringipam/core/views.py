@@ -214,7 +214,7 @@ class Views(Part):
         found += self._used_twice()
         found += self._namesakes.warnings()
         if added := self.possession.count_withheld(*ALL_ADDRESSES):
-            found.append(f"{added} addresses of a range that was added here wait until another host has stored it")
+            found.append(f"{added} addresses that were added or taken over here wait until another host knows that")
         if waiting := self.possession.suspended.size - added:
             found.append(
                 f"{waiting} addresses that a removed host granted wait for the end of its removal: if that is over,"

@@ -7,6 +7,7 @@ from ringipam.core.members.members import Members
 from ringipam.core.members.outcomes import Outcomes
 from ringipam.core.members.pledges import Pledges
 from ringipam.core.members.scopes import Scopes
+from ringipam.core.members.unheard import Unheard
 from ringipam.core.space.confirming import Confirming
 from ringipam.core.space.holders import Holders
 from ringipam.core.space.outdated import Outdated
@@ -41,6 +42,12 @@ MUTANTS = (
 )
 
 TESTED = (
+    caught_by_tests(
+        "S10",
+        "unheard-takeover-is-issued",
+        "A coordinator that has failed during a removal comes back cut off, and issues what it took.",
+        Edit(Unheard.start, "in self._taken():", "in ():"),
+    ),
     caught_by_tests(
         "S10",
         "running-target-forgotten-with-its-coordinator",

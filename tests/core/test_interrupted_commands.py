@@ -133,6 +133,39 @@ def test_so_it_is_if_only_gossip_has_told_of_the_removal() -> None:
     assert str(granted.address) not in allocate_all(world, "h2")
 
 
+@pytest.mark.parametrize("has_run", [True, False])
+def test_a_coordinator_that_comes_back_cut_off_issues_nothing_of_it_until_it_hears_a_member(has_run: bool) -> None:
+    world = small_world()
+    lease = leased(answer(world, "h3", Allocate("c", None, 5_000)))
+    removed_unannounced(world)
+    if has_run:
+        world.restart("h3")
+    cut_off(world, "h1")
+    world.restart("h1")
+    world.run_for(40_000)
+    world.crash("h1")
+    world.restart("h1")
+    claim = ClaimAddress("other", lease.at, 27, 5_000)
+
+    assert not isinstance(answer(world, "h1", claim), Leased)
+    leased(answer(world, "h1", Allocate("of-its-own", None, 5_000)))
+
+    world.network.mend_all()
+    world.run_for(15_000)
+    assert isinstance(answer(world, "h1", claim), Leased) != has_run
+
+
+def test_one_that_has_announced_it_goes_on_alone() -> None:
+    world = small_world()
+    lease = leased(answer(world, "h3", Allocate("c", None, 5_000)))
+    about_to_announce(world).run_for(2_000)
+    world.crash("h1")
+    cut_off(world, "h1")
+    world.restart("h1")
+
+    leased(answer(world, "h1", ClaimAddress("other", lease.at, 27, 5_000)))
+
+
 def test_it_is_in_doubt_too_if_the_links_of_the_coordinator_stay_open() -> None:
     world = about_to_announce(small_world())
     for other in "h2", "h4":

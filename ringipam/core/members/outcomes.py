@@ -8,6 +8,7 @@ from ringipam.core.durable import DropRound, PutRound, Round, Stored
 from ringipam.core.exchange import REPEAT_MS
 from ringipam.core.members.pledges import Pledges
 from ringipam.core.members.spreading import CHANGES_PAGE, pages
+from ringipam.core.members.unheard import Unheard
 from ringipam.core.part import Messages, Part
 from ringipam.core.settings import name_of
 from ringipam.core.space.possession import RANGES_PER_MESSAGE_MAX
@@ -22,6 +23,7 @@ class Outcomes(Part):
     def __init__(self, state: State, pledges: Pledges, stored: Stored) -> None:
         super().__init__(state)
         self.pledges = pledges
+        self.unheard = Unheard(state, stored)
         self._rounds = dict(stored.rounds)
         self._withheld_rounds = [
             epoch
@@ -34,7 +36,7 @@ class Outcomes(Part):
         self._timer = self.timers.new(self._announce_withheld)
 
     def messages(self) -> Messages:
-        return {QueryRound: self.queried, Recall: self._doubt_takeover, RangeStored: self._range_stored}
+        return {QueryRound: self.queried, Recall: self._recalled, RangeStored: self._range_stored}
 
     def enter(self) -> None:
         self._timer.within()
@@ -47,6 +49,7 @@ class Outcomes(Part):
         """Abort the rounds that were open before the restart (safety.md S9)."""
         for epoch in [epoch for epoch, found in self._rounds.items() if not found.done]:
             self.drop(epoch)
+        self.unheard.start()
 
     def withhold(self, epoch: int, taken: Sequence[Range]) -> None:
         """Issue nothing from a new range until another member has stored its owner, in case this disk is lost (S26)."""
@@ -112,6 +115,11 @@ class Outcomes(Part):
         found = self._rounds.get(query.epoch)
         if not self.history.on_hold and (found is None or found.done):
             self._tell(member, self._outcome(query.epoch))
+
+    def _recalled(self, member: str, recall: Recall) -> None:
+        self._doubt_takeover(member, recall)
+        if not self.members.gone(member) or not self.members.others():
+            self.unheard.release()
 
     def _doubt_takeover(self, member: str, query: QueryRound | Recall) -> None:
         """Record a conflict over a takeover if its target has gone on as a member (S10).

@@ -388,6 +388,7 @@ class Rounds(Part):
             request.added = True
             request.without = tuple(dict.fromkeys((*request.without, *missing)))
         if current.range is None:
+            self._outcomes.unheard.note(current.epoch)
             names = ", ".join(current.targets)
             self.effects.log("warning", f"removed {names} in epoch {current.epoch} and took over {size} addresses")
         else:

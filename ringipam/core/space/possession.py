@@ -397,7 +397,7 @@ class Possession:
             self.in_conflict.discard(max(start, conflict.start), min(end, conflict.end))
 
     def count_withheld(self, start: int, end: int) -> int:
-        """How many addresses of `[start, end)` are withheld until another host has stored their range (S26)."""
+        """How many addresses of `[start, end)` wait until another host knows their range or takeover (S10, S26)."""
         return sum(one.end - one.start for one in self._suspended_within(start, end) if one.claim.writer == self._me)
 
     def awaits_round(self, start: int, end: int) -> bool:
