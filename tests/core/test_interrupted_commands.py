@@ -10,7 +10,7 @@ from test_replicas import world_of
 from ringipam.api.cluster import Apply, Leave, Rejoin, RemovePeers, Resolve
 from ringipam.api.leases import Allocate, ClaimAddress, Leased, Release
 from ringipam.core.wire.gossip import CompareMembers, Digest, Offer
-from ringipam.errors import RingIpamError
+from ringipam.errors import FencedError, RingIpamError
 from ringipam.features.machines.requests import AssociateMachine, PutMachine, RemoveMachine
 from ringipam.model.address import address_text
 from ringipam.model.plan import Plan, Pool
@@ -153,6 +153,49 @@ def test_a_coordinator_that_comes_back_cut_off_issues_nothing_of_it_until_it_hea
     world.network.mend_all()
     world.run_for(15_000)
     assert isinstance(answer(world, "h1", claim), Leased) != has_run
+
+
+def withholding(*, is_removed: bool = False) -> tuple[World, ClaimAddress]:
+    """h1 is back and cut off. Returns a claim of an address that it has taken, and that h3 uses."""
+    world = small_world()
+    lease = leased(answer(world, "h3", Allocate("c", None, 5_000)))
+    removed_unannounced(world).restart("h3")
+    world.run_for(30_000)
+    if is_removed:
+        answer(world, "h2", RemovePeers((world.hosts["h1"].settings.peer,), 30_000, off=True))
+    cut_off(world, "h1")
+    world.restart("h1")
+    world.run_for(40_000)
+    return world, ClaimAddress("other", lease.at, 27, 30_000)
+
+
+def test_a_member_that_has_removed_the_coordinator_does_not_let_it_issue_that() -> None:
+    world, claim = withholding(is_removed=True)
+
+    world.network.mend_all()
+
+    assert isinstance(answer(world, "h1", claim), FencedError)
+
+
+def test_nor_does_a_host_that_has_joined_since() -> None:
+    world, claim = withholding()
+    newcomer = world.add_host("h5", None, ["h1"])
+    world.network.cut_between(["h5"], ["h2", "h3", "h4"])
+
+    newcomer.start()
+
+    assert not isinstance(answer(world, "h1", claim), Leased)
+    assert newcomer.settings.peer in world.hosts["h1"].peer.state.members
+
+
+def test_it_is_issued_once_all_others_are_removed() -> None:
+    world, claim = withholding()
+    for host in "h2", "h3", "h4":
+        world.crash(host)
+
+    answer(world, "h1", RemovePeers(tuple(world.hosts[one].settings.peer for one in ("h2", "h4")), 30_000, off=True))
+
+    leased(answer(world, "h1", claim))
 
 
 def test_one_that_has_announced_it_goes_on_alone() -> None:

@@ -30,6 +30,7 @@ from ringipam.api.leases import Allocate, Leased
 from ringipam.api.views import ShowPeers
 from ringipam.core.durable import DropRound, PutRound, PutTokens, Round
 from ringipam.core.events import Cancelled, Persist
+from ringipam.core.members.unheard import ANSWERED_MS
 from ringipam.core.wire.claims import Claim, Segment
 from ringipam.core.wire.fields import Body
 from ringipam.core.wire.members import Standing
@@ -125,11 +126,12 @@ def test_addresses_taken_over_are_issued_after_a_rest_and_not_before_though_no_o
         solo.ask(RemovePeers((X,), 20_000, off=True))
         answered(solo, B)
         assert solo.peer.possessed() == [ALL]
+        solo.wait(ANSWERED_MS)
         if restarts:
             solo.restart()
 
         number = solo.ask(Allocate("web", None, 60_000))
-        solo.wait(29_000)
+        solo.wait(29_000 - ANSWERED_MS)
         assert solo.stored.leases == {}
         solo.wait(2_000)
 

@@ -118,8 +118,7 @@ class Outcomes(Part):
 
     def _recalled(self, member: str, recall: Recall) -> None:
         self._doubt_takeover(member, recall)
-        if not self.members.gone(member) or not self.members.others():
-            self.unheard.release()
+        self.unheard.hear(member, is_contested=recall.contested)
 
     def _doubt_takeover(self, member: str, query: QueryRound | Recall) -> None:
         """Record a conflict over a takeover if its target has gone on as a member (S10).

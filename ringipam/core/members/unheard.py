@@ -13,32 +13,49 @@ from ringipam.core.state import State
 from ringipam.model.address import Range
 
 UNHEARD = "unheard takeover"
-"""The key in `meta` of its epoch."""
-ANNOUNCED_MS = 1_000
-"""By then, the members and the operator have been told."""
+"""The key in `meta` of its epoch and of the members at that time."""
+ANSWERED_MS = 1_000
+"""By then, the operator has been told that the target is removed."""
+CHECK_MS = 1_000
+FENCED_MS = 5_000
+"""By then, a host that has met a member knows if it was removed itself."""
 
 
 class Unheard(Part):
     def __init__(self, state: State, stored: Stored) -> None:
         super().__init__(state)
-        self._withheld = int(stored.meta.get(UNHEARD, "0"))
+        epoch, *witnesses = stored.meta.get(UNHEARD, "0").split()
+        self._withheld = int(epoch)
         """The epoch of the takeover from before the start, or 0."""
-        self._timer = self.timers.new(self._forget)
+        self._witnesses = witnesses
+        """Who may have seen the target run. A host that joins later can know only what this one does."""
+        self._forgetting = self.timers.new(self._forget)
+        self._releasing = self.timers.new(self._release)
 
     def start(self) -> None:
         for piece in self._taken():
             for unleased in difference([piece], self.use.leased(*piece)):
                 self.possession.suspend(*unleased)
+        if self._withheld:
+            self.timers.every(CHECK_MS, self._check)
 
     def note(self, epoch: int) -> None:
         """Call it in the record of a takeover. Members have answered for that, or the operator has passed over them."""
-        self.release()
-        if self.members.others():
-            self.effects.change(PutMeta(UNHEARD, str(epoch)))
-            self._timer.after(ANNOUNCED_MS)
+        self._release()
+        if others := self.members.others():
+            self.effects.change(PutMeta(UNHEARD, " ".join((str(epoch), *others))))
+            self._forgetting.after(ANSWERED_MS)
 
-    def release(self) -> None:
-        """A member has been heard. If the target has run, the takeover is in conflict by now."""
+    def hear(self, member: str, *, is_contested: bool) -> None:
+        """A member has said whether it has seen the target run. One that has removed this host has forgotten that."""
+        if self._withheld and member in self._witnesses and not self.members.gone(member):
+            self._releasing.within(FENCED_MS if is_contested else 0)
+
+    def _check(self) -> None:
+        if all(map(self.members.gone, self._witnesses)):
+            self._release()
+
+    def _release(self) -> None:
         if not self._withheld:
             return
         for piece in [part for taken in self._taken() for part in self.possession.suspended.within(*taken)]:

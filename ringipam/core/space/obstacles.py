@@ -87,7 +87,7 @@ class Obstacles:
     def _own_refusal(self, wanted: Range) -> str:
         possession = self._state.possession
         if possession.count_withheld(*wanted):
-            return "waits until another host has stored the new range or the takeover"
+            return "waits until another host knows the new range or the takeover"
         if possession.awaits_round(*wanted):
             return "waits for the outcome of a removal"
         if possession.in_conflict.first(*wanted) is not None:

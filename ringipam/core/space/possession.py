@@ -112,7 +112,7 @@ class Possession:
         """Only those that release a8de303 has stored can."""
         self.suspended = Intervals(stored.suspended.items())
         """Addresses that this peer owns but must not issue yet. Either they were granted by a peer that is gone or
-        being removed (safety.md S1), or they belong to a new range that no other member has stored yet (S26)."""
+        being removed (safety.md S1), or no other member may know their takeover (S10) or range (S26) yet."""
         self.follower: Follower
         """Learns at once what this peer possesses (use.py)."""
         if self.cluster:

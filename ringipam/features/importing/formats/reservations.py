@@ -18,6 +18,7 @@ IPV4 = re.compile(r"[0-9]+(\.[0-9]+){3}")
 MAC = re.compile(r"([0-9]+-)?[0-9a-fA-F*]{1,2}([:-][0-9a-fA-F*]{1,2}){5,}")
 MISTYPED = re.compile(r"[:;/]|[0-9]+\.[0-9]+\.[0-9]+|^([0-9a-fA-F]{2}-){4}")
 LEASE_TIME = re.compile(r"[0-9]+[smhdw]?|infinite")
+ENDED = ("free", "released", "expired")
 DYNAMIC = "the server gives these addresses to any device; they are not taken over"
 INCLUDED = "other files are not read: import {} too"
 
@@ -80,11 +81,7 @@ def _read_block(outer: Statement, found: Found) -> None:
                 found.note(one.place, DYNAMIC)
             case "fixed-prefix6":
                 found.note(one.place, f"{one.word(1)} is not taken over: make it a pool with `managed = false`")
-            case "lease" | "iaaddr" | "iaprefix" if one.value("binding", "state") not in (
-                "free",
-                "released",
-                "expired",
-            ):
+            case "lease" | "iaaddr" | "iaprefix" if one.value("binding", "state") not in ENDED:
                 found.problem(
                     one.place, f"the dynamic lease of {one.word(1)} is not taken over: exclude it if it is in use"
                 )
