@@ -14,7 +14,7 @@ from ringipam.core.wire.rounds import QueryRound
 from ringipam.model.lease import VIA, Lease
 from sim.checkers.base import Checker
 from sim.faults.departures import STAY, others, spare
-from sim.faults.fault import Fault, crash_for
+from sim.faults.fault import Fault, crash_for, cut_for
 from sim.faults.mistakes import AWAY_MS
 from sim.features.feature import TIMEOUT_MS
 
@@ -154,6 +154,47 @@ class UnheardRemovalIsInDoubt(Checker):
     def answered(self, request: Request) -> None:
         if isinstance(request.answer, Leased) and (lease := request.answer.lease).id == CLAIMANT:
             self.fail(f"{request.host} has issued {lease.address}, although the removed owner has gone on as a member")
+
+
+class UnheardTakeoverIsWithheld(Checker):
+    """That coordinator comes back cut off. It issues nothing that it took before it hears a member (S10)."""
+
+    def __init__(self, world: World, after_ms: int) -> None:
+        super().__init__(world)
+        self._withholds = ""
+        """The coordinator, until it has a reason to go on."""
+        world.watch(self)
+        _UnheardRemoval(world, after_ms, self._stop_coordinator)
+
+    def _stop_coordinator(self, coordinator: Host, _: str) -> None:
+        self._withholds = coordinator.settings.peer
+        crash_for(self.world, coordinator.name, LATE_MS)
+        for other in sorted(self.world.hosts.keys() - {coordinator.name}):
+            cut_for(self.world, coordinator.name, other, SILENT_MS)
+        done = (epoch for epoch, one in coordinator.disk.durable.rounds.items() if one.done)
+        self.world.loop.after(LATE_MS + TURN_MS, self._claim, coordinator, max(done))
+
+    def _claim(self, host: Host, epoch: int) -> None:
+        if host.peer is None or (ring := host.peer.ring) is None or self.world.healing:
+            return
+        for start, _, claim in ring.segments(*self.world.address_range.issuable):
+            if (claim.owner, claim.epoch) == (self._withholds, epoch):
+                self.world.ask(host.name, ClaimAddress(CLAIMANT, start, self.world.address_range.prefix_len, LATE_MS))
+
+    def acted(self, host: Host, event: Event | None, effects: list[Effect]) -> None:
+        message = event.message if isinstance(event, Received) else None
+        if host.settings.peer == self._withholds and isinstance(message, Envelope) and isinstance(message.body, Recall):
+            self._withholds = ""
+
+    def committed(self, host: Host, changes: tuple[Change, ...]) -> None:
+        if host.settings.peer == self._withholds and any(
+            isinstance(one, PutRound) and one.round.done for one in changes
+        ):
+            self._withholds = ""
+
+    def answered(self, request: Request) -> None:
+        if self._withholds and isinstance(request.answer, Leased) and (lease := request.answer.lease).id == CLAIMANT:
+            self.fail(f"{request.host} has issued {lease.address}, although nobody has heard of its takeover")
 
 
 class RemovedCoordinatorChangesNoLease(Checker):

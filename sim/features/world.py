@@ -17,7 +17,12 @@ from sim.features import mixed
 from sim.features.feature import TIMEOUT_MS
 from sim.gateways import NamedGateways
 from sim.operators import Operators
-from sim.regrets import RemovedCoordinatorChangesNoLease, UnheardRemovalIsInDoubt, WaveringUser
+from sim.regrets import (
+    RemovedCoordinatorChangesNoLease,
+    UnheardRemovalIsInDoubt,
+    UnheardTakeoverIsWithheld,
+    WaveringUser,
+)
 from sim.strangers import NobodyGetsTheAddressOfADevice
 from sim.unlucky import UnluckyUser
 
@@ -65,6 +70,8 @@ class Features:
                     UnheardRemovalIsInDoubt(world, self.uses, USER_AT_MS)
                 elif regrets.chance(400):
                     RemovedCoordinatorChangesNoLease(world, USER_AT_MS)
+                elif regrets.chance(400):
+                    UnheardTakeoverIsWithheld(world, USER_AT_MS)
         for name in apart:
             world.loop.after(USER_AT_MS, world.ask, name, Allocate(f"user:of-{name}", None, TIMEOUT_MS))
         world.features = self

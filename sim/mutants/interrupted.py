@@ -16,6 +16,15 @@ from sim.mutants.mutant import Edit, Mutant, Shown, caught_by_tests, one_user
 
 MUTANTS = (
     Mutant(
+        "unheard-takeover-is-issued",
+        "S10",
+        "A coordinator that has failed during a removal comes back cut off, and issues what it took.",
+        ("UnheardTakeoverIsWithheld",),
+        (Edit(Unheard.start, "in self._taken():", "in ():"),),
+        shown=Shown(144, seconds=80),
+        features=True,
+    ),
+    Mutant(
         "unheard-removal-counts",
         "S10",
         "A coordinator issues the addresses of a host that has gone on as a member, as nobody heard of its removal.",
@@ -42,12 +51,6 @@ MUTANTS = (
 )
 
 TESTED = (
-    caught_by_tests(
-        "S10",
-        "unheard-takeover-is-issued",
-        "A coordinator that has failed during a removal comes back cut off, and issues what it took.",
-        Edit(Unheard.start, "in self._taken():", "in ():"),
-    ),
     caught_by_tests(
         "S10",
         "running-target-forgotten-with-its-coordinator",

@@ -75,6 +75,7 @@ OTHERS = {
     "RemovedCoordinatorChangesNoLease",
     "RunningHardwareKeepsItsAddress",
     "UnheardRemovalIsInDoubt",
+    "UnheardTakeoverIsWithheld",
 }
 """Checkers that only some runs have."""
 
