@@ -11,7 +11,7 @@ from contextlib import suppress
 from ringipam.api.leases import Leases
 from ringipam.client.blocking import Client
 from ringipam.errors import RingIpamError
-from ringipam.model.lease import BLOCK, EXPOSED, STATIC, WAS_KEPT, Lease, is_nameless, spare_pool
+from ringipam.model.lease import BLOCK, EXPOSED, KEPT_BY, STATIC, Lease, is_nameless, spare_pool
 
 NAMED_MAX = 20
 
@@ -19,7 +19,7 @@ NAMED_MAX = 20
 def warn_of_claims(daemon: Client, peers: Collection[str]) -> list[Lease]:
     """Return what copies know of the claims on these peers. Print those that end with them."""
     hosts = {peer.rpartition(".")[0] for peer in peers}
-    claimed = [lease for lease in _claims(daemon) or () if lease.host in hosts]
+    claimed = [lease for lease in _claims(daemon, hosts) or () if (lease.kept_by or lease.host) in hosts]
     # Asked for an id, a host lists its own claims, and those of devices, which all hosts store.
     holders = {lease.id for lease in claimed}
     kept = {lease.lease for holder in holders for lease in _listed(daemon, id=holder) or ()}
@@ -39,7 +39,7 @@ def warn_of_claims(daemon: Client, peers: Collection[str]) -> list[Lease]:
 
 def advise_claims(daemon: Client, claimed: list[Lease]) -> None:
     """Print a command for each one that has ended, as the removal has deleted the copies."""
-    listed = _claims(daemon) if claimed else []
+    listed = _claims(daemon, {lease.kept_by for lease in claimed if lease.kept_by}) if claimed else []
     stay = {lease.lease for lease in listed or ()}
     if ended := [lease for lease in claimed if lease.lease not in stay]:
         state = "may have ended (`ringipam list --cluster` has failed)" if listed is None else "have ended"
@@ -54,32 +54,37 @@ def advise_claims(daemon: Client, claimed: list[Lease]) -> None:
 
 def _commands(ended: list[Lease]) -> Iterator[str]:
     """All blocks wait together for the rest of their addresses. A claim in one would prevent it."""
-    blocks = [lease for lease in ended if lease.class_ == BLOCK]
-    inside: list[str] = []
-    for lease in (one for one in ended if one.class_ != BLOCK):
+    blocks = {
+        one.subnet: [f"ringipam allocate {_holder(one)} --block {one.prefix_len} --subnet {one.subnet} --timeout 3600"]
+        for one in ended
+        if one.class_ == BLOCK
+    }
+    outside: list[str] = []
+    # A claim by routes takes seconds, and its address has no rest that could end meanwhile.
+    for lease in sorted((one for one in ended if one.class_ != BLOCK), key=lambda one: bool(one.ticket)):
         claim = f"ringipam claim {_holder(lease)} {lease.interface}"
-        if any(lease.address in block.subnet for block in blocks):
-            inside.append(claim)
+        if around := next((subnet for subnet in blocks if lease.address in subnet), None):
+            blocks[around].append(claim)
         else:
-            yield claim
-    for block in blocks:
-        yield f"ringipam allocate {_holder(block)} --block {block.prefix_len} --subnet {block.subnet} --timeout 60 &"
+            outside.append(claim)
+    for commands in blocks.values():
+        yield " &&\n    ".join(commands) + " &"
+    yield from outside
     if blocks:
         yield "wait"
-    yield from inside
 
 
 def _holder(lease: Lease) -> str:
     return "_" if is_nameless(lease) else shlex.quote(lease.id)
 
 
-def _claims(daemon: Client) -> list[Lease] | None:
-    """The leases of all hosts whose holders can outlive them."""
+def _claims(daemon: Client, hosts: Collection[str]) -> list[Lease] | None:
+    """The claims and blocks of all hosts, and what these have kept from a former ring."""
     found: dict[str, Lease] = {}
-    for where in {"class_": STATIC}, {"class_": BLOCK}, {"labels": json.dumps({WAS_KEPT: "1"})}:
+    for where in {"class_": STATIC}, {"class_": BLOCK}, *({"labels": json.dumps({KEPT_BY: one})} for one in hosts):
         if (listed := _listed(daemon, cluster=True, **where)) is None:
             return None
-        found.update((lease.lease, lease) for lease in listed if lease.was_kept or _is_by_hand(lease))
+        found.update((lease.lease, lease) for lease in listed if lease.kept_by or _is_by_hand(lease))
     return list(found.values())
 
 

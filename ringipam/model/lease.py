@@ -40,7 +40,7 @@ RESERVED, STANDBY, ACTIVE, UNMANAGED, UNALLOCATED = "reserved", "standby", "acti
 # The keys under which the wire, the database and JSON have the fields of the same name. See `Lease`.
 VIA, ROLE, TICKET, NAMED = "ringipam.via", "ringipam.role", "ringipam.ticket", "ringipam.named"
 ALSO_ON, BROUGHT_GATEWAY, RENAMED = "ringipam.also-on", "ringipam.brought", "ringipam.renamed"
-WAS_KEPT = "ringipam.kept"
+KEPT_BY = "ringipam.kept-by"
 OUTRUN = "outrun"
 """Stands for the boot in the `TICKET` of a claim whose address was taken while its host was off."""
 SHARED_GATEWAY = "shared-gateway"
@@ -138,8 +138,8 @@ class Lease(Struct, frozen=True, gc=False):
     """The holder has come from another ring with the address of a pool's gateway."""
     is_renamed = _Flag(RENAMED)
     """A device was a machine in another ring, and this one has a machine of that name."""
-    was_kept = _Flag(WAS_KEPT)
-    """A user, machine or device of another ring was the lease of one host, or still is."""
+    kept_by = _Text(KEPT_BY)
+    """The host that has or had a user, machine or device of another ring as a lease of its own."""
     is_ending = _Flag(ENDING)
     """A lasting lease ends as soon as everybody has confirmed that they do not use the address."""
     mode = _Text(MODE)

@@ -32,7 +32,7 @@ from ringipam.core.space.search import Searches, Waiter
 from ringipam.core.state import State
 from ringipam.errors import RequestError
 from ringipam.model.address import Range
-from ringipam.model.lease import WAS_KEPT, Lease, is_device
+from ringipam.model.lease import KEPT_BY, Lease, is_device
 
 CHECK_MS = 1_000
 CONFIRM_MS = 10_000
@@ -216,6 +216,6 @@ class Brought(Part):
         self.use.end_reservation(lease.at)
         self._publish(lease, f"{self.me}{UNTOLD}")
         self._note_kept(lease)
-        lease = lease.changed({WAS_KEPT: "1"})
+        lease = lease.changed({KEPT_BY: self.settings.name})
         # An operator has to release it here, and finds this host in the list.
         self._rules.insist_on(lease if is_device(lease) else replace(lease, host=self.settings.name))
