@@ -8,6 +8,7 @@ from ringipam.core.members.outcomes import Outcomes
 from ringipam.core.members.pledges import Pledges
 from ringipam.core.members.scopes import Scopes
 from ringipam.core.members.unheard import Unheard
+from ringipam.core.space.beginning import Beginning
 from ringipam.core.space.confirming import Confirming
 from ringipam.core.space.holders import Holders
 from ringipam.core.space.outdated import Outdated
@@ -51,6 +52,12 @@ MUTANTS = (
 )
 
 TESTED = (
+    caught_by_tests(
+        "S33",
+        "waiting-block-is-issued-in-parts",
+        "A block waits for the rest of one address, and the others are issued meanwhile.",
+        Edit(Beginning.may_begin_block, "self.use.rest_together(*span)", "pass"),
+    ),
     caught_by_tests(
         "S10",
         "running-target-forgotten-with-its-coordinator",

@@ -243,3 +243,22 @@ def test_a_block_that_is_asked_for_by_its_subnet_is_granted_although_it_is_much_
 
     assert isinstance(answer(world, "h2", AllocateBlock("chosen", 26, block, 5_000, is_new=True)), NoSpaceError)
     assert leased(answer(world, "h2", AllocateBlock("network", 26, block, 5_000))).block == block
+
+
+def test_a_block_that_waits_for_the_former_address_of_a_machine_loses_no_other_meanwhile() -> None:
+    world = world_of(3, address_range="10.0.0.0/26", checked=False)
+    subnet, former = parse_cidr("10.0.0.32/29"), world.hosts["h2"].settings.peer
+    leased(answer(world, "h2", ClaimAddress("machine:vm", subnet.start + 1, 26, 8_000)))
+    answer(world, "h2", Release("machine:vm"))
+    block = AllocateBlock("network", 29, subnet, 700_000)
+    leased(answer(world, "h2", block))
+    world.crash("h2")
+    world.add_host("new", None, ["h1"]).start()
+    world.run_for(20_000)
+    assert answer(world, "new", RemovePeers((former,), 30_000, off=True))["taken"]
+
+    assert "ask again at once" in str(answer(world, "new", AllocateBlock("network", 29, subnet, 35_000)))
+    allocate_all(world, "h1")
+
+    assert issued_inside(world, subnet.range) == []
+    assert leased(answer(world, "new", block, 700_000)).block == subnet

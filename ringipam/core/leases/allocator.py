@@ -269,8 +269,7 @@ class Allocator(Part):
             if self._finder.class_of(item.verb) in LASTING and (obstacle := self._lasting.obstacle()):
                 return NotReadyError(f"{item.verb.id} got no address within {seconds}: {obstacle}")
             if claimed is not None and self.use.must_rest(*claimed):
-                text = f"{to_address(claimed.start)} had another user, who may not have stopped yet"
-                return RequestTimeoutError(f"{text}: try again later (waited {seconds})")
+                return _still_rests(item.verb, claimed.start, seconds)
         return RequestTimeoutError(f"not answered within {seconds}")
 
     def _search_timeout(self, item: Item, waiter: Waiter, seconds: str) -> RequestTimeoutError:
@@ -306,6 +305,13 @@ class Allocator(Part):
         if not self.possession.cluster:
             return self._election.explain()
         return "this host to be ready" if self.history.on_hold else "its address to be checked or confirmed"
+
+
+def _still_rests(verb: SingleRequest, address: int, seconds: str) -> RequestTimeoutError:
+    what, step = str(to_address(address)), "try again later"
+    if isinstance(verb, AllocateBlock):
+        what, step = f"an address of {verb.subnet}", "ask again at once, with --timeout 3600"
+    return RequestTimeoutError(f"{what} had another user, who may not have stopped yet: {step} (waited {seconds})")
 
 
 def _asked_subnet_text(item: Item) -> str:

@@ -79,7 +79,8 @@ class Beginning(Part):
         return self.possession.possesses(*span) and not (self.use.held(*span) or self.pools.unavailable(span))
 
     def may_begin_block(self, span: Range) -> bool:
-        """Whether a free block is leased now."""
+        """Whether a free block is leased now. Otherwise, no part of it is issued that rests strictly."""
+        self.use.rest_together(*span)
         return not (self.use.must_search(*span) or self.use.must_rest(*span))
 
     def may_share(self, lease: Lease) -> bool:
