@@ -1,7 +1,8 @@
 """Withholds a takeover whose coordinator may have stopped before anybody heard of it (safety.md S10).
 
 Its operator has seen the command fail, and may have switched the target on again. The members then let that go on. So
-after its restart, the coordinator issues nothing that it took until a member has said whether that has happened.
+after its restart, the coordinator issues nothing that it took until a member has said whether that has happened, no
+member is left, or an operator removes another host here.
 """
 
 from __future__ import annotations
@@ -18,7 +19,7 @@ ANSWERED_MS = 1_000
 """By then, the operator has been told that the target is removed."""
 CHECK_MS = 1_000
 FENCED_MS = 5_000
-"""By then, a host that has met a member knows if it was removed itself."""
+"""A host that has heard a member for so long knows if it was removed itself."""
 
 
 class Unheard(Part):
@@ -30,7 +31,8 @@ class Unheard(Part):
         self._witnesses = witnesses
         """Who may have seen the target run. A host that joins later can know only what this one does."""
         self._forgetting = self.timers.new(self._forget)
-        self._releasing = self.timers.new(self._release)
+        self._contested_ms: dict[str, int] = {}
+        """Witness → when it last answered without confirming this host."""
 
     def start(self) -> None:
         for piece in self._taken():
@@ -48,11 +50,16 @@ class Unheard(Part):
 
     def hear(self, member: str, *, is_contested: bool) -> None:
         """A member has said whether it has seen the target run. One that has removed this host has forgotten that."""
-        if self._withheld and member in self._witnesses and not self.members.gone(member):
-            self._releasing.within(FENCED_MS if is_contested else 0)
+        if member not in self._witnesses or self.members.gone(member):
+            return
+        if is_contested:
+            self._contested_ms[member] = self.effects.now
+        else:
+            self._release()
 
     def _check(self) -> None:
-        if all(map(self.members.gone, self._witnesses)):
+        heard = (self.members.heard_ms.get(one, 0) >= since + FENCED_MS for one, since in self._contested_ms.items())
+        if any(heard) or all(map(self.members.gone, self._witnesses)):
             self._release()
 
     def _release(self) -> None:
