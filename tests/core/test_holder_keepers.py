@@ -408,3 +408,16 @@ def test_a_device_is_kept_although_an_ordinary_lease_has_its_id_and_address_in_t
 
     assert "10.0.0.26" not in allocate_all(world, *STAYS)
     assert [lease.at for lease in answer(world, "h4", Leases("nas")).leases] == [address]
+
+
+def test_the_release_of_a_container_ends_no_kept_device_of_another_host_with_its_id() -> None:
+    world, _ = two_rings()
+    answer(world, "h5", Apply(Plan(pool={"devices": Pool("10.0.0.20/30", managed=False)})))
+    device = leased(answer(world, "h5", ClaimAddress("dns", FAR[1], 27, 8_000)))
+    leased(answer(world, "h1", ClaimAddress("other", device.at, 27, 8_000)))
+    container = leased(answer(world, "h4", Allocate("dns", None, 8_000)))
+    give_up(world)
+
+    assert [one.at for one in answer(world, "h4", Release("dns")).leases] == [container.at]
+    assert "name its address" in str(answer(world, "h4", Release("dns")))
+    assert [one.at for one in answer(world, "h4", Release("dns", device.at)).leases] == [device.at]

@@ -13,8 +13,8 @@ from ringipam.core.part import Part, Verbs
 from ringipam.core.space.demand import Demand
 from ringipam.core.space.ending import Ending, check_not_attached
 from ringipam.core.state import State
-from ringipam.errors import NotReadyError
-from ringipam.model.lease import Lease, lasting_class
+from ringipam.errors import NotFoundError, NotReadyError
+from ringipam.model.lease import Lease, is_device, lasting_class
 
 QUARANTINE_CHECK_MS = 1_000
 """The interval of checks for ended rests, so that one commit covers many addresses."""
@@ -46,6 +46,8 @@ class Releases(Part):
         """Release leases. Their addresses rest before they are issued again (S20, S22)."""
         leases = [lease for lease in self.leases.of(verb.id) if matches(lease, verb)]
         rivals = self._rivals(verb, leases) if self.history.rivals.keys else []
+        if (rivals or self.leases.lasting) and verb.address is None and verb.lease is None:
+            leases, rivals = self._without_kept_devices(leases, rivals)
         if not (leases or rivals) and (lasting_class(verb.id) or self.register.of_all(verb.id, held=True)):
             verb = replace(verb, id=holder_to_end(self, verb.id))
             for lease in self.register.of(verb.id):
@@ -64,6 +66,13 @@ class Releases(Part):
         for lease in leases:
             self.drop(lease)
         self.effects.reply(request, LeaseList((*leases, *rivals)))
+
+    def _without_kept_devices(self, leases: list[Lease], rivals: list[Lease]) -> tuple[list[Lease], list[Lease]]:
+        """An id alone does not mean a device that this host keeps for another host of its former ring (S7)."""
+        kept = [one for one in (*leases, *rivals) if is_device(one) and one.kept_by not in ("", one.host)]
+        if kept and len(kept) == len(leases) + len(rivals):
+            raise NotFoundError(f"{kept[0].id} was claimed on {kept[0].host}: name its address, {kept[0].address}")
+        return [one for one in leases if one not in kept], [one for one in rivals if one not in kept]
 
     def _means_lasting(self, verb: Release) -> bool:
         return any(matches(lease, verb) for lease in self.register.of_all(verb.id, held=True))
