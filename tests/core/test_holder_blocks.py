@@ -262,3 +262,26 @@ def test_a_block_that_waits_for_the_former_address_of_a_machine_loses_no_other_m
 
     assert issued_inside(world, subnet.range) == []
     assert leased(answer(world, "new", block, 700_000)).block == subnet
+
+
+def test_a_block_that_was_enlarged_after_a_snapshot_is_not_issued_after_a_boot_from_that() -> None:
+    world = world_of(3, address_range="10.0.0.0/26", checked=False)
+    host, small, large = world.hosts["h2"], parse_cidr("10.0.0.32/30"), parse_cidr("10.0.0.32/29")
+    leased(answer(world, "h2", AllocateBlock("network", 30, small, 8_000)))
+    former = host.settings.peer
+
+    def enlarge() -> Lease:
+        answer(world, "h2", Release("network"))
+        return leased(answer(world, "h2", AllocateBlock("network", 29, large, 8_000)))
+
+    put_back(world, enlarge)
+    host.settings = replace(host.settings, boot_id="another")
+    world.restart("h2")
+    world.run_for(20_000)
+    answer(world, "h2", Rejoin())
+    world.run_for(15_000)
+    assert answer(world, "h2", RemovePeers((former,), 30_000, off=True))["taken"]
+    world.run_for(35_000)
+    allocate_all(world, "h1", "h3")
+
+    assert issued_inside(world, large.range) == []

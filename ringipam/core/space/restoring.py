@@ -200,7 +200,8 @@ class Restoring(Part):
 
         def is_hidden(lease: Lease) -> bool:
             own = (one for one in self.use.held(*lease.span) if one.lease in self.leases.by_number)
-            return any(one.id != lease.id and exclude_each_other(one, lease) for one in own)
+            others = (one for one in own if one.id != lease.id or not one.span.covers(lease.span))
+            return any(exclude_each_other(one, lease) for one in others)
 
         by_hand = (one for one in leases if one.class_ in (STATIC, BLOCK) and not (one.via or spare_pool(one.id)))
         forgotten = (one for one in by_hand if one.lease > after and self.ranges.of(one.at) is not None)

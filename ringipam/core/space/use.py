@@ -261,7 +261,7 @@ class Use(Gateways):
         self._effects.store_rests(self.space.rest(start, end, max([until, *others]), strict=True))
 
     def rest_together(self, start: int, end: int) -> None:
-        """Let the strict rests in a block that waits for them end at once. Its holder may be running already (S33)."""
+        """Let the strict rests in a block that waits for them end together. Its holder may be running already (S33)."""
         until = max((rest.until for rest in self.resting(start, end) if rest.strict), default=0)
         for rest in [one for one in self.space.resting(start, end) if one.strict and one.until < until]:
             self._rest_strictly(rest.start, rest.end, until)
