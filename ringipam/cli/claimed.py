@@ -11,7 +11,7 @@ from contextlib import suppress
 from ringipam.api.leases import Leases
 from ringipam.client.blocking import Client
 from ringipam.errors import RingIpamError
-from ringipam.model.lease import BLOCK, EXPOSED, KEPT_BY, STATIC, Lease, is_nameless, spare_pool
+from ringipam.model.lease import BLOCK, EXPOSED, KEPT_BY, STATIC, Lease, is_made_by_hand, is_nameless
 
 NAMED_MAX = 20
 
@@ -84,12 +84,8 @@ def _claims(daemon: Client, hosts: Collection[str]) -> list[Lease] | None:
     for where in {"class_": STATIC}, {"class_": BLOCK}, *({"labels": json.dumps({KEPT_BY: one})} for one in hosts):
         if (listed := _listed(daemon, cluster=True, **where)) is None:
             return None
-        found.update((lease.lease, lease) for lease in listed if lease.kept_by or _is_by_hand(lease))
+        found.update((one.lease, one) for one in listed if one.kept_by or (is_made_by_hand(one) and one.id != EXPOSED))
     return list(found.values())
-
-
-def _is_by_hand(lease: Lease) -> bool:
-    return lease.class_ in (STATIC, BLOCK) and not (lease.via or lease.id == EXPOSED or spare_pool(lease.id))
 
 
 def _listed(daemon: Client, **where: object) -> list[Lease] | None:

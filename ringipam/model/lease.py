@@ -328,6 +328,11 @@ def is_device(lease: Lease) -> bool:
     return lease.class_ == DEVICE and not lasting_class(lease.id)
 
 
+def is_made_by_hand(lease: Lease) -> bool:
+    """Whether a user has asked for this claim or block. Its holder can outlive a reboot of the host."""
+    return lease.class_ in (STATIC, BLOCK) and not (lease.via or spare_pool(lease.id))
+
+
 def as_claimed(lease: Lease) -> Lease:
     """Return a lease as its user knows it: whoever claims an address for a device gets a static one."""
     return replace(lease, class_=STATIC) if is_device(lease) else lease

@@ -13,6 +13,7 @@ from ringipam.core.wire.gossip import CompareMembers, Digest, Offer
 from ringipam.errors import FencedError, RingIpamError
 from ringipam.features.machines.requests import AssociateMachine, PutMachine, RemoveMachine
 from ringipam.model.address import address_text
+from ringipam.model.lease import Lease
 from ringipam.model.plan import Plan, Pool
 from sim.cluster import World
 
@@ -71,14 +72,20 @@ def test_it_is_in_doubt_before_a_waiting_claim_is_answered(run_ms: int) -> None:
     assert not isinstance(answer(world, "h1", ClaimAddress("other", address, 27, 5_000)), Leased)
 
 
+def grant_before_h1_returns(world: World, donor: str) -> Lease:
+    """h3 claims an address of the donor and stops. Then h1 starts, the only host that knows of the removal of h3."""
+    granted = leased(answer(world, "h3", ClaimAddress("c", world.hosts[donor].peer.possessed()[0].start, 27, 5_000)))
+    world.crash("h3")
+    world.restart("h1")
+    return granted
+
+
 @pytest.mark.parametrize("dead", ["h1", "h4"])
 def test_what_that_target_was_granted_since_is_in_doubt_after_the_removal_of_another_host(dead: str) -> None:
     world = removed_unannounced(small_world())
     world.restart("h3")
     world.run_for(30_000)
-    granted = leased(answer(world, "h3", ClaimAddress("c", world.hosts["h2"].peer.possessed()[0].start, 27, 5_000)))
-    world.crash("h3")
-    world.restart("h1")
+    granted = grant_before_h1_returns(world, "h2")
     world.run_for(10_000)
     world.crash(dead)
     world.run_for(15_000)
@@ -104,9 +111,7 @@ def test_so_it_is_if_the_coordinator_was_removed_before_it_told_anybody(starts_f
     if not starts_first:
         world.restart("h3")
     world.run_for(40_000)
-    granted = leased(answer(world, "h3", ClaimAddress("c", world.hosts["h4"].peer.possessed()[0].start, 27, 5_000)))
-    world.crash("h3")
-    world.restart("h1")
+    granted = grant_before_h1_returns(world, "h4")
     world.run_for(10_000)
     world.crash("h4")
 
@@ -120,9 +125,7 @@ def test_so_it_is_if_only_gossip_has_told_of_the_removal() -> None:
     world = removed_unannounced(small_world())
     world.restart("h3")
     world.run_for(30_000)
-    granted = leased(answer(world, "h3", ClaimAddress("c", world.hosts["h4"].peer.possessed()[0].start, 27, 5_000)))
-    world.crash("h3")
-    world.restart("h1")
+    granted = grant_before_h1_returns(world, "h4")
     world.run_until(lambda: world.hosts["h2"].peer.state.members.gone(world.hosts["h3"].settings.peer), 10_000)
     world.crash("h1")
     world.run_for(15_000)

@@ -158,7 +158,7 @@ class Lasting(Part):
             if elsewhere and not held:
                 one = elsewhere[0]
                 where = f"another host called {one.host}" if one.host == self.settings.name else one.host
-                raise NotFoundError(f"{one.id} was claimed on {where}: name its address, {one.address}")
+                raise claimed_elsewhere(one, where)
         released = [lease for lease in self.register.of_all(verb.id, held=False) if matches(lease, verb)]
         if not (held or released):
             raise NotReadyError(NOT_COMPARED) if self._confirmations.rules.may_lack_leases() else no_such_lease(verb)
@@ -268,6 +268,10 @@ class Lasting(Part):
             elif is_mine and lease.at in self.register.only_here:
                 self.note(lease, NO_LABELS, self.effects.now + REPAIR_MS, lambda _: None)
         self._odd = odd
+
+
+def claimed_elsewhere(device: Lease, host: str) -> NotFoundError:
+    return NotFoundError(f"{device.id} was claimed on {host}: name its address, {device.address}")
 
 
 def after_all(count: int, done: OnResult) -> OnResult:

@@ -7,13 +7,13 @@ from msgspec.structs import replace
 from ringipam.api.leases import LeaseList, Reconcile, Release
 from ringipam.core.leases.allocator import Allocator
 from ringipam.core.leases.book import matches, no_such_lease
-from ringipam.core.leases.lasting import Lasting
+from ringipam.core.leases.lasting import Lasting, claimed_elsewhere
 from ringipam.core.leases.wording import holder_to_end
 from ringipam.core.part import Part, Verbs
 from ringipam.core.space.demand import Demand
 from ringipam.core.space.ending import Ending, check_not_attached
 from ringipam.core.state import State
-from ringipam.errors import NotFoundError, NotReadyError
+from ringipam.errors import NotReadyError
 from ringipam.model.lease import Lease, is_device, lasting_class
 
 QUARANTINE_CHECK_MS = 1_000
@@ -71,7 +71,7 @@ class Releases(Part):
         """An id alone does not mean a device that this host keeps for another host of its former ring (S7)."""
         kept = [one for one in (*leases, *rivals) if is_device(one) and one.kept_by not in ("", one.host)]
         if kept and len(kept) == len(leases) + len(rivals):
-            raise NotFoundError(f"{kept[0].id} was claimed on {kept[0].host}: name its address, {kept[0].address}")
+            raise claimed_elsewhere(kept[0], kept[0].host)
         return [one for one in leases if one not in kept], [one for one in rivals if one not in kept]
 
     def _means_lasting(self, verb: Release) -> bool:

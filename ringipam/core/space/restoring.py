@@ -18,7 +18,7 @@ from ringipam.core.settings import name_of
 from ringipam.core.state import State
 from ringipam.core.wire.leases import ReplicaInfo
 from ringipam.model.address import ALL_ADDRESSES
-from ringipam.model.lease import ACTIVE, BLOCK, STATIC, Lease, spare_pool
+from ringipam.model.lease import ACTIVE, BLOCK, STATIC, Lease, is_made_by_hand, spare_pool
 
 LINGER_MS = 30_000
 """The links of a process that has ended are gone by then."""
@@ -203,7 +203,7 @@ class Restoring(Part):
             others = (one for one in own if one.id != lease.id or not one.span.covers(lease.span))
             return any(exclude_each_other(one, lease) for one in others)
 
-        by_hand = (one for one in leases if one.class_ in (STATIC, BLOCK) and not (one.via or spare_pool(one.id)))
+        by_hand = filter(is_made_by_hand, leases)
         forgotten = (one for one in by_hand if one.lease > after and self.ranges.of(one.at) is not None)
         return list(filter(is_hidden, forgotten)) if self._was_old(peer) else []
 
