@@ -53,7 +53,7 @@ def advise_claims(daemon: Client, claimed: list[Lease]) -> None:
 
 
 def _commands(ended: list[Lease]) -> Iterator[str]:
-    """All blocks wait together for the rest of their addresses. A claim in one would prevent it."""
+    """Yield shell commands. Blocks wait in the background, and the claims inside a block follow it."""
     blocks = {
         one.subnet: [f"ringipam allocate {_holder(one)} --block {one.prefix_len} --subnet {one.subnet} --timeout 3600"]
         for one in ended
@@ -79,7 +79,7 @@ def _holder(lease: Lease) -> str:
 
 
 def _claims(daemon: Client, hosts: Collection[str]) -> list[Lease] | None:
-    """The claims and blocks of all hosts, and what these have kept from a former ring."""
+    """The claims and blocks of all hosts, and what `hosts` have kept from a former ring."""
     found: dict[str, Lease] = {}
     for where in {"class_": STATIC}, {"class_": BLOCK}, *({"labels": json.dumps({KEPT_BY: one})} for one in hosts):
         if (listed := _listed(daemon, cluster=True, **where)) is None:

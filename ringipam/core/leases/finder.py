@@ -357,7 +357,7 @@ class Finder(Part):
 
     def _is_for(self, lease: Lease, verb: ClaimAddress) -> bool:
         """Whether a lease of this id answers a claim (S7). Devices of two hosts can have one id."""
-        is_meant = self.use.is_meant(lease) or lease.is_renamed  # no host has claimed that
+        is_meant = self.use.is_meant(lease) or lease.is_renamed  # any host can confirm a renamed machine
         return is_meant and lease.class_ != BLOCK and _same_labels(lease, verb)
 
     def stop_search(self, item: Item) -> None:

@@ -14,7 +14,7 @@ from ringipam.core.state import State
 from ringipam.model.address import Range
 
 UNHEARD = "unheard takeover"
-"""The key in `meta` of its epoch and of the members at that time."""
+"""The key in `meta` for the epoch of the takeover, and the members at that time."""
 ANSWERED_MS = 1_000
 """By then, the operator has been told that the target is removed."""
 CHECK_MS = 1_000
@@ -29,7 +29,7 @@ class Unheard(Part):
         self._withheld = int(epoch)
         """The epoch of the takeover from before the start, or 0."""
         self._witnesses = witnesses
-        """Who may have seen the target run. A host that joins later can know only what this one does."""
+        """The members at the time of the takeover. A host that joined later may never have met the target."""
         self._forgetting = self.timers.new(self._forget)
         self._contested_ms: dict[str, int] = {}
         """Witness → when it last answered without confirming this host."""
@@ -42,14 +42,14 @@ class Unheard(Part):
             self.timers.every(CHECK_MS, self._check)
 
     def note(self, epoch: int) -> None:
-        """Call it in the record of a takeover. Members have answered for that, or the operator has passed over them."""
+        """Store a new takeover, and stop withholding the earlier one. Call this in the record of the takeover."""
         self._release()
         if others := self.members.others():
             self.effects.change(PutMeta(UNHEARD, " ".join((str(epoch), *others))))
             self._forgetting.after(ANSWERED_MS)
 
     def hear(self, member: str, *, is_contested: bool) -> None:
-        """A member has said whether it has seen the target run. One that has removed this host has forgotten that."""
+        """Take the answer of a member. A contested one is not enough, as that member may have removed this host."""
         if member not in self._witnesses or self.members.gone(member):
             return
         if is_contested:

@@ -79,7 +79,7 @@ class Beginning(Part):
         return self.possession.possesses(*span) and not (self.use.held(*span) or self.pools.unavailable(span))
 
     def may_begin_block(self, span: Range) -> bool:
-        """Whether a free block is leased now. Otherwise, no part of it is issued that rests strictly."""
+        """Whether a free block is leased now. If it must wait, this extends its strict rests to the longest one."""
         self.use.rest_together(*span)
         return not (self.use.must_search(*span) or self.use.must_rest(*span))
 
