@@ -44,6 +44,8 @@ That is longer than the addresses rest."""
 MOVABLE = ("container", "static", "user", "machine")
 ADVISED = re.compile(r"`ringipam remove-peer ([^`]+) --off`")
 RENAMED = re.compile(r"by its old name, run `ringipam claim (\S+) (\S+)/(\d+)`")
+OUTLIVING = "gets these leases back"
+HOLDER = re.compile(r"(\S+) \(([^/)]+)")
 
 Then = Callable[[Any], None]
 
@@ -61,6 +63,8 @@ class Operators(Orders):
         """What somebody did last, and when. Nobody repeats it at once."""
         self._former_peers: set[str] = set()
         """The peers that `rejoin` has advised to remove."""
+        self._outliving: dict[str, set[tuple[str, int]]] = {}
+        """Peer → the holders and addresses that it gets back with a removal, by its last `status`."""
         self._is_hasty = self._draw.chance(HASTY)
         world.listeners.append(self._answered)
         world.loop.after(ROUND_MS, self._round)
@@ -119,6 +123,8 @@ class Operators(Orders):
 
     def _tend(self, host: Host, status: dict[str, Any]) -> None:
         name, state = host.name, status["state"]
+        named = HOLDER.findall(" ".join(text for text in status["warnings"] if OUTLIVING in text))
+        self._outliving[f"{name}.{status['uid']}"] = {(holder, parse_address(address)) for holder, address in named}
         if name in self.leaving and state != "left":
             if self._is_due(f"leave {name}"):
                 self._run(name, Leave(TIMEOUT_MS, drop_leases=True))
@@ -225,7 +231,7 @@ class Operators(Orders):
         return host is None or (not host.up and not host.wanted)
 
     def _stop_unlisted(self, hosts: list[str], then: Callable[[], None]) -> None:
-        """Stop the containers and services of these hosts that `ringipam list` does not show there."""
+        """Stop the containers and services of these hosts that neither `list` nor `status` shows there."""
         if not hosts:
             then()
             return
@@ -235,6 +241,7 @@ class Operators(Orders):
         def stop(answer: LeaseList) -> None:
             assert features is not None
             listed = {(lease.id, lease.at) for lease in answer.leases}
+            listed |= self._outliving.get(self.world.hosts[name].settings.peer, set())
             for use in features.uses.on(name):
                 if (use.holder, use.span.start) not in listed:
                     self.world.mark("a container that was not listed was stopped")

@@ -11,7 +11,7 @@ from contextlib import suppress
 from ringipam.api.leases import Leases
 from ringipam.client.blocking import Client
 from ringipam.errors import RingIpamError
-from ringipam.model.lease import BLOCK, EXPOSED, KEPT_BY, STATIC, Lease, is_made_by_hand, is_nameless
+from ringipam.model.lease import BLOCK, EXPOSED, KEPT_BY, STATIC, Lease, is_made_by_hand, is_nameless, with_address
 
 NAMED_MAX = 20
 
@@ -24,12 +24,10 @@ def warn_of_claims(daemon: Client, peers: Collection[str]) -> list[Lease]:
     holders = {lease.id for lease in claimed}
     kept = {lease.lease for holder in holders for lease in _listed(daemon, id=holder) or ()}
     if ending := [lease for lease in claimed if lease.lease not in kept]:
-        named = ", ".join(
-            f"{lease.id} ({lease.subnet if lease.class_ == BLOCK else lease.address})" for lease in ending[:NAMED_MAX]
-        )
+        named = ", ".join(map(with_address, ending[:NAMED_MAX]))
         more = f" and {len(ending) - NAMED_MAX} more (`ringipam list --cluster`)" if ending[NAMED_MAX:] else ""
         print(
-            f"these claims end, unless their host has restored them as a new peer: {named}{more}. If a holder goes on"
+            f"these claims end, unless their host gets them back as a new peer: {named}{more}. If a holder goes on"
             " to use one, let the address plan exclude it before the removal, and claim it again afterwards"
             + (". Exclude nothing in a block" if any(lease.class_ == BLOCK for lease in ending) else ""),
             file=sys.stderr,

@@ -52,6 +52,7 @@ from ringipam.core.space.disputes import Disputes
 from ringipam.core.space.donor import Donor
 from ringipam.core.space.lookout import Lookout
 from ringipam.core.space.obstacles import Obstacles
+from ringipam.core.space.outliving import Outliving
 from ringipam.core.space.planner import Planner
 from ringipam.core.space.resolutions import Resolutions
 from ringipam.core.space.search import Searches
@@ -97,15 +98,16 @@ class Peer:
         self.allocator = allocator = Allocator(state, election, searches, demand, obstacles, lasting)
         self.releases = Releases(state, allocator, demand, lasting)
         self.listings = listings = Listings(state)
-        pledges = Pledges(state, links)
+        self._outliving = outliving = Outliving(state, stored)
+        pledges = Pledges(state, links, outliving)
         outcomes = Outcomes(state, pledges, stored)
         self._rounds = Rounds(state, links, pledges, RemovalPlans(state, pledges, listings), outcomes)
         self._leaving = Leaving(state, self.releases, self._donor, self._rounds, pledges)
-        rejoins = Rejoins(state, links, election)
+        rejoins = Rejoins(state, links, election, outliving)
         self.disputes = disputes = Disputes(state, links, searches)
         resolutions = Resolutions(state, links, disputes, lasting.share)
         self.replication = replication = Replication(state, links, stored)
-        self._recovery = Recovery(state, links, listings, rejoins)
+        self._recovery = Recovery(state, links, listings, rejoins, outliving)
         self.explaining = Explaining(state, self.confirmations)
         self.planner = Planner(state, self.explaining)
         self._lookout = Lookout(state, stored)
@@ -243,6 +245,8 @@ class Peer:
             effects.moved.clear()
         if effects.retry_requests:
             effects.retry_requests = False
+            if self._outliving.read:
+                self._outliving.restore()
             self.allocator.retry()
             self._lookout.answer()
             self.disputes.note_changes()

@@ -328,6 +328,11 @@ def is_device(lease: Lease) -> bool:
     return lease.class_ == DEVICE and not lasting_class(lease.id)
 
 
+def with_address(lease: Lease) -> str:
+    """The holder of a lease with its address or block, for a message."""
+    return f"{lease.id} ({lease.subnet if lease.class_ == BLOCK else lease.address})"
+
+
 def is_made_by_hand(lease: Lease) -> bool:
     """Whether a user has asked for this claim or block. Its holder can outlive a reboot of the host."""
     return lease.class_ in (STATIC, BLOCK) and not (lease.via or spare_pool(lease.id))

@@ -10,6 +10,7 @@ from ringipam.core.members.scopes import Scopes
 from ringipam.core.members.spreading import Spreading
 from ringipam.core.space.confirming import Confirming
 from ringipam.core.space.holders import Holders
+from ringipam.core.space.outliving import Outliving
 from ringipam.core.space.resolutions import Resolutions
 from ringipam.core.space.restoring import Restoring
 from ringipam.core.space.strangers import Strangers
@@ -99,6 +100,12 @@ MUTANTS = (
         82,
         "The coordinator of a removal keeps the addresses that the host behind the removed peer still leases.",
         Edit(Scopes.divided, "filter(None, map(piece.intersect, view.leased))", "()"),
+    ),
+    one_user(
+        "claims-end-with-the-old-peer",
+        0,
+        "A host that has lost its data and was rebooted does not get its claims and blocks back with the removal.",
+        Edit(Outliving.restore, "self.use.begin(lease)", "pass"),
     ),
     one_user(
         "late-messages-win",

@@ -18,6 +18,7 @@ from ringipam.core.members.shared import FORMER
 from ringipam.core.part import Part
 from ringipam.core.ring.ring import Ring
 from ringipam.core.settings import name_of
+from ringipam.core.space.outliving import Outliving
 from ringipam.core.space.restoring import Fetched, Restoring
 from ringipam.core.state import State
 from ringipam.core.wire.members import Health, Standing
@@ -32,8 +33,9 @@ HOLD_MS = 5_000
 
 
 class Recovery(Part):
-    def __init__(self, state: State, links: Links, listings: Listings, rejoins: Rejoins) -> None:
+    def __init__(self, state: State, links: Links, listings: Listings, rejoins: Rejoins, outliving: Outliving) -> None:
         super().__init__(state)
+        self._outliving = outliving
         self._rules = Restoring(state)
         self._links = links
         self._listings = listings
@@ -76,6 +78,7 @@ class Recovery(Part):
             self.history.distrust_for(HOLD_MS)
         self._report_former_peers()
         self._name_former_peers()
+        self._outliving.look(self._links.linked())
         if not self._is_needed():
             self._ask_returned()
             return
@@ -132,7 +135,7 @@ class Recovery(Part):
                 continue
             elsewhere = replica is not None and not self._rules.is_of_this_boot(replica)
             if elsewhere or replica is None:
-                is_read_later = elsewhere and self._rules.may_hide_claims(peer, found)
+                is_read_later = elsewhere and self._rules.may_have_claims(peer, found)
                 self._seek(peer, () if is_read_later else found.not_ahead(peer))
             if elsewhere or (replica is None and peer != self.me and not found.waiting):
                 self._rules.settled.add(peer)
@@ -255,18 +258,32 @@ class Recovery(Part):
         reached = found.reached(peer)
         has_rebooted = replica is not None and not self._rules.is_of_this_boot(replica)
         counts = replica is not None and self._rules.counts_late(peer, replica, reached, commit)
-        if not (counts or (has_rebooted and self._rules.may_hide_claims(peer, found))):
-            self._fetched_late(peer, found.not_ahead(peer), [])
+        has_claims = has_rebooted and self._rules.may_have_claims(peer, found)
+        latest = max(replica.commit, reached) if replica is not None else 0
+        is_whole_needed = counts or (has_claims and self._rules.may_hide_claims(peer))
+        if not (is_whole_needed or (has_claims and self._outliving.is_newer(peer, latest))):
+            self._fetched_late(peer, found.not_ahead(peer), 0, [])
         elif peer in found.linked or (counts and self._rules.may_have_returned(peer, found)):
             self._searching = False
-        else:  # an old disk may have written this replica, so the other members are asked again
-            done = partial(self._fetched_late, peer, {source}, is_partial=bool(reached), has_rebooted=has_rebooted)
+        elif is_whole_needed:  # an old disk may have written this replica, so the other members are asked again
+            done = partial(
+                self._fetched_late, peer, {source}, latest, is_partial=bool(reached), has_rebooted=has_rebooted
+            )
             self._listings.fetch(peer, source, done)
+        else:
+            self._listings.fetch(peer, source, partial(self._fetched_claims, peer, found.not_ahead(peer), latest))
+
+    def _fetched_claims(self, peer: str, answered: set[str], commit: int, leases: list[Lease] | None) -> None:
+        self._searching = False
+        if leases is not None and peer in self.history.sought and not self.history.fenced:
+            self._outliving.note(peer, commit, leases)
+            self._seek(peer, answered)
 
     def _fetched_late(
         self,
         peer: str,
         answered: set[str],
+        commit: int,
         leases: list[Lease] | None,
         *,
         is_partial: bool = False,
@@ -276,6 +293,7 @@ class Recovery(Part):
         sought = self.history.sought.get(peer)
         if leases is None or sought is None or self.history.fenced or (has_rebooted and self.use.is_learning):
             return
+        self._outliving.note(peer, commit, leases if has_rebooted else ())
         copied = self._rules.from_replicas(leases)
         self._seek(peer, answered, leases=() if is_partial else leases)
         if has_rebooted:

@@ -18,6 +18,7 @@ from ringipam.core.members.shared import ADDING
 from ringipam.core.part import Messages, Part
 from ringipam.core.ring.intervals import Intervals, covering_ranges
 from ringipam.core.settings import name_of
+from ringipam.core.space.outliving import Outliving
 from ringipam.core.space.possession import EPOCH_JUMP_MAX, RANGES_PER_MESSAGE_MAX
 from ringipam.core.state import State
 from ringipam.core.wire.claims import Segment
@@ -45,8 +46,9 @@ LEASE_SIZE = 400
 class Pledges(Part):
     """A coordinator makes a pledge to itself, too."""
 
-    def __init__(self, state: State, links: Links) -> None:
+    def __init__(self, state: State, links: Links, outliving: Outliving) -> None:
         super().__init__(state)
+        self._outliving = outliving
         self._links = links
         self._queries: dict[str, int] = {}
         """Coordinator → the number of queries that it has not answered."""
@@ -194,13 +196,13 @@ class Pledges(Part):
         return list(Intervals(one.span for one in self.use.leases_within(start, end) if one.ticket))
 
     def leased_not_possessed(self) -> Intervals:
-        """The leased addresses that a takeover may include: those that others own, and suspended ones.
+        """The leased addresses that a takeover may include: those that others own, suspended ones, and those of S41.
 
         For a new range, addresses by routes whose leases are lost count too. The others may not have heard of them yet.
         """
         suspended = (self.use.leased(*piece) for piece in self.possession.suspended)
         lost = (Range(at, at + 1) for at in sorted(self.strangers.lost_leases) if self.ranges.of(at) is None)
-        return Intervals(chain(*self.use.leased_not_owned().values(), *suspended, lost))
+        return Intervals(chain(*self.use.leased_not_owned().values(), self._outliving.wanted(), *suspended, lost))
 
     def over(self, coordinator: str, message: RoundOver) -> None:
         """A round has ended: join its takeover, if there was one, and end the pledge (safety.md S9)."""

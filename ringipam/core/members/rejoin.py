@@ -20,6 +20,7 @@ from ringipam.core.ring.intervals import Intervals, difference
 from ringipam.core.settings import name_of
 from ringipam.core.space.ending import Ending
 from ringipam.core.space.needs import LEFT_MACHINES
+from ringipam.core.space.outliving import Outliving
 from ringipam.core.state import State
 from ringipam.core.waiting import Waiting
 from ringipam.core.wire.links import DuplicateIdentity
@@ -60,8 +61,9 @@ def brought(leases: Iterable[Lease]) -> PutMeta:
 
 
 class Rejoins(Part):
-    def __init__(self, state: State, links: Links, election: Election) -> None:
+    def __init__(self, state: State, links: Links, election: Election, outliving: Outliving) -> None:
         super().__init__(state)
+        self._outliving = outliving
         self._election = election
         state.history.continue_apart = self._continue_apart
         self._links = links
@@ -289,6 +291,7 @@ class Rejoins(Part):
             self.history.accounted.update((self.me, *self.history.former))
             self.history.store_accounted()
             self.shared.store_had_dhcp()
+            self._outliving.pass_on()
             if self.history.sought:
                 self.history.store_sought()
 

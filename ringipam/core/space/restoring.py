@@ -100,11 +100,13 @@ class Restoring(Part):
         matters = self.is_of_this_boot(replica) or self.use.is_learning or self.shared.was_restored_by(peer)
         return matters and max(replica.commit, reached) > commit
 
-    def may_hide_claims(self, peer: str, found: Found) -> bool:
-        """Whether to read the replica of an earlier boot for `hidden_claims`. A clone leaves them to its original."""
+    def may_have_claims(self, peer: str, found: Found) -> bool:
+        """Whether the claims in a replica of another boot may be this host's. A clone leaves them to its original."""
         now = self.effects.now
-        if peer != self.me and peer in found.linked and now >= self._linked_ms.setdefault(peer, now) + LINGER_MS:
-            return False
+        return peer == self.me or peer not in found.linked or now < self._linked_ms.setdefault(peer, now) + LINGER_MS
+
+    def may_hide_claims(self, peer: str) -> bool:
+        """Whether such a replica can have `hidden_claims`."""
         return self._was_old(peer) and len(self.leases) > 0
 
     def known_until(self, after: str, leases: Iterable[Lease]) -> str:

@@ -1,0 +1,156 @@
+"""Claims and blocks outlive lost data and a reboot: the removal of the old peer gives them back to their host (S41)."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+import pytest
+from holders import allocate_all, answer, in_doubt, leased
+from test_holder_blocks import lost, put_back
+from test_replicas import copies_of, leases_on, world_of
+
+from ringipam.api.cluster import Leave, Rejoin, RemovePeers
+from ringipam.api.leases import Allocate, AllocateBlock, ClaimAddress, Release
+from ringipam.api.views import ShowStatus
+from ringipam.model.address import parse_address
+from ringipam.model.lease import VIA
+from sim.cluster import World
+
+
+def claim(world: World, holder: str, **more):
+    free = leased(answer(world, "h2", Allocate("probe", None, 5_000)))
+    answer(world, "h2", Release("probe"))
+    return leased(answer(world, "h2", ClaimAddress(holder, free.at, free.prefix_len, 5_000, **more)))
+
+
+def by_hand(world: World):
+    """Make a block, a claim in it and one beside it, and two leases that end with a reboot."""
+    block = leased(answer(world, "h2", AllocateBlock("net", 29, None, 5_000)))
+    inside = leased(answer(world, "h2", ClaimAddress("vm", block.at + 2, 29, 5_000)))
+    leased(answer(world, "h2", Allocate("web", None, 5_000)))
+    claim(world, "pod", labels={VIA: "cni"})
+    return [block, inside, claim(world, "printer")]
+
+
+def rebooted(world: World, accident=lost, before=by_hand):
+    """Return the old peer of h2, and the result of `before`."""
+    host = world.hosts["h2"]
+    former, made = host.settings.peer, accident(world, lambda: before(world))
+    host.settings = replace(host.settings, boot_id=f"after {former}")
+    world.restart("h2")
+    world.run_for(20_000)
+    if host.fenced:
+        answer(world, "h2", Rejoin())
+        world.run_for(10_000)
+    return former, made
+
+
+def remove(world: World, host: str, *peers: str) -> None:
+    assert isinstance(removed := answer(world, host, RemovePeers(peers, 20_000, off=True)), dict), removed
+    world.run_for(200)
+
+
+def on_h2(world: World):
+    return list(world.hosts["h2"].peer.leases.values())
+
+
+@pytest.mark.parametrize("accident", [lost, put_back])
+@pytest.mark.parametrize("remover", ["h1", "h2"])
+def test_nobody_else_gets_their_addresses(accident, remover: str) -> None:
+    world = world_of(3)
+    former, made = rebooted(world, accident)
+    assert not on_h2(world)
+    assert f"printer ({made[-1].address})" in str(answer(world, "h2", ShowStatus())["warnings"])
+
+    remove(world, remover, former)
+
+    assert on_h2(world) == made
+    world.run_for(60_000)
+    issued = list(map(parse_address, allocate_all(world, "h3")))
+    assert issued
+    assert not [at for at in issued for lease in made if at in lease.span]
+    assert not any(in_doubt(world, host) for host in world.hosts)
+    assert "printer" not in str(answer(world, "h2", ShowStatus())["warnings"])
+
+
+def test_a_claim_that_waits_already_does_not_come_first() -> None:
+    world = world_of(3)
+    former, made = rebooted(world)
+    request = world.ask("h2", ClaimAddress("other", made[-1].at, made[-1].prefix_len, 60_000))
+
+    remove(world, "h2", former)
+
+    assert "in use by printer" in str(request.answer)
+
+
+def test_they_come_back_after_a_restart_and_only_once() -> None:
+    world = world_of(3)
+    former, _ = rebooted(world)
+    for step in (lambda: remove(world, "h1", former), lambda: answer(world, "h2", Release("printer")), lambda: None):
+        world.crash("h2")
+        world.restart("h2")
+        world.run_for(10_000)
+        step()
+
+    assert sorted(leases_on(world, "h2")) == ["net", "vm"]
+
+
+@pytest.mark.parametrize("accident", [lost, put_back])
+def test_they_come_back_after_a_second_loss(accident) -> None:
+    world = world_of(3)
+    first, made = rebooted(world)
+    second, later = rebooted(world, accident, lambda world: claim(world, "scanner"))
+
+    remove(world, "h1", first, second)
+
+    assert on_h2(world) == [*made, later]
+
+
+def test_an_older_replica_does_not_bring_back_a_released_claim() -> None:
+    world = world_of(4)
+    claim(world, "printer")
+    world.run_for(5_000)
+    world.crash(late := next(iter(copies_of(world, "h2"))))
+    world.run_for(20_000)
+    former, _ = rebooted(world, before=lambda world: answer(world, "h2", Release("printer")))
+    world.restart(late)
+    world.run_for(20_000)
+
+    remove(world, "h2", former)
+
+    assert not on_h2(world)
+
+
+def test_a_claim_of_the_old_disk_stays_released() -> None:
+    world = world_of(3)
+    claim(world, "scanner")
+    former, made = rebooted(world, put_back)
+    answer(world, "h2", Release("scanner"))
+
+    remove(world, "h2", former)
+
+    assert on_h2(world) == made
+
+
+def test_a_holder_that_has_asked_again_keeps_only_its_new_addresses() -> None:
+    world = world_of(3)
+    former, made = rebooted(world)
+    verbs = AllocateBlock("net", 29, None, 5_000), Allocate("printer", None, 5_000)
+    new = [leased(answer(world, "h2", verb)) for verb in verbs]
+
+    remove(world, "h2", former)
+
+    assert on_h2(world) == [made[1], *new]
+
+
+def test_they_do_not_keep_their_host_from_leaving() -> None:
+    world = world_of(3)
+    former, _ = rebooted(world)
+    request = world.ask("h2", Leave(60_000))
+    world.run_for(2_000)
+
+    remove(world, "h1", former)
+    world.run_for(20_000)
+
+    assert "heirs" in str(request.answer)
+    assert not on_h2(world)
