@@ -124,7 +124,8 @@ class Operators(Orders):
     def _tend(self, host: Host, status: dict[str, Any]) -> None:
         name, state = host.name, status["state"]
         named = HOLDER.findall(" ".join(text for text in status["warnings"] if OUTLIVING in text))
-        self._outliving[f"{name}.{status['uid']}"] = {(holder, parse_address(address)) for holder, address in named}
+        peer = "{name}.{uid}".format(**status["peer"])
+        self._outliving[peer] = {(holder, parse_address(address)) for holder, address in named}
         if name in self.leaving and state != "left":
             if self._is_due(f"leave {name}"):
                 self._run(name, Leave(TIMEOUT_MS, drop_leases=True))
