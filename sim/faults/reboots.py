@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from ringipam.api.leases import Allocate
+from ringipam.api.leases import Allocate, AllocateBlock
 from ringipam.model.lease import BLOCK, Lease
 from sim.checkers.base import Checker
 from sim.checkers.use import EachAddressHasOneUser
@@ -66,9 +66,18 @@ def _reboot(world: World, fault: Fault) -> bool:
                 crash_for(world, name, 1 + world.stream(f"power of {name}").below(fault.for_ms))
             return True
         case 1:
-            return operators.KINDS["lost-disk"].strike(world, fault)
+            block = AllocateBlock(f"{BRIDGE}-kept-{fault.at_ms}", world.address_range.bits - 2, None, START_MS)
+            world.ask(fault.hosts[0], block)
+            world.loop.after(START_MS, _lose_disk, world, fault)
+            return True
         case _:
             return mistakes.KINDS["rollback"].strike(world, fault)
+
+
+def _lose_disk(world: World, fault: Fault) -> None:
+    if not world.healing:
+        world.disturbed()
+        operators.KINDS["lost-disk"].strike(world, fault)
 
 
 KINDS: dict[str, Kind] = {

@@ -105,7 +105,7 @@ MUTANTS = (
         "claims-end-with-the-old-peer",
         0,
         "A host that has lost its data and was rebooted does not get its claims and blocks back with the removal.",
-        Edit(Outliving.restore, "self.use.begin(lease)", "pass"),
+        Edit(Outliving._begin, "self.use.begin(lease)", "pass"),
     ),
     one_user(
         "late-messages-win",

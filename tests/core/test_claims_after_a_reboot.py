@@ -7,13 +7,14 @@ from dataclasses import replace
 import pytest
 from holders import allocate_all, answer, in_doubt, leased
 from test_holder_blocks import lost, put_back
+from test_partial_replicas import parted_replicas
 from test_replicas import copies_of, leases_on, world_of
 
 from ringipam.api.cluster import Leave, Rejoin, RemovePeers
 from ringipam.api.leases import Allocate, AllocateBlock, ClaimAddress, Release
 from ringipam.api.views import ShowStatus
 from ringipam.model.address import parse_address
-from ringipam.model.lease import VIA
+from ringipam.model.lease import STATIC, VIA
 from sim.cluster import World
 
 
@@ -121,6 +122,21 @@ def test_an_older_replica_does_not_bring_back_a_released_claim() -> None:
     assert not on_h2(world)
 
 
+@pytest.mark.parametrize("first", ["h1", "h3", "h1 h3"])
+@pytest.mark.parametrize("is_whole", [True, False])
+def test_a_replica_that_was_catching_up_hides_no_claim(first: str, is_whole: bool) -> None:
+    world, _ = parted_replicas(is_whole=is_whole, class_=STATIC)
+    copied = set().union(*copies_of(world, "h2").values()) - {"first", "second"}
+    former, _ = rebooted(world, before=lambda world: list(map(world.restart, first.split())))
+    for name in sorted({"h1", "h3"} - {*first.split()}):
+        world.restart(name)
+    world.run_for(20_000)
+
+    remove(world, "h2", former)
+
+    assert leases_on(world, "h2") == copied
+
+
 def test_a_claim_of_the_old_disk_stays_released() -> None:
     world = world_of(3)
     claim(world, "scanner")
@@ -132,7 +148,7 @@ def test_a_claim_of_the_old_disk_stays_released() -> None:
     assert on_h2(world) == made
 
 
-def test_a_holder_that_has_asked_again_keeps_only_its_new_addresses() -> None:
+def test_a_holder_that_has_asked_again_goes_on_to_get_its_new_addresses() -> None:
     world = world_of(3)
     former, made = rebooted(world)
     verbs = AllocateBlock("net", 29, None, 5_000), Allocate("printer", None, 5_000)
@@ -140,7 +156,26 @@ def test_a_holder_that_has_asked_again_keeps_only_its_new_addresses() -> None:
 
     remove(world, "h2", former)
 
-    assert on_h2(world) == [made[1], *new]
+    assert [(one.id, one.span) for one in on_h2(world)] == [(one.id, one.span) for one in (*made, *new)]
+    world.crash("h2")
+    world.restart("h2")
+    assert [leased(answer(world, "h2", verb)) for verb in verbs] == new
+
+
+def test_of_two_former_peers_the_later_holder_gets_an_address() -> None:
+    world = world_of(3)
+    first, made = rebooted(world)
+
+    def pass_on(world: World):
+        remove(world, "h2", first)
+        answer(world, "h2", Release("printer"))
+        return leased(answer(world, "h2", ClaimAddress("new", made[-1].at, made[-1].prefix_len, 5_000)))
+
+    second, new = rebooted(world, put_back, pass_on)
+    assert "printer" not in str(answer(world, "h2", ShowStatus())["warnings"])
+    remove(world, "h1", second)
+
+    assert on_h2(world) == [*made[:2], new]
 
 
 def test_they_do_not_keep_their_host_from_leaving() -> None:

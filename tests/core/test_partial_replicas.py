@@ -11,7 +11,7 @@ from ringipam.core.durable import Stored
 from sim.cluster import World
 
 
-def parted_replicas(*, is_whole: bool) -> tuple[World, Stored]:
+def parted_replicas(*, is_whole: bool, class_: str = "container") -> tuple[World, Stored]:
     """Only h1 knows that h2 has leased `missed`. h3 knows later leases, as does h1 if its replica `is_whole`.
 
     All three are down. Also returns an old disk of h2.
@@ -24,13 +24,13 @@ def parted_replicas(*, is_whole: bool) -> tuple[World, Stored]:
     world.run_for(5_000)
     world.crash("h3")
     world.run_for(15_000)
-    allocate(world, "h2", ["missed"])
+    answer(world, "h2", Allocate("missed", None, 5_000, class_=class_))
     world.run_for(5_000)
     if not is_whole:
         world.crash("h1")
     world.restart("h3")
     for number in range(40):
-        world.ask("h2", Allocate(f"later{number}", None, 5_000))
+        world.ask("h2", Allocate(f"later{number}", None, 5_000, class_=class_))
         if world.run_until(lambda: len(copies_of(world, "h2")["h3"]) > 2, 300):
             break
     world.crash("h3")

@@ -13,7 +13,7 @@ from ringipam.core.wire.leases import LeaseSpan
 from ringipam.errors import NotFoundError
 from ringipam.model.address import Range, to_address
 from ringipam.model.attachment import SAME
-from ringipam.model.lease import BLOCK, LASTING, STATIC, Lease, LeaseFilter, is_nameless, spare_pool
+from ringipam.model.lease import BLOCK, LASTING, OVERTAKEN, STATIC, Lease, LeaseFilter, is_nameless, spare_pool
 
 DIGEST_SIZE = 8
 SCANNED_MAX = 2_000
@@ -102,6 +102,12 @@ def exclude_each_other(one: Lease, other: Lease) -> bool:
     )
 
 
+def _added(same_id: tuple[Lease, ...], lease: Lease) -> tuple[Lease, ...]:
+    if OVERTAKEN in same_id[-1].labels and OVERTAKEN not in lease.labels:
+        return tuple(sorted((*same_id, lease), key=lambda one: OVERTAKEN in one.labels))
+    return *same_id, lease
+
+
 class LeaseBook:
     def __init__(self, leases: Iterable[Lease] = ()) -> None:
         found = list(leases)
@@ -119,7 +125,7 @@ class LeaseBook:
         self.asked_before: dict[str, int] = {}
         """The same from before a reload or a failed commit. It only keeps `reconcile` from ending leases."""
         self._by_id: dict[str, tuple[Lease, ...]] = {}
-        """Oldest first. Nearly every id has one lease, for which a tuple takes the least memory."""
+        """Ordered for `of`. Nearly every id has one lease, for which a tuple takes the least memory."""
         self._by_address: dict[int, Lease] = {lease.at: lease for lease in found}
         self.lasting = {lease.lease: lease for lease in found if lease.class_ in LASTING}
         """Leases of a user, machine or device that only this host knows yet (brought.py)."""
@@ -129,7 +135,7 @@ class LeaseBook:
         """The addresses of all blocks. These intervals are few, as most blocks are neighbours."""
         assert len(self._by_address) == len(found), "no address is leased twice"
         for lease in found:
-            self._by_id[lease.id] = (*self._by_id[lease.id], lease) if lease.id in self._by_id else (lease,)
+            self._by_id[lease.id] = _added(self._by_id[lease.id], lease) if lease.id in self._by_id else (lease,)
             if lease.class_ == BLOCK:
                 self._index_block(lease)
 
@@ -148,7 +154,7 @@ class LeaseBook:
         address = lease.at
         assert address not in self._by_address, f"{lease.address} is leased already"
         self.by_number[lease.lease] = self._by_address[address] = lease
-        self._by_id[lease.id] = (*self._by_id.get(lease.id, ()), lease)
+        self._by_id[lease.id] = _added(self._by_id[lease.id], lease) if lease.id in self._by_id else (lease,)
         self.changed[lease.lease] = True
         self.is_urgent |= lease.class_ in (STATIC, BLOCK) or address in self._vacated
         if lease.class_ in LASTING:
@@ -192,7 +198,7 @@ class LeaseBook:
         self._vacated.clear()
 
     def of(self, holder: str) -> list[Lease]:
-        """The leases of one id, oldest first."""
+        """The leases of one id, oldest first, and overtaken ones last."""
         return list(self._by_id.get(holder, ()))
 
     def not_asked_after(self, at_ms: int) -> Iterator[Lease]:

@@ -271,13 +271,14 @@ class Recovery(Part):
             )
             self._listings.fetch(peer, source, done)
         else:
-            self._listings.fetch(peer, source, partial(self._fetched_claims, peer, found.not_ahead(peer), latest))
+            self._listings.fetch(peer, source, partial(self._fetched_claims, peer, found, latest))
 
-    def _fetched_claims(self, peer: str, answered: set[str], commit: int, leases: list[Lease] | None) -> None:
+    def _fetched_claims(self, peer: str, found: Found, commit: int, leases: list[Lease] | None) -> None:
         self._searching = False
         if leases is not None and peer in self.history.sought and not self.history.fenced:
-            self._outliving.note(peer, commit, leases)
-            self._seek(peer, answered)
+            is_partial = bool(found.reached(peer))
+            self._outliving.note(peer, commit, leases, is_partial=is_partial)
+            self._seek(peer, [found.replicas[peer][1]] if is_partial else found.not_ahead(peer))
 
     def _fetched_late(
         self,
@@ -293,7 +294,7 @@ class Recovery(Part):
         sought = self.history.sought.get(peer)
         if leases is None or sought is None or self.history.fenced or (has_rebooted and self.use.is_learning):
             return
-        self._outliving.note(peer, commit, leases if has_rebooted else ())
+        self._outliving.note(peer, commit, leases if has_rebooted else (), is_partial=is_partial)
         copied = self._rules.from_replicas(leases)
         self._seek(peer, answered, leases=() if is_partial else leases)
         if has_rebooted:

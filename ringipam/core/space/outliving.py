@@ -8,18 +8,19 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Iterator
 from itertools import islice
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 from msgspec import json
+from sortedcontainers import SortedDict
 
 from ringipam.core.durable import DropMeta, PutMeta, Stored
-from ringipam.core.leases.book import exclude_each_other
+from ringipam.core.leases.book import LeaseBook, exclude_each_other
 from ringipam.core.part import Part
 from ringipam.core.settings import name_of
 from ringipam.core.state import State
 from ringipam.core.wire.members import Standing
 from ringipam.model.address import Range
-from ringipam.model.lease import BLOCK, EXPOSED, Lease, is_made_by_hand, with_address
+from ringipam.model.lease import EXPOSED, OVERTAKEN, Lease, is_made_by_hand, with_address
 
 OUTLIVING = "outliving "
 """A key in `meta` is this and a former peer."""
@@ -27,12 +28,15 @@ NAMED_MAX = 20
 
 
 class _Read(NamedTuple):
-    """What the newest replica of a former peer has."""
+    """What the replicas of a former peer have."""
 
     commit: int
+    """That of the newest whole replica."""
     after: str
     """An old disk has had the leases up to this one."""
     leases: list[Lease]
+    reached: dict[str, int]
+    """Number of a lease → the commit of a later replica with it, which was still catching up."""
 
 
 class Outliving(Part):
@@ -40,22 +44,29 @@ class Outliving(Part):
         super().__init__(state)
         self.read: dict[str, _Read] = {}
         """By former peer. Only for reading."""
+        self._merged: dict[tuple[str, ...], list[Lease]] = {}
+        """The results of `_latest`, which is called every second."""
         for key in sorted(key for key in stored.meta if key.startswith(OUTLIVING)):
-            commit, after, leases = json.decode(stored.meta[key], type=tuple[int, str, list[dict[str, Any]]])
-            self.read[key.removeprefix(OUTLIVING)] = _Read(commit, after, list(map(Lease.from_json, leases)))
+            commit, after, leases, reached = json.decode(stored.meta[key])
+            self.read[key.removeprefix(OUTLIVING)] = _Read(commit, after, list(map(Lease.from_json, leases)), reached)
 
     def is_newer(self, peer: str, commit: int) -> bool:
         """Whether a replica is newer than those that were read. An older one has leases that have ended."""
         known = self.read.get(peer), self.history.sought.get(peer)
         return all(commit > one.commit for one in known if one is not None)
 
-    def note(self, peer: str, commit: int, leases: Iterable[Lease]) -> None:
-        """Store the claims and blocks of a replica, in place of those of an older one."""
-        if self.is_newer(peer, commit):
-            after = self.read[peer].after if peer in self.read else self.history.sought[peer].after
-            forgotten = (one for one in leases if one.lease > after and is_made_by_hand(one) and one.id != EXPOSED)
-            inside = (one for one in forgotten if self.ranges.of(one.at) is not None)
-            self._store(peer, _Read(commit, after, list(filter(self._is_needed, inside))))
+    def note(self, peer: str, commit: int, leases: Iterable[Lease], *, is_partial: bool) -> None:
+        """Store the claims and blocks of a replica. Only a whole one shows that those of older ones have ended."""
+        if not self.is_newer(peer, commit):
+            return
+        read = self.read.get(peer) or _Read(0, self.history.sought[peer].after, [], {})
+        forgotten = (one for one in leases if one.lease > read.after and is_made_by_hand(one) and one.id != EXPOSED)
+        found = {one.lease: one for one in forgotten if self.ranges.of(one.at) is not None and self._is_needed(one)}
+        if is_partial:
+            read.reached.update({number: max(commit, read.reached.get(number, 0)) for number in found})
+        kept = {one.lease: one for one in read.leases if is_partial or read.reached.get(one.lease, 0) > commit}
+        both = list((kept | found).values())
+        self._store(peer, read._replace(commit=read.commit if is_partial else commit, leases=both))
 
     def pass_on(self) -> None:
         """Store all again, as this host becomes a new peer of the same ring."""
@@ -68,7 +79,8 @@ class Outliving(Part):
             self._forget(peer)
         self.restore()
         if first := list(islice(self._waiting(self.read), NAMED_MAX + 1)):
-            named = ", ".join(map(with_address, first[:NAMED_MAX])) + (" and more" if first[NAMED_MAX:] else "")
+            more = " and more (`ringipam list --cluster`)" if first[NAMED_MAX:] else ""
+            named = ", ".join(map(with_address, first[:NAMED_MAX])) + more
             self.effects.warn("outliving", f"this host gets these leases back when its old peer is removed: {named}")
         else:
             self.effects.warnings.pop("outliving", None)
@@ -79,23 +91,48 @@ class Outliving(Part):
 
     def restore(self) -> None:
         """Begin the leases of removed peers whose addresses have come. Call this before a waiting request is served."""
+        for member in list(filter(None, map(self.members.get, self.read))):
+            if member.standing is Standing.LEFT:  # it was another machine, and has released its leases
+                self._forget(member.peer)
         departed = [] if self.history.fenced else list(filter(self.members.gone, self.read))
-        # Of two former peers, the later one knows who has got an address last.
-        for peer in sorted(departed, key=lambda peer: [one.lease for one in self.read[peer].leases[-1:]], reverse=True):
-            read, member = self.read[peer], self.members.get(peer)
-            leases = read.leases if member is not None and member.standing is Standing.REMOVED else []
-            for lease in leases:
-                if self.possession.possesses_ignoring_hold(*lease.span) and self._is_needed(lease):
-                    self.use.begin(lease)
-                    self.rng.continue_after(lease.lease)
-                    self.effects.log("info", f"restored {with_address(lease)} from a copy of {peer}")
-            if not (left := list(filter(self._may_come, leases))):
+        for lease in self._latest(departed):
+            if self.possession.possesses_ignoring_hold(*lease.span):
+                self._begin(lease)
+            elif not self._may_come(lease):
+                self.effects.log("warning", f"{with_address(lease)} is not restored: another host has it, or may have")
+        for peer in departed:
+            read = self.read[peer]
+            if not (left := list(filter(self._may_come, read.leases))):
                 self._forget(peer)
-            elif len(left) < len(leases):
+            elif len(left) < len(read.leases):
                 self._store(peer, read._replace(leases=left))
 
+    def _begin(self, lease: Lease) -> None:
+        """If its id has got another lease since, a repeated request must go on to get that one."""
+        if not self._is_needed(lease):
+            return
+        if any(one.lease > lease.lease or OVERTAKEN in one.labels for one in self.leases.of(lease.id)[-1:]):
+            lease = lease.changed({OVERTAKEN: "1"})
+        self.use.begin(lease)
+        self.rng.continue_after(lease.lease)
+        self.effects.log("info", f"restored {with_address(lease)} from a copy on another host")
+
+    def _latest(self, peers: Iterable[str]) -> list[Lease]:
+        """The leases of these peers in order, without those whose addresses a later one has got."""
+        if (key := tuple(peers)) not in self._merged:
+            book = LeaseBook()
+            leases = {one.lease: one for peer in key for one in self.read[peer].leases}
+            starts = SortedDict()
+            for _, lease in sorted(leases.items(), reverse=True):
+                inside = (starts[at] for at in starts.irange(lease.at, lease.span.end - 1))
+                if not _clashes(lease, filter(None, (book.block_over(lease.at), *inside))):
+                    book.add(lease)
+                    starts[lease.at] = lease
+            self._merged[key] = list(book)
+        return self._merged[key]
+
     def _waiting(self, peers: Iterable[str]) -> Iterator[Lease]:
-        return (one for peer in peers for one in self.read[peer].leases if self._may_come(one) and self._is_needed(one))
+        return (one for one in self._latest(peers) if self._may_come(one) and self._is_needed(one))
 
     def _may_come(self, lease: Lease) -> bool:
         """Whether a takeover is still to bring its addresses. If another host has got one, the lease had ended."""
@@ -105,23 +142,20 @@ class Outliving(Part):
         return (bool(owners) or is_withheld) and all(map(self.members.gone, others))
 
     def _is_needed(self, lease: Lease) -> bool:
-        """Whether this host stays, nobody has its addresses, and its holder has not asked for others instead."""
-        if not self.members.stays(self.me):
-            return False
-        is_held = any(one.at == lease.at or exclude_each_other(one, lease) for one in self.use.held(*lease.span))
-        return not (is_held or any(_answers_instead(one, lease) for one in self.leases.of(lease.id)))
+        """Whether this host stays, and nobody has the addresses of a lease."""
+        return self.members.stays(self.me) and not _clashes(lease, self.use.held(*lease.span))
 
     def _store(self, peer: str, read: _Read) -> None:
         self.read[peer] = read
-        text = json.encode((read.commit, read.after, [one.as_json() for one in read.leases])).decode()
+        self._merged.clear()
+        text = json.encode((read.commit, read.after, [one.as_json() for one in read.leases], read.reached)).decode()
         self.effects.change(PutMeta(f"{OUTLIVING}{peer}", text))
 
     def _forget(self, peer: str) -> None:
         del self.read[peer]
+        self._merged.clear()
         self.effects.change(DropMeta(f"{OUTLIVING}{peer}"))
 
 
-def _answers_instead(new: Lease, lost: Lease) -> bool:
-    """Whether the request that has made a new lease would get the lost one if it were repeated."""
-    is_alike = new.prefix_len == lost.prefix_len if lost.class_ == BLOCK else new.subnet == lost.subnet
-    return is_alike and new.lease > lost.lease and new.class_ == (BLOCK if lost.class_ == BLOCK else "container")
+def _clashes(lease: Lease, others: Iterable[Lease]) -> bool:
+    return any(one.at == lease.at or exclude_each_other(one, lease) for one in others)
