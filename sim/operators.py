@@ -63,8 +63,6 @@ class Operators(Orders):
         """What somebody did last, and when. Nobody repeats it at once."""
         self._former_peers: set[str] = set()
         """The peers that `rejoin` has advised to remove."""
-        self._outliving: dict[str, set[tuple[str, int]]] = {}
-        """Peer → the holders and addresses that it gets back with a removal, by its last `status`."""
         self._is_hasty = self._draw.chance(HASTY)
         world.listeners.append(self._answered)
         world.loop.after(ROUND_MS, self._round)
@@ -123,9 +121,6 @@ class Operators(Orders):
 
     def _tend(self, host: Host, status: dict[str, Any]) -> None:
         name, state = host.name, status["state"]
-        named = HOLDER.findall(" ".join(text for text in status["warnings"] if OUTLIVING in text))
-        peer = "{name}.{uid}".format(**status["peer"])
-        self._outliving[peer] = {(holder, parse_address(address)) for holder, address in named}
         if name in self.leaving and state != "left":
             if self._is_due(f"leave {name}"):
                 self._run(name, Leave(TIMEOUT_MS, drop_leases=True))
@@ -239,10 +234,9 @@ class Operators(Orders):
         name, features = hosts[0], self.world.features
         assert features is not None
 
-        def stop(answer: LeaseList) -> None:
+        def stop(status: Request, answer: LeaseList) -> None:
             assert features is not None
-            listed = {(lease.id, lease.at) for lease in answer.leases}
-            listed |= self._outliving.get(self.world.hosts[name].settings.peer, set())
+            listed = {(lease.id, lease.at) for lease in answer.leases} | _outliving(status.answer)
             for use in features.uses.on(name):
                 if (use.holder, use.span.start) not in listed:
                     self.world.mark("a container that was not listed was stopped")
@@ -253,8 +247,8 @@ class Operators(Orders):
 
         if self._is_off(name):
             self._stop_unlisted(hosts[1:], then)
-        else:
-            self._run(name, Leases(), stop)
+        elif self.world.hosts[name].up:
+            self._run(name, Leases(), partial(stop, self.world.ask(name, ShowStatus())))
 
     def remove(self, coordinator: str, *peers: str) -> None:
         """As in `Orders`, but the containers of living hosts are compared first."""
@@ -368,3 +362,10 @@ class Operators(Orders):
         peers = (host.peer for host in self.world.members() if isinstance(host.peer, Peer))
         is_shown = conflicts or any(peer.disputes.carried() for peer in peers)
         return super().content and not self._given_up and not is_shown
+
+
+def _outliving(status: object) -> set[tuple[str, int]]:
+    """The holders and addresses that a host gets back with the removal of its old peer."""
+    warnings = status["warnings"] if isinstance(status, dict) else ()
+    named = HOLDER.findall(" ".join(text for text in warnings if OUTLIVING in text))
+    return {(holder, parse_address(address)) for holder, address in named}

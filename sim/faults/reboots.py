@@ -8,8 +8,8 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from ringipam.api.leases import Allocate, AllocateBlock
-from ringipam.model.lease import BLOCK, Lease
+from ringipam.api.leases import Allocate
+from ringipam.model.lease import BLOCK, STATIC, Lease
 from sim.checkers.base import Checker
 from sim.checkers.use import EachAddressHasOneUser
 from sim.cluster import World
@@ -66,8 +66,7 @@ def _reboot(world: World, fault: Fault) -> bool:
                 crash_for(world, name, 1 + world.stream(f"power of {name}").below(fault.for_ms))
             return True
         case 1:
-            block = AllocateBlock(f"{BRIDGE}-kept-{fault.at_ms}", world.address_range.bits - 2, None, START_MS)
-            world.ask(fault.hosts[0], block)
+            world.ask(fault.hosts[0], Allocate(f"{BRIDGE}-kept-{fault.at_ms}", None, START_MS, class_=STATIC))
             world.loop.after(START_MS, _lose_disk, world, fault)
             return True
         case _:

@@ -103,7 +103,7 @@ MUTANTS = (
     ),
     one_user(
         "claims-end-with-the-old-peer",
-        0,
+        7,
         "A host that has lost its data and was rebooted does not get its claims and blocks back with the removal.",
         Edit(Outliving._begin, "self.use.begin(lease)", "pass"),
     ),
