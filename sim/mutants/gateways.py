@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from ringipam.core.leases.explaining import Explaining
 from ringipam.core.space.gateways import Gateways
+from ringipam.core.space.holders import Holders
 from ringipam.core.space.planner import Planner
 from ringipam.core.space.use import Use
 from sim.mutants.mutant import Edit, caught_by_tests, one_user
@@ -82,6 +83,12 @@ TESTED = (
         "plan-overtakes-a-gateway",
         "A group gets an address that a host is about to take as its gateway.",
         Edit(Planner._finish, "self.use.check_no_new_gateway(address)", "pass"),
+    ),
+    caught_by_tests(
+        "S37",
+        "own-address-granted-untold",
+        "An owner grants a released gateway for a claim, before it has told that it still has that.",
+        Edit(Holders.has_untold_own, "for at in own", "for at in ()"),
     ),
     caught_by_tests(
         "S37",

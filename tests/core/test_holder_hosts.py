@@ -110,6 +110,23 @@ def test_the_address_of_a_user_is_not_issued_after_its_release_while_its_owner_h
     assert not isinstance(answer(world, asker, ClaimAddress("fixed", address, 27, 2_000, is_new=True)), Leased)
 
 
+@pytest.mark.parametrize("former", ["gateway:10.0.0.0/27", "web"])
+@pytest.mark.parametrize("holder", ["claimed", "user:bob"])
+def test_no_other_host_claims_an_address_that_is_still_on_its_owner_after_a_release(former: str, holder: str) -> None:
+    world, address = World(address_range="10.0.0.0/27", copies=2, checked=False), ip("10.0.0.5")
+    leased(answer(world, "h1", ClaimAddress(former, address, 27, 40_000, labels={VIA: "cni"})))
+    answer(world, "h1", look := LookAround((), (), {address: OWN}, {}))
+    world.run_for(10_000)
+    answer(world, "h1", Release(former))
+
+    request = world.ask("h2", ClaimAddress(holder, address, 27, 20_000))
+    world.run_for(3_000)
+    world.ask("h1", look)
+    world.run_for(10_000)
+
+    assert "is used by h1, as its own address" in str(request.answer)
+
+
 def told_by_h1(world: World, look: LookAround) -> dict[int, str]:
     answer(world, "h1", look)
     world.run_for(10_000)

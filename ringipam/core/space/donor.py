@@ -14,6 +14,8 @@ from ringipam.core.members.spreading import CHANGES_PAGE, pages
 from ringipam.core.part import Messages, Part
 from ringipam.core.ring.intervals import difference, merged
 from ringipam.core.settings import name_of
+from ringipam.core.space.holders import among
+from ringipam.core.space.needs import NEEDS
 from ringipam.core.space.search import range_fingerprint
 from ringipam.core.state import State
 from ringipam.core.wire.claims import Segment
@@ -102,7 +104,7 @@ class Donor(Part):
             self._deny(asker, request, Denial.NOT_AVAILABLE)
         elif held := self.use.held(*wanted):
             self._deny(asker, request, Denial.IN_USE, held[0].id)
-        elif self.use.configured_within(*wanted):
+        elif self.use.configured_within(*wanted) or (not is_leased and self.use.has_untold_own(wanted, asker)):
             self._deny(asker, request, Denial.NOT_YET)
         else:
             if is_leased:
@@ -147,6 +149,8 @@ class Donor(Part):
         assert self.eligible(asker)
         for page in pages(self.use.still_offered(block), CHANGES_PAGE):  # the asker may not know of them yet (S38)
             self.effects.send(asker, StoreLasting(0, (), page))
+        if among(self.strangers.own, *block) and (told := self.shared.documents.get(f"{NEEDS}{self.me}")):
+            self.effects.send(asker, StoreLasting(0, (), (), machine=told))  # nor of this host's own addresses (S37)
         self.use.rest_own_of_others(block, asker)
         rests = tuple(
             Rest(start, end, max(0, until - self.effects.now), strict)

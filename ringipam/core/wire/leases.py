@@ -287,7 +287,7 @@ class StoreLasting(Body):
     members: Added[Hash] = b""
     """If every member has to confirm them: a hash of those that the sender knows."""
     machine: Added[Documents] = ()
-    """As in `ChangeLasting`, if the receiver is to confirm a change."""
+    """As in `ChangeLasting`, if the receiver is to confirm a change. Ahead of a grant: what the donor needs itself."""
 
 
 @message(49)
