@@ -112,7 +112,13 @@ class Donor(Part):
             if not self.possession.possesses(request.start, request.end):
                 self._deny(asker, request, Denial.NOT_AVAILABLE)
             else:
+                self._tell_own(asker, wanted)
                 self.give(asker, request.number, wanted)
+
+    def _tell_own(self, asker: str, wanted: Range) -> None:
+        """A claim waits for no rest, so its host must know first that this one has an address itself (S37)."""
+        if among(self.strangers.own, *wanted) and (told := self.shared.documents.get(f"{NEEDS}{self.me}")):
+            self.effects.send(asker, StoreLasting(0, (), (), machine=told))
 
     def _is_small_share(self, block: Range) -> bool:
         """Whether a block is a small part of the free space here."""
@@ -149,8 +155,6 @@ class Donor(Part):
         assert self.eligible(asker)
         for page in pages(self.use.still_offered(block), CHANGES_PAGE):  # the asker may not know of them yet (S38)
             self.effects.send(asker, StoreLasting(0, (), page))
-        if among(self.strangers.own, *block) and (told := self.shared.documents.get(f"{NEEDS}{self.me}")):
-            self.effects.send(asker, StoreLasting(0, (), (), machine=told))  # nor of this host's own addresses (S37)
         self.use.rest_own_of_others(block, asker)
         rests = tuple(
             Rest(start, end, max(0, until - self.effects.now), strict)
