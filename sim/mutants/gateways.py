@@ -42,7 +42,7 @@ MUTANTS = (
     ),
     one_user(
         "gateway-over-a-ticket",
-        215,
+        9,
         "A host takes an address that a silent member has by routes.",
         Edit(Gateways.against_gateway, "verb.has_ticket", "False"),
     ),

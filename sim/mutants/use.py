@@ -72,7 +72,7 @@ MUTANTS = (
         "A host with an old disk drops the leases that it has made before it knew that.",
         ("RecoveryKeepsWhatWasTold",),
         (Edit(Restoring.restorable, " or lease.lease > latest", ""),),
-        shown=Shown(115, seconds=80),
+        shown=Shown(130, seconds=80),
         features=True,
     ),
     Mutant(

@@ -61,7 +61,7 @@ MUTANTS = (
         "A host that has missed a change of hardware gives the address back to the old one.",
         ("RunningHardwareKeepsItsAddress",),
         tuple(edit for one in _HARDWARE for edit in one.edits),
-        shown=Shown(276, seconds=80),
+        shown=Shown(287, seconds=80),
         features=True,
     ),
     one_user(
