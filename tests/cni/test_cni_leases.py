@@ -336,6 +336,11 @@ async def test_check_accepts_the_result_of_add_and_addresses_of_other_plugins(cn
     assert (await cni("CHECK", conf(ipam=TWO, prevResult=told))).done
 
 
+async def test_check_on_an_empty_disk_that_a_ring_may_still_find_is_11(tmp_path: Path) -> None:
+    async with open_host(tmp_path, init="observer") as cni:
+        assert (await cni("CHECK", conf(prevResult={"ips": [{"address": "10.1.2.2/24"}]}))).number == 11
+
+
 async def test_check_of_an_unknown_attachment_is_3(cni: Host) -> None:
     told = (await cni("ADD")).json
     await cni("DEL")

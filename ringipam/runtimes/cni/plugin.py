@@ -37,7 +37,7 @@ from ringipam.runtimes.cni.status import check_node
 from ringipam.runtimes.cni.tombstones import Tombstones
 from ringipam.runtimes.parents import ON_A_PARENT, ROUTED_MODES, SearchOn, search_nowhere
 from ringipam.server.connection import caller_process
-from ringipam.server.questions import default_subnets
+from ringipam.server.questions import default_subnets, recovered_leases
 
 DEFAULT_S = 10.0
 """How long the default subnets are cached. They change when a range is added."""
@@ -49,6 +49,8 @@ ENDING_S = 1.0
 """How long a DEL waits for a container that still has its address. Its runtime may be killing it just now."""
 QUEUED_S = 3.0
 """How long an ADD waits for a former namespace to end. A packet to a silent neighbour keeps one for so long."""
+RECOVERY_MS = 2_000
+"""How long CHECK waits for the leases of a host that has lost data."""
 
 
 class Plugin:
@@ -250,6 +252,9 @@ class Plugin:
         sets = await self._sets(network, await read_ipam(network, self._leases.asker))
         async with self._leases.locks.of(call.container):
             held = await self._leases.held(call, network.name)
+            if not held:  # after lost data, a replica may still bring them
+                await recovered_leases(self._leases.asker, RECOVERY_MS)
+                held = await self._leases.held(call, network.name)
         if not held:
             raise CniError(
                 UNKNOWN_CONTAINER, f"{call.container} holds no address of {network.name} on {call.interface}"
