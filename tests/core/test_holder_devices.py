@@ -179,6 +179,25 @@ def test_a_repeated_release_of_a_container_does_not_end_a_device_of_a_host_that_
     assert not isinstance(answer(world, "h1", ClaimAddress("other", address, 26, 5_000)), Leased)
 
 
+@pytest.mark.parametrize("is_alone", [False, True])
+def test_a_printer_outlives_a_host_that_leaves_right_after_it_has_got_a_pool(is_alone: bool) -> None:
+    world, address = world_of(), ip("10.0.0.200")
+    leased(answer(world, "h3", ClaimAddress("printer", address, 24, 5_000)))
+    down = ["h1", "h2", "h4"] if is_alone else []
+    for name in down:
+        world.crash(name)
+    world.run_for(30_000)
+    answer(world, "h3", Apply(Plan(pool={"printers": Pool("10.0.0.192/26", managed=False)})))
+
+    left = answer(world, "h3", Leave(20_000, drop_leases=True))
+
+    assert ("only this host knows the device printer" if is_alone else "heirs") in str(left)
+    for name in down:
+        world.restart(name)
+    world.run_for(20_000)
+    assert isinstance(answer(world, "h1", ClaimAddress("other", address, 26, 5_000)), InUseError)
+
+
 def test_attaching_an_address_does_not_decide_which_of_two_machines_has_their_name() -> None:
     """Both sides of a partition gave the name to other hardware. The one that loses it would lose its address."""
     world = world_of(checked=False)

@@ -228,13 +228,15 @@ class Lasting(Part):
         """
         if self.obstacle():
             return
-        found = list(self.leases.lasting.values())
-        for pool in self._unmanaged():
-            claimed = self.use.leases_within(*pool.subnet.range)
-            found += [replace(one, class_=DEVICE) for one in claimed if self.is_for_device(one, one.at)]
+        found = [*self.leases.lasting.values(), *(replace(one, class_=DEVICE) for one in self.unshared_devices())]
         for lease in filter(self._rules.may_share, found):
             self.use.share(lease)
             self.confirm(lease, self.effects.now + SHARE_MS)
+
+    def unshared_devices(self) -> list[Lease]:
+        """The claims that are to become devices, and that only this host knows yet. None in a block does (S33)."""
+        claimed = (one for pool in self._unmanaged() for one in self.use.leases_within(*pool.subnet.range))
+        return [one for one in claimed if self.is_for_device(one, one.at) and self.leases.block_over(one.at) is None]
 
     def share_claimed(self, lease: Lease) -> Lease:
         """Return a lease that was claimed again. If it is for a device now, call `confirm` before anybody is told.

@@ -12,6 +12,7 @@ from itertools import chain, islice
 from ringipam.api.cluster import HeirsReport, Leave
 from ringipam.core.exchange import REPEAT_MS
 from ringipam.core.gossip.antientropy import compare_members, compare_register
+from ringipam.core.leases.lasting import Lasting
 from ringipam.core.leases.releases import Releases
 from ringipam.core.leases.wording import instead_of_release
 from ringipam.core.members.history import still_asks
@@ -30,7 +31,16 @@ from ringipam.core.wire.members import Standing
 from ringipam.core.wire.rounds import LeaveConfirmed, LeaveNotice
 from ringipam.errors import FencedError, NotReadyError, PeerError, RequestError, RequestTimeoutError
 from ringipam.model.address import Range, address_text
-from ringipam.model.lease import ACTIVE, BLOCK, STATIC, Lease, is_configured_spare, is_gateway_id, spare_pool
+from ringipam.model.lease import (
+    ACTIVE,
+    BLOCK,
+    STATIC,
+    Lease,
+    is_configured_spare,
+    is_gateway_id,
+    spare_pool,
+    with_address,
+)
 
 SEGMENTS_MAX = 10_000
 GIFTS_MAX = 256
@@ -64,12 +74,14 @@ class Leaving(Part):
         self,
         state: State,
         releases: Releases,
+        lasting: Lasting,
         donor: Donor,
         rounds: Rounds,
         pledges: Pledges,
     ) -> None:
         super().__init__(state)
         self._releases = releases
+        self._lasting = lasting
         self._has_warned = False
         """Whether a request was refused for holders from another ring. Before, `--drop-leases` means containers."""
         self._donor = donor
@@ -94,6 +106,7 @@ class Leaving(Part):
     # ── the leaver ───────────────────────────────────────────────────────────────────────────────
 
     def ask(self, request: int, verb: Leave) -> None:
+        self._lasting.share()  # a pool of devices may be new
         self._check(verb)
         self._requests.add(request, verb, verb.timeout_ms)
         if self._departure is None or verb.drop_leases:
@@ -156,6 +169,9 @@ class Leaving(Part):
 
     def _check_lasting(self, verb: Leave) -> None:
         """Raise an error if only this host knows a user, machine or device (S36). They do not end with containers."""
+        if devices := self._lasting.unshared_devices():
+            why = self._lasting.obstacle() or "see `ringipam status`"
+            raise RequestError(f"only this host knows the device {with_address(devices[0])} yet: {why}")
         brought = (*self.leases.lasting.values(), *self.use.reserved())
         for lease in brought:
             has = f"{lease.id} has {lease.address} from another ring"
