@@ -127,6 +127,17 @@ def test_no_other_host_claims_an_address_that_is_still_on_its_owner_after_a_rele
     assert "is used by h1, as its own address" in str(request.answer)
 
 
+def test_nor_for_a_user_if_it_has_that_gateway_too() -> None:
+    world, address = World(address_range="10.0.0.0/27", copies=2, checked=False), ip("10.0.0.5")
+    leased(answer(world, "h1", ClaimAddress("gateway:10.0.0.0/27", address, 27, 40_000, labels={VIA: "docker"})))
+    for host in ("h1", "h2"):
+        answer(world, host, LookAround((), (), {address: OWN}, {}))
+    world.run_for(10_000)
+    answer(world, "h1", Release("gateway:10.0.0.0/27"))
+
+    assert not isinstance(answer(world, "h2", ClaimAddress("user:bob", address, 27, 3_000)), Leased)
+
+
 def told_by_h1(world: World, look: LookAround) -> dict[int, str]:
     answer(world, "h1", look)
     world.run_for(10_000)

@@ -104,7 +104,7 @@ class Donor(Part):
             self._deny(asker, request, Denial.NOT_AVAILABLE)
         elif held := self.use.held(*wanted):
             self._deny(asker, request, Denial.IN_USE, held[0].id)
-        elif self.use.configured_within(*wanted) or (not is_leased and self.use.has_untold_own(wanted, asker)):
+        elif self.use.configured_within(*wanted) or (not is_leased and self.use.has_untold_own(wanted)):
             self._deny(asker, request, Denial.NOT_YET)
         else:
             if is_leased:

@@ -176,10 +176,10 @@ class Holders:
         # What this host has told is withdrawn only seconds after a shared gateway has gone from here.
         return next((str(Need(host, OWN)) for host in self._strangers.hosts_with(address) if host != need.host), None)
 
-    def has_untold_own(self, span: Range, asker: str) -> bool:
-        """Whether this host has one of these addresses by itself, and a claim on `asker` could not know that (S37)."""
+    def has_untold_own(self, span: Range) -> bool:
+        """Whether this host has one of these addresses by itself, and a claim elsewhere could not know that (S37)."""
         own = among(self._strangers.own, *span)
-        return any(not any(self._strangers.has_told_as_own(peer, at) for peer in (self._me, asker)) for at in own)
+        return not all(self._strangers.has_told_as_own(self._me, at) for at in own)
 
     def check_not_shared(self, address: int) -> None:
         """Raise an error if several hosts have an address by themselves. Then it is no user's or machine's (S37)."""
