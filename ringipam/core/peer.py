@@ -102,7 +102,7 @@ class Peer:
         pledges = Pledges(state, links, outliving)
         outcomes = Outcomes(state, pledges, stored)
         self._rounds = Rounds(state, links, pledges, RemovalPlans(state, pledges, listings), outcomes)
-        self._leaving = Leaving(state, self.releases, lasting, self._donor, self._rounds, pledges)
+        self._leaving = Leaving(state, self.releases, lasting, outliving, self._donor, self._rounds, pledges)
         rejoins = Rejoins(state, links, election, outliving)
         self.disputes = disputes = Disputes(state, links, searches)
         resolutions = Resolutions(state, links, disputes, lasting.share)

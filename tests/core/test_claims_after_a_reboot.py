@@ -162,6 +162,20 @@ def test_a_holder_that_has_asked_again_goes_on_to_get_its_new_addresses() -> Non
     assert [leased(answer(world, "h2", verb)) for verb in verbs] == new
 
 
+@pytest.mark.parametrize("is_removed_between", [False, True])
+def test_that_also_holds_after_a_second_loss(is_removed_between: bool) -> None:
+    world, verb = world_of(3), AllocateBlock("net", 29, None, 5_000)
+    first, _ = rebooted(world)
+    new = leased(answer(world, "h2", verb))
+    if is_removed_between:
+        remove(world, "h1", first)
+    second, _ = rebooted(world, before=lambda world: None)
+
+    remove(world, "h1", first, second)
+
+    assert leased(answer(world, "h2", verb)) == new
+
+
 def test_of_two_former_peers_the_later_holder_gets_an_address() -> None:
     world = world_of(3)
     first, made = rebooted(world)
@@ -178,10 +192,11 @@ def test_of_two_former_peers_the_later_holder_gets_an_address() -> None:
     assert on_h2(world) == [*made[:2], new]
 
 
-def test_they_do_not_keep_their_host_from_leaving() -> None:
+def test_their_host_leaves_only_if_it_is_told_to_drop_them() -> None:
     world = world_of(3)
     former, _ = rebooted(world)
-    request = world.ask("h2", Leave(60_000))
+    assert "still gets net (" in str(answer(world, "h2", Leave(60_000)))
+    request = world.ask("h2", Leave(60_000, drop_leases=True))
     world.run_for(2_000)
 
     remove(world, "h1", former)

@@ -24,6 +24,7 @@ from ringipam.core.ring.intervals import difference
 from ringipam.core.ring.shares import divide_among_heirs
 from ringipam.core.settings import name_of
 from ringipam.core.space.donor import Donor
+from ringipam.core.space.outliving import Outliving
 from ringipam.core.state import State
 from ringipam.core.waiting import Waiting
 from ringipam.core.wire.claims import Segment
@@ -75,6 +76,7 @@ class Leaving(Part):
         state: State,
         releases: Releases,
         lasting: Lasting,
+        outliving: Outliving,
         donor: Donor,
         rounds: Rounds,
         pledges: Pledges,
@@ -82,6 +84,7 @@ class Leaving(Part):
         super().__init__(state)
         self._releases = releases
         self._lasting = lasting
+        self._outliving = outliving
         self._has_warned = False
         """Whether a request was refused for holders from another ring. Before, `--drop-leases` means containers."""
         self._donor = donor
@@ -160,6 +163,11 @@ class Leaving(Part):
         if silent := self.history.unanswered(list(self.history.sought)):
             raise NotReadyError(
                 f"this host {still_asks(silent)}: bring that back, or --drop-leases if nothing runs here any more"
+            )
+        if named := self._outliving.named():
+            raise RequestError(
+                f"this host still gets {named} back: first remove its old peer (see `ringipam status`), or"
+                " --drop-leases if these holders are gone already"
             )
         if lost := self.strangers.lost_leases:
             raise RequestError(

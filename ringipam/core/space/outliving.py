@@ -78,12 +78,16 @@ class Outliving(Part):
         for peer in [peer for peer in self.read if peer in running]:
             self._forget(peer)
         self.restore()
-        if first := list(islice(self._waiting(self.read), NAMED_MAX + 1)):
-            more = " and more (`ringipam list --cluster`)" if first[NAMED_MAX:] else ""
-            named = ", ".join(map(with_address, first[:NAMED_MAX])) + more
+        if named := self.named():
             self.effects.warn("outliving", f"this host gets these leases back when its old peer is removed: {named}")
         else:
             self.effects.warnings.pop("outliving", None)
+
+    def named(self) -> str:
+        """The leases that are to come back, for a message, or ""."""
+        first = list(islice(self._waiting(self.read), NAMED_MAX + 1))
+        more = " and more (`ringipam list --cluster`)" if first[NAMED_MAX:] else ""
+        return ", ".join(map(with_address, first[:NAMED_MAX])) + more
 
     def wanted(self) -> list[Range]:
         """The addresses that a takeover is to give to this host."""
@@ -111,7 +115,7 @@ class Outliving(Part):
         """If its id has got another lease since, a repeated request must go on to get that one."""
         if not self._is_needed(lease):
             return
-        if any(one.lease > lease.lease or OVERTAKEN in one.labels for one in self.leases.of(lease.id)[-1:]):
+        if any(one.lease > lease.lease for one in self.leases.of(lease.id)):
             lease = lease.changed({OVERTAKEN: "1"})
         self.use.begin(lease)
         self.rng.continue_after(lease.lease)
@@ -122,6 +126,13 @@ class Outliving(Part):
         if (key := tuple(peers)) not in self._merged:
             book = LeaseBook()
             leases = {one.lease: one for peer in key for one in self.read[peer].leases}
+            for peer in key:  # each may have answered an id without knowing its earlier leases
+                known = {one.lease for one in self.read[peer].leases}
+                last = {leases[number].id: number for number in sorted(known)}
+                earlier = (
+                    one for one in leases.values() if one.lease < last.get(one.id, "") and one.lease not in known
+                )
+                leases |= {one.lease: one.changed({OVERTAKEN: "1"}) for one in earlier}
             starts = SortedDict()
             for _, lease in sorted(leases.items(), reverse=True):
                 inside = (starts[at] for at in starts.irange(lease.at, lease.span.end - 1))
