@@ -38,8 +38,8 @@ def warn_of_claims(daemon: Client, peers: Collection[str]) -> list[Lease]:
 def advise_claims(daemon: Client, claimed: list[Lease]) -> None:
     """Print a command for each one that has ended, as the removal has deleted the copies."""
     listed = _claims(daemon, {lease.kept_by for lease in claimed if lease.kept_by}) if claimed else []
-    stay = {lease.lease for lease in listed or ()}
-    if ended := [lease for lease in claimed if lease.lease not in stay]:
+    stay = {(lease.id, lease.host, lease.span) for lease in listed or ()}
+    if ended := [lease for lease in claimed if (lease.id, lease.host, lease.span) not in stay]:
         state = "may have ended (`ringipam list --cluster` has failed)" if listed is None else "have ended"
         print(
             f"claims {state}. Repeat those of holders that go on, on a host of their pool where nothing else has"

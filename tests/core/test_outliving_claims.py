@@ -176,6 +176,62 @@ def test_that_also_holds_after_a_second_loss(is_removed_between: bool) -> None:
     assert leased(answer(world, "h2", verb)) == new
 
 
+def test_a_claim_comes_back_in_a_block_that_is_in_doubt() -> None:
+    world = world_of(3, checked=False)
+    leased(answer(world, "h2", ClaimAddress("old", parse_address("10.0.0.97"), 24, 5_000)))
+
+    def enclose(world: World):
+        answer(world, "h2", Release("old"))
+        world.run_for(35_000)
+        block = leased(answer(world, "h2", AllocateBlock("net", 29, world.subnet("10.0.0.96/29"), 5_000)))
+        return [block, leased(answer(world, "h2", ClaimAddress("vm", block.at + 2, 29, 5_000)))]
+
+    former, made = rebooted(world, put_back, enclose)
+    answer(world, "h2", Release("old"))
+    remove(world, "h2", former)
+
+    assert on_h2(world) == made
+
+
+@pytest.mark.parametrize("remover", ["h1", "h2", "h3"])
+def test_the_lease_of_another_old_disk_is_a_conflict(remover: str) -> None:
+    world = world_of(4, checked=False)
+    other = world.hosts["h3"]
+    leased(answer(world, "h3", ClaimAddress("old", parse_address("10.0.0.97"), 24, 5_000)))
+    snapshot = other.disk.read()
+    answer(world, "h3", Release("old"))
+    leased(answer(world, "h2", ClaimAddress("printer", parse_address("10.0.0.97"), 24, 5_000)))
+    former, _ = rebooted(world, before=lambda world: None)
+    world.crash("h3")
+    world.went_back(other, snapshot, "a snapshot")
+    other.settings = replace(other.settings, boot_id="next")
+    world.restart("h3")
+    world.run_for(15_000)
+    second = answer(world, "h3", Rejoin())["from"]
+    world.run_for(10_000)
+
+    remove(world, remover, former, second)
+    world.run_for(60_000)
+
+    assert leases_on(world, "h2") == {"printer"}
+    assert in_doubt(world, "h2") == in_doubt(world, "h3") == ["10.0.0.97"]
+
+
+@pytest.mark.parametrize("is_released", [False, True])
+def test_an_address_that_was_claimed_after_the_snapshot_is_a_claim_again(is_released: bool) -> None:
+    world = world_of(3)
+    lease = leased(answer(world, "h2", Allocate("vm", None, 5_000)))
+
+    def pin(world: World):
+        if is_released:
+            answer(world, "h2", Release("vm"))
+        leased(answer(world, "h2", ClaimAddress("vm", lease.at, lease.prefix_len, 5_000)))
+
+    rebooted(world, put_back, pin)
+
+    assert [(one.at, one.class_) for one in on_h2(world)] == [(lease.at, STATIC)]
+
+
 def test_of_two_former_peers_the_later_holder_gets_an_address() -> None:
     world = world_of(3)
     first, made = rebooted(world)

@@ -11,6 +11,7 @@ from itertools import islice
 from typing import NamedTuple
 
 from msgspec import json
+from msgspec.structs import replace
 from sortedcontainers import SortedDict
 
 from ringipam.core.durable import DropMeta, PutMeta, Stored
@@ -20,7 +21,7 @@ from ringipam.core.settings import name_of
 from ringipam.core.state import State
 from ringipam.core.wire.members import Standing
 from ringipam.model.address import Range
-from ringipam.model.lease import EXPOSED, OVERTAKEN, Lease, is_made_by_hand, with_address
+from ringipam.model.lease import EXPOSED, OVERTAKEN, STATIC, Lease, is_made_by_hand, with_address
 
 OUTLIVING = "outliving "
 """A key in `meta` is this and a former peer."""
@@ -46,6 +47,8 @@ class Outliving(Part):
         """By former peer. Only for reading."""
         self._merged: dict[tuple[str, ...], list[Lease]] = {}
         """The results of `_latest`, which is called every second."""
+        self._wanted: set[str] = set()
+        """The leases that this process has named for a takeover."""
         for key in sorted(key for key in stored.meta if key.startswith(OUTLIVING)):
             commit, after, leases, reached = json.decode(stored.meta[key])
             self.read[key.removeprefix(OUTLIVING)] = _Read(commit, after, list(map(Lease.from_json, leases)), reached)
@@ -60,13 +63,22 @@ class Outliving(Part):
         if not self.is_newer(peer, commit):
             return
         read = self.read.get(peer) or _Read(0, self.history.sought[peer].after, [], {})
-        forgotten = (one for one in leases if one.lease > read.after and is_made_by_hand(one) and one.id != EXPOSED)
+        by_hand = [one for one in leases if is_made_by_hand(one) and one.id != EXPOSED]
+        self._keep_claimed(by_hand)
+        forgotten = (one for one in by_hand if one.lease > read.after)
         found = {one.lease: one for one in forgotten if self.ranges.of(one.at) is not None and self._is_needed(one)}
         if is_partial:
             read.reached.update({number: max(commit, read.reached.get(number, 0)) for number in found})
         kept = {one.lease: one for one in read.leases if is_partial or read.reached.get(one.lease, 0) > commit}
         both = list((kept | found).values())
         self._store(peer, read._replace(commit=read.commit if is_partial else commit, leases=both))
+
+    def _keep_claimed(self, by_hand: list[Lease]) -> None:
+        """An old disk has an address as a container's, which its holder has claimed since. It must not end sooner."""
+        for claim in (one for one in by_hand if one.class_ == STATIC):
+            own = self.leases.at(claim.at)
+            if own is not None and (own.id, own.class_) == (claim.id, "container") and own.lease <= claim.lease:
+                self.use.relabel(replace(own, class_=STATIC))
 
     def pass_on(self) -> None:
         """Store all again, as this host becomes a new peer of the same ring."""
@@ -91,7 +103,9 @@ class Outliving(Part):
 
     def wanted(self) -> list[Range]:
         """The addresses that a takeover is to give to this host."""
-        return [one.span for one in self._waiting(filter(self.members.is_fenced_off, self.read))]
+        leases = list(self._waiting(filter(self.members.is_fenced_off, self.read)))
+        self._wanted.update(one.lease for one in leases)
+        return [one.span for one in leases]
 
     def restore(self) -> None:
         """Begin the leases of removed peers whose addresses have come. Call this before a waiting request is served."""
@@ -100,10 +114,13 @@ class Outliving(Part):
                 self._forget(member.peer)
         departed = [] if self.history.fenced else list(filter(self.members.gone, self.read))
         for lease in self._latest(departed):
-            if self.possession.possesses_ignoring_hold(*lease.span):
+            if self._may_come(lease):
+                continue
+            # If another host has named an address too, both leases must show as a conflict.
+            if lease.lease in self._wanted or not self._other_owners(lease):
                 self._begin(lease)
-            elif not self._may_come(lease):
-                self.effects.log("warning", f"{with_address(lease)} is not restored: another host has it, or may have")
+            else:
+                self.effects.log("warning", f"{with_address(lease)} is not restored: another host owns it")
         for peer in departed:
             read = self.read[peer]
             if not (left := list(filter(self._may_come, read.leases))):
@@ -118,6 +135,7 @@ class Outliving(Part):
         if any(one.lease > lease.lease for one in self.leases.of(lease.id)):
             lease = lease.changed({OVERTAKEN: "1"})
         self.use.begin(lease)
+        self.history.restores += 1
         self.rng.continue_after(lease.lease)
         self.effects.log("info", f"restored {with_address(lease)} from a copy on another host")
 
@@ -147,10 +165,13 @@ class Outliving(Part):
 
     def _may_come(self, lease: Lease) -> bool:
         """Whether a takeover is still to bring its addresses. If another host has got one, the lease had ended."""
-        owners = {claim.owner for claim in self.possession.ring.columns(*lease.span)[1]} - {self.me}
+        owners = self._other_owners(lease)
         others = (one for one in owners if one and name_of(one) != self.settings.name)
         is_withheld = self.possession.suspended.first(*lease.span) is not None
         return (bool(owners) or is_withheld) and all(map(self.members.gone, others))
+
+    def _other_owners(self, lease: Lease) -> set[str]:
+        return {claim.owner for claim in self.possession.ring.columns(*lease.span)[1]} - {self.me}
 
     def _is_needed(self, lease: Lease) -> bool:
         """Whether this host stays, and nobody has the addresses of a lease."""
