@@ -74,12 +74,15 @@ def test_nobody_else_gets_their_addresses(accident, remover: str) -> None:
     assert "printer" not in str(answer(world, "h2", ShowStatus())["warnings"])
 
 
-def test_a_claim_that_waits_already_does_not_come_first() -> None:
+@pytest.mark.parametrize("remover", ["h1", "h2"])
+def test_a_claim_that_waits_already_does_not_come_first(remover: str) -> None:
     world = world_of(3)
     former, made = rebooted(world)
     request = world.ask("h2", ClaimAddress("other", made[-1].at, made[-1].prefix_len, 60_000))
+    world.network.slow("h1", "h2", 400)
 
-    remove(world, "h2", former)
+    remove(world, remover, former)
+    world.run_for(2_000)
 
     assert "in use by printer" in str(request.answer)
 
@@ -220,7 +223,7 @@ def test_the_lease_of_another_old_disk_is_a_conflict(remover: str) -> None:
 @pytest.mark.parametrize("is_released", [False, True])
 def test_an_address_that_was_claimed_after_the_snapshot_is_a_claim_again(is_released: bool) -> None:
     world = world_of(3)
-    lease = leased(answer(world, "h2", Allocate("vm", None, 5_000)))
+    lease = leased(answer(world, "h2", Allocate("vm", None, 5_000, labels={VIA: "cni"} if is_released else {})))
 
     def pin(world: World):
         if is_released:
@@ -229,7 +232,7 @@ def test_an_address_that_was_claimed_after_the_snapshot_is_a_claim_again(is_rele
 
     rebooted(world, put_back, pin)
 
-    assert [(one.at, one.class_) for one in on_h2(world)] == [(lease.at, STATIC)]
+    assert [(one.at, one.class_, one.via) for one in on_h2(world)] == [(lease.at, STATIC, "")]
 
 
 def test_of_two_former_peers_the_later_holder_gets_an_address() -> None:

@@ -21,7 +21,7 @@ from ringipam.core.settings import name_of
 from ringipam.core.state import State
 from ringipam.core.wire.members import Standing
 from ringipam.model.address import Range
-from ringipam.model.lease import EXPOSED, OVERTAKEN, STATIC, Lease, is_made_by_hand, with_address
+from ringipam.model.lease import EXPOSED, NAMED, OVERTAKEN, STATIC, Lease, is_made_by_hand, with_address
 
 OUTLIVING = "outliving "
 """A key in `meta` is this and a former peer."""
@@ -47,6 +47,7 @@ class Outliving(Part):
         """By former peer. Only for reading."""
         self._merged: dict[tuple[str, ...], list[Lease]] = {}
         """The results of `_latest`, which is called every second."""
+        self._ring_changes = self.possession.ring_changes
         self._wanted: set[str] = set()
         """The leases that this process has named for a takeover."""
         for key in sorted(key for key in stored.meta if key.startswith(OUTLIVING)):
@@ -78,7 +79,7 @@ class Outliving(Part):
         for claim in (one for one in by_hand if one.class_ == STATIC):
             own = self.leases.at(claim.at)
             if own is not None and (own.id, own.class_) == (claim.id, "container") and own.lease <= claim.lease:
-                self.use.relabel(replace(own, class_=STATIC))
+                self.use.relabel(replace(own, class_=STATIC, labels=claim.labels).changed({NAMED: "1"}))
 
     def pass_on(self) -> None:
         """Store all again, as this host becomes a new peer of the same ring."""
@@ -112,7 +113,12 @@ class Outliving(Part):
         for member in list(filter(None, map(self.members.get, self.read))):
             if member.standing is Standing.LEFT:  # it was another machine, and has released its leases
                 self._forget(member.peer)
-        departed = [] if self.history.fenced else list(filter(self.members.gone, self.read))
+        # Gossip can bring a takeover ahead of the news that its peer is removed.
+        is_over = (
+            self.members.gone if self._ring_changes == self.possession.ring_changes else self.members.is_fenced_off
+        )
+        self._ring_changes = self.possession.ring_changes
+        departed = [] if self.history.fenced else list(filter(is_over, self.read))
         for lease in self._latest(departed):
             if self._may_come(lease):
                 continue
