@@ -235,6 +235,29 @@ def test_an_address_that_was_claimed_after_the_snapshot_is_a_claim_again(is_rele
     assert [(one.at, one.class_, one.via) for one in on_h2(world)] == [(lease.at, STATIC, "")]
 
 
+def test_the_disk_of_an_earlier_peer_hides_no_later_claim() -> None:
+    world = world_of(3, checked=False)
+    host, old = world.hosts["h2"], claim(world, "old")
+    snapshot = host.disk.read()
+    first, _ = rebooted(world, before=lambda world: None)
+    remove(world, "h2", first)
+    answer(world, "h2", Release("old"))
+    new = leased(answer(world, "h2", ClaimAddress("new", old.at, old.prefix_len, 5_000)))
+
+    def back_to_first(world: World, _) -> None:
+        world.run_for(5_000)
+        world.crash("h2")
+        world.went_back(host, snapshot, "a snapshot")
+        host.settings = replace(host.settings, peer=first)
+
+    second, _ = rebooted(world, back_to_first)
+    remove(world, "h2", second)
+
+    assert in_doubt(world, "h2") == [str(old.address)]
+    answer(world, "h2", Release("old"))
+    assert on_h2(world) == [new]
+
+
 def test_of_two_former_peers_the_later_holder_gets_an_address() -> None:
     world = world_of(3)
     first, made = rebooted(world)

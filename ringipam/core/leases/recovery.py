@@ -278,6 +278,7 @@ class Recovery(Part):
         if leases is not None and peer in self.history.sought and not self.history.fenced:
             is_partial = bool(found.reached(peer))
             self._outliving.note(peer, commit, leases, is_partial=is_partial)
+            self._add_rivals(peer, self._rules.hidden_claims(peer, leases, self.history.sought[peer].after))
             self._seek(peer, [found.replicas[peer][1]] if is_partial else found.not_ahead(peer))
 
     def _fetched_late(

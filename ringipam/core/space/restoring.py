@@ -106,7 +106,7 @@ class Restoring(Part):
         return peer == self.me or peer not in found.linked or now < self._linked_ms.setdefault(peer, now) + LINGER_MS
 
     def may_hide_claims(self, peer: str) -> bool:
-        """Whether such a replica can have `hidden_claims`."""
+        """Whether to read such a replica for `hidden_claims` even if it seems older than another one."""
         return self._was_old(peer) and len(self.leases) > 0
 
     def known_until(self, after: str, leases: Iterable[Lease]) -> str:
@@ -197,17 +197,20 @@ class Restoring(Part):
     def hidden_claims(self, peer: str, leases: Iterable[Lease], after: str) -> list[Lease]:
         """The claims and blocks that an old disk has forgotten, and whose addresses it leases to other holders.
 
-        Their holders outlive a reboot, and cannot claim these addresses again. So they become rivals (S34).
+        Their holders outlive a reboot, and cannot claim these addresses again. So they become rivals (S34). The disk
+        can also be that of an earlier peer. Only its older leases count then: a later one shows the end of a claim.
         """
 
         def is_hidden(lease: Lease) -> bool:
             own = (one for one in self.use.held(*lease.span) if one.lease in self.leases.by_number)
             others = (one for one in own if one.id != lease.id or not one.span.covers(lease.span))
-            return any(exclude_each_other(one, lease) for one in others)
+            return any(
+                exclude_each_other(one, lease) for one in others if self._was_old(peer) or one.lease < lease.lease
+            )
 
         by_hand = filter(is_made_by_hand, leases)
         forgotten = (one for one in by_hand if one.lease > after and self.ranges.of(one.at) is not None)
-        return list(filter(is_hidden, forgotten)) if self._was_old(peer) else []
+        return list(filter(is_hidden, forgotten))
 
     def from_replicas(self, leases: Iterable[Lease]) -> set[str]:
         """The leases here with the same ids that earlier replicas have brought.
