@@ -258,6 +258,32 @@ def test_the_disk_of_an_earlier_peer_hides_no_later_claim() -> None:
     assert on_h2(world) == [new]
 
 
+def test_nor_does_a_lease_that_it_makes_while_it_is_cut_off() -> None:
+    world = world_of(3, checked=False)
+    host, free = world.hosts["h2"], claim(world, "old")
+    answer(world, "h2", Release("old"))
+    snapshot = host.disk.read()
+    first, _ = rebooted(world, before=lambda world: None)
+    remove(world, "h2", first)
+    leased(answer(world, "h2", ClaimAddress("new", free.at, free.prefix_len, 5_000)))
+
+    def back_to_first(world: World, _) -> None:
+        world.run_for(5_000)
+        world.crash("h2")
+        world.went_back(host, snapshot, "a snapshot")
+        host.settings = replace(host.settings, peer=first)
+        world.network.cut_between(["h2"], ["h1", "h3"])
+        world.restart("h2")
+        leased(answer(world, "h2", ClaimAddress("web", free.at, free.prefix_len, 15_000)))
+        world.crash("h2")
+        world.network.mend_all()
+
+    second, _ = rebooted(world, back_to_first)
+    remove(world, "h2", second)
+
+    assert in_doubt(world, "h2") == [str(free.address)]
+
+
 def test_of_two_former_peers_the_later_holder_gets_an_address() -> None:
     world = world_of(3)
     first, made = rebooted(world)

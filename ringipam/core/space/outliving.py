@@ -129,7 +129,8 @@ class Outliving(Part):
                 self.effects.log("warning", f"{with_address(lease)} is not restored: another host owns it")
         for peer in departed:
             read = self.read[peer]
-            if not (left := list(filter(self._may_come, read.leases))):
+            left = list(filter(self._may_come, read.leases))
+            if not left and self.members.gone(peer):  # a round can still be aborted
                 self._forget(peer)
             elif len(left) < len(read.leases):
                 self._store(peer, read._replace(leases=left))

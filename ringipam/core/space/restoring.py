@@ -198,15 +198,14 @@ class Restoring(Part):
         """The claims and blocks that an old disk has forgotten, and whose addresses it leases to other holders.
 
         Their holders outlive a reboot, and cannot claim these addresses again. So they become rivals (S34). The disk
-        can also be that of an earlier peer. Only its older leases count then: a later one shows the end of a claim.
+        can also be that of an earlier peer. A later lease then shows the end of a claim, if its address was granted.
         """
 
         def is_hidden(lease: Lease) -> bool:
             own = (one for one in self.use.held(*lease.span) if one.lease in self.leases.by_number)
             others = (one for one in own if one.id != lease.id or not one.span.covers(lease.span))
-            return any(
-                exclude_each_other(one, lease) for one in others if self._was_old(peer) or one.lease < lease.lease
-            )
+            may_last = self._was_old(peer) or self.possession.ring.at(lease.at).owner == peer
+            return any(exclude_each_other(one, lease) for one in others if may_last or one.lease < lease.lease)
 
         by_hand = filter(is_made_by_hand, leases)
         forgotten = (one for one in by_hand if one.lease > after and self.ranges.of(one.at) is not None)
