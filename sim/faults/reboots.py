@@ -68,15 +68,15 @@ def _reboot(world: World, fault: Fault) -> bool:
         case 1:
             world.ask(fault.hosts[0], Allocate(f"{BRIDGE}-kept-{fault.at_ms}", None, START_MS, class_=STATIC))
             world.loop.after(START_MS, _lose_disk, world, fault)
-            return True
+            return False  # nothing has failed yet
         case _:
             return mistakes.KINDS["rollback"].strike(world, fault)
 
 
 def _lose_disk(world: World, fault: Fault) -> None:
-    if not world.healing:
+    if not world.healing and operators.KINDS["lost-disk"].strike(world, fault):
         world.disturbed()
-        operators.KINDS["lost-disk"].strike(world, fault)
+        world.mark(f"fault {fault.kind}")
 
 
 KINDS: dict[str, Kind] = {
