@@ -149,22 +149,7 @@ class Outliving(Part):
     def _latest(self, peers: Iterable[str]) -> list[Lease]:
         """The leases of these peers in order, without those whose addresses a later one has got."""
         if (key := tuple(peers)) not in self._merged:
-            book = LeaseBook()
-            leases = {one.lease: one for peer in key for one in self.read[peer].leases}
-            for peer in key:  # each may have answered an id without knowing its earlier leases
-                known = {one.lease for one in self.read[peer].leases}
-                last = {leases[number].id: number for number in sorted(known)}
-                earlier = (
-                    one for one in leases.values() if one.lease < last.get(one.id, "") and one.lease not in known
-                )
-                leases |= {one.lease: one.changed({OVERTAKEN: "1"}) for one in earlier}
-            starts = SortedDict()
-            for _, lease in sorted(leases.items(), reverse=True):
-                inside = (starts[at] for at in starts.irange(lease.at, lease.span.end - 1))
-                if not _clashes(lease, filter(None, (book.block_over(lease.at), *inside))):
-                    book.add(lease)
-                    starts[lease.at] = lease
-            self._merged[key] = list(book)
+            self._merged[key] = _without_replaced(_joined([self.read[peer] for peer in key]))
         return self._merged[key]
 
     def _waiting(self, peers: Iterable[str]) -> Iterator[Lease]:
@@ -194,6 +179,27 @@ class Outliving(Part):
         del self.read[peer]
         self._merged.clear()
         self.effects.change(DropMeta(f"{OUTLIVING}{peer}"))
+
+
+def _joined(reads: list[_Read]) -> dict[str, Lease]:
+    """The leases of several peers by number. One is overtaken if a peer that lacked it gave its id a later one."""
+    leases = {one.lease: one for read in reads for one in read.leases}
+    for read in reads:
+        known = {one.lease for one in read.leases}
+        last = {leases[number].id: number for number in sorted(known)}
+        earlier = (one for one in leases.values() if one.lease < last.get(one.id, "") and one.lease not in known)
+        leases |= {one.lease: one.changed({OVERTAKEN: "1"}) for one in earlier}
+    return leases
+
+
+def _without_replaced(leases: dict[str, Lease]) -> list[Lease]:
+    book, starts = LeaseBook(), SortedDict()
+    for _, lease in sorted(leases.items(), reverse=True):
+        inside = (starts[at] for at in starts.irange(lease.at, lease.span.end - 1))
+        if not _clashes(lease, filter(None, (book.block_over(lease.at), *inside))):
+            book.add(lease)
+            starts[lease.at] = lease
+    return list(book)
 
 
 def _clashes(lease: Lease, others: Iterable[Lease]) -> bool:
