@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from ringipam.core.leases.explaining import Explaining
+from ringipam.core.space.donor import Donor
 from ringipam.core.space.gateways import Gateways
 from ringipam.core.space.holders import Holders
 from ringipam.core.space.planner import Planner
@@ -89,6 +90,12 @@ TESTED = (
         "own-address-granted-untold",
         "An owner grants a released gateway for a claim, before it has told that it still has that.",
         Edit(Holders.has_untold_own, "for at in own", "for at in ()"),
+    ),
+    caught_by_tests(
+        "S37",
+        "grant-overtakes-own-address",
+        "A grant for a claim arrives before gossip has told that its donor has the address itself.",
+        Edit(Donor._give_exactly, "self._tell_own(asker, wanted)", "pass"),
     ),
     caught_by_tests(
         "S37",

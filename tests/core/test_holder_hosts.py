@@ -11,7 +11,7 @@ from ringipam.api.leases import Allocate, ClaimAddress, Leased, Release
 from ringipam.api.views import ShowStatus, Why
 from ringipam.core.space.lookout import LASTING_MS
 from ringipam.core.space.needs import HAD, OWN
-from ringipam.core.wire.gossip import CompareMembers
+from ringipam.core.wire.gossip import CompareMembers, Members, Rumour
 from ringipam.errors import InUseError
 from ringipam.model.address import address_text
 from ringipam.model.lease import NAMED, VIA
@@ -136,6 +136,17 @@ def test_nor_for_a_user_if_it_has_that_gateway_too() -> None:
     answer(world, "h1", Release("gateway:10.0.0.0/27"))
 
     assert not isinstance(answer(world, "h2", ClaimAddress("user:bob", address, 27, 3_000)), Leased)
+
+
+def test_nor_if_gossip_has_not_brought_that_news_yet() -> None:
+    world, address = World(address_range="10.0.0.0/27", copies=2, checked=False), ip("10.0.0.5")
+    leased(answer(world, "h1", Allocate("first", None, 20_000)))
+    world.run_for(10_000)
+    world.network.unsaid = frozenset({CompareMembers, Members, Rumour})
+    answer(world, "h1", LookAround((), (), {address: OWN}, {}))
+    world.run_for(10_000)
+
+    assert "is used by h1, as its own address" in str(answer(world, "h2", ClaimAddress("claimed", address, 27, 20_000)))
 
 
 def told_by_h1(world: World, look: LookAround) -> dict[int, str]:

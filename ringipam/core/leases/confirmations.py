@@ -273,7 +273,7 @@ class Confirmations(Part):
         if message.number and any(change.claim.owner != sender for change in message.changes):
             raise PeerError(f"{sender} changes lasting leases of addresses that it does not own")
         self.possession.join(message.segments, sender)
-        self.shared.learn(message.machine, sender)
+        self.shared.learn(message.documents, sender)
         self._outdated.learn(message.changes, sender)
         if message.number and sender in self.members:
             newer = tuple(

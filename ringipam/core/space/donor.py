@@ -118,7 +118,7 @@ class Donor(Part):
     def _tell_own(self, asker: str, wanted: Range) -> None:
         """A claim waits for no rest, so its host must know first that this one has an address itself (S37)."""
         if among(self.strangers.own, *wanted) and (told := self.shared.documents.get(f"{NEEDS}{self.me}")):
-            self.effects.send(asker, StoreLasting(0, (), (), machine=told))
+            self.effects.send(asker, StoreLasting(0, (), (), documents=told))
 
     def _is_small_share(self, block: Range) -> bool:
         """Whether a block is a small part of the free space here."""

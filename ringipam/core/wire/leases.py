@@ -286,8 +286,8 @@ class StoreLasting(Body):
     changes: Registrations
     members: Added[Hash] = b""
     """If every member has to confirm them: a hash of those that the sender knows."""
-    machine: Added[Documents] = ()
-    """As in `ChangeLasting`, if the receiver is to confirm a change. Ahead of a grant: what the donor needs itself."""
+    documents: Added[Documents] = ()
+    """`ChangeLasting.machine`, if the receiver is to confirm a change. Ahead of a grant: the donor's own addresses."""
 
 
 @message(49)
