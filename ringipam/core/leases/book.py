@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from bisect import bisect
 from collections.abc import Iterable, Iterator
 from hashlib import blake2b
 
@@ -104,7 +105,8 @@ def exclude_each_other(one: Lease, other: Lease) -> bool:
 
 def _added(same_id: tuple[Lease, ...], lease: Lease) -> tuple[Lease, ...]:
     if OVERTAKEN in same_id[-1].labels and OVERTAKEN not in lease.labels:
-        return tuple(sorted((*same_id, lease), key=lambda one: OVERTAKEN in one.labels))
+        at = bisect(same_id, False, key=lambda one: OVERTAKEN in one.labels)
+        return *same_id[:at], lease, *same_id[at:]
     return *same_id, lease
 
 
