@@ -226,8 +226,8 @@ class Spreading(Part):
         """
         if sender not in self.members:
             return  # the origin of a relayed message may be invented
-        self.members.heard_ms[sender] = self.effects.now
         self._note_namesakes(sender)
+        self.members.heard_ms[sender] = self.effects.now
         before = self._last.get(sender) or self.history.positions.get(sender)
         can_hear = is_answer or self._links.link_to(sender) is not None
         if can_hear or before is None or before.nonce == position.nonce:
@@ -245,7 +245,7 @@ class Spreading(Part):
                 self.history.seek(sender, None)  # it is a clone, and no peer in between
         speaker, since_ms, turns = self._speakers.get(name, (sender, now, 0))
         if speaker != sender or name == self.settings.name:  # this host speaks all the time, too
-            turns = turns + 1 if now < since_ms + TURN_MS else 1
+            turns = turns + 1 if sender in self.members.heard_ms and now < since_ms + TURN_MS else 1
             self._speakers[name] = sender, now, turns
             if turns >= TURNS and name not in self.shared.namesakes:
                 self.shared.change({f"{NAMESAKES}{name}": "1"})

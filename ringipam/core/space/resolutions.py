@@ -37,6 +37,7 @@ from ringipam.model.lease import BLOCK, LASTING, Lease, is_nameless
 SILENT_MS = REPEAT_MS + 2 * TELL_INTERVAL_MS
 """A host that has the address repeats its report within this time."""
 CHECK_MS = 1_000
+NOT_OWNED = "it is leased here, but this host does not own it: add --take once no other host has a holder of it"
 
 
 class _Resolution(NamedTuple):
@@ -77,14 +78,14 @@ class Resolutions(Part):
         """An operator says that no other host uses these addresses."""
         within = Range(verb.start, verb.end)
         doubtful = Intervals(self.possession.in_conflict.within(*within))
-        for conflict in self._disputes.carried() if verb.take else ():
-            if (piece := within.intersect(Range(*conflict[:2]))) is not None:
-                doubtful.add(*piece)
+        carried = list(filter(None, (within.intersect(Range(*one[:2])) for one in self._disputes.carried())))
+        for part in carried if verb.take else ():
+            doubtful.add(*part)
         if not doubtful.size and within.size == 1 and not verb.take and self.strangers.accept(verb.start):
             self.effects.reply(request, ResolvedReport([address_text(verb.start)] * 2))
             return
         if not doubtful.size:
-            raise NotFoundError("nothing is in doubt there: see `ringipam conflicts`")
+            raise NotFoundError(NOT_OWNED if carried else "nothing is in doubt there: see `ringipam conflicts`")
         if objection := next(filter(None, (self._objection(Range(*piece)) for piece in doubtful)), ""):
             raise RequestError(objection)
         if verb.take:
