@@ -17,6 +17,7 @@ from sim.mutants import (
     gossip,
     interrupted,
     lasting,
+    outliving,
     pools,
     ranges,
     rare,
@@ -42,7 +43,7 @@ MUTANTS: dict[str, Mutant] = {
 """Caught by a checker on some seed, or by exploration."""
 TESTED: dict[str, Mutant] = {
     mutant.name: mutant
-    for theme in (rules, replicas, lasting, pools, rare, two_rings, *_WITH_BOTH_KINDS)
+    for theme in (rules, replicas, lasting, outliving, pools, rare, two_rings, *_WITH_BOTH_KINDS)
     for mutant in (theme.TESTED if hasattr(theme, "TESTED") else theme.MUTANTS)
 }
 """Caught by the unit tests."""

@@ -10,7 +10,7 @@ from test_holder_blocks import lost, put_back
 from test_partial_replicas import parted_replicas
 from test_replicas import copies_of, leases_on, world_of
 
-from ringipam.api.cluster import Leave, Rejoin, RemovePeers
+from ringipam.api.cluster import Leave, Rejoin, RemovePeers, Resolve
 from ringipam.api.leases import Allocate, AllocateBlock, ClaimAddress, Release
 from ringipam.api.views import ShowStatus
 from ringipam.model.address import parse_address
@@ -196,8 +196,8 @@ def test_a_claim_comes_back_in_a_block_that_is_in_doubt() -> None:
     assert on_h2(world) == made
 
 
-@pytest.mark.parametrize("remover", ["h1", "h2", "h3"])
-def test_the_lease_of_another_old_disk_is_a_conflict(remover: str) -> None:
+def contested():
+    """Return a world in which an old disk of h3 has the address of h2's printer, and the old peers of both."""
     world = world_of(4, checked=False)
     other = world.hosts["h3"]
     leased(answer(world, "h3", ClaimAddress("old", parse_address("10.0.0.97"), 24, 5_000)))
@@ -212,12 +212,81 @@ def test_the_lease_of_another_old_disk_is_a_conflict(remover: str) -> None:
     world.run_for(15_000)
     second = answer(world, "h3", Rejoin())["from"]
     world.run_for(10_000)
+    return world, (former, second)
 
-    remove(world, remover, former, second)
+
+@pytest.mark.parametrize("remover", ["h1", "h2", "h3"])
+def test_the_lease_of_another_old_disk_is_a_conflict(remover: str) -> None:
+    world, peers = contested()
+
+    remove(world, remover, *peers)
     world.run_for(60_000)
 
     assert leases_on(world, "h2") == {"printer"}
     assert in_doubt(world, "h2") == in_doubt(world, "h3") == ["10.0.0.97"]
+
+
+def test_resolve_tells_the_host_that_keeps_such_an_address_to_take_it() -> None:
+    world, peers = contested()
+    remove(world, "h1", *peers)
+    world.run_for(30_000)
+    answer(world, "h3", Release("old"))
+    span = on_h2(world)[0].span
+
+    assert "add --take" in str(answer(world, "h2", Resolve(*span)))
+    answer(world, "h2", Resolve(*span, take=True))
+    answer(world, "h1", Resolve(*span))
+    world.run_for(90_000)
+
+    assert not any(in_doubt(world, host) for host in world.hosts)
+
+
+@pytest.mark.parametrize("after_ms", [5, 10, 20, 30])
+def test_that_also_holds_if_the_host_restarts_during_the_removal(after_ms: int) -> None:
+    world, peers = contested()
+    world.ask("h1", RemovePeers(peers, 20_000, off=True))
+    world.run_for(after_ms)
+
+    world.crash("h2")
+    world.run_for(3_000)
+    world.restart("h2")
+    world.run_for(20_000)
+
+    assert leases_on(world, "h2") == {"printer"}
+    assert in_doubt(world, "h2") == ["10.0.0.97"]
+
+
+def test_an_aborted_removal_does_not_forget_which_replica_was_read() -> None:
+    world = world_of(5)
+    claim(world, "printer")
+    world.run_for(5_000)
+    world.crash(late := next(name for name in copies_of(world, "h2") if name != "h1"))
+    world.run_for(20_000)
+    former, _ = rebooted(world, before=lambda world: answer(world, "h2", Release("printer")))
+    world.crash(awaited := "h4" if late == "h5" else "h5")
+    world.ask("h1", RemovePeers((former,), 8_000, off=True, force=True))
+    world.run_for(100)
+    world.ask("h2", ClaimAddress("granted", parse_address("10.0.0.20"), 24, 5_000))
+    world.run_for(300)
+
+    world.crash("h1")
+    for name in "h1", awaited, late:
+        world.restart(name)
+        world.run_for(10_000)
+    remove(world, "h1", former)
+
+    assert leases_on(world, "h2") == {"granted"}
+
+
+def test_many_losses_in_a_row_do_not_look_like_two_hosts_with_one_name() -> None:
+    world = world_of(3)
+    for _ in range(6):
+        rebooted(world, before=lambda world: None)
+
+    warnings = str(answer(world, "h1", ShowStatus())["warnings"])
+
+    assert "came back as" in warnings
+    assert "two hosts are called" not in warnings
 
 
 @pytest.mark.parametrize("is_released", [False, True])

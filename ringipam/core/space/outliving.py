@@ -6,7 +6,7 @@ only cut off. So these leases wait until an operator says that their peer is off
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from itertools import islice
 from typing import NamedTuple
 
@@ -38,6 +38,8 @@ class _Read(NamedTuple):
     leases: list[Lease]
     reached: dict[str, int]
     """Number of a lease → the commit of a later replica with it, which was still catching up."""
+    wanted: Sequence[str] = ()
+    """The numbers of the leases that this host has named for a takeover."""
 
 
 class Outliving(Part):
@@ -48,11 +50,9 @@ class Outliving(Part):
         self._merged: dict[tuple[str, ...], list[Lease]] = {}
         """The results of `_latest`, which is called every second."""
         self._ring_changes = self.possession.ring_changes
-        self._wanted: set[str] = set()
-        """The leases that this process has named for a takeover."""
         for key in sorted(key for key in stored.meta if key.startswith(OUTLIVING)):
-            commit, after, leases, reached = json.decode(stored.meta[key])
-            self.read[key.removeprefix(OUTLIVING)] = _Read(commit, after, list(map(Lease.from_json, leases)), reached)
+            commit, after, leases, *rest = json.decode(stored.meta[key])
+            self.read[key.removeprefix(OUTLIVING)] = _Read(commit, after, list(map(Lease.from_json, leases)), *rest)
 
     def is_newer(self, peer: str, commit: int) -> bool:
         """Whether a replica is newer than those that were read. An older one has leases that have ended."""
@@ -103,9 +103,12 @@ class Outliving(Part):
         return ", ".join(map(with_address, first[:NAMED_MAX])) + more
 
     def wanted(self) -> list[Range]:
-        """The addresses that a takeover is to give to this host."""
+        """The addresses that a takeover is to give to this host. They are stored, as it can end after a restart."""
         leases = list(self._waiting(filter(self.members.is_fenced_off, self.read)))
-        self._wanted.update(one.lease for one in leases)
+        numbers = {one.lease for one in leases}
+        for peer, read in self.read.items():
+            if new := numbers.intersection(one.lease for one in read.leases).difference(read.wanted):
+                self._store(peer, read._replace(wanted=[*read.wanted, *sorted(new)]))
         return [one.span for one in leases]
 
     def restore(self) -> None:
@@ -119,11 +122,12 @@ class Outliving(Part):
         )
         self._ring_changes = self.possession.ring_changes
         departed = [] if self.history.fenced else list(filter(is_over, self.read))
+        wanted = {number for peer in departed for number in self.read[peer].wanted}
         for lease in self._latest(departed):
             if self._may_come(lease):
                 continue
             # If another host has named an address too, both leases must show as a conflict.
-            if lease.lease in self._wanted or not self._other_owners(lease):
+            if lease.lease in wanted or not self._other_owners(lease):
                 self._begin(lease)
             else:
                 self.effects.log("warning", f"{with_address(lease)} is not restored: another host owns it")
@@ -172,7 +176,8 @@ class Outliving(Part):
     def _store(self, peer: str, read: _Read) -> None:
         self.read[peer] = read
         self._merged.clear()
-        text = json.encode((read.commit, read.after, [one.as_json() for one in read.leases], read.reached)).decode()
+        leases = [one.as_json() for one in read.leases]
+        text = json.encode((read.commit, read.after, leases, read.reached, read.wanted)).decode()
         self.effects.change(PutMeta(f"{OUTLIVING}{peer}", text))
 
     def _forget(self, peer: str) -> None:

@@ -1,0 +1,46 @@
+"""Mutants of the rules by which claims and blocks outlive lost data and a reboot (S41). Unit tests catch them."""
+
+from __future__ import annotations
+
+from ringipam.core.members.leaving import Leaving
+from ringipam.core.space.outliving import Outliving
+from sim.mutants.mutant import Edit, caught_by_tests
+
+TESTED = (
+    caught_by_tests(
+        "S41",
+        "claims-of-an-older-replica",
+        "An older replica brings back a claim that was released.",
+        Edit(Outliving.is_newer, "commit > one.commit", "commit"),
+    ),
+    caught_by_tests(
+        "S41",
+        "partial-replica-ends-claims",
+        "A replica that was catching up ends the claims that it lacks.",
+        Edit(Outliving.note, "if is_partial or read.reached", "if read.reached"),
+    ),
+    caught_by_tests(
+        "S41",
+        "claim-stays-a-container",
+        "An address that was claimed after a snapshot ends like that of a container.",
+        Edit(Outliving.note, "self._keep_claimed(by_hand)", "pass"),
+    ),
+    caught_by_tests(
+        "S41",
+        "named-claim-is-not-stored",
+        "A host that restarts during a removal drops a claim whose address another host has named too.",
+        Edit(Outliving._store, "read.reached, read.wanted", "read.reached"),
+    ),
+    caught_by_tests(
+        "S41",
+        "aborted-removal-forgets-replicas",
+        "After an aborted removal, a host takes an older replica for the newest.",
+        Edit(Outliving.restore, "not left and self.members.gone(peer)", "not left"),
+    ),
+    caught_by_tests(
+        "S41",
+        "leave-ends-waiting-claims",
+        "A host leaves while claims are still to come back.",
+        Edit(Leaving._check_recovered, "self._outliving.named()", "''"),
+    ),
+)
