@@ -43,6 +43,8 @@ ALSO_ON, BROUGHT_GATEWAY, RENAMED = "ringipam.also-on", "ringipam.brought", "rin
 KEPT_BY = "ringipam.kept-by"
 OVERTAKEN = "ringipam.overtaken"
 """Marks a lease that was restored after its id had got another one."""
+REPEATS = "ringipam.repeats"
+"""For a block that an old disk has leased again: the number of the lease that it had forgotten."""
 OUTRUN = "outrun"
 """Stands for the boot in the `TICKET` of a claim whose address was taken while its host was off."""
 SHARED_GATEWAY = "shared-gateway"

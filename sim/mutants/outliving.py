@@ -23,7 +23,19 @@ TESTED = (
         "S41",
         "claim-stays-a-container",
         "An address that was claimed after a snapshot ends like that of a container.",
-        Edit(Outliving.note, "self._keep_claimed(by_hand)", "pass"),
+        Edit(Outliving.note, "self._keep_claimed(forgotten)", "pass"),
+    ),
+    caught_by_tests(
+        "S41",
+        "old-disk-ends-a-claim",
+        "A claim does not come back if `reconcile` on an old disk has taken it for the lease of a container.",
+        Edit(Outliving.note, " or one.is_named", ""),
+    ),
+    caught_by_tests(
+        "S41",
+        "repeated-block-displaces-claims",
+        "A block that an old disk has leased again excludes the claims in it.",
+        Edit(Outliving._keep_claimed, "first_number(own) > first_number(lease)", "False"),
     ),
     caught_by_tests(
         "S41",

@@ -11,7 +11,7 @@ from test_partial_replicas import parted_replicas
 from test_replicas import copies_of, leases_on, world_of
 
 from ringipam.api.cluster import Leave, Rejoin, RemovePeers, Resolve
-from ringipam.api.leases import Allocate, AllocateBlock, ClaimAddress, Release
+from ringipam.api.leases import Allocate, AllocateBlock, ClaimAddress, Reconcile, Release
 from ringipam.api.views import ShowStatus
 from ringipam.model.address import parse_address
 from ringipam.model.lease import STATIC, VIA
@@ -302,6 +302,55 @@ def test_an_address_that_was_claimed_after_the_snapshot_is_a_claim_again(is_rele
     rebooted(world, put_back, pin)
 
     assert [(one.at, one.class_, one.via) for one in on_h2(world)] == [(lease.at, STATIC, "")]
+
+
+def put_back_and(step):
+    """Return an accident after which h2 boots from an old disk, and takes this step before it reaches anybody."""
+
+    def accident(world: World, before):
+        made, host = put_back(world, before), world.hosts["h2"]
+        host.settings = replace(host.settings, boot_id=f"after {host.settings.peer}")
+        world.network.cut_between(["h2"], ["h1", "h3"])
+        world.restart("h2")
+        world.run_for(5_000)
+        step()
+        world.crash("h2")
+        world.network.mend_all()
+        return made
+
+    return accident
+
+
+def test_it_comes_back_if_the_old_disk_has_ended_it_as_that_of_a_container() -> None:
+    world = world_of(3, checked=False)  # the claim is gone until the removal
+    lease = leased(answer(world, "h2", Allocate("vm", None, 5_000)))
+    pin = ClaimAddress("vm", lease.at, lease.prefix_len, 5_000)
+    accident = put_back_and(lambda: answer(world, "h2", Reconcile(live=frozenset(), older_than_ms=0)))
+    former, made = rebooted(world, accident, lambda world: leased(answer(world, "h2", pin)))
+    assert not on_h2(world)
+
+    remove(world, "h2", former)
+
+    assert on_h2(world) == [made]
+
+
+def test_requests_that_are_repeated_on_the_old_disk_displace_no_claim() -> None:
+    world = world_of(3, checked=False)
+
+    def boot():
+        verbs = AllocateBlock("net", 29, None, 5_000), Allocate("vm", None, 5_000)
+        return [leased(answer(world, "h2", verb)) for verb in verbs]
+
+    def pin(world: World):
+        block, vm = boot()
+        verbs = ClaimAddress("vm", vm.at, vm.prefix_len, 5_000), ClaimAddress("inner", block.at + 2, 29, 5_000)
+        return [block, *(leased(answer(world, "h2", verb)) for verb in verbs)]
+
+    former, made = rebooted(world, put_back_and(boot), pin)
+    remove(world, "h2", former)
+
+    assert {(one.id, one.at, one.class_) for one in on_h2(world)} == {(one.id, one.at, one.class_) for one in made}
+    assert not in_doubt(world, "h2")
 
 
 def test_the_disk_of_an_earlier_peer_hides_no_later_claim() -> None:

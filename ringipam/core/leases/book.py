@@ -14,7 +14,7 @@ from ringipam.core.wire.leases import LeaseSpan
 from ringipam.errors import NotFoundError
 from ringipam.model.address import Range, to_address
 from ringipam.model.attachment import SAME
-from ringipam.model.lease import BLOCK, LASTING, OVERTAKEN, STATIC, Lease, LeaseFilter, is_nameless, spare_pool
+from ringipam.model.lease import BLOCK, LASTING, OVERTAKEN, REPEATS, STATIC, Lease, LeaseFilter, is_nameless, spare_pool
 
 DIGEST_SIZE = 8
 SCANNED_MAX = 2_000
@@ -84,6 +84,10 @@ def takes_place_of(new: Lease, lost: Lease) -> bool:
     )
 
 
+def first_number(block: Lease) -> str:
+    return block.labels.get(REPEATS, block.lease)
+
+
 def exclude_each_other(one: Lease, other: Lease) -> bool:
     """Whether two leases cover a common address.
 
@@ -97,7 +101,7 @@ def exclude_each_other(one: Lease, other: Lease) -> bool:
         and not spare_pool(block.id)
         and single.class_ != BLOCK
         and single.class_ not in LASTING
-        and single.lease > block.lease
+        and single.lease > first_number(block)
         and block.block.range.covers(single.block.range)
         for block, single in ((one, other), (other, one))
     )

@@ -15,13 +15,13 @@ from msgspec.structs import replace
 from sortedcontainers import SortedDict
 
 from ringipam.core.durable import DropMeta, PutMeta, Stored
-from ringipam.core.leases.book import LeaseBook, exclude_each_other
+from ringipam.core.leases.book import LeaseBook, exclude_each_other, first_number
 from ringipam.core.part import Part
 from ringipam.core.settings import name_of
 from ringipam.core.state import State
 from ringipam.core.wire.members import Standing
 from ringipam.model.address import Range
-from ringipam.model.lease import EXPOSED, NAMED, OVERTAKEN, STATIC, Lease, is_made_by_hand, with_address
+from ringipam.model.lease import BLOCK, EXPOSED, NAMED, OVERTAKEN, REPEATS, STATIC, Lease, is_made_by_hand, with_address
 
 OUTLIVING = "outliving "
 """A key in `meta` is this and a former peer."""
@@ -65,8 +65,9 @@ class Outliving(Part):
             return
         read = self.read.get(peer) or _Read(0, self.history.sought[peer].after, [], {})
         by_hand = [one for one in leases if is_made_by_hand(one) and one.id != EXPOSED]
-        self._keep_claimed(by_hand)
-        forgotten = (one for one in by_hand if one.lease > read.after)
+        # A lease keeps its number when it is claimed. So an old disk may have ended it as that of a container.
+        forgotten = [one for one in by_hand if one.lease > read.after or one.is_named]
+        self._keep_claimed(forgotten)
         found = {one.lease: one for one in forgotten if self.ranges.of(one.at) is not None and self._is_needed(one)}
         if is_partial:
             read.reached.update({number: max(commit, read.reached.get(number, 0)) for number in found})
@@ -74,12 +75,20 @@ class Outliving(Part):
         both = list((kept | found).values())
         self._store(peer, read._replace(commit=read.commit if is_partial else commit, leases=both))
 
-    def _keep_claimed(self, by_hand: list[Lease]) -> None:
-        """An old disk has an address as a container's, which its holder has claimed since. It must not end sooner."""
-        for claim in (one for one in by_hand if one.class_ == STATIC):
-            own = self.leases.at(claim.at)
-            if own is not None and (own.id, own.class_) == (claim.id, "container") and own.lease <= claim.lease:
-                self.use.relabel(replace(own, class_=STATIC, labels=claim.labels).changed({NAMED: "1"}))
+    def _keep_claimed(self, forgotten: list[Lease]) -> None:
+        """An old disk has these addresses for the same holders, from before or by a repeated request.
+
+        A claimed one must not end like that of a container, and a block must not exclude the claims in it.
+        """
+        for lease in forgotten:
+            own = self.leases.at(lease.at)
+            if own is None or (own.id, own.span) != (lease.id, lease.span):
+                continue
+            if (own.class_, lease.class_) == ("container", STATIC):
+                labels = own.labels if own.lease > lease.lease else lease.labels
+                self.use.relabel(replace(own, class_=STATIC, labels=labels).changed({NAMED: "1"}))
+            elif own.class_ == lease.class_ == BLOCK and first_number(own) > first_number(lease):
+                self.use.relabel(own.changed({REPEATS: first_number(lease)}))
 
     def pass_on(self) -> None:
         """Store all again, as this host becomes a new peer of the same ring."""
