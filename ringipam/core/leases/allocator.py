@@ -14,7 +14,6 @@ from ringipam.core.leases.lasting import Lasting, after_all
 from ringipam.core.leases.repeated import new_description
 from ringipam.core.members.election import Election
 from ringipam.core.part import Part, Verbs
-from ringipam.core.settings import name_of
 from ringipam.core.space.demand import Demand
 from ringipam.core.space.obstacles import Obstacles, holders_text
 from ringipam.core.space.search import Searches, Waiter
@@ -192,7 +191,7 @@ class Allocator(Part):
             text = f"{lease.hardware} has got {lease.address} of {lease.id} meanwhile: see `ringipam machine list`"
             self._unconfirmed.answer(request, NotReadyError(text))
         elif error is None:
-            unreached = tuple(map(name_of, self._servers.unreached(lease)))
+            unreached = tuple(map(self.members.title, self._servers.unreached(lease)))
             self._unconfirmed.answer(request, Leased(as_claimed(lease), answer.new, unreached))
         elif answer.new and self._servers.is_served(lease) and not self._lasting.was_told(lease):
             # The machine cannot get the address.

@@ -17,7 +17,6 @@ from ringipam.core.leases.silence import why_owner_is_silent
 from ringipam.core.leases.task import IsWanted, OnResult, Task, always, caller_has_gone
 from ringipam.core.members.identity import hash_of
 from ringipam.core.part import Messages, Part
-from ringipam.core.settings import name_of
 from ringipam.core.space.confirming import FENCED, Confirming
 from ringipam.core.space.donor import Donor
 from ringipam.core.space.outdated import Outdated
@@ -354,7 +353,7 @@ class Confirmations(Part):
         reasons = [f"{self.members.title(peer)} {reason}" for peer, reason in task.refused.items()]
         if not (reasons or silent):  # a server is asked also if it is on this host, or on one that is leaving
             servers = (peer for peer in self._servers.of(task.change.lease) if peer not in task.confirmed)
-            silent = [f"the DHCP server of {name_of(peer)}" for peer in servers]
+            silent = [f"the DHCP server of {self.members.title(peer)}" for peer in servers]
         if silent:
             reasons.append(f"{', '.join(silent)} did not answer")
         return NotReadyError(f"{task.title}: {'; '.join(reasons) or 'time ran out'}. Repeat the request")

@@ -17,7 +17,6 @@ from ringipam.core.leases.confirmations import Confirmations
 from ringipam.core.leases.silence import GONE_OR_BACK
 from ringipam.core.leases.task import IsWanted, OnResult, always
 from ringipam.core.part import Part
-from ringipam.core.settings import name_of
 from ringipam.core.space.beginning import Beginning
 from ringipam.core.space.confirming import NOT_COMPARED
 from ringipam.core.space.namesakes import Namesakes
@@ -173,7 +172,7 @@ class Lasting(Part):
     def check_servers(self, leases: Iterable[Lease]) -> None:
         """Raise an error if a DHCP server may go on offering one of these addresses, as it cannot be reached."""
         for lease in leases:
-            if names := ", ".join(map(name_of, self._servers.unreached(lease))):
+            if names := ", ".join(map(self.members.title, self._servers.unreached(lease))):
                 raise NotReadyError(
                     f"{lease.id} keeps {lease.address}: {names} may still offer that by DHCP, and cannot be reached:"
                     f" {GONE_OR_BACK}"

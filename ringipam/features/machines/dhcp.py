@@ -14,7 +14,6 @@ from msgspec.structs import replace
 
 from ringipam.core.leases.users import Users
 from ringipam.core.part import Verbs
-from ringipam.core.settings import name_of
 from ringipam.core.space.servers import Servers, offered_mac
 from ringipam.core.state import State
 from ringipam.core.timers import Timer
@@ -157,7 +156,7 @@ class Dhcp(Users):
             # What ends now cannot begin again, and a network may only be away for a moment.
             stays = has_server and self.members.me.standing is Standing.MEMBER
             wanted = told if stays else {str(pool.subnet) for pool in self._allowed().values()}
-        if new and (away := [name_of(peer) for peer in others if not self.members.reachable(peer)]):
+        if new and (away := [self.members.title(peer) for peer in others if not self.members.reachable(peer)]):
             self.effects.warn(
                 "dhcp",
                 f"this host does not serve DHCP for {', '.join(sorted(new))} yet, as {', '.join(away)} cannot be"
@@ -168,7 +167,7 @@ class Dhcp(Users):
                 "dhcp", "this host begins to serve DHCP once it has heard an owner of addresses with confirmed data"
             )
         elif self._notice.unknown:
-            names = ", ".join(map(name_of, self._notice.missing()))
+            names = ", ".join(map(self.members.title, self._notice.missing()))
             self.effects.warn(
                 "dhcp", f"this host begins to serve DHCP once it has the same leases of machines and users as {names}"
             )

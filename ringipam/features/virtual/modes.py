@@ -108,7 +108,7 @@ class Modes(GroupPlans):
         Inside the ranges, the leases of the addresses say what each host has confirmed (addresses.py). There, an
         address that another group had would be down in mode `available` until all hosts have confirmed that.
         """
-        silent = [name_of(peer) for peer in self.members.others() if not self.members.reachable(peer)]
+        silent = [self.members.title(peer) for peer in self.members.others() if not self.members.reachable(peer)]
         settled = {at for at, name in self.shared.group_at.items() if self.shared.plan.group[name].mode == MAJORITY}
         for name, group in plan.group.items():
             known = self.shared.plan.group.get(name)

@@ -82,7 +82,7 @@ MUTANTS = (
         81,
         "An address is taken from an interface although a server that cannot be reached may still offer it.",
         Edit(Confirming.unready, "if not task.withdraws:", "if True:"),
-        Edit(Lasting.check_servers, "map(name_of, self._servers.unreached(lease))", "()"),
+        Edit(Lasting.check_servers, "self._servers.unreached(lease)", "()"),
     ),
     one_user(
         "answer-before-the-server-offers",

@@ -470,3 +470,17 @@ def test_a_router_whose_claim_has_no_mark_keeps_its_offer() -> None:
 
     assert servers.offers["h2"] == {address: MAC}
     assert "10.0.0.3" in in_doubt(world, "h1")
+
+
+def test_an_error_names_the_old_peer_of_a_server_that_has_lost_its_disk() -> None:
+    world = begin(1).world
+    world.run_for(20_000)
+    answer(world, "h3", PutMachine("m1", MAC))
+    leased(answer(world, "h3", ClaimAddress("machine:m1", SPAN.start + 3, SPAN.prefix_len, 8_000)))
+    old = world.hosts["h1"].settings.peer
+    world.crash("h1")
+    world.lose_disk(world.hosts["h1"], parse_init("observer", ()))
+    world.restart("h1")
+    world.run_for(30_000)
+
+    assert f"{old} may still offer" in str(answer(world, "h3", Release("machine:m1")))
