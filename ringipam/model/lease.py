@@ -44,7 +44,6 @@ KEPT_BY = "ringipam.kept-by"
 OVERTAKEN = "ringipam.overtaken"
 """Marks a lease that was restored after its id had got another one."""
 REPEATS = "ringipam.repeats"
-"""For a block that an old disk has leased again: the number of the lease that it had forgotten."""
 OUTRUN = "outrun"
 """Stands for the boot in the `TICKET` of a claim whose address was taken while its host was off."""
 SHARED_GATEWAY = "shared-gateway"
@@ -118,6 +117,8 @@ class Lease(Struct, frozen=True, gc=False):
     """What a lease of Docker is for."""
     is_named = _Flag(NAMED)
     """Somebody has asked for exactly this address. That is noted only where a rule depends on it."""
+    repeats = _Text(REPEATS)
+    """For a block that an old disk has leased again: the number of the lease that it had forgotten."""
     ticket = _Text(TICKET)
     """If it is unique by routes: its ticket, the boot in which that was published, and how long to wait for others."""
     also_on = _Text(ALSO_ON)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from ringipam.core.members.history import History
 from ringipam.core.members.leaving import Leaving
 from ringipam.core.space.outliving import Outliving
 from sim.mutants.mutant import Edit, caught_by_tests
@@ -23,13 +24,13 @@ TESTED = (
         "S41",
         "claim-stays-a-container",
         "An address that was claimed after a snapshot ends like that of a container.",
-        Edit(Outliving.note, "self._keep_claimed(forgotten)", "pass"),
+        Edit(Outliving._keep_claimed, "class_=STATIC, ", ""),
     ),
     caught_by_tests(
         "S41",
         "old-disk-ends-a-claim",
         "A claim does not come back if `reconcile` on an old disk has taken it for the lease of a container.",
-        Edit(Outliving.note, " or one.is_named", ""),
+        Edit(History.has_forgotten, " or claim.lease in self.reconciled", ""),
     ),
     caught_by_tests(
         "S41",

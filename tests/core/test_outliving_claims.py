@@ -13,6 +13,7 @@ from test_replicas import copies_of, leases_on, world_of
 from ringipam.api.cluster import Leave, Rejoin, RemovePeers, Resolve
 from ringipam.api.leases import Allocate, AllocateBlock, ClaimAddress, Reconcile, Release
 from ringipam.api.views import ShowStatus
+from ringipam.core.members.history import RECONCILED
 from ringipam.model.address import parse_address
 from ringipam.model.lease import STATIC, VIA
 from sim.cluster import World
@@ -321,17 +322,40 @@ def put_back_and(step):
     return accident
 
 
-def test_it_comes_back_if_the_old_disk_has_ended_it_as_that_of_a_container() -> None:
+def ended_on_the_old_disk(verb, next_holder: str = ""):
+    """A lease is claimed after the snapshot, and `verb` ends it there. Return the world after the removal, and it."""
     world = world_of(3, checked=False)  # the claim is gone until the removal
     lease = leased(answer(world, "h2", Allocate("vm", None, 5_000)))
     pin = ClaimAddress("vm", lease.at, lease.prefix_len, 5_000)
-    accident = put_back_and(lambda: answer(world, "h2", Reconcile(live=frozenset(), older_than_ms=0)))
-    former, made = rebooted(world, accident, lambda world: leased(answer(world, "h2", pin)))
-    assert not on_h2(world)
 
+    def end() -> None:
+        assert answer(world, "h2", verb).leases == (lease,)
+        if next_holder:
+            leased(answer(world, "h2", ClaimAddress(next_holder, lease.at, lease.prefix_len, 5_000)))
+
+    former, made = rebooted(world, put_back_and(end), lambda world: leased(answer(world, "h2", pin)))
     remove(world, "h2", former)
+    return world, made
+
+
+def test_it_comes_back_if_the_old_disk_has_ended_it_as_that_of_a_container() -> None:
+    world, made = ended_on_the_old_disk(Reconcile(live=frozenset(), older_than_ms=0))
 
     assert on_h2(world) == [made]
+    world.run_for(5_000)
+    assert RECONCILED not in world.hosts["h2"].disk.durable.meta
+
+
+def test_it_is_a_conflict_if_the_old_disk_has_then_given_it_away() -> None:
+    world, made = ended_on_the_old_disk(Reconcile(live=frozenset(), older_than_ms=0), "web")
+
+    assert in_doubt(world, "h2") == [str(made.address)]
+
+
+def test_it_does_not_come_back_after_a_release() -> None:
+    world, _ = ended_on_the_old_disk(Release("vm"))
+
+    assert not on_h2(world)
 
 
 def test_requests_that_are_repeated_on_the_old_disk_displace_no_claim() -> None:

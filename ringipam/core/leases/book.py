@@ -14,7 +14,7 @@ from ringipam.core.wire.leases import LeaseSpan
 from ringipam.errors import NotFoundError
 from ringipam.model.address import Range, to_address
 from ringipam.model.attachment import SAME
-from ringipam.model.lease import BLOCK, LASTING, OVERTAKEN, REPEATS, STATIC, Lease, LeaseFilter, is_nameless, spare_pool
+from ringipam.model.lease import BLOCK, LASTING, OVERTAKEN, STATIC, Lease, LeaseFilter, is_nameless, spare_pool
 
 DIGEST_SIZE = 8
 SCANNED_MAX = 2_000
@@ -85,7 +85,8 @@ def takes_place_of(new: Lease, lost: Lease) -> bool:
 
 
 def first_number(block: Lease) -> str:
-    return block.labels.get(REPEATS, block.lease)
+    """The containers of a block have later numbers than this."""
+    return block.repeats or block.lease
 
 
 def exclude_each_other(one: Lease, other: Lease) -> bool:

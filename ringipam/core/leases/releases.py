@@ -102,6 +102,7 @@ class Releases(Part):
         """Release leases without a holder, in one step, so that no lease made meanwhile is released (S22)."""
         found = self._rules.without_holder(verb)
         if not verb.dry_run:
+            self.history.note_reconciled(found)
             for lease in found:
                 self.drop(lease)
         self.effects.reply(request, LeaseList(tuple(found)))

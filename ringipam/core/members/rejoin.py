@@ -294,6 +294,7 @@ class Rejoins(Part):
             self._outliving.pass_on()
             if self.history.sought:
                 self.history.store_sought()
+                self.history.store_reconciled()
 
     def _finish_restoring(self, leases: Sequence[Lease], former: tuple[str, ...], rivals: Sequence[Lease]) -> None:
         self._restored, successor = None, self.history.successor

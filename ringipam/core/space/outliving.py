@@ -65,9 +65,8 @@ class Outliving(Part):
             return
         read = self.read.get(peer) or _Read(0, self.history.sought[peer].after, [], {})
         by_hand = [one for one in leases if is_made_by_hand(one) and one.id != EXPOSED]
-        # A lease keeps its number when it is claimed. So an old disk may have ended it as that of a container.
-        forgotten = [one for one in by_hand if one.lease > read.after or one.is_named]
-        self._keep_claimed(forgotten)
+        forgotten = [one for one in by_hand if self.history.has_forgotten(one, read.after)]
+        self._keep_claimed([*forgotten, *(one for one in by_hand if one.lease in self.leases.by_number)])
         found = {one.lease: one for one in forgotten if self.ranges.of(one.at) is not None and self._is_needed(one)}
         if is_partial:
             read.reached.update({number: max(commit, read.reached.get(number, 0)) for number in found})
@@ -75,18 +74,17 @@ class Outliving(Part):
         both = list((kept | found).values())
         self._store(peer, read._replace(commit=read.commit if is_partial else commit, leases=both))
 
-    def _keep_claimed(self, forgotten: list[Lease]) -> None:
+    def _keep_claimed(self, by_hand: list[Lease]) -> None:
         """An old disk has these addresses for the same holders, from before or by a repeated request.
 
         A claimed one must not end like that of a container, and a block must not exclude the claims in it.
         """
-        for lease in forgotten:
+        for lease in by_hand:
             own = self.leases.at(lease.at)
             if own is None or (own.id, own.span) != (lease.id, lease.span):
                 continue
             if (own.class_, lease.class_) == ("container", STATIC):
-                labels = own.labels if own.lease > lease.lease else lease.labels
-                self.use.relabel(replace(own, class_=STATIC, labels=labels).changed({NAMED: "1"}))
+                self.use.relabel(replace(own, class_=STATIC, labels=lease.labels).changed({NAMED: "1"}))
             elif own.class_ == lease.class_ == BLOCK and first_number(own) > first_number(lease):
                 self.use.relabel(own.changed({REPEATS: first_number(lease)}))
 

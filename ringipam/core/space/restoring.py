@@ -207,9 +207,8 @@ class Restoring(Part):
             may_last = self._was_old(peer) or self.possession.ring.at(lease.at).owner == peer
             return any(exclude_each_other(one, lease) for one in others if may_last or one.lease < lease.lease)
 
-        by_hand = filter(is_made_by_hand, leases)
-        forgotten = (one for one in by_hand if one.lease > after and self.ranges.of(one.at) is not None)
-        return list(filter(is_hidden, forgotten))
+        forgotten = (one for one in filter(is_made_by_hand, leases) if self.history.has_forgotten(one, after))
+        return [one for one in forgotten if self.ranges.of(one.at) is not None and is_hidden(one)]
 
     def from_replicas(self, leases: Iterable[Lease]) -> set[str]:
         """The leases here with the same ids that earlier replicas have brought.
