@@ -255,8 +255,6 @@ class Rejoins(Part):
             self.history.accounted.update(peer for peer in known if name_of(peer) == self.settings.name)
             rivals = [one for one in rivals if same_ring and one.class_ in LASTING]
         self._begin_anew(rivals, same_ring=same_ring)
-        if self.members.me.standing is Standing.REMOVED:
-            self.effects.change(PutMeta("continues", self.me))
         if not same_ring and (offered := self._offered()):
             self.effects.change(PutMeta(LEFT_MACHINES, " ".join(map(address_text, offered))))
         if not same_ring and not verb.drop_leases:
@@ -277,6 +275,8 @@ class Rejoins(Part):
         """
         successor = self.history.successor
         self.effects.change(BeginAnew(successor))
+        if self.members.me.standing is Standing.REMOVED:
+            self.effects.change(PutMeta("continues", self.me))
         self.shared.pass_server_on(successor)
         source, in_conflict = self.me if same_ring else successor, Intervals()
         for rival in rivals:
