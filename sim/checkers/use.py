@@ -227,7 +227,7 @@ class EachAddressHasOneUser(Checker):
             self._former.setdefault(lease.at, set()).add(lease.id)
 
     def _use(self, host: str, lease: Lease) -> Use:
-        if lease.id.startswith(PRINTER):
+        if lease.id.startswith(PRINTER) or lease.is_renamed:
             return Use("device", lease.id, "", lease.span, lease)
         if kind := lasting_class(lease.id):
             return Use(kind, lease.id, "", lease.span, lease)

@@ -12,6 +12,8 @@ from ringipam.api.views import ShowStatus
 from ringipam.errors import InUseError
 from ringipam.features.machines.requests import PutMachine, RemoveMachine
 from ringipam.model.lease import DESCRIPTION
+from sim.checkers.base import Violation
+from sim.checkers.use import EachAddressHasOneUser, Use
 from sim.cluster import World
 
 
@@ -105,3 +107,19 @@ def test_machines_of_two_further_rings_keep_their_own_addresses_whichever_ring_h
     holders = {one.at: one.id for one in answer(world, "h1", Leases(cluster=True)).leases}
     for host, address in had.items():
         assert [one.at for one in answer(world, host, Release(holders[address])).leases] == [address]
+
+
+def test_the_checker_guards_such_a_device_until_its_release_on_any_host() -> None:
+    world, _ = two_rings()
+    answer(world, "h1", PutMachine("m1", MAC))
+    brought = leased(answer(world, "h4", Allocate("machine:m1", None, 8_000)))
+    give_up(world)
+    world.watch(checker := EachAddressHasOneUser(world))
+    confirm_renamed(world)
+    second = Use("container", "web", "h2", brought.span)
+    world.crash("h1")  # where the claim was repeated
+
+    with pytest.raises(Violation, match=r"device m1\.brought"):
+        checker.begins(second)
+    answer(world, "h2", Release("m1.brought", brought.at))
+    checker.begins(second)
