@@ -198,6 +198,8 @@ class EachAddressHasOneUser(Checker):
             return False
         if use.host:
             return use.host == request.host and frees(request.verb, use.lease)
+        if use.lease.is_renamed and request.verb == Release(use.holder) and request.host != use.lease.host:
+            return False  # an id alone means only the devices of that host (S7)
         # Without its pool, a device has an ordinary lease. `leave` lists it, and an operator can drop it.
         is_dropped = (
             use.lease.class_ == STATIC and self._known_by(use) == request.host and frees(request.verb, use.lease)

@@ -118,6 +118,7 @@ def test_the_checker_guards_such_a_device_until_its_release_on_any_host() -> Non
     confirm_renamed(world)
     second = Use("container", "web", "h2", brought.span)
     world.crash("h1")  # where the claim was repeated
+    assert isinstance(answer(world, "h2", Release("m1.brought")), Exception)
 
     with pytest.raises(Violation, match=r"device m1\.brought"):
         checker.begins(second)
