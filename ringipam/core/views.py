@@ -377,10 +377,11 @@ class Views(Part):
         waits_for = self._resolutions.waits_for(conflict.start, conflict.end)
         removed = next((peer for peer in conflict.peers if peer in self.members.still_running), "")
         remove = f"run `ringipam remove-peer {removed} --off` again" if removed else "remove it"
+        is_gone = "is off for good or has rejoined" if removed else "is off for good"
         if waits_for:
             return (
                 f"resolved by hand; it is issued again once {' and '.join(waits_for)} was heard and did not object. If"
-                f" that host is off for good, {remove}"
+                f" that host {is_gone}, {remove}"
             )
         if rivals := self.use.without_lease(conflict.start, conflict.end):  # nothing else names them
             further = ", ".join(f"{_holder_of(one)} ({_addresses_of(one)})" for one in rivals[1:])

@@ -11,10 +11,11 @@ from test_replicas import world_of
 
 from ringipam.api.cluster import Resolve
 from ringipam.api.leases import Allocate, AllocateBlock, ClaimAddress, Release
+from ringipam.api.views import ShowConflicts
 from ringipam.core.wire.leases import FindReplicas
 
 
-def test_a_resolved_conflict_waits_for_the_new_peer_and_not_for_the_removed_one() -> None:
+def test_after_the_advised_removal_a_resolved_conflict_waits_for_the_new_peer() -> None:
     world = world_of(3, checked=False)
     host = world.hosts["h2"]
     first, snapshot = host.settings.peer, host.disk.read()
@@ -41,6 +42,8 @@ def test_a_resolved_conflict_waits_for_the_new_peer_and_not_for_the_removed_one(
     remove(world, "h2", second)
 
     answer(world, "h3", Resolve(*twice.span))
+    assert f"or has rejoined, run `ringipam remove-peer {first} --off`" in str(answer(world, "h3", ShowConflicts()))
+    remove(world, "h3", first)
     world.run_for(70_000)
     assert in_doubt(world, "h3") == [str(twice.address)]
 
