@@ -322,6 +322,10 @@ def put_back_and(step):
     return accident
 
 
+def reconcile(_) -> Reconcile:
+    return Reconcile(live=frozenset(), older_than_ms=0)
+
+
 def ended_on_the_old_disk(verb, next_holder: str = ""):
     """A lease is claimed after the snapshot, and `verb` ends it there. Return the world after the removal, and it."""
     world = world_of(3, checked=False)  # the claim is gone until the removal
@@ -329,7 +333,7 @@ def ended_on_the_old_disk(verb, next_holder: str = ""):
     pin = ClaimAddress("vm", lease.at, lease.prefix_len, 5_000)
 
     def end() -> None:
-        assert answer(world, "h2", verb).leases == (lease,)
+        assert answer(world, "h2", verb(lease)).leases == (lease,)
         if next_holder:
             leased(answer(world, "h2", ClaimAddress(next_holder, lease.at, lease.prefix_len, 5_000)))
 
@@ -338,22 +342,23 @@ def ended_on_the_old_disk(verb, next_holder: str = ""):
     return world, made
 
 
-def test_it_comes_back_if_the_old_disk_has_ended_it_as_that_of_a_container() -> None:
-    world, made = ended_on_the_old_disk(Reconcile(live=frozenset(), older_than_ms=0))
+@pytest.mark.parametrize("verb", [reconcile, lambda one: Release("vm", lease=one.lease)], ids=["reconcile", "watcher"])
+def test_it_comes_back_if_the_old_disk_has_ended_it_as_that_of_a_container(verb) -> None:
+    world, made = ended_on_the_old_disk(verb)
 
     assert on_h2(world) == [made]
     world.run_for(5_000)
-    assert RECONCILED not in world.hosts["h2"].disk.durable.meta
+    assert f"{RECONCILED}{made.lease}" not in world.hosts["h2"].disk.durable.meta
 
 
 def test_it_is_a_conflict_if_the_old_disk_has_then_given_it_away() -> None:
-    world, made = ended_on_the_old_disk(Reconcile(live=frozenset(), older_than_ms=0), "web")
+    world, made = ended_on_the_old_disk(reconcile, "web")
 
     assert in_doubt(world, "h2") == [str(made.address)]
 
 
 def test_it_does_not_come_back_after_a_release() -> None:
-    world, _ = ended_on_the_old_disk(Release("vm"))
+    world, _ = ended_on_the_old_disk(lambda _: Release("vm"))
 
     assert not on_h2(world)
 

@@ -85,7 +85,7 @@ def takes_place_of(new: Lease, lost: Lease) -> bool:
 
 
 def first_number(block: Lease) -> str:
-    """The containers of a block have later numbers than this."""
+    """The number under which a block was first leased. Its containers have later ones."""
     return block.repeats or block.lease
 
 

@@ -224,6 +224,7 @@ class Recovery(Part):
         for rival in rivals:
             self.possession.add_conflict(*rival.span, (self.me, peer), peer)
             self.history.rivals.add(rival)
+            self.history.drop_reconciled([rival.lease])  # or the next replica would undo its release
 
     # ── members that answer late ─────────────────────────────────────────────────────────────────
 

@@ -61,6 +61,8 @@ class Releases(Part):
         for lease in leases:
             if lease.state:
                 self._rules.check_not_configured(lease)
+        if verb.lease is not None:  # as the watcher does, and `reconcile` with a long list
+            self.history.note_reconciled(leases)
         for rival in rivals:
             self.history.rivals.end(rival)
         for lease in leases:

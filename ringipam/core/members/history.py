@@ -32,8 +32,8 @@ DOUBTED_AT = "doubted at"
 """The key in `meta` of `History.doubted_at`."""
 SOUGHT = "sought"
 """The key in `meta` of `History.sought`."""
-RECONCILED = "reconciled"
-"""The key in `meta` of `History.reconciled`."""
+RECONCILED = "reconciled "
+"""A key in `meta` is this and a number of `History.reconciled`."""
 ACCOUNTED = "accounted"
 """The key in `meta` of `History.accounted`."""
 LEFT_BEHIND = "peers left behind"
@@ -101,8 +101,8 @@ class History:
         self.rivals = Rivals(stored, effects)
         self.sought = json.decode(stored.meta.get(SOUGHT, "{}"), type=dict[str, Sought])
         """Former peers of this host that are not removed yet, and who was asked for their replicas."""
-        self.reconciled = set(stored.meta.get(RECONCILED, "").split())
-        """The leases that `reconcile` has ended, while lost data may show that their holders had claimed them (S41)."""
+        self.reconciled = {key.removeprefix(RECONCILED) for key in stored.meta if key.startswith(RECONCILED)}
+        """The leases that `reconcile` or the watcher has ended, while lost data may show them as claimed (S41)."""
         self.accounted = set(stored.meta.get(ACCOUNTED, "").split())
         """Peers with this host's name whose replicas it does not need: it has heard them run, or kept their leases."""
         self.continues = stored.meta.get("continues", "")
@@ -216,24 +216,29 @@ class History:
             self._effects.change(PutMeta(ISSUED_AFTER, self.issued_after))
 
     def note_reconciled(self, leases: Iterable[Lease]) -> None:
-        """A lease keeps its number when it is claimed. So old data can take a claim for the lease of a container."""
+        """Remember leases that end as those of containers. Lost data may have claims with the same numbers."""
         last = max([self.issued_after, *(one.after for one in self.sought.values())])
-        if doubtful := {lease.lease for lease in leases if lease.lease <= last}:
-            self.reconciled |= doubtful
-            self.store_reconciled()
+        self.store_reconciled(
+            [one.lease for one in leases if one.lease <= last and one.class_ == "container" and not one.via]
+        )
 
     def has_forgotten(self, claim: Lease, after: str) -> bool:
-        """Whether a claim or block of a replica was unknown to data that had the leases up to `after`."""
+        """Whether data with the leases up to `after` lacked a claim or block, or has ended it as a container's."""
         return claim.lease > after or claim.lease in self.reconciled
 
-    def store_reconciled(self) -> None:
-        if self.reconciled:
-            self._effects.change(PutMeta(RECONCILED, " ".join(sorted(self.reconciled))))
+    def store_reconciled(self, numbers: Sequence[str]) -> None:
+        for number in numbers:
+            self.reconciled.add(number)
+            self._effects.change(PutMeta(f"{RECONCILED}{number}", "1"))
 
-    def _drop_reconciled(self) -> None:
-        if self.reconciled and not (self.issued_after or self.sought):
-            self.reconciled.clear()
-            self._effects.change(DropMeta(RECONCILED))
+    def drop_reconciled(self, numbers: Iterable[str]) -> None:
+        for number in sorted(self.reconciled.intersection(numbers)):
+            self.reconciled.remove(number)
+            self._effects.change(DropMeta(f"{RECONCILED}{number}"))
+
+    def _end_reconciled(self) -> None:
+        if not (self.issued_after or self.sought):
+            self.drop_reconciled(self.reconciled)
 
     def hear(self, peer: str) -> None:
         """A member has said what it remembers of this host."""
@@ -247,7 +252,7 @@ class History:
         if self.issued_after and self.heard and not self.silent():
             self.issued_after, self.was_current = "", True
             self._effects.change(PutMeta(ISSUED_AFTER, ""))
-            self._drop_reconciled()
+            self._end_reconciled()
 
     def not_heard(self) -> list[str]:
         """The silent members, while it matters that they may remember more of this peer, or know a clone of it."""
@@ -315,7 +320,7 @@ class History:
             self.sought[peer] = sought
         if sought != before:
             self.store_sought()
-            self._drop_reconciled()
+            self._end_reconciled()
 
     def store_sought(self) -> None:
         self._effects.change(PutMeta(SOUGHT, json.encode(self.sought).decode()) if self.sought else DropMeta(SOUGHT))

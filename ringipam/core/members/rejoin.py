@@ -255,6 +255,8 @@ class Rejoins(Part):
             self.history.accounted.update(peer for peer in known if name_of(peer) == self.settings.name)
             rivals = [one for one in rivals if same_ring and one.class_ in LASTING]
         self._begin_anew(rivals, same_ring=same_ring)
+        if self.members.me.standing is Standing.REMOVED:
+            self.effects.change(PutMeta("continues", self.me))
         if not same_ring and (offered := self._offered()):
             self.effects.change(PutMeta(LEFT_MACHINES, " ".join(map(address_text, offered))))
         if not same_ring and not verb.drop_leases:
@@ -275,8 +277,6 @@ class Rejoins(Part):
         """
         successor = self.history.successor
         self.effects.change(BeginAnew(successor))
-        if self.members.me.standing is Standing.REMOVED:
-            self.effects.change(PutMeta("continues", self.me))
         self.shared.pass_server_on(successor)
         source, in_conflict = self.me if same_ring else successor, Intervals()
         for rival in rivals:
@@ -294,7 +294,7 @@ class Rejoins(Part):
             self._outliving.pass_on()
             if self.history.sought:
                 self.history.store_sought()
-                self.history.store_reconciled()
+                self.history.store_reconciled(sorted(self.history.reconciled))
 
     def _finish_restoring(self, leases: Sequence[Lease], former: tuple[str, ...], rivals: Sequence[Lease]) -> None:
         self._restored, successor = None, self.history.successor
