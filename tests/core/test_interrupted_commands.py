@@ -347,6 +347,24 @@ def test_an_interrupted_detach_is_not_repeated_after_a_later_attach(removes: boo
     assert isinstance(answer(world, "h1", Release("user:ann")), RingIpamError)
 
 
+@pytest.mark.parametrize("host", ["h2", "h3"])
+def test_a_removal_that_waits_for_a_detach_ends_no_lease_that_was_asked_for_since(host: str) -> None:
+    """Its caller has given up, but is cut off, so the daemon does not notice."""
+    world, verb = small_world(), Allocate("machine:m1", None, 10_000)
+    attached(world)
+    lease = leased(answer(world, "h3", verb))
+    world.run_for(5_000)
+    world.network.clog("h2", "h1", world.loop.now + 4_000)
+    removal = world.ask("h2", RemoveMachine("m1"))
+    world.run_for(1_000)
+
+    assert leased(answer(world, host, verb)).lease == lease.lease
+    world.run_for(20_000)
+
+    assert isinstance(removal.answer, RingIpamError)
+    assert world.hosts["h3"].disk.durable.register[lease.at].held
+
+
 def test_a_late_detach_does_not_undo_a_later_attach() -> None:
     """The host of the detach is paused, so only the owner can refuse it."""
     world = small_world()

@@ -248,6 +248,7 @@ class Machines(Part):
         if not leases:  # otherwise, another host may have removed it while this one was cut off
             self._known(verb.name)
         self._lasting.check_servers(leases)
+        known = {lease.at: self.register.changes[lease.at] for lease in leases}
 
         def done(error: RingIpamError | None) -> None:
             ended = {lease.lease for lease in leases}
@@ -264,6 +265,10 @@ class Machines(Part):
             return request in self._removals.open
 
         def unmarked(error: RingIpamError | None) -> None:
+            if error is None and any(self.register.changes.get(at) != change for at, change in known.items()):
+                error = NotReadyError(
+                    f"a lease of {verb.name} was asked for or changed meanwhile, so the machine stays"
+                )
             if error is None and is_wanted():
                 self._lasting.end(leases, done, is_wanted)
             else:  # the machine may have been told its address again
