@@ -215,7 +215,7 @@ class Leaving(Part):
         for peer in self._missing(departure):
             away_s = self.members.unreachable_s(peer, self.effects.now)
             far = "" if self.members.reachable(peer) else f" (unreachable for {away_s} s: remove it if it is dead)"
-            missing.append(f"{name_of(peer)}{far}")
+            missing.append(f"{self.members.title(peer)}{far}")
         if missing:
             return f"{', '.join(missing)} to agree"
         if self._pledges.bound or self.possession.suspended.size:
