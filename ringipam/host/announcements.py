@@ -209,6 +209,7 @@ class Announcements:
         return [
             f"{address_text(place.address)}, which is up here, is also used by {mac}: remove it from that machine"
             for place, mac in self._rivals.items()
+            if now_s() < self._until_s[place]  # the kernel ends it even if a full disk holds up the daemon
         ]
 
     def repeat(self) -> None:
