@@ -84,21 +84,20 @@ class Client(BlockingMethods):
 
 class _Connection:
     def __init__(self, connected: sockets.socket) -> None:
-        self._socket = connected
-        self.fileno = connected.fileno
+        self.socket = connected
 
     def limit(self, timeout_s: float) -> AbstractContextManager[object]:
-        self._socket.settimeout(timeout_s)
+        self.socket.settimeout(timeout_s)
         return nullcontext()
 
     async def send(self, data: bytes) -> None:
-        self._socket.sendall(data)
+        self.socket.sendall(data)
 
     async def receive(self) -> bytes:
-        return self._socket.recv(RECEIVE_SIZE)
+        return self.socket.recv(RECEIVE_SIZE)
 
     async def aclose(self) -> None:
-        self._socket.close()
+        self.socket.close()
 
 
 class _Daemon(DaemonInterface):

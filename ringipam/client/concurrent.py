@@ -20,9 +20,7 @@ BROKEN = (anyio.BrokenResourceError, anyio.ClosedResourceError)
 class _Connection:
     def __init__(self, stream: ByteStream) -> None:
         self.stream = stream
-
-    def fileno(self) -> int:
-        return self.stream.extra(SocketAttribute.raw_socket).fileno()
+        self.socket = stream.extra(SocketAttribute.raw_socket)
 
     def limit(self, timeout_s: float) -> AbstractContextManager[object]:
         return anyio.fail_after(timeout_s)

@@ -5,6 +5,8 @@ from __future__ import annotations
 import errno
 import json
 import os
+import socket as sockets
+import struct
 from abc import abstractmethod
 from bisect import bisect_right
 from collections.abc import Iterable, Mapping
@@ -34,7 +36,8 @@ GRACE_S = 20.0
 class Connection(Protocol):
     """An open connection to a daemon. Its methods raise OSError if it breaks."""
 
-    def fileno(self) -> int: ...
+    socket: sockets.socket
+
     def limit(self, timeout_s: float) -> AbstractContextManager[object]:
         """Return a context for one exchange. The exchange raises TimeoutError if it takes longer."""
         ...
@@ -84,7 +87,7 @@ class DaemonInterface(Interface):
         timeout_s = float(arguments.get("timeout", TIMEOUT_S)) + GRACE_S
         while self._idle:
             connection, answers, process = self._idle.pop()
-            if process != os.getpid() or is_stale(connection.fileno()):
+            if process != os.getpid() or is_stale(connection.socket.fileno()):
                 await connection.aclose()
                 continue
             try:
@@ -99,6 +102,7 @@ class DaemonInterface(Interface):
             cause = error.__cause__ or error
             raise unreachable(name, getattr(cause, "strerror", None) or str(cause)) from None
         try:
+            _discard_on_close(connection.socket)
             return decode(operation, *await self._exchange(connection, AnswerParser(), request, timeout_s))
         except OSError:
             raise connection_lost(name, route) from None
@@ -115,8 +119,8 @@ class DaemonInterface(Interface):
                         raise ConnectionResetError
                     answers.feed(data)
         except BaseException as error:
-            # A late answer must not be taken for that of the next call. Closing also cancels the request.
-            await connection.aclose()
+            _cancel(connection.socket)
+            await connection.aclose()  # a late answer must not be taken for that of the next call
             if isinstance(error, TimeoutError):
                 raise unreachable(self._door.name, f"no answer within {timeout_s:.0f} s") from None
             raise
@@ -149,6 +153,22 @@ class DaemonInterface(Interface):
                 with suppress(NotFoundError):  # its holder has released it already
                     await self.release(lease.id, lease=lease.lease)
         return gone
+
+
+def _discard_on_close(socket: sockets.socket) -> None:
+    """Let a request end with its connection, also if this process is killed (safety.md S18).
+
+    TCP would go on sending it for minutes. A late release can end a lease that its holder was told again.
+    """
+    socket.setsockopt(sockets.SOL_SOCKET, sockets.SO_LINGER, struct.pack("ii", 1, 0))
+
+
+def _cancel(socket: sockets.socket) -> None:
+    """End a connection even if a forked process has it too. Closing it would then tell the daemon nothing."""
+    with suppress(OSError):
+        socket.shutdown(sockets.SHUT_RDWR)
+        if socket.family != sockets.AF_UNIX and hasattr(sockets, "TCP_USER_TIMEOUT"):
+            socket.setsockopt(sockets.IPPROTO_TCP, sockets.TCP_USER_TIMEOUT, 1)  # ms for which it retransmits
 
 
 def encode(operation: Operation, arguments: Json, token: str | None) -> tuple[str, bytes]:

@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import subprocess
+import sys
 from collections.abc import Callable
 from pathlib import Path
 
 import pytest
-from lab import RINGIPAM, Host, Lab, until
+from lab import RINGIPAM, Host, Lab, run, until
 
 pytestmark = pytest.mark.root
 
@@ -73,3 +74,43 @@ def test_another_host_uses_the_api_with_a_certificate_and_not_without(
     assert from_host(client, "allocate", "c1", *where, *mine) == (0, "10.32.0.1/12\n")
     assert from_host(client, "allocate", "c2", *where)[0] == 3
     assert [lease["id"] for lease in served.view("leases")["leases"]] == ["c1"]
+
+
+GIVES_UP = """
+import os, signal, sys, ringipam
+url, token, how = sys.argv[1:]
+client = ringipam.Client(url, token_file=token)
+client.allocate("web")
+waits, _ = ends = os.pipe()
+if how == "forked" and not os.fork():
+    os.close(ends[1])
+    os._exit(len(os.read(waits, 1)))
+input("connected\\n")
+signal.signal(signal.SIGALRM, signal.SIG_DFL if how == "killed" else signal.default_int_handler)
+signal.alarm(2)
+try:
+    client.release("web")
+except KeyboardInterrupt:
+    print("given up", flush=True)
+    sys.stdin.read()
+"""
+
+
+@pytest.mark.parametrize("how", ["interrupted", "killed", "forked"])
+def test_s18_a_release_that_was_given_up_does_not_arrive_when_the_network_is_back(
+    make_lab: Callable[..., Lab], tmp_path: Path, how: str
+) -> None:
+    served, client = make_lab(2).hosts
+    token, door = str(secret(tmp_path / "token", TOKEN)), f"{served.address}:6784"
+    served.launch("--http", door, "--http-token-file", token)
+    command = *client.inside, sys.executable, "-c", GIVES_UP, f"http://{door}", token, how
+
+    with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as caller:
+        assert caller.stdout.readline() == "connected\n"
+        client.part()
+        print(file=caller.stdin, flush=True)
+        assert caller.stdout.readline() == ("" if how == "killed" else "given up\n")
+        until("nothing is left to send", lambda: not run(*client.inside, "ss", "-Htn", "dst", door).strip(), 10)
+        client.mend()
+
+    assert [lease["id"] for lease in served.view("leases")["leases"]] == ["web"]

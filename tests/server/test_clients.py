@@ -266,6 +266,21 @@ async def test_a_cancelled_call_is_withdrawn_and_the_next_one_gets_its_own_answe
         assert [type(verb) for verb in served.withdrawn] == [Allocate]
 
 
+async def test_it_is_also_withdrawn_if_a_forked_process_has_the_connection(served: FakeNode, tmp_path: Path) -> None:
+    async with AsyncClient(tmp_path / "s") as client:
+        await client.lookup("c1")
+        with socket.socket(fileno=os.dup(client._idle[0][0].socket.fileno())), trio.fail_after(10):
+            served.holding, served.waiting = trio.Event(), trio.Event()
+            async with trio.open_nursery() as nursery:
+                nursery.start_soon(client.allocate, "c1")
+                await served.waiting.wait()
+                nursery.cancel_scope.cancel()
+            while not served.withdrawn:
+                await trio.lowlevel.checkpoint()
+
+    assert [type(verb) for verb in served.withdrawn] == [Allocate]
+
+
 async def test_many_calls_at_once_each_get_their_own_answer(served: FakeNode, tmp_path: Path) -> None:
     got = {}
     async with AsyncClient(tmp_path / "s") as client:
