@@ -235,6 +235,7 @@ class Config:
         for name in PATHS:
             if (value := getattr(self, name)) is not None:
                 object.__setattr__(self, name, _path(name, value))
+        object.__setattr__(self, "data_dir", self.data_dir.absolute())  # a program may change its directory later
         for name in ("iprange", "exclude", "tags", "peers", "watch"):
             value = getattr(self, name)
             object.__setattr__(self, name, (value,) if isinstance(value, str) else tuple(value))

@@ -28,7 +28,7 @@ async def open_disk(config: Config, environment: Environment) -> AsyncIterator[D
 
     def opened() -> Store:
         check_second(config)
-        return environment.store_type.open(config.data_dir.absolute())  # a program may change its directory
+        return environment.store_type.open(config.data_dir)
 
     store = await environment.in_thread(opened)
     writer = environment.writer_type(store)

@@ -34,7 +34,7 @@ class PastLeases:
     """Each line has the address, the number, the id and the host of a lease, and its first and last second."""
 
     def __init__(self, data_dir: Path) -> None:
-        self._directory = data_dir.absolute() / DIRECTORY
+        self._directory = data_dir / DIRECTORY
         self._file: BinaryIO | None = None
         self._day = ""
 

@@ -56,6 +56,14 @@ async def test_a_holder_gets_an_address_of_each_family_at_once_and_releases_both
         assert await node.leases() == []
 
 
+async def test_a_relative_data_directory_outlasts_a_chdir(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir(tmp_path)
+    async with open_node(config(Path("data"))) as node:
+        monkeypatch.chdir("/")
+
+        assert await node.allocate_all("c1", BOTH) == await node.leases()
+
+
 async def test_if_one_family_has_no_address_left_none_is_given(tmp_path: Path) -> None:
     small = "fd00:32::/126"
     async with open_node(config(tmp_path, quarantine_s=0)) as node:
