@@ -110,6 +110,7 @@ class DaemonInterface(Interface):
     async def _exchange(
         self, connection: Connection, answers: AnswerParser, request: bytes, timeout_s: float
     ) -> tuple[int, bytes]:
+        process = os.getpid()
         try:
             with connection.limit(timeout_s):
                 await connection.send(request)
@@ -119,13 +120,14 @@ class DaemonInterface(Interface):
                         raise ConnectionResetError
                     answers.feed(data)
         except BaseException as error:
-            _cancel(connection.socket)
+            if os.getpid() == process:  # a forked process that exits cancels its copies of all tasks
+                _cancel(connection.socket.fileno())
             await connection.aclose()  # a late answer must not be taken for that of the next call
             if isinstance(error, TimeoutError):
                 raise unreachable(self._door.name, f"no answer within {timeout_s:.0f} s") from None
             raise
         if answers.reusable:
-            self._idle.append((connection, answers, os.getpid()))
+            self._idle.append((connection, answers, process))
         else:
             await connection.aclose()
         return answers.take()
@@ -163,9 +165,10 @@ def _discard_on_close(socket: sockets.socket) -> None:
     socket.setsockopt(sockets.SOL_SOCKET, sockets.SO_LINGER, struct.pack("ii", 1, 0))
 
 
-def _cancel(socket: sockets.socket) -> None:
+def _cancel(descriptor: int) -> None:
     """End a connection even if a forked process has it too. Closing it would then tell the daemon nothing."""
-    with suppress(OSError):
+    # The sockets of uvloop refuse a shutdown.
+    with suppress(OSError), sockets.socket(fileno=os.dup(descriptor)) as socket:
         socket.shutdown(sockets.SHUT_RDWR)
         if socket.family != sockets.AF_UNIX and hasattr(sockets, "TCP_USER_TIMEOUT"):
             socket.setsockopt(sockets.IPPROTO_TCP, sockets.TCP_USER_TIMEOUT, 1)  # ms for which it retransmits
