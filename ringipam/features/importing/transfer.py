@@ -282,9 +282,12 @@ def _undo(daemon: Client, cluster: Cluster, changes: Changes, earlier: set[str],
     older = UNDATED if len(made) < len(found) else ""
     for _, leases in _batches(made, "undoing addresses"):
         daemon.undo_batch(leases=leases)
+    listed = daemon.perform(Leases, cluster=True)
+    seen = {one.lease for one in (*cluster.leases, *found)}
+    if any(is_made(one) and one.lease not in seen for one in listed.leases):  # as when this host is leaving
+        return "Some addresses stay imported, as other hosts own them by now: repeat the command on a member"
     if not (changes.pools or changes.machines or changes.groups):
         return NOTHING + older
-    listed = daemon.perform(Leases, cluster=True)
     if not cluster.is_whole or listed.unreachable or listed.copied or listed.incomplete:
         return (
             "No address was imported. New pools, machines and groups stay, as a host that could not be reached may"

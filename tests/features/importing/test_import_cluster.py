@@ -556,3 +556,24 @@ def test_the_dynamic_leases_of_dhcpd_are_not_left_out_silently(launch: Launch, r
 
     assert refused.status == 1
     assert "the dynamic lease of 10.44.0.60" in refused.out
+
+
+def test_an_import_whose_host_leaves_says_that_addresses_stay(
+    launch: Launch, run: Run, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    (_, first), (_, second) = two_hosts(launch)
+    (tmp_path / "file").write_text("ip,name\n10.34.0.5/24,device\n")
+    import_batch = Client.import_batch
+
+    def then_leave(client, **arguments):
+        answer = import_batch(client, **arguments)
+        if first.lookup("device"):
+            first.leave()
+            first.allocate("fails")
+        return answer
+
+    monkeypatch.setattr(Client, "import_batch", then_leave)
+    done = run("import", tmp_path / "file", "--yes")
+
+    assert "Some addresses stay imported" in done.err
+    assert second.lookup("device")
