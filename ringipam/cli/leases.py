@@ -6,6 +6,7 @@ import argparse
 import json
 import re
 import sys
+import time
 from argparse import Namespace
 from collections.abc import Callable, Iterable, Sequence
 from datetime import UTC, datetime
@@ -242,13 +243,15 @@ def _release(options: Namespace) -> None:
 
 
 def _reconcile(options: Namespace) -> None:
+    began_s = time.monotonic()
     lists = [_read_ids(name) for name in options.live_ids]
     live = [holder for ids in lists for holder in ids]
     if not all(lists) and not options.dry_run:
         # The list may be empty because the command before the pipe has failed.
         which = "that no other list names" if live else "of this host"
         confirm(options, f"the list has no id at all: release the leases of all containers {which}")
-    found = client(options).reconcile(live, options.older_than, dict(options.label), options.dry_run)
+    older_than_s = options.older_than + int(time.monotonic() - began_s)  # the lists age during a question or in a pipe
+    found = client(options).reconcile(live, older_than_s, dict(options.label), options.dry_run)
     released = "would release" if options.dry_run else "released"
     print_answer(options, _as_json(found), *(f"{released} {lease.interface} of {lease.id}" for lease in found))
 

@@ -8,6 +8,7 @@ import subprocess
 import sys
 from io import BytesIO, TextIOWrapper
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 from asking import FakeNode
@@ -379,6 +380,15 @@ def test_a_list_that_cannot_be_read_is_named(run: Run, book: FakeNode, tmp_path:
         1,
         f"ringipam: cannot read the ids in {tmp_path}/none: No such file or directory\n",
     )
+
+
+def test_reconcile_counts_the_time_in_which_it_waits(run: Run, book: FakeNode, monkeypatch: pytest.MonkeyPatch) -> None:
+    moments = iter([0.0, 66.0])
+    monkeypatch.setattr("ringipam.cli.leases.time", SimpleNamespace(monotonic=lambda: next(moments)))
+
+    run("reconcile", "--live-ids", os.devnull, "--older-than", "60", "--yes")
+
+    assert book.asked[-1].older_than_ms == 126_000
 
 
 def test_reconcile_keeps_the_containers_of_all_its_lists(run: Run, book: FakeNode, tmp_path: Path) -> None:
