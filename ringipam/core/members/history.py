@@ -102,7 +102,7 @@ class History:
         self.sought = json.decode(stored.meta.get(SOUGHT, "{}"), type=dict[str, Sought])
         """Former peers of this host that are not removed yet, and who was asked for their replicas."""
         self.reconciled = {key.removeprefix(RECONCILED) for key in stored.meta if key.startswith(RECONCILED)}
-        """The leases that `reconcile` or the watcher has ended, while lost data may show them as claimed (S41)."""
+        """The leases that `reconcile` or a release by number has ended. Lost data may show them as claimed (S41)."""
         self.accounted = set(stored.meta.get(ACCOUNTED, "").split())
         """Peers with this host's name whose replicas it does not need: it has heard them run, or kept their leases."""
         self.continues = stored.meta.get("continues", "")

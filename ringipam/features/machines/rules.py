@@ -265,10 +265,9 @@ class Machines(Part):
             return request in self._removals.open
 
         def unmarked(error: RingIpamError | None) -> None:
-            if error is None and any(self.register.changes.get(at) != change for at, change in known.items()):
-                error = NotReadyError(
-                    f"a lease of {verb.name} was asked for or changed meanwhile, so the machine stays"
-                )
+            held = filter(self.register.at, known)  # another removal may have ended some
+            if error is None and any(self.register.changes[at] != known[at] for at in held):
+                error = NotReadyError(f"{verb.name} was asked for or changed meanwhile: repeat this if it is still off")
             if error is None and is_wanted():
                 self._lasting.end(leases, done, is_wanted)
             else:  # the machine may have been told its address again
