@@ -243,7 +243,7 @@ def test_resolve_tells_the_host_that_keeps_such_an_address_to_take_it() -> None:
 
 
 @pytest.mark.parametrize("after_ms", [5, 10, 20, 30])
-def test_that_also_holds_if_the_host_restarts_during_the_removal(after_ms: int) -> None:
+def test_a_restart_during_the_removal_drops_no_contested_claim(after_ms: int) -> None:
     world, peers = contested()
     world.ask("h1", RemovePeers(peers, 20_000, off=True))
     world.run_for(after_ms)
