@@ -357,6 +357,37 @@ def test_it_is_a_conflict_if_the_old_disk_has_then_given_it_away() -> None:
     assert in_doubt(world, "h2") == [str(made.address)]
 
 
+def test_a_late_replica_does_not_undo_its_release_in_that_conflict() -> None:
+    world = world_of(4, checked=False)
+    made = leased(answer(world, "h2", Allocate("vm", None, 5_000)))
+    world.run_for(5_000)
+    host, (early, late) = world.hosts["h2"], copies_of(world, "h2")
+
+    def claim_as(holder: str) -> None:
+        leased(answer(world, "h2", ClaimAddress(holder, made.at, made.prefix_len, 5_000)))
+        world.run_for(3_000)
+
+    put_back(world, lambda: (claim_as("vm"), world.crash(early), answer(world, "h2", Allocate("x", None, 5_000))))
+    host.settings = replace(host.settings, boot_id="the next boot")
+    world.crash(late)
+    world.network.cut_between(["h2"], ["h1", "h3", "h4"])
+    world.restart(early)
+    world.restart("h2")
+    world.run_for(5_000)
+    answer(world, "h2", reconcile(made))
+    claim_as("web")
+    world.network.mend_all()
+    world.run_for(20_000)
+    answer(world, "h2", Rejoin())
+    world.run_for(15_000)
+    assert answer(world, "h2", Release("vm")).leases
+
+    world.restart(late)
+    world.run_for(30_000)
+
+    assert "no addresses for vm" in str(answer(world, "h2", Release("vm")))
+
+
 def test_it_does_not_come_back_after_a_release() -> None:
     world, _ = ended_on_the_old_disk(lambda _: Release("vm"))
 
