@@ -55,10 +55,11 @@ LOG_FORMATS = ("text", "json")
 WATCHED = ("/var/run/docker.sock", "/run/podman/podman.sock")
 """The sockets of Docker and Podman. They are watched even if they do not exist yet."""
 GROUP_NUMBER_MAX = (1 << 32) - 2
+SOCKETS = ("socket", "docker_plugin", "docker_api")
 PATHS = (
-    *("data_dir", "socket", "password_file", "ca", "cert", "key", "cni_dir"),
+    *("data_dir", "password_file", "ca", "cert", "key", "cni_dir"),
     *("http_token_file", "http_read_token_file", "http_cert", "http_key", "http_ca"),
-    *("docker_plugin", "docker_api"),
+    *SOCKETS,
 )
 """The settings that are paths."""
 
@@ -234,8 +235,9 @@ class Config:
     def __post_init__(self) -> None:
         for name in PATHS:
             if (value := getattr(self, name)) is not None:
-                object.__setattr__(self, name, _path(name, value))
-        object.__setattr__(self, "data_dir", self.data_dir.absolute())  # a program may change its directory later
+                path = _path(name, value)
+                # A program may change its directory later. The path of a socket may be too long as an absolute one.
+                object.__setattr__(self, name, path if name in SOCKETS else path.absolute())
         for name in ("iprange", "exclude", "tags", "peers", "watch"):
             value = getattr(self, name)
             object.__setattr__(self, name, (value,) if isinstance(value, str) else tuple(value))

@@ -64,6 +64,12 @@ async def test_a_relative_data_directory_outlasts_a_chdir(tmp_path: Path, monkey
         assert await node.allocate_all("c1", BOTH) == await node.leases()
 
 
+def test_so_does_the_path_of_a_password(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir(tmp_path)
+
+    assert config(tmp_path, password_file="password").password_file == tmp_path / "password"
+
+
 async def test_if_one_family_has_no_address_left_none_is_given(tmp_path: Path) -> None:
     small = "fd00:32::/126"
     async with open_node(config(tmp_path, quarantine_s=0)) as node:
