@@ -62,7 +62,7 @@ def test_a_host_releases_only_the_devices_that_were_claimed_there() -> None:
     def held() -> list[str]:
         return sorted(str(lease.address) for lease in answer(world, "h1", Leases("printer")).leases)
 
-    assert isinstance(answer(world, "h1", Release("printer")), LeaseList)
+    assert [one.class_ for one in answer(world, "h1", Release("printer")).leases] == ["static"]
     world.run_for(2_000)
     assert held() == ["10.0.0.201", "10.0.0.202"]
     refused = answer(world, "h1", Release("printer"))

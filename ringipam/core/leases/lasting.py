@@ -36,6 +36,7 @@ from ringipam.model.lease import (
     VIA,
     WITHHELD,
     Lease,
+    as_claimed,
 )
 from ringipam.model.plan import Pool
 
@@ -163,7 +164,8 @@ class Lasting(Part):
             raise NotReadyError(NOT_COMPARED) if self._confirmations.rules.may_lack_leases() else no_such_lease(verb)
 
         def done(error: RingIpamError | None) -> None:
-            self._releases.answer(request, error or (LeaseList(tuple(held)) if held else no_such_lease(verb)))
+            ended = LeaseList(tuple(map(as_claimed, held))) if held else no_such_lease(verb)
+            self._releases.answer(request, error or ended)
 
         self.check_servers(held)
         self._releases.add(request, verb)
