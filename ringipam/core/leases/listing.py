@@ -20,7 +20,8 @@ from ringipam.core.settings import name_of
 from ringipam.core.state import State
 from ringipam.core.waiting import Waiting
 from ringipam.core.wire.leases import FindReplicas, LeasePage, LeaseQuery, ReplicaInfo, ReplicaQuery, ReplicasFound
-from ringipam.model.lease import EVERY_LEASE, Lease, LeaseFilter, as_claimed
+from ringipam.errors import RingIpamError
+from ringipam.model.lease import EVERY_LEASE, Lease, LeaseFilter, as_claimed, lasting_class
 from ringipam.model.plan import pool_named
 
 PAGE = 100
@@ -28,6 +29,7 @@ PAGE = 100
 MEMBER_LEASES_MAX = 1_000_000
 SILENT_MS = 2_000
 """A member that sends nothing for this long is taken for unreachable."""
+AGAIN_MS = 50
 
 
 @dataclass(slots=True, eq=False)
@@ -105,6 +107,9 @@ class Listings(Part):
         self._listings: Waiting[_Listing] = Waiting(state, self._result)
         self._searches: Exchanges[ReplicasFound] = Exchanges(state)
         self._pages: Exchanges[LeasePage] = Exchanges(state)
+        self._started_ms = self.effects.now
+        self._early: Waiting[Leases] = Waiting(state)
+        self._again = self.timers.new(self._ask_again)
 
     def messages(self) -> Messages:
         return {
@@ -124,6 +129,10 @@ class Listings(Part):
 
         Every host knows all lasting leases. Those of addresses that this host owns count as its own.
         """
+        if self._is_early(verb):
+            self._early.add(request, verb)
+            self._again.within(AGAIN_MS)
+            return
         if verb.id and (meant := holder_meant(self, verb.id)) != verb.id:
             verb = replace(verb, id=meant)
         lasting = self.register.of(verb.id) if verb.id is not None else self.register.held_within()
@@ -148,6 +157,21 @@ class Listings(Part):
         for peer in reachable:
             self.fetch(peer, peer, partial(self._take, request, peer), where)
         self.find(partial(self._use_replicas, request))
+
+    def _is_early(self, verb: Leases) -> bool:
+        """Whether the answer could show lasting leases that have changed while this host was off."""
+        if self.register.compared or self.effects.now >= self._started_ms + SILENT_MS:
+            return False
+        is_shared = verb.cluster or (verb.id and (lasting_class(verb.id) or self.register.of(verb.id)))
+        return bool(is_shared and self.settings.copies and self.members.others())
+
+    def _ask_again(self) -> None:
+        for request, verb in self._early.items():
+            self._early.cancel(request)
+            try:
+                self.ask(request, verb)
+            except RingIpamError as error:
+                self.effects.reply(request, error)
 
     def _where(self, verb: Leases) -> LeaseFilter:
         """The conditions of a request, with the addresses of its pool and the time instead of the age."""
