@@ -200,8 +200,7 @@ class Views(Part):
             for peer in self.possession.ring.owners()
             if members.gone(peer)
         ]
-        if members.not_upgraded:
-            names = ", ".join(dict.fromkeys(map(name_of, members.not_upgraded)))
+        if names := ", ".join(dict.fromkeys(name_of(peer) for peer in members.not_upgraded if peer not in former)):
             found.append(
                 f"{names} has not been heard since this host was upgraded: upgrade it too. Until then nobody can be"
                 " removed, on the upgraded hosts or on the others"

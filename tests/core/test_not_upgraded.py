@@ -49,7 +49,7 @@ def test_a_host_is_removed_only_after_all_others_were_heard() -> None:
     assert solo.stored.meta[NOT_UPGRADED] == X
     refused = removal(solo, X)
     assert isinstance(refused, RequestError)
-    assert "If that machine is gone for good, add --force" in refused.message
+    assert "If that machine is gone for good, or is upgraded as a new peer, add --force" in refused.message
     removal(solo, X, force=True)
     assert isinstance(solo.latest[B, AskRemoval], AskRemoval)
 
@@ -105,6 +105,36 @@ def test_status_does_not_take_one_peer_of_a_host_with_two_rings_for_the_successo
     solo = upgraded(A, "a.0000000000ff")
 
     assert "came back" not in str(solo.answer(ShowStatus()))
+
+
+def test_nor_does_a_host_that_has_joined_halfway() -> None:
+    solo = upgraded()
+
+    solo.receive(B, Members((Member(X, "", 0, Health.ALIVE, ()), Member(OTHER_RING, "", 0, Health.DEAD, ())), ()))
+
+    assert "came back" not in str(solo.answer(ShowStatus()))
+
+
+def test_force_on_such_a_host_does_not_pass_over_the_objection_of_an_upgraded_one() -> None:
+    member, new = upgraded(A), upgraded()
+    new.receive(B, Members((Member(X, "", 0, Health.DEAD, ()),), ()))
+    request = new.ask(RemovePeers((X,), off=True, force=True, timeout_ms=10_000))
+    member.receive(B, new.latest[B, AskRemoval])
+
+    new.receive(B, member.latest[B, DenyRemoval])
+    new.wait(11_000)
+
+    assert "before a is upgraded too" in str(new.answers[request])
+
+
+def test_status_does_not_ask_to_upgrade_a_host_that_came_back_as_a_new_peer() -> None:
+    solo = upgraded(X)
+
+    solo.receive(B, Members((Member(OTHER_RING, "", 1, Health.ALIVE, ()),), ()))
+
+    status = str(solo.answer(ShowStatus()))
+    assert "came back" in status
+    assert "upgrade it too" not in status
 
 
 def greet_as_the_first_release(solo: Solo, peer: str) -> None:

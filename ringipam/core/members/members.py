@@ -191,7 +191,7 @@ class Members(Membership):
         others = [peer for peer in self.not_upgraded if peer not in targets]
         if others or (self.not_upgraded and not force):
             names = ", ".join(dict.fromkeys(map(name_of, others or self.not_upgraded)))
-            hint = "" if others else ". If that machine is gone for good, add --force"
+            hint = "" if others else ". If that machine is gone for good, or is upgraded as a new peer, add --force"
             if others and {*map(name_of, others)} <= {*map(name_of, targets)}:
                 hint = f". If all machines called {names} are upgraded or gone for good, name no uid, and add --force"
             raise RequestError(

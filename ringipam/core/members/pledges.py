@@ -28,6 +28,8 @@ from ringipam.core.wire.rounds import AskRemoval, DenyRemoval, PromiseRemoval, Q
 from ringipam.errors import PeerError, RequestError
 from ringipam.model.address import ALL_ADDRESSES, Range, address_text, family_of
 
+OBJECTS = "objects: "
+"""It begins the reason of a denial that `--force` does not pass over (safety.md S31)."""
 QUERY_INTERVAL_MS = 2_000
 """How often a member asks for the outcome of a round."""
 WINDOW_MAX = 2_000
@@ -122,7 +124,7 @@ class Pledges(Part):
             if ask.targets:
                 self.members.check_upgraded(ask.targets, force=ask.force)
         except RequestError as error:
-            return DenyRemoval(ask.epoch, 0, "", f"objects: {error.message}")
+            return DenyRemoval(ask.epoch, 0, "", f"{OBJECTS}{error.message}")
         if not ask.targets and (unsettled := self.use.against_range(Range(ask.start, ask.end))):
             return DenyRemoval(ask.epoch, 0, "", unsettled)
         return self._objection_to_round(coordinator, ask)

@@ -17,7 +17,7 @@ from ringipam.core.members.history import still_asks
 from ringipam.core.members.links import Links
 from ringipam.core.members.naming import shown
 from ringipam.core.members.outcomes import Outcomes
-from ringipam.core.members.pledges import WINDOW_MAX, Pledges
+from ringipam.core.members.pledges import OBJECTS, WINDOW_MAX, Pledges
 from ringipam.core.members.removalplan import RemovalPlans
 from ringipam.core.members.scopes import MemberView, OpenRound, Scopes
 from ringipam.core.part import Messages, Part, Verbs
@@ -329,7 +329,8 @@ class Rounds(Part):
         missing = [peer for peer in electorate if peer not in current.views]
         if missing:
             waited = self.effects.now - current.began_ms >= FORCE_WAIT_MS
-            if not current.force or (not waited and any(map(self.members.reachable, missing))):
+            has_objection = any(current.denied.get(peer, "").startswith(OBJECTS) for peer in missing)
+            if has_objection or not current.force or (not waited and any(map(self.members.reachable, missing))):
                 return
         if self._scopes.ranges_to_ask(current) != current.asked_ranges:
             self._ask_members(current)

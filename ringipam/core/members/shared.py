@@ -358,8 +358,12 @@ class SharedDocuments:
         if f"{NAMESAKES}{name}" in self.contents:
             return ""
         alive = (self._me, *filter(self._members.reachable, self._members.others()))
-        unheard = self._members.not_upgraded  # a host of the first release has a peer for each address family
-        return next((one for one in alive if name_of(one) == name and one not in unheard), "")
+        return next((one for one in alive if name_of(one) == name and not self._may_run_beside(one, peer)), "")
+
+    def _may_run_beside(self, one: str, other: str) -> bool:
+        """A host of the first release has a peer for each address family. A newcomer only sees that none was heard."""
+        known = filter(None, map(self._members.get, (one, other)))
+        return one in self._members.not_upgraded or not any(member.incarnation for member in known)
 
     def has_named_former(self, peer: str) -> bool:
         """Whether this peer has told the others that it has restored leases of that one."""

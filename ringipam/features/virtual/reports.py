@@ -169,7 +169,8 @@ class GroupReports(Part):
         if best not in ("", host) and self._virtual.rules.is_changing(group):
             return "no host takes it over before all have confirmed its new mode"
         if not host:
-            return "no host can have it" if not best else f"{best} is taking it over, if most voters can be reached"
+            needed = "the owners of its addresses" if group.mode == "available" else "most voters"
+            return "no host can have it" if not best else f"{best} is taking it over, if {needed} can be reached"
         return self._why_there(name, group, host, best)
 
     def _why_there(self, name: str, group: Group, host: str, best: str) -> str:
