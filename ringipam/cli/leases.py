@@ -9,10 +9,11 @@ import sys
 import time
 from argparse import Namespace
 from collections.abc import Callable, Iterable, Sequence
+from contextlib import suppress
 from datetime import UTC, datetime
 
 from ringipam.api.overview import GROUPED
-from ringipam.errors import NotFoundError, RequestError
+from ringipam.errors import NotFoundError, RequestError, RingIpamError
 from ringipam.model.address import address_text, parse_listed, parse_subnet
 from ringipam.model.config import OLDER_THAN_S, check_age
 from ringipam.model.lease import (
@@ -21,6 +22,7 @@ from ringipam.model.lease import (
     GATEWAY,
     MAC_LABEL,
     SHORT_ID_LENGTH,
+    STATIC,
     Lease,
     check_id,
     is_nameless,
@@ -240,6 +242,16 @@ def _release(options: Namespace) -> None:
     except NotFoundError as error:
         raise NotFoundError(_elsewhere(options, holder) or error.message) from None
     print_answer(options, _as_json(released))
+    if options.address is None and released[0].class_ == STATIC:
+        _warn_of_devices(options, released[0])
+
+
+def _warn_of_devices(options: Namespace, released: Lease) -> None:
+    """An id ends the leases of this host first. Its address in a pool for devices may be that of a namesake."""
+    with suppress(RingIpamError):  # the release is done
+        for lease in client(options).lookup(released.id):
+            if (lease.class_, lease.host) == (STATIC, released.host) and lease.lease != released.lease:
+                warn(f"warning: {lease.id} still has {lease.address}: name that address to release it too")
 
 
 def _reconcile(options: Namespace) -> None:

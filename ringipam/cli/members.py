@@ -176,7 +176,7 @@ def _show_rejoin_plan(plan: dict[str, Any]) -> None:
 
 
 def _add_range(options: Namespace) -> None:
-    confirm(options, f"add {options.range} to the ranges of all hosts, which cannot be undone")
+    confirm(options, f"let all hosts issue addresses of {options.range} from now on, which cannot be undone")
     done = client(options).add_range(options.range, options.timeout)
     print_answer(options, done, f"this cluster manages {', '.join(done['ranges'])}")
 

@@ -57,6 +57,8 @@ def add_commands(commands: Commands) -> None:
 
 
 def _apply(options: Namespace) -> None:
+    from ringipam.cli.exclusions import warning_of_holders  # here, so that other commands start sooner
+
     (text, plan), daemon = _read_plan(options.file), client(options)
     if not options.dry_run:
         daemon.prime()  # without a ring there is nobody to share a plan with
@@ -81,6 +83,8 @@ def _apply(options: Namespace) -> None:
         groups = daemon.groups()["groups"] if hasattr(daemon, "groups") else []  # a feature adds that method
         _confirm(options, [*_losses(changes, groups), *_used_pools(changes, daemon)])
         planned = daemon.apply(plan, based_on=seen)
+    if warning := warning_of_holders(planned["changes"], partial(daemon.leases, cluster=True)):
+        warn(f"warning: {warning}")
     if options.json:
         print_json(planned)
     elif not planned["changes"]:

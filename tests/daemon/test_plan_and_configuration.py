@@ -46,6 +46,32 @@ def test_what_export_prints_can_be_applied_and_changes_nothing(daemon: Daemon) -
     assert output(daemon, "export") == exported
 
 
+def test_apply_names_who_was_issued_an_address_that_it_keeps_for_devices(daemon: Daemon) -> None:
+    with daemon.start() as client:
+        client.allocate("early", "10.40.0.0/24")
+        client.allocate("elsewhere", "10.41.0.0/24")
+        client.claim("router", "10.40.0.9/24")
+    pool = '[pool.metal]\ncidr = "10.40.0.0/24"\ndescription = "rack 1"\n'
+    excluding = pool + 'exclude = ["10.40.0.0/28"]\n'
+
+    for plan, option in ((pool + "managed = false", "--dry-run"), (excluding, "--yes")):
+        done = run(daemon, "apply", "-", option, stdin=plan)
+        assert (done.returncode, done.stderr.count("(10.")) == (0, 1)
+        assert "early (10.40.0.1)" in done.stderr
+
+    assert not run(daemon, "apply", "-", "--yes", stdin=excluding.replace("rack 1", "rack 2")).stderr
+
+
+def test_a_release_by_id_names_the_address_that_stays_in_a_pool_for_devices(daemon: Daemon) -> None:
+    with daemon.start() as client:
+        output(daemon, "apply", "-", "--yes", stdin='[pool.printers]\ncidr = "10.40.0.0/24"\nmanaged = false')
+        client.claim("laser", "10.40.0.9/24")
+        client.claim("laser", "10.41.0.9/24")
+
+    assert "laser still has 10.40.0.9" in run(daemon, "release", "laser").stderr
+    assert not run(daemon, "release", "laser").stderr
+
+
 @pytest.mark.parametrize(
     ("plan", "why"),
     [
