@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 import msgpack
 import pytest
 from solo import Solo
@@ -21,13 +23,14 @@ from ringipam.errors import RequestError
 OTHER_RING = "x.0000000000ff"
 
 
-def upgraded(*silent: str) -> Solo:
+def upgraded(*silent: str, verify: bool = False) -> Solo:
     """A peer that was upgraded and is linked to B. It has not heard the `silent` peers since."""
     solo = Solo("10.0.0.0/28", init="observer")
     solo.link(B, cluster="thering")
     for peer in silent:
         solo.stored.apply(PutMember(peer, ""))
     solo.stored.meta[NOT_UPGRADED] = " ".join(silent)
+    solo.settings = replace(solo.settings, verify=verify)
     solo.restart()
     solo.link(B, cluster="thering")
     solo.receive(B, Members(tuple(Member(peer, "", 0, Health.DEAD, ()) for peer in silent if peer != A), ()))
@@ -115,8 +118,9 @@ def test_nor_does_a_host_that_has_joined_halfway() -> None:
     assert "came back" not in str(solo.answer(ShowStatus()))
 
 
-def test_force_on_such_a_host_does_not_pass_over_the_objection_of_an_upgraded_one() -> None:
-    member, new = upgraded(A), upgraded()
+@pytest.mark.parametrize("verify", [False, True])
+def test_force_on_such_a_host_does_not_pass_over_the_objection_of_an_upgraded_one(verify: bool) -> None:
+    member, new = upgraded(A, verify=verify), upgraded()
     new.receive(B, Members((Member(X, "", 0, Health.DEAD, ()),), ()))
     request = new.ask(RemovePeers((X,), off=True, force=True, timeout_ms=10_000))
     member.receive(B, new.latest[B, AskRemoval])

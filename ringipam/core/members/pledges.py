@@ -29,7 +29,7 @@ from ringipam.errors import PeerError, RequestError
 from ringipam.model.address import ALL_ADDRESSES, Range, address_text, family_of
 
 OBJECTS = "objects: "
-"""It begins the reason of a denial that `--force` does not pass over (safety.md S31)."""
+"""Part of the protocol: it begins the reason of a denial that `--force` does not pass over (safety.md S31)."""
 QUERY_INTERVAL_MS = 2_000
 """How often a member asks for the outcome of a round."""
 WINDOW_MAX = 2_000
@@ -113,6 +113,11 @@ class Pledges(Part):
         self.effects.send(coordinator, denial or self._view(ask))
 
     def _objection(self, coordinator: str, ask: AskRemoval) -> DenyRemoval | None:
+        try:
+            if ask.targets and not self.history.fenced:  # a fenced peer may never hear of an upgrade
+                self.members.check_upgraded(ask.targets, force=ask.force)
+        except RequestError as error:
+            return DenyRemoval(ask.epoch, 0, "", f"{OBJECTS}{error.message}")
         if hold := self.history.on_hold_without(ask.targets):
             # This peer may have lost a part of its view (safety.md S23).
             return DenyRemoval(ask.epoch, 0, "", f"takes no part: {hold}")
@@ -120,11 +125,6 @@ class Pledges(Part):
             return DenyRemoval(ask.epoch, 0, "", "", heard)
         if not ask.force and (silent := self.history.unanswered(ask.targets)):
             return DenyRemoval(ask.epoch, 0, "", still_asks(silent))
-        try:
-            if ask.targets:
-                self.members.check_upgraded(ask.targets, force=ask.force)
-        except RequestError as error:
-            return DenyRemoval(ask.epoch, 0, "", f"{OBJECTS}{error.message}")
         if not ask.targets and (unsettled := self.use.against_range(Range(ask.start, ask.end))):
             return DenyRemoval(ask.epoch, 0, "", unsettled)
         return self._objection_to_round(coordinator, ask)
