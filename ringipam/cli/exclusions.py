@@ -3,33 +3,44 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Callable, Iterable, Iterator
-from typing import Any
+from collections.abc import Iterable, Iterator
+from typing import TYPE_CHECKING, Any
 
+from ringipam.api.leases import Leases
 from ringipam.core.ring.intervals import Intervals, merged
 from ringipam.errors import RingIpamError
 from ringipam.model.lease import BLOCK, STATIC, Lease, with_address
 from ringipam.model.plan import read_documents
 
+if TYPE_CHECKING:
+    from ringipam import Client
+
 NAMED_MAX = 20
 
 
-def warning_of_holders(changes: list[dict[str, Any]], leases: Callable[[], Iterable[Lease]]) -> str:
-    """Return the warning for these changes, or "". The leases are listed only if something new is kept."""
+def warnings_of_holders(changes: list[dict[str, Any]], daemon: Client) -> Iterator[str]:
+    """The leases of the cluster are listed only if these changes exclude something new."""
     kept = _kept(changes, "after")
     kept.discard_all(_kept(changes, "before"))
+    if not kept.size:
+        return
     try:
-        found = sorted(_issued_within(kept, leases()), key=lambda lease: lease.at) if kept.size else []
+        listed = daemon.perform(Leases, cluster=True)
     except RingIpamError as error:  # the plan is in effect, so the command must not fail
-        return f"cannot tell who has an address that this plan keeps for devices: {error.message}"
-    if not found:
-        return ""
-    named = ", ".join(f"{with_address(lease)} on {lease.host}" for lease in found[:NAMED_MAX])
-    more = f" and {len(found) - NAMED_MAX} more (`ringipam list --cluster`)" if found[NAMED_MAX:] else ""
-    return (
-        f"this plan keeps addresses for devices that were issued before: {named}{more}. These leases stay."
-        " If a device has such an address, stop its other holder, and then release that"
-    )
+        yield f"cannot tell who has an address that this plan excludes: {error.message}"
+        return
+    if found := sorted(_issued_within(kept, listed.leases), key=lambda lease: lease.at):
+        named = ", ".join(f"{with_address(lease)} on {lease.host}" for lease in found[:NAMED_MAX])
+        more = f" and {len(found) - NAMED_MAX} more (`ringipam list --cluster`)" if found[NAMED_MAX:] else ""
+        yield (
+            f"these holders keep addresses that this plan excludes: {named}{more}. If another device uses one, stop"
+            " the holder, then release its lease"
+        )
+    if unsure := sorted({*listed.unreachable, *listed.incomplete, *(one.host for one in listed.copied)}):
+        yield (
+            f"{', '.join(unsure)} may have issued addresses that this plan excludes: see `ringipam list --cluster`"
+            " when all hosts are back"
+        )
 
 
 def _kept(changes: list[dict[str, Any]], when: str) -> Intervals:

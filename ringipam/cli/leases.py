@@ -20,6 +20,7 @@ from ringipam.model.lease import (
     BLOCK,
     DESCRIPTION,
     GATEWAY,
+    LASTING,
     MAC_LABEL,
     SHORT_ID_LENGTH,
     STATIC,
@@ -242,7 +243,7 @@ def _release(options: Namespace) -> None:
     except NotFoundError as error:
         raise NotFoundError(_elsewhere(options, holder) or error.message) from None
     print_answer(options, _as_json(released))
-    if options.address is None and released[0].class_ == STATIC:
+    if options.address is None and released[0].class_ not in LASTING:
         _warn_of_devices(options, released[0])
 
 

@@ -57,7 +57,7 @@ def add_commands(commands: Commands) -> None:
 
 
 def _apply(options: Namespace) -> None:
-    from ringipam.cli.exclusions import warning_of_holders  # here, so that other commands start sooner
+    from ringipam.cli.exclusions import warnings_of_holders  # here, so that other commands start sooner
 
     (text, plan), daemon = _read_plan(options.file), client(options)
     if not options.dry_run:
@@ -83,7 +83,7 @@ def _apply(options: Namespace) -> None:
         groups = daemon.groups()["groups"] if hasattr(daemon, "groups") else []  # a feature adds that method
         _confirm(options, [*_losses(changes, groups), *_used_pools(changes, daemon)])
         planned = daemon.apply(plan, based_on=seen)
-    if warning := warning_of_holders(planned["changes"], partial(daemon.leases, cluster=True)):
+    for warning in warnings_of_holders(planned["changes"], daemon):
         warn(f"warning: {warning}")
     if options.json:
         print_json(planned)

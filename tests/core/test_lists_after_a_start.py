@@ -10,7 +10,6 @@ from test_replicas import world_of
 from ringipam.api.cluster import Apply
 from ringipam.api.leases import ClaimAddress, Leases, Release
 from ringipam.core.leases.listing import AGAIN_MS, SILENT_MS
-from ringipam.errors import RingIpamError
 from ringipam.model.plan import Plan, Pool
 from sim.cluster import World
 
@@ -48,5 +47,5 @@ def test_a_host_that_is_cut_off_says_what_it_knows() -> None:
     assert answer(world, "h2", Leases("user:old"), SILENT_MS + 2 * AGAIN_MS).leases
 
 
-def test_a_wrong_pool_is_refused_after_the_wait() -> None:
-    assert isinstance(answer(passed_on_while_off(), "h2", Leases(cluster=True, pool="none")), RingIpamError)
+def test_a_wrong_pool_is_still_refused() -> None:
+    assert "no pool" in answer(passed_on_while_off(), "h2", Leases(cluster=True, pool="none")).message

@@ -12,6 +12,7 @@ from io import StringIO
 from pathlib import Path
 
 import pytest
+from ports import free_port
 from process import PROGRAM, Daemon
 
 PLAN = """
@@ -60,6 +61,22 @@ def test_apply_names_who_was_issued_an_address_that_it_keeps_for_devices(daemon:
         assert "early (10.40.0.1)" in done.stderr
 
     assert not run(daemon, "apply", "-", "--yes", stdin=excluding.replace("rack 1", "rack 2")).stderr
+
+
+def test_it_names_a_host_that_cannot_say_what_it_has_issued(daemon: Daemon, tmp_path: Path) -> None:
+    endpoint = f"127.0.0.1:{free_port()}"
+    daemon.options = "--listen", endpoint
+    other = Daemon(tmp_path / "h2", name="h2", options=("--listen", "127.0.0.1:0", "--init", "observer", endpoint))
+    try:
+        with daemon.start() as first, other.start() as second:
+            first.allocate("c1")
+            second.allocate("c2")
+    finally:
+        other.kill()
+
+    done = run(daemon, "apply", "-", "--dry-run", stdin='[pool.printers]\ncidr = "10.40.0.0/24"\nmanaged = false')
+
+    assert "h2 may have issued addresses that this plan excludes" in done.stderr
 
 
 def test_a_release_by_id_names_the_address_that_stays_in_a_pool_for_devices(daemon: Daemon) -> None:
