@@ -105,6 +105,12 @@ TESTED = (
     ),
     caught_by_tests(
         "S37",
+        "gateway-during-a-takeover",
+        "What a host has said before its takeover counts as the word of the owner of a gateway.",
+        Edit(Explaining._check_gateway, "claim.epoch != before.epoch", "False"),
+    ),
+    caught_by_tests(
+        "S37",
         "gateway-of-a-fenced-host",
         "A fenced host takes a new gateway, and tells nobody.",
         Edit(Gateways.against_gateway, "if is_new and", "if False and"),

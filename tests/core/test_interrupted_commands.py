@@ -8,6 +8,7 @@ from test_holder_conflicts import conflict
 from test_replicas import world_of
 
 from ringipam.api.cluster import Apply, Leave, Rejoin, RemovePeers, Resolve
+from ringipam.api.host import CheckGateway
 from ringipam.api.leases import Allocate, ClaimAddress, Leased, Release
 from ringipam.core.wire.gossip import CompareMembers, Digest, Offer
 from ringipam.errors import FencedError, RingIpamError
@@ -94,6 +95,23 @@ def test_what_that_target_was_granted_since_is_in_doubt_after_the_removal_of_ano
     world.run_for(40_000)
 
     assert str(granted.address) not in allocate_all(world, "h2")
+
+
+def test_it_becomes_no_gateway_by_an_answer_from_before_that_removal() -> None:
+    world = removed_unannounced(small_world())
+    world.restart("h3")
+    world.run_for(30_000)
+    granted = grant_before_h1_returns(world, "h2")
+    world.run_for(10_000)
+    world.crash("h1")
+    gateway = world.ask("h4", CheckGateway(granted.at))  # this waits for h1
+    world.run_for(100)
+
+    answer(world, "h2", RemovePeers((world.hosts["h1"].settings.peer,), 30_000, off=True, force=True))
+    world.run_for(5_000)
+
+    assert str(granted.address) in in_doubt(world, "h2")
+    assert "cannot say who has it" in str(gateway.answer)
 
 
 @pytest.mark.parametrize("starts_first", [True, False])

@@ -69,10 +69,14 @@ class Explaining(Part):
             return
 
         asked, was_on_hold = {"", self.me, *self.members.others()}, bool(self.history.on_hold)
+        before = self.possession.ring.at(address)
 
         def found(inquiry: Exchange[AddressFound]) -> None:
-            owner = self.possession.ring.at(address).owner
+            claim = self.possession.ring.at(address)
+            owner = claim.owner
             silent = {*inquiry.silent} | ({owner} - asked)  # it has joined without this host's knowledge
+            if before.owner and claim.epoch != before.epoch and owner != self.me:
+                silent.add(owner)  # it may have answered before its takeover, which can record a conflict (S37)
             silent.update(peer for peer, answer in inquiry.answers.items() if answer.may_have_forgotten)
             is_certain = owner not in silent if owner else self.possession.complete() and not silent
             heard = Heard(_leases(inquiry, self._leases_at(address)), inquiry.answers, silent)
