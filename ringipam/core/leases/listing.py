@@ -107,7 +107,7 @@ class Listings(Part):
         self._listings: Waiting[_Listing] = Waiting(state, self._result)
         self._searches: Exchanges[ReplicasFound] = Exchanges(state)
         self._pages: Exchanges[LeasePage] = Exchanges(state)
-        self._started_ms = self.effects.now
+        self._waits_until_ms = self.effects.now + SILENT_MS if self.settings.copies and self.members.others() else 0
         self._early: Waiting[Leases] = Waiting(state)
         self._again = self.timers.new(self._ask_again)
 
@@ -129,7 +129,7 @@ class Listings(Part):
 
         Every host knows all lasting leases. Those of addresses that this host owns count as its own.
         """
-        if self._is_early(verb):
+        if self.effects.now < self._waits_until_ms and self._is_early(verb):
             self._early.add(request, verb)
             self._again.within(AGAIN_MS)
             return
@@ -160,10 +160,8 @@ class Listings(Part):
 
     def _is_early(self, verb: Leases) -> bool:
         """Whether the answer could show lasting leases that have changed while this host was off."""
-        if self.register.compared or self.effects.now >= self._started_ms + SILENT_MS:
-            return False
         is_shared = verb.cluster or (verb.id and (lasting_class(verb.id) or self.register.of(verb.id)))
-        return bool(is_shared and self.settings.copies and self.members.others())
+        return bool(is_shared) and not self.register.compared
 
     def _ask_again(self) -> None:
         for request, verb in self._early.items():
