@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any
 from ringipam.api.leases import Leases
 from ringipam.core.ring.intervals import Intervals, merged
 from ringipam.errors import RingIpamError
-from ringipam.model.lease import BLOCK, STATIC, Lease, with_address
+from ringipam.model.lease import BLOCK, STATIC, Lease, is_own_gateway, with_address
 from ringipam.model.plan import read_documents
 
 if TYPE_CHECKING:
@@ -29,7 +29,7 @@ def warnings_of_holders(changes: list[dict[str, Any]], daemon: Client) -> Iterat
     except RingIpamError as error:  # the plan is in effect, so the command must not fail
         yield f"cannot tell who has an address that this plan excludes: {error.message}"
         return
-    if found := sorted(_issued_within(kept, listed.leases), key=lambda lease: lease.at):
+    if found := sorted(issued_within(kept, listed.leases), key=lambda lease: lease.at):
         named = ", ".join(f"{with_address(lease)} on {lease.host}" for lease in found[:NAMED_MAX])
         more = f" and {len(found) - NAMED_MAX} more (`ringipam list --cluster`)" if found[NAMED_MAX:] else ""
         yield (
@@ -48,9 +48,9 @@ def _kept(changes: list[dict[str, Any]], when: str) -> Intervals:
     return Intervals(merged(span for pool in read_documents(contents).pool.values() for span in pool.never_issued))
 
 
-def _issued_within(kept: Intervals, leases: Iterable[Lease]) -> Iterator[Lease]:
+def issued_within(kept: Intervals, leases: Iterable[Lease]) -> Iterator[Lease]:
     """Whoever has asked for just this address may be the device itself."""
     for lease in leases:
-        is_chosen = lease.class_ == BLOCK or not (lease.class_ in (STATIC, "group") or lease.is_named)
-        if is_chosen and kept.first(*lease.span) is not None:
+        is_named = lease.class_ in (STATIC, "group") or lease.is_named
+        if (lease.class_ == BLOCK or is_own_gateway(lease) or not is_named) and kept.first(*lease.span) is not None:
             yield lease

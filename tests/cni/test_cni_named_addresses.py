@@ -11,7 +11,9 @@ from calling import Answer as Said
 from test_cni_leases import PTP, TWO
 
 from ringipam.api.leases import AllocateAll, ClaimAddress
-from ringipam.model.address import parse_address
+from ringipam.cli.exclusions import issued_within
+from ringipam.core.ring.intervals import Intervals
+from ringipam.model.address import parse_address, parse_cidr
 
 # ── requested addresses ───────────────────────────────────────────────────────────────────────────
 
@@ -141,6 +143,14 @@ async def test_each_host_leases_a_gateway_of_its_own(tmp_path: Path, main: dict[
     assert (first, other) == (again, other_again)
     assert first == "10.1.2.1"
     assert len({first, other, *(each.address.partition("/")[0] for each in said)}) == 6
+
+
+async def test_an_exclusion_does_not_take_a_hosts_gateway_for_the_claim_of_a_device(cni: Host) -> None:
+    await cni("ADD", conf(**PTP))
+
+    found = issued_within(Intervals([parse_cidr(SUBNET).range]), await cni.leases())
+
+    assert f"gateway:{SUBNET}" in [lease.id for lease in found]
 
 
 async def test_nothing_but_an_operator_releases_a_hosts_gateway(tmp_path: Path) -> None:
