@@ -214,7 +214,9 @@ class Spares(Part):
         patience_s = known.release_after_s if known else RELEASE_AFTER_S
         if self.members.me.standing is not Standing.MEMBER:
             patience_s = 0  # the host is leaving
-        if not unfit:
+        if excluded := [one for one in unfit if self._is_excluded(one) and self._is_unneeded(one, patience_s)]:
+            self._ending.update(self._change(one, RESERVED).lease for one in excluded)  # a device may have them
+        elif not unfit:
             self._surplus_ms.pop(name, None)
         elif self.effects.now >= self._surplus_ms.setdefault(name, self.effects.now) + 1000 * patience_s:
             unused = [lease for lease in unfit if self._age_s(lease) >= patience_s]
@@ -246,9 +248,18 @@ class Spares(Part):
         """Whether an address is one of those that its pool has now, and may be configured."""
         kept = self._kept.get(spare_pool(lease.id))
         length = lease.prefix_len if lease.class_ == BLOCK else 0
-        if kept is None or lease.lease in self._down or any(lease.span.intersect(one) for one in kept[0].excluded):
+        if kept is None or lease.lease in self._down or self._is_excluded(lease):
             return False
         return lease.at in kept[1] and length == kept[0].block
+
+    def _is_excluded(self, lease: Lease) -> bool:
+        pool = self.pools.all.get(spare_pool(lease.id))
+        return any(map(lease.span.intersect, chain(self.ranges.excluded, pool.excluded if pool else ())))
+
+    def _is_unneeded(self, standby: Lease, patience_s: float) -> bool:
+        """Whether no service that is restarting wants an address back: none has used it for long, or none at all."""
+        is_first_state = 0 <= (standby.state_since - standby.since).total_seconds() <= CONFIRM_S
+        return self._age_s(standby) >= patience_s or (is_first_state and standby.lease not in self._used)
 
     def _age_s(self, lease: Lease) -> float:
         """Return for how long an address has been in its state. With a date in the future, that is since the start."""

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import dataclasses
 from typing import Any
 
 import pytest
@@ -18,7 +19,7 @@ from ringipam.core.leases.repeated import merged
 from ringipam.errors import NotFoundError, RequestError
 from ringipam.features.spares.requests import KeepSpares, UseSpare
 from ringipam.features.spares.rules import CONFIRM_S, RETRY_MS
-from ringipam.model.address import address_text, parse_address, parse_subnet
+from ringipam.model.address import Range, address_text, parse_address, parse_subnet
 from ringipam.model.lease import ACTIVE, MARKED, RESERVED, STANDBY, STATE, UNALLOCATED, UNMANAGED
 from ringipam.model.marks import bits_of, mark_of
 from ringipam.model.plan import Plan, Pool, read_plan
@@ -170,6 +171,30 @@ def test_a_standby_address_that_its_pool_excludes_is_replaced() -> None:
     agent.solo.answer(Apply(Plan(pool={"public": replace(POOL, exclude=(address_text(old),))})))
 
     assert agent.keep().keys() - {old}
+    assert old not in agent.keep()
+
+
+def test_so_is_one_that_its_host_excludes() -> None:
+    agent = Agent()
+    old = agent.with_one(STANDBY)
+    agent.solo.settings = dataclasses.replace(agent.solo.settings, excluded=(Range(old, old + 1),))
+    agent.solo.restart()
+
+    assert agent.keep().keys() - {old}
+    assert old not in agent.keep()
+
+
+def test_an_excluded_address_waits_for_a_service_that_may_be_restarting() -> None:
+    agent = Agent()
+    old = agent.with_one(ACTIVE)
+    agent.solo.answer(Apply(Plan(pool={"public": replace(POOL, exclude=(address_text(old),))})))
+    agent.solo.wait(100_000)
+    agent.keep()
+    agent.solo.restart()
+
+    assert agent.keep()[old] == STANDBY
+    agent.solo.wait(61_000)
+    assert agent.keep()[old] == RESERVED
 
 
 def test_a_pool_that_has_moved_gets_new_addresses() -> None:
