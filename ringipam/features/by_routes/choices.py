@@ -24,7 +24,7 @@ class Scope(NamedTuple):
     """Where the address of a repeated request may lie. A holder keeps one that a pool has excluded since."""
 
 
-def source_of(verb: Single, pools: Mapping[str, Pool]) -> Scope | None:
+def source_of(verb: Single, pools: Mapping[str, Pool], excluded_here: Sequence[Range] = ()) -> Scope | None:
     """Return where the address comes from, or None if the ring decides. `pools` are those that are unique by routes."""
     if isinstance(verb, ClaimAddress):
         only = [Range(verb.address, verb.address + 1)]
@@ -45,7 +45,7 @@ def source_of(verb: Single, pools: Mapping[str, Pool]) -> Scope | None:
         return None
     accepted = difference([verb.span or subnet.issuable], avoid)
     excluded = [span for one in pools.values() for span in one.never_issued]
-    return Scope(subnet, difference(accepted, excluded), settle_s, accepted)
+    return Scope(subnet, difference(accepted, [*excluded, *excluded_here]), settle_s, accepted)
 
 
 def longest_wait_s(settle_s: float, span: Range, pools: Mapping[str, Pool]) -> float:

@@ -67,7 +67,10 @@ NO_RIGHT = "this daemon may not change routes, so it has no addresses that are u
 @asynccontextmanager
 async def open_host(host: Host) -> AsyncIterator[None]:
     holdings = Holdings(host.asker, BOOT_ID.read_text().partition("-")[0], is_able=may_change_routes())
-    host.asker = ByRoutesAsker(host.asker, holdings, partial(host.node.may_have_pool, "routes"))
+    node = host.node
+    host.asker = ByRoutesAsker(
+        host.asker, holdings, partial(node.may_have_pool, "routes"), lambda: node.config.excluded
+    )
     holdings.on_unexplained = host.surroundings.keep
     holdings.recoveries = lambda: host.node.recoveries
     holdings.is_alone = host.presence.is_alone
@@ -81,8 +84,15 @@ async def open_host(host: Host) -> AsyncIterator[None]:
 class ByRoutesAsker:
     """Answers requests for such addresses, and passes all others on to the node."""
 
-    def __init__(self, asker: Asker, holdings: Holdings, may_have_pools: Callable[[], bool] = lambda: True) -> None:
+    def __init__(
+        self,
+        asker: Asker,
+        holdings: Holdings,
+        may_have_pools: Callable[[], bool] = lambda: True,
+        excluded: Callable[[], Sequence[Range]] = tuple,
+    ) -> None:
         self.holdings = holdings
+        self._excluded = excluded
         self._may_have_pools = may_have_pools
         self._asker = asker
         self._locks = KeyedLock()
@@ -151,7 +161,7 @@ class ByRoutesAsker:
             return None  # the most frequent requests need no plan
         if isinstance(verb, Allocate) and verb.pool in await self._planned():
             await planned_pools(self._asker, verb.timeout_ms)  # it may have changed before the start
-        return source_of(verb, await self._planned())
+        return source_of(verb, await self._planned(), self._excluded())
 
     async def _lease_all(
         self, requests: Sequence[Single], sources: Mapping[int, Scope], timeout_ms: int

@@ -353,6 +353,16 @@ def test_a_label_of_the_daemon_is_refused(site: Site, label: str) -> None:
     assert site.hosts[0].http("POST", "/v1/leases", json.dumps(body))[0] == 400
 
 
+def test_an_address_that_the_host_excludes_is_not_chosen(tmp_path: Path) -> None:
+    with Lab(tmp_path, 1) as lab:
+        (host,) = lab.hosts
+        lab.ranges = ()
+        host.launch("--init", "observer", *(f"--exclude=10.61.0.{part}" for part in ("0/25", "128/26", "192/27")))
+        ipam = {"type": "ringipam", "uniqueBy": "routes", "settle": 0.1, "excludeEnds": 31, "subnet": "10.61.0.0/24"}
+
+        assert cni(host, "ADD", ipam)["ips"][0]["address"] == "10.61.0.224/24"
+
+
 def test_r1_containers_get_such_addresses_by_cni_without_any_ring(tmp_path: Path) -> None:
     with Lab(tmp_path, 1) as lab:
         (host,) = lab.hosts
