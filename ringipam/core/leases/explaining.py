@@ -75,15 +75,17 @@ class Explaining(Part):
             claim = self.possession.ring.at(address)
             owner = claim.owner
             silent = {*inquiry.silent} | ({owner} - asked)  # it has joined without this host's knowledge
-            if before.owner and claim.epoch != before.epoch and owner != self.me:
-                silent.add(owner)  # it may have answered before its takeover, which can record a conflict (S37)
+            # The owner may have answered before its takeover, which can record a conflict (S37).
+            is_stale = claim.epoch != before.epoch and owner != self.me
+            if is_stale and before.owner:  # a joining host learns of old takeovers, too. Its caller asks again
+                silent.add(owner)
             silent.update(peer for peer, answer in inquiry.answers.items() if answer.may_have_forgotten)
             is_certain = owner not in silent if owner else self.possession.complete() and not silent
             heard = Heard(_leases(inquiry, self._leases_at(address)), inquiry.answers, silent)
             refusal = self.use.against_gateway(verb, heard, partial(why_holders_are_unknown, self))
             if refusal is None:
                 self.use.note_answer(address)
-            self.effects.reply(request, refusal or GatewayAllowed(is_certain and not was_on_hold))
+            self.effects.reply(request, refusal or GatewayAllowed(is_certain and not was_on_hold and not is_stale))
 
         self.use.note_gateway(address)
         self._inquire(address, verb.timeout_ms, found, is_wanted=True, is_gateway=True)
