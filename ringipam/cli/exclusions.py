@@ -34,7 +34,7 @@ def warnings_of_holders(changes: list[dict[str, Any]], daemon: Client) -> Iterat
         more = f" and {len(found) - NAMED_MAX} more (`ringipam list --cluster`)" if found[NAMED_MAX:] else ""
         yield (
             f"these holders keep addresses that this plan excludes: {named}{more}. If another device uses one, stop"
-            " the holder, then release its lease"
+            " the holder, then release its lease. A spare address goes by itself, once it is unused for release_after_s"
         )
     if unsure := sorted({*listed.unreachable, *listed.incomplete, *(one.host for one in listed.copied)}):
         yield (

@@ -286,7 +286,7 @@ class Config:
             raise RequestError(f"--subnet {subnet} {outside}")
         for text, excluded in zip(self.exclude, exclude, strict=True):
             if not any(one.range.covers(excluded) for one in ranges):
-                raise RequestError(f"--exclude {text} {outside}. A member of a ring can leave out every --iprange")
+                raise RequestError(f"--exclude {text} {outside}. A member of a ring can restart without any --iprange")
 
     def _check_endpoints(self) -> None:
         host, _ = parse_endpoint(self.listen_on)

@@ -147,7 +147,8 @@ class Spares(Part):
         for name, leases in by_pool.items():
             # An orderly shutdown ends services first. So an address in standby may be that of one which waits for it.
             standby = (one for one in leases if one.state == STANDBY)
-            self._end_surplus(name, [one for one in standby if not (is_held_back(one) and self._fits(one))])
+            unawaited = [one for one in standby if not (is_held_back(one) and self._fits(one))]
+            self._end_surplus(name, unawaited, has_looked=verb.used is not None)
         is_up = partial(self._rules.is_up, configured=verb.configured)
         self._seen = {one.lease for one in self._all() if is_up(one) or one.lease in self._seen}
         # After its removal, a host that was off must not bring addresses back that others have now.
@@ -203,8 +204,11 @@ class Spares(Part):
         elif state == ACTIVE and not is_used and seen.used is not None and not is_held_back():
             self._change(lease, STANDBY)
 
-    def _end_surplus(self, name: str, leases: Iterable[Lease]) -> None:
-        """Give up one of too many standby addresses after each `release_after_s`: the newest one unused for so long."""
+    def _end_surplus(self, name: str, leases: Iterable[Lease], *, has_looked: bool) -> None:
+        """Give up one of too many standby addresses after each `release_after_s`: the newest one unused for so long.
+
+        Excluded ones do not wait for their turn, once the daemon `has_looked` at the sockets.
+        """
         wanted = self._kept[name][0].standby if name in self._kept else 0
         ready = [lease for lease in leases if self._rules.is_idle(lease, self._down, self._used)]
         unfit = [lease for lease in ready if not self._fits(lease)]
@@ -214,15 +218,14 @@ class Spares(Part):
         patience_s = known.release_after_s if known else RELEASE_AFTER_S
         if self.members.me.standing is not Standing.MEMBER:
             patience_s = 0  # the host is leaving
-        if excluded := [one for one in unfit if self._is_excluded(one) and self._is_unneeded(one, patience_s)]:
+        unused = [lease for lease in unfit if self._age_s(lease) >= patience_s]
+        if has_looked and (excluded := list(filter(self._is_excluded, unused))):
             self._ending.update(self._change(one, RESERVED).lease for one in excluded)  # a device may have them
         elif not unfit:
             self._surplus_ms.pop(name, None)
-        elif self.effects.now >= self._surplus_ms.setdefault(name, self.effects.now) + 1000 * patience_s:
-            unused = [lease for lease in unfit if self._age_s(lease) >= patience_s]
-            if unused:
-                self._surplus_ms[name] = self.effects.now
-                self._ending.add(self._change(max(unused, key=lambda lease: lease.lease), RESERVED).lease)
+        elif self.effects.now >= self._surplus_ms.setdefault(name, self.effects.now) + 1000 * patience_s and unused:
+            self._surplus_ms[name] = self.effects.now
+            self._ending.add(self._change(max(unused, key=lambda lease: lease.lease), RESERVED).lease)
 
     def _wanted(self, by_pool: dict[str, list[Lease]]) -> list[tuple[str, str, int]]:
         """Return the holder, pool and block length of each address that the daemon should lease."""
@@ -253,13 +256,8 @@ class Spares(Part):
         return lease.at in kept[1] and length == kept[0].block
 
     def _is_excluded(self, lease: Lease) -> bool:
-        pool = self.pools.all.get(spare_pool(lease.id))
-        return any(map(lease.span.intersect, chain(self.ranges.excluded, pool.excluded if pool else ())))
-
-    def _is_unneeded(self, standby: Lease, patience_s: float) -> bool:
-        """Whether no service that is restarting wants an address back: none has used it for long, or none at all."""
-        is_first_state = 0 <= (standby.state_since - standby.since).total_seconds() <= CONFIRM_S
-        return self._age_s(standby) >= patience_s or (is_first_state and standby.lease not in self._used)
+        pools = filter(None, map(self.pools.all.get, (spare_pool(lease.id), self.pools.of(lease.at))))
+        return any(map(lease.span.intersect, chain(self.ranges.excluded, *(pool.never_issued for pool in pools))))
 
     def _age_s(self, lease: Lease) -> float:
         """Return for how long an address has been in its state. With a date in the future, that is since the start."""

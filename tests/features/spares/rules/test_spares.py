@@ -171,30 +171,34 @@ def test_a_standby_address_that_its_pool_excludes_is_replaced() -> None:
     agent.solo.answer(Apply(Plan(pool={"public": replace(POOL, exclude=(address_text(old),))})))
 
     assert agent.keep().keys() - {old}
+    assert agent.keep()[old] == STANDBY, "its service may be restarting"
+
+
+@pytest.mark.parametrize(
+    "pools",
+    [{"public": replace(POOL, exclude=("10.0.0.0/27",))}, {"devices": Pool(POOL.cidr, managed=False)}],
+    ids=["its pool", "a pool for devices"],
+)
+def test_an_excluded_address_goes_at_once_if_it_was_unused_for_long(pools: dict[str, Pool]) -> None:
+    agent = Agent()
+    old = agent.with_one(STANDBY)
+    agent.solo.wait(601_000)
+    agent.solo.answer(Apply(Plan(pool=pools)))
+
+    assert agent.keep()[old] == RESERVED
     assert old not in agent.keep()
 
 
-def test_so_is_one_that_its_host_excludes() -> None:
+@pytest.mark.parametrize("is_bound", [False, True])
+def test_so_does_one_that_its_host_excludes_unless_it_was_bound_during_the_restart(is_bound: bool) -> None:
     agent = Agent()
     old = agent.with_one(STANDBY)
+    agent.solo.wait(61_000)
     agent.solo.settings = dataclasses.replace(agent.solo.settings, excluded=(Range(old, old + 1),))
     agent.solo.restart()
 
-    assert agent.keep().keys() - {old}
-    assert old not in agent.keep()
-
-
-def test_an_excluded_address_waits_for_a_service_that_may_be_restarting() -> None:
-    agent = Agent()
-    old = agent.with_one(ACTIVE)
-    agent.solo.answer(Apply(Plan(pool={"public": replace(POOL, exclude=(address_text(old),))})))
-    agent.solo.wait(100_000)
-    agent.keep()
-    agent.solo.restart()
-
-    assert agent.keep()[old] == STANDBY
-    agent.solo.wait(61_000)
-    assert agent.keep()[old] == RESERVED
+    assert agent.keep(used=None)[old] == STANDBY
+    assert agent.keep(used=frozenset([old] if is_bound else []))[old] == (ACTIVE if is_bound else RESERVED)
 
 
 def test_a_pool_that_has_moved_gets_new_addresses() -> None:
