@@ -49,7 +49,7 @@ def _kept(changes: list[dict[str, Any]], when: str) -> Intervals:
 
 
 def issued_within(kept: Intervals, leases: Iterable[Lease]) -> Iterator[Lease]:
-    """Whoever has asked for just this address may be the device itself."""
+    """Return the leases at excluded addresses. Claims are left out, as they are usually those of the devices."""
     for lease in leases:
         is_named = lease.class_ in (STATIC, "group") or lease.is_named
         if (lease.class_ == BLOCK or is_own_gateway(lease) or not is_named) and kept.first(*lease.span) is not None:
