@@ -248,7 +248,7 @@ def _release(options: Namespace) -> None:
 
 
 def _warn_of_devices(options: Namespace, released: Lease) -> None:
-    """An id ends the leases of this host first. Its address in a pool for devices may be that of a namesake."""
+    """Name the addresses that the id still has in pools for devices. They stay, as a device may share the id."""
     with suppress(RingIpamError):  # the release is done
         for lease in client(options).lookup(released.id):
             if (lease.class_, lease.host) == (STATIC, released.host) and lease.lease != released.lease:
