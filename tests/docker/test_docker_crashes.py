@@ -305,9 +305,12 @@ def test_docker_is_killed_at_any_moment_of_lives_of_containers(host: Host) -> No
 
 KILLS_DOCKER = """#!/bin/sh
 runc "$@" || exit
-case " $* " in *" STEP "*) kill -9 "$(cat /run/docker.pid)";; esac
+case " $* " in *" STEP "*) kill -9 "$(cat /run/docker.pid)"; [ STEP != start ];; esac
 """
-"""A runtime that kills Docker after a container has got its address, and before Docker knows that it runs."""
+"""A runtime that kills Docker after a container has got its address, and before Docker knows that it runs.
+
+It reports the start as failed. Otherwise containerd's shim repeats its event, which can reach the next Docker.
+"""
 
 
 @pytest.mark.parametrize("step", ["create", "start"])
@@ -318,7 +321,7 @@ def test_a_process_that_a_killed_docker_leaves_behind_keeps_its_address_until_it
     options = ("--live-restore", "--add-runtime", f"kills={runtime}")
     host.end_docker()
     host.start_docker(*options)
-    for _ in range(4):  # now and then, no process is left
+    for _ in range(4):  # Docker may clean up
         with pytest.raises(CommandError):
             host.container("half", "net", "--runtime", "kills")
         host.end_docker(signal.SIGKILL)
