@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any
 
 from ringipam.api.leases import Leases
 from ringipam.core.ring.intervals import Intervals, merged
+from ringipam.core.space.exclusions import exclusions
 from ringipam.errors import RingIpamError
 from ringipam.model.lease import BLOCK, STATIC, Lease, is_own_gateway, with_address
 from ringipam.model.plan import read_documents
@@ -45,7 +46,7 @@ def warnings_of_holders(changes: list[dict[str, Any]], daemon: Client) -> Iterat
 
 def _kept(changes: list[dict[str, Any]], when: str) -> Intervals:
     contents = {change["name"]: json.dumps(change[when]) for change in changes if change[when]}
-    return Intervals(merged(span for pool in read_documents(contents).pool.values() for span in pool.never_issued))
+    return Intervals(merged(exclusions(read_documents(contents).pool.values(), of_host=())))
 
 
 def issued_within(kept: Intervals, leases: Iterable[Lease]) -> Iterator[Lease]:

@@ -95,3 +95,23 @@ def test_no_feature_judges_by_possession_or_conflicts() -> None:
     found = {name for name in OTHERS if name.startswith("features/") and reads.search((ROOT / name).read_text())}
 
     assert found <= {"features/page/atlas.py", "features/importing/rules.py"}
+
+
+READ_EXCLUSIONS = {
+    "node/identity.py": "passes `--exclude` to the core",
+    "node/hostroutes.py": "warns of routes",
+    "features/by_routes/host.py": "passes `--exclude` to `exclusions`",
+    "features/routes/rules.py": "leaves them out of routes",
+    "features/setup/installing.py": "compares two configurations",
+    "features/importing/changes.py": "writes a note",
+    "features/importing/rules.py": "lists them for `handback`",
+    "features/importing/handback.py": "writes them into the files of another IPAM",
+}
+"""File → what it does with them. None of these gives an address to a holder by them."""
+
+
+def test_no_further_place_works_out_what_is_excluded() -> None:
+    reads = re.compile(r"\.(excluded|never_issued)\b")
+    found = {str(path.relative_to(ROOT)) for path in ROOT.rglob("*.py") if reads.search(path.read_text())}
+
+    assert {name for name in found if not name.startswith(("core/space/", "model/"))} == READ_EXCLUSIONS.keys()

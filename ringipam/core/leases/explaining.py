@@ -247,7 +247,7 @@ class Explaining(Part):
         pool = self.pools.all.get(self.pools.of(address))
         if pool is not None and not pool.managed:
             return f"its pool is not managed: {claimable}"
-        if address in self.ranges.excluded or (pool is not None and any(address in span for span in pool.excluded)):
+        if self.use.is_excluded(Range(address, address + 1), self.pools.all):
             return f"it is excluded: {claimable}"
         if (need := self.strangers.needed.get(address)) is not None:
             return f"it is kept for {need}: {claimable}"

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection
+from collections.abc import Collection, Iterable
 from itertools import chain
 from typing import TYPE_CHECKING, NamedTuple
 
@@ -10,6 +10,7 @@ from sortedcontainers import SortedDict
 
 from ringipam.core.ring.intervals import Intervals, difference, merged, to_ranges
 from ringipam.core.settings import name_of
+from ringipam.core.space.exclusions import exclusions
 from ringipam.core.space.needs import OWN
 from ringipam.core.space.strangers import Need
 from ringipam.core.wire.leases import Registration
@@ -195,12 +196,16 @@ class Holders:
         The holder has waited for the routes of others, so the plan may have changed since it chose.
         """
         shown, left_ms = address_text(address), self._strangers.expected_ms.get(address, 0) - self._effects.now
-        pools = self._shared.plan.pool.values()
         if left_ms > 0 and not (is_named and self.is_pool_gateway(address)):  # the router of a pool can be claimed
             wait = age_text(left_ms / 1000 + 1)
             raise InUseError(f"{shown} was just asked for as a gateway or for a group: try again in {wait}")
-        if not is_named and any(address in span for pool in pools for span in pool.never_issued):
-            raise InUseError(f"{shown} is the gateway of its pool, or excluded from it")
+        if not is_named and self.is_excluded(Range(address, address + 1), self._shared.plan.pool):
+            raise InUseError(f"{shown} is the gateway of its pool, or excluded")
+
+    def is_excluded(self, span: Range, pools: Iterable[str]) -> bool:
+        """Whether this host or one of these pools keeps one of these addresses for devices."""
+        known = filter(None, map(self._shared.plan.pool.get, pools))
+        return any(map(span.intersect, exclusions(known, self._ranges.excluded)))
 
     def check_may_return(self, lease: Lease, *, was_off: bool) -> None:
         """Raise an error if a holder is not to get its address by routes again, as somebody else has got it (S37).

@@ -8,6 +8,7 @@ from ringipam.core.part import Part
 from ringipam.core.space.beginning import Beginning
 from ringipam.core.state import State
 from ringipam.core.wire.members import Standing
+from ringipam.errors import RequestError
 from ringipam.model.lease import ACTIVE, BLOCK, STANDBY, STATIC, Lease, as_claimed, spare_pool
 
 
@@ -41,11 +42,17 @@ class SpareUse(Part):
         return lease.class_ == BLOCK and not lease.marked and self.use.owned_by_former_peer(lease.at)
 
     def check_may_mark(self, lease: Lease, address: int, *, was_up: bool) -> None:
-        """Raise an error if somebody is to begin with an address that another host may have."""
+        """Raise an error if somebody is to begin with an address that another host or a device may have."""
+        if lease.state != ACTIVE and self.is_excluded(lease):
+            raise RequestError(f"{lease.interface} is being replaced because of an exclusion: see `ringipam addresses`")
         if lease.state != ACTIVE or (lease.class_ == BLOCK and not was_up):
             self.use.check_undisputed(lease, address)
         if not was_up:
             self._beginning.check_verified()
+
+    def is_excluded(self, lease: Lease) -> bool:
+        """Whether a device may have an address of this lease. Its pool may have been replaced by another."""
+        return self.use.is_excluded(lease.span, (spare_pool(lease.id), self.pools.of(lease.at)))
 
     def is_claimed(self, address: int) -> bool:
         """Whether a service has claimed an address that was a spare one. It keeps it on the interface."""

@@ -14,7 +14,7 @@ On the host that possesses an address (possession.py), it is in one of these sta
   or one of a user, machine, device or group, which all hosts know. A block is held as a whole, although single
   addresses of it can be leased for containers inside it.
 * It is neither free nor held, so it is not issued, while its owner does not possess it: it is in conflict, suspended,
-  or owned by a former peer of the host that has it. Excluded addresses can be claimed.
+  or owned by a former peer of the host that has it. Excluded addresses (exclusions.py) can be claimed.
 
 An address must never be in `space` while it is held. So only this file changes `space`, and the leases of this host.
 """

@@ -7,6 +7,7 @@ from typing import NamedTuple
 
 from ringipam.api.leases import Allocate, ClaimAddress
 from ringipam.core.ring.intervals import difference
+from ringipam.core.space.exclusions import exclusions
 from ringipam.model.address import TICKETS, Cidr, Range, enclosing
 from ringipam.model.plan import Pool
 from ringipam.model.tickets import Ticket, encoded, read_ticket
@@ -44,8 +45,7 @@ def source_of(verb: Single, pools: Mapping[str, Pool], excluded_here: Sequence[R
     else:
         return None
     accepted = difference([verb.span or subnet.issuable], avoid)
-    excluded = [span for one in pools.values() for span in one.never_issued]
-    return Scope(subnet, difference(accepted, [*excluded, *excluded_here]), settle_s, accepted)
+    return Scope(subnet, difference(accepted, exclusions(pools.values(), excluded_here)), settle_s, accepted)
 
 
 def longest_wait_s(settle_s: float, span: Range, pools: Mapping[str, Pool]) -> float:

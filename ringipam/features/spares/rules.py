@@ -219,7 +219,7 @@ class Spares(Part):
         if self.members.me.standing is not Standing.MEMBER:
             patience_s = 0  # the host is leaving
         unused = [lease for lease in unfit if self._age_s(lease) >= patience_s]
-        if has_looked and (excluded := list(filter(self._is_excluded, unused))):
+        if has_looked and (excluded := list(filter(self._rules.is_excluded, unused))):
             self._ending.update(self._change(one, RESERVED).lease for one in excluded)  # a device may have them
         elif not unfit:
             self._surplus_ms.pop(name, None)
@@ -251,13 +251,9 @@ class Spares(Part):
         """Whether an address is one of those that its pool has now, and may be configured."""
         kept = self._kept.get(spare_pool(lease.id))
         length = lease.prefix_len if lease.class_ == BLOCK else 0
-        if kept is None or lease.lease in self._down or self._is_excluded(lease):
+        if kept is None or lease.lease in self._down or self._rules.is_excluded(lease):
             return False
         return lease.at in kept[1] and length == kept[0].block
-
-    def _is_excluded(self, lease: Lease) -> bool:
-        pools = filter(None, map(self.pools.all.get, (spare_pool(lease.id), self.pools.of(lease.at))))
-        return any(map(lease.span.intersect, chain(self.ranges.excluded, *(pool.never_issued for pool in pools))))
 
     def _age_s(self, lease: Lease) -> float:
         """Return for how long an address has been in its state. With a date in the future, that is since the start."""

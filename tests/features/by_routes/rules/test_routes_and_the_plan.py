@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import dataclasses
+
 import pytest
 import trio
 from holders import answer, leased
@@ -15,7 +17,7 @@ from ringipam.api.leases import Allocate, ClaimAddress, Release
 from ringipam.core.space.needs import OWN
 from ringipam.errors import InUseError
 from ringipam.features.by_routes.requests import RecordLease
-from ringipam.model.address import IPV4, parse_address, parse_cidr
+from ringipam.model.address import IPV4, Range, parse_address, parse_cidr
 from ringipam.model.lease import NAMED, TICKET, VIA
 from ringipam.model.plan import Group, Plan, Pool
 from ringipam.model.tickets import new_ticket
@@ -53,6 +55,18 @@ def test_once_the_plan_is_known_only_a_claim_gets_its_gateway(wait_ms: int) -> N
     world = site()
     answer(world, "h3", Apply(GATEWAY))
     world.run_for(wait_ms)
+
+    assert isinstance(answer(world, "h2", replace(WEB, is_named=False)), InUseError)
+    leased(answer(world, "h2", WEB))
+
+
+def test_only_a_claim_gets_an_address_that_its_host_has_excluded_during_the_wait() -> None:
+    world = site()
+    host = world.hosts["h2"]
+    host.settings = dataclasses.replace(host.settings, excluded=(Range(WEB.address, WEB.address + 1),))
+    world.crash("h2")
+    world.restart("h2")
+    world.run_for(5_000)
 
     assert isinstance(answer(world, "h2", replace(WEB, is_named=False)), InUseError)
     leased(answer(world, "h2", WEB))

@@ -174,6 +174,15 @@ def test_a_standby_address_that_its_pool_excludes_is_replaced() -> None:
     assert agent.keep()[old] == STANDBY, "its service may be restarting"
 
 
+@pytest.mark.parametrize("state", [STANDBY, ACTIVE])
+def test_an_excluded_address_can_be_marked_only_if_it_is_in_use_already(state: str) -> None:
+    agent = Agent()
+    old = agent.with_one(state)
+    agent.solo.answer(Apply(Plan(pool={"public": replace(POOL, exclude=(address_text(old),))})))
+
+    assert isinstance(agent.solo.answer(UseSpare(old)), RequestError) == (state == STANDBY)
+
+
 @pytest.mark.parametrize(
     "pools",
     [{"public": replace(POOL, exclude=("10.0.0.0/27",))}, {"devices": Pool(POOL.cidr, managed=False)}],
