@@ -114,6 +114,26 @@ def test_it_becomes_no_gateway_by_an_answer_from_before_that_removal() -> None:
     assert "cannot say who has it" in str(gateway.answer)
 
 
+def test_a_host_that_is_joining_then_has_to_ask_again() -> None:
+    world = removed_unannounced(small_world())
+    world.restart("h3")
+    world.run_for(30_000)
+    granted = grant_before_h1_returns(world, "h2")
+    world.run_for(10_000)
+    world.crash("h1")
+    world.add_host("h5", "observer", ["h2", "h4"])
+    world.restart("h5")
+    world.run_until(lambda: len(world.hosts["h5"].peer.state.members.others()) > 1, 3_000)
+    world.cut("h5", "h4")
+    gateway = world.ask("h5", CheckGateway(granted.at))  # this waits for h4
+    world.run_for(100)
+
+    answer(world, "h2", RemovePeers((world.hosts["h1"].settings.peer,), 30_000, off=True, force=True))
+    world.run_for(5_000)
+
+    assert not gateway.answer.is_certain
+
+
 @pytest.mark.parametrize("starts_first", [True, False])
 def test_so_it_is_if_the_coordinator_was_removed_before_it_told_anybody(starts_first: bool) -> None:
     world = removed_unannounced(small_world())
