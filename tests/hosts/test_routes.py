@@ -173,6 +173,19 @@ def test_after_a_leave_and_a_removal_routes_lead_to_the_heirs(lab: Lab, closing:
     until("nothing leads to h2", lambda: not routes(first))
 
 
+def test_routes_go_if_the_daemon_is_stopped_right_after_leave(tmp_path: Path) -> None:
+    with Lab(tmp_path, 2) as lab:
+        host = lab.hosts[0]
+        lab.launch_all()
+        host.cli("prime")
+        until("there are routes", lambda: routes(host))
+
+        host.cli("leave", "--yes")
+        host.stop()
+
+        assert not run(*host.inside, "ip", "route", "show", "proto", "201")
+
+
 def test_a_range_that_is_the_hosts_own_network_changes_no_way_there(tmp_path: Path) -> None:
     with Lab(tmp_path, 3) as lab:
         host = lab.hosts[0]

@@ -171,10 +171,13 @@ class Publisher:
         self._compare_s = 0.0
 
     async def close(self) -> None:
-        """Refuse the requests that wait for the routes of others, and let those end that wait for the members."""
+        """Refuse the requests that wait for the routes of others, and let those end that wait for the members.
+
+        A comparison that is due removes the routes of dropped leases. The next process would take these for lost ones.
+        """
         self._closing.set()
         with trio.move_on_after(2 * CHECK_S):  # the disk may hang
-            while self._checks or len(self.held) > len(self.leased):
+            while self._checks or len(self.held) > len(self.leased) or (self.leased and not self._compare_s):
                 await trio.sleep(CHECK_S / 100)
 
     def _forget(self, address: int) -> Ticket | None:

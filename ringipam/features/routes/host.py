@@ -47,6 +47,7 @@ async def open_host(host: Host) -> AsyncIterator[None]:
     keeper = RouteKeeper(host)
     host.warn_by(keeper.warnings)
     host.views[ShowRoutes] = lambda _: keeper.show()
+    host.before_stop.append(keeper.remove_if_left)
     # All but the first can take long: name servers that do not answer, and the lock of iptables.
     tasks = keeper.keep_routes, keeper.keep_names, keeper.firewalls.keep_iptables, keeper.firewalls.keep_nftables
     async with running(*tasks if keeper.mode != "off" else ()):
@@ -169,6 +170,22 @@ class RouteKeeper:
                         self._look_s = now + LOOK_S
                 await trio.sleep(CHECK_S)
 
+    async def remove_if_left(self) -> None:
+        """Remove the routes that this process has set, if it is stopped just after its host has left the ring."""
+        if not self._kept:
+            return
+        # The disk may hang.
+        with trio.move_on_after(CHECK_S), suppress(RingIpamError), self._problems.reporting("routes"):
+            await self._ask(None)
+            if not (self._found.own or self._found.others):
+                unneeded = self._kept - self._published()
+                for route in [one for one in routes(self._netlink) if one.destination in unneeded]:
+                    delete_route(self._netlink, route)
+
+    def _published(self) -> set[Cidr]:
+        """A range may have been added over addresses that are unique by routes."""
+        return {prefix for shown in self._host.published_routes for prefix, _ in shown()}
+
     async def keep_names(self) -> None:
         """Look up the other hosts that are known by name. Their addresses can change."""
         while True:
@@ -244,8 +261,7 @@ class RouteKeeper:
             route.destination: route for route in routes(self._netlink) if self._is_managed(route.destination.start)
         }
         self._refused = {}
-        # A range may have been added over addresses that are unique by routes.
-        published = {prefix for shown in self._host.published_routes for prefix, _ in shown()}
+        published = self._published()
         needed = [entry for entry in (*self._own, *self._others) if entry.prefix not in published]
         for prefix, _, route, _ in needed:
             if route is not None and there.get(prefix) != route:

@@ -148,6 +148,20 @@ def test_they_go_if_a_request_has_ended_the_lease_without_saying_so(verb) -> Non
     in_own_network(play)
 
 
+def test_they_go_if_the_daemon_is_stopped_right_after_leave() -> None:
+    async def play() -> None:
+        world = site()
+        async with daemon(world, "h2") as asker:
+            await lease(asker, "web")
+            await pass_time(world, 3)
+            await asker.ask(Leave(20_000, drop_leases=True))
+            await asker.holdings.close()
+
+        assert routed() == set()
+
+    in_own_network(play)
+
+
 @pytest.mark.parametrize("labels", [{"ringipam.call": "1"}, {}])
 def test_a_route_of_route_table_shows_no_other_user_if_the_lease_was_made_that_way(labels) -> None:
     async def play() -> None:
