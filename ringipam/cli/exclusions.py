@@ -17,6 +17,7 @@ if TYPE_CHECKING:
     from ringipam import Client
 
 NAMED_MAX = 20
+SPARES_GO = ". A spare address goes by itself, once it is unused for release_after_s"
 
 
 def warnings_of_holders(changes: list[dict[str, Any]], daemon: Client) -> Iterator[str]:
@@ -35,7 +36,7 @@ def warnings_of_holders(changes: list[dict[str, Any]], daemon: Client) -> Iterat
         more = f" and {len(found) - NAMED_MAX} more (`ringipam list --cluster`)" if found[NAMED_MAX:] else ""
         yield (
             f"these holders keep addresses that this plan excludes: {named}{more}. If another device uses one, stop"
-            " the holder, then release its lease. A spare address goes by itself, once it is unused for release_after_s"
+            " the holder, then release its lease" + (SPARES_GO if any(lease.state for lease in found) else "")
         )
     if unsure := sorted({*listed.unreachable, *listed.incomplete, *(one.host for one in listed.copied)}):
         yield (

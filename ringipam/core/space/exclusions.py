@@ -1,6 +1,6 @@
 """Says which addresses the operator keeps for devices, by the address plan or by `--exclude` (use.py).
 
-Nobody begins to use one without a claim. A holder that had it before keeps it.
+Only a claim leases one. A holder that had it before keeps it.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ from ringipam.model.plan import Pool
 
 
 def exclusions(pools: Iterable[Pool], of_host: Iterable[Range]) -> Iterator[Range]:
-    """The spans can overlap, and are in no order."""
+    """Yield the excluded spans. They can overlap, and are in no order."""
     yield from of_host
     for pool in pools:
         yield from pool.never_issued

@@ -9,6 +9,7 @@ from ringipam.core.space.beginning import Beginning
 from ringipam.core.state import State
 from ringipam.core.wire.members import Standing
 from ringipam.errors import RequestError
+from ringipam.model.address import Range, address_text
 from ringipam.model.lease import ACTIVE, BLOCK, STANDBY, STATIC, Lease, as_claimed, spare_pool
 
 
@@ -41,18 +42,19 @@ class SpareUse(Part):
         """A socket on one address of a restored block does not show that the others have no later holders (S27)."""
         return lease.class_ == BLOCK and not lease.marked and self.use.owned_by_former_peer(lease.at)
 
-    def check_may_mark(self, lease: Lease, address: int, *, was_up: bool) -> None:
+    def check_may_mark(self, lease: Lease, address: int, *, was_up: bool, is_marked: bool) -> None:
         """Raise an error if somebody is to begin with an address that another host or a device may have."""
-        if lease.state != ACTIVE and self.is_excluded(lease):
-            raise RequestError(f"{lease.interface} is being replaced because of an exclusion: see `ringipam addresses`")
+        is_new = lease.state != ACTIVE or (lease.class_ == BLOCK and not is_marked)
+        if is_new and self.is_excluded(lease, Range(address, address + 1)):
+            raise RequestError(f"{address_text(address)} is excluded: choose another from `ringipam addresses`")
         if lease.state != ACTIVE or (lease.class_ == BLOCK and not was_up):
             self.use.check_undisputed(lease, address)
         if not was_up:
             self._beginning.check_verified()
 
-    def is_excluded(self, lease: Lease) -> bool:
+    def is_excluded(self, lease: Lease, part: Range | None = None) -> bool:
         """Whether a device may have an address of this lease. Its pool may have been replaced by another."""
-        return self.use.is_excluded(lease.span, (spare_pool(lease.id), self.pools.of(lease.at)))
+        return self.use.is_excluded(part or lease.span, (spare_pool(lease.id), self.pools.of(lease.at)))
 
     def is_claimed(self, address: int) -> bool:
         """Whether a service has claimed an address that was a spare one. It keeps it on the interface."""
@@ -64,7 +66,10 @@ class SpareUse(Part):
 
         A replica or an old disk can name an address that this host has given up and issued since (S27). That is not
         assumed if it `was_used` by a socket afterwards, as that service may only be restarting, or the whole host.
+        An excluded standby address does not return to its interface, as a device may have it.
         """
+        if lease.state == STANDBY and not self.is_up(lease, configured) and self.is_excluded(lease):
+            return True
         is_copied = self.use.owned_by_former_peer(lease.at) and lease.served_by != self.me
         is_old = self.history.lost_data and lease.state != ACTIVE
         is_only_stored = (is_copied or is_old) and not (was_used or self.is_up(lease, configured))

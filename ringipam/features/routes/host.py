@@ -47,7 +47,7 @@ async def open_host(host: Host) -> AsyncIterator[None]:
     keeper = RouteKeeper(host)
     host.warn_by(keeper.warnings)
     host.views[ShowRoutes] = lambda _: keeper.show()
-    host.before_stop.append(keeper.remove_if_left)
+    host.before_stop.append(keeper.remove_if_none_is_needed)
     # All but the first can take long: name servers that do not answer, and the lock of iptables.
     tasks = keeper.keep_routes, keeper.keep_names, keeper.firewalls.keep_iptables, keeper.firewalls.keep_nftables
     async with running(*tasks if keeper.mode != "off" else ()):
@@ -170,8 +170,8 @@ class RouteKeeper:
                         self._look_s = now + LOOK_S
                 await trio.sleep(CHECK_S)
 
-    async def remove_if_left(self) -> None:
-        """Remove the routes that this process has set, if it is stopped just after its host has left the ring."""
+    async def remove_if_none_is_needed(self) -> None:
+        """Remove the routes that this process has set. Its host may have left the ring, or been removed, just now."""
         if not self._kept:
             return
         # The disk may hang.

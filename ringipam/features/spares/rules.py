@@ -295,10 +295,12 @@ class Spares(Part):
             )
         if verb.on and self.members.me.standing is Standing.LEAVING:
             raise RequestError(f"this host is leaving the ring, and gives up {address_text(verb.address)}")
-        if verb.on:
-            self._rules.check_may_mark(lease, verb.address, was_up=lease.lease in self._seen)
         bits, bit = bits_of(lease.marked), FIRST << (verb.address - lease.at) if lease.class_ == BLOCK else WHOLE
-        if not verb.on and bits and not bits & bit:
+        if verb.on:
+            self._rules.check_may_mark(
+                lease, verb.address, was_up=lease.lease in self._seen, is_marked=bits & (bit | WHOLE) != 0
+            )
+        elif bits and not bits & bit:
             if not bits & WHOLE:
                 marked = address_text(lease.at + bits.bit_length() - FIRST.bit_length())
                 raise RequestError(f"{address_text(verb.address)} is not marked as used, but {marked} of its block is")

@@ -183,6 +183,30 @@ def test_an_excluded_address_can_be_marked_only_if_it_is_in_use_already(state: s
     assert isinstance(agent.solo.answer(UseSpare(old)), RequestError) == (state == STANDBY)
 
 
+def test_so_it_is_with_each_address_of_a_block() -> None:
+    pool = replace(POOL, block=28)
+    solo = Agent(pool).solo
+    verb = AllocateBlock("spare:public:1", 28, None, 1_000, pool="public", labels={STATE: STANDBY})
+    first = solo.answer(verb).lease.at
+    solo.answer(UseSpare(first + 4))
+    solo.answer(Apply(Plan(pool={"public": replace(pool, exclude=(f"{address_text(first + 4)}/31",))})))
+
+    assert [at for at in (4, 5, 6) if solo.answer(UseSpare(first + at)) is None] == [4, 6]
+
+
+@pytest.mark.parametrize("state", [STANDBY, ACTIVE])
+def test_an_excluded_address_returns_after_a_reboot_only_if_it_was_in_use(state: str) -> None:
+    agent = Agent()
+    old = agent.with_one(state)
+    agent.solo.answer(Apply(Plan(pool={"public": replace(POOL, exclude=(address_text(old),))})))
+    agent.on = set()
+    agent.solo.restart()
+
+    agent.keep(used=None)
+
+    assert (old in agent.on) == (state == ACTIVE)
+
+
 @pytest.mark.parametrize(
     "pools",
     [{"public": replace(POOL, exclude=("10.0.0.0/27",))}, {"devices": Pool(POOL.cidr, managed=False)}],
