@@ -98,6 +98,27 @@ def test_every_container_and_every_host_reaches_every_container_through_bird_and
 
         until("all containers are reached", lambda: not unreached(senders | receivers, receivers), 60)
 
+        # The route of such a container has the same prefix as that of ringipam. It lies in a range of another host.
+        for host, single in zip(lab.hosts, ("10.47.0.5", "10.32.9.5"), strict=False):
+            host.cli("claim", "single", f"{single}/12")
+            container = connect(host, (single, lease(host, "single")[1]))
+            receivers[single] = closing.enter_context(inside(container, partial(opened, single)))
+        until("containers at single addresses are reached", lambda: not unreached(senders, receivers), 60)
+
+
+def test_bird_passes_on_a_single_address_that_is_left_of_a_wider_prefix(lab: Lab) -> None:
+    """OSPFv2 gives both the same id."""
+    lab.launch_all("--routes", "export")
+    first, second, _ = lab.hosts
+    first.cli("prime")
+
+    def claim(address: str, prefix: str) -> None:
+        second.cli("claim", f"at-{address}", f"{address}/12")
+        until(f"{prefix} arrives", lambda: run(*second.inside, "ip", "route", "show", prefix, "proto", "bird"), 30)
+
+    claim("10.32.9.64", "10.32.9.66/31")
+    claim("10.32.9.67", "10.32.9.66/32")
+
 
 def test_frr_passes_on_addresses_by_routes_and_their_tickets_but_no_private_route(lab: Lab) -> None:
     far, _, host = lab.hosts

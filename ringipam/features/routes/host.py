@@ -263,20 +263,29 @@ class RouteKeeper:
         self._refused = {}
         published = self._published()
         needed = [entry for entry in (*self._own, *self._others) if entry.prefix not in published]
-        for prefix, _, route, _ in needed:
-            if route is not None and there.get(prefix) != route:
-                try:
-                    put_route(self._netlink, route)
-                except OSError as error:
-                    self._refused[prefix] = f"the kernel refuses it: {error.strerror}"
         prefixes = {entry.prefix for entry in needed}
         self._kept = (self._kept & there.keys()) | prefixes
-        unneeded = there.keys() - prefixes - published if remove else set()
+        unneeded = there.keys() - prefixes - published
         if unneeded - self._kept and not self._host.presence.is_alone():
             unneeded &= self._kept
-        for prefix in unneeded:
+        missing = [route for prefix, _, route, _ in needed if route is not None and there.get(prefix) != route]
+        # OSPFv2 names a prefix by its first or last address. A routing daemon drops a new one whose name is taken.
+        ends = {end for route in missing for end in _ends(route.destination)} if self.mode == "export" else set()
+        in_the_way = {prefix for prefix in unneeded if not ends.isdisjoint(_ends(prefix))}
+        self._delete(there[prefix] for prefix in in_the_way)
+        for route in missing:
+            try:
+                put_route(self._netlink, route)
+            except OSError as error:
+                self._refused[route.destination] = f"the kernel refuses it: {error.strerror}"
+        if remove:
+            self._delete(there[prefix] for prefix in unneeded - in_the_way)
+
+    def _delete(self, unneeded: Iterable[Route]) -> None:
+        for route in unneeded:
+            prefix = route.destination
             if prefix.size > 1 or prefix.start not in TICKETS.range:  # a range such as fd00::/8 contains the tickets
-                delete_route(self._netlink, there[prefix])
+                delete_route(self._netlink, route)
 
     def _direct(self) -> Iterator[Entry]:
         """Yield the routes to the ranges of other hosts."""
@@ -362,6 +371,10 @@ def own_next_hops(shared: Iterable[Interface], ranges: Iterable[Cidr]) -> tuple[
         if not any(at in one.range for one in ranges)
     ]
     return tuple(at for *_, at in sorted(found)[:NEXT_HOPS_MAX])
+
+
+def _ends(prefix: Cidr) -> tuple[int, int]:
+    return prefix.start, prefix.range.end - 1
 
 
 def _networks(there: Iterable[Interface]) -> tuple[Cidr, ...]:
