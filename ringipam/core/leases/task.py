@@ -77,6 +77,8 @@ class Task:
     def title(self) -> str:
         if self.release or self.withdraws:
             return f"the release of {self.lease.address} by {self.lease.id} is not confirmed"
+        if self.detaches:
+            return f"the detachment of {self.lease.address} from a machine is not confirmed"
         return f"{self.lease.address} for {self.lease.id} is not confirmed, so it must not be used yet"
 
     def ends(self, change: Registration) -> bool:
