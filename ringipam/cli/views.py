@@ -38,7 +38,7 @@ View = dict[str, Any]
 
 NEXT_STEP = {
     "no_space": "release what is not needed (`ringipam list --cluster`), bring back hosts that cannot be reached, or"
-    " give the cluster one more range (`ringipam range add`)",
+    " give the cluster one more range (`ringipam range add`); if pools cover the default subnet, name a pool instead",
     "left": "stop this daemon, unless the host should rejoin",
     "electing": "start the hosts that are missing; if a name or an option is wrong, correct it and restart the daemon",
     "refusing": "do what the reason says; the leases of this host are kept",

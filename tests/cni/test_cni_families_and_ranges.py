@@ -9,10 +9,11 @@ import pytest
 from calling import Host, conf, open_host
 from test_cni_leases import BOTH, DUAL
 
-from ringipam.api.cluster import ShowPlan
+from ringipam.api.cluster import Apply, ShowPlan
 from ringipam.api.leases import AllocateAll, Leases
 from ringipam.api.request import Answer, Verb
 from ringipam.api.views import ShowStatus
+from ringipam.model.plan import Plan, Pool
 
 # ── both families ─────────────────────────────────────────────────────────────────────────────────
 
@@ -150,6 +151,18 @@ async def test_status_of_a_network_of_ipv6_does_not_ask_for_free_addresses_of_ip
         assert (await cni("STATUS", conf("1.1.0", ipam={}))).number == 50
         assert (await cni("ADD", network)).done
         assert (await cni("STATUS", network)).done
+
+
+async def test_status_is_50_if_pools_cover_the_default_subnet(tmp_path: Path) -> None:
+    async with open_host(tmp_path, iprange=("10.1.0.0/24",)) as cni:
+        await cni.node.allocate("x")
+        await cni.node.ask(Apply(Plan(pool={"a": Pool("10.1.0.0/25"), "b": Pool("10.1.0.128/25")})))
+
+        said = await cni("STATUS", conf("1.1.0", ipam={}))
+
+        assert said.number == 50
+        assert "belong to pools" in said.message
+        assert (await cni("STATUS", conf("1.1.0", ipam={"pool": "b"}))).done
 
 
 async def test_a_family_without_a_range_is_7(cni: Host) -> None:

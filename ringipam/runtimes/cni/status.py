@@ -33,7 +33,8 @@ async def check_node(asker: Asker, network: NetworkConfig, ipam: Ipam) -> None:
     sets = read_sets(network, ipam, subnets_in(status)) if status["ranges"] else []  # it has none without a ring
     within = [_cluster_ranges(ranges, status) for ranges in sets]
     has_free = all(any(shown["free"] for shown in ranges) for ranges in within)
-    if not status["serving"] and not (status["state"] in NO_DEFAULT and has_free):
+    needs_default = any({source.subnet for source in ranges} <= set(subnets_in(status)) for ranges in sets)
+    if not status["serving"] and (needs_default or not (status["state"] in NO_DEFAULT and has_free)):
         raise CniError(UNAVAILABLE, f"no address can be issued now: {status['reason']}", code="not_ready")
     for ranges in within:
         if not any(shown["range_free"] for shown in ranges):
