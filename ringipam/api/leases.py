@@ -283,6 +283,9 @@ class Release(Request[LeaseList], frozen=True):
         ),
     ] = None
 
+    def ends_a_use(self) -> bool:
+        return True
+
 
 @served("POST /v1/reconcile", "reconcile", "allocate", once=True, method=False)
 class Reconcile(Request[LeaseList], frozen=True):

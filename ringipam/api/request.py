@@ -60,6 +60,10 @@ class Request(Struct, Generic[A], frozen=True, gc=False):
     operation: ClassVar[Operation]
     """Only if users can send it."""
 
+    def ends_a_use(self) -> bool:
+        """Whether it must not begin anew once it has waited, as the holder may have asked again meanwhile (S29)."""
+        return False
+
     def send(self, ask: Callable[[Verb], Awaitable[Answer]]) -> Awaitable[Answer]:
         """Get the answer for a user. A request without a handler can make it from the answers to other requests."""
         return ask(self)

@@ -127,6 +127,7 @@ class Driver:
             raise StoreError(self.failure.message)
         number = next(self._numbers)
         question = self._questions[number] = _PendingRequest()
+        has_begun = not self._closing
         self._step(Asked(number, verb))
         if self._outbox.wanted and not self._commit_announced:
             await self._lead_commit()
@@ -139,6 +140,8 @@ class Driver:
             await trio.lowlevel.wait_task_rescheduled(lambda _: self._withdraw(number))
             if not question.answered:
                 await self._lead_commit()
+        if self.restarts and has_begun and not question.decided and verb.ends_a_use():
+            raise NotReadyError("a reload or rejoin of this host has interrupted the request: repeat it")
         if isinstance(question.answer, RingIpamError):
             raise question.answer
         return question.answer
@@ -183,7 +186,7 @@ class Driver:
         return self.failure
 
     async def restart(self) -> None:
-        """End the peer, so that another one starts from the disk with new settings. Waiting requests are repeated."""
+        """End the peer, so that another one starts from the disk with new settings. See `Node.reconfigure`."""
         again = StoreError("this host is reading its configuration again: try again")
         await self.finish(again)
         if self.failure is None:

@@ -214,7 +214,7 @@ class Node(DualStack):
                 stored, pause_s = await self._recovered(view, pause_s)
 
     async def reconfigure(self, config: Config) -> None:
-        """Go on with another configuration of the same name, addresses and files. Waiting requests go on, too."""
+        """Go on with another configuration of the same name, addresses and files. Waiting releases fail."""
         self.config = config
         if isinstance(self._backend, Driver):
             await self._backend.restart()

@@ -21,7 +21,7 @@ import trio
 import ringipam
 from ringipam import Config, Node, open_node
 from ringipam.core.durable import Change, Stored
-from ringipam.errors import FencedError
+from ringipam.errors import FencedError, NotReadyError
 from ringipam.node import node as node_module
 from ringipam.node.disk import Disk
 from ringipam.node.environment import Environment
@@ -570,3 +570,21 @@ async def test_a_node_without_netlink_says_what_it_does_not_know(tmp_path: Path,
     monkeypatch.setattr("ringipam.library.open_network", Mock(side_effect=OSError(errno.EAFNOSUPPORT, "forbidden")))
     async with open_node(alone(tmp_path)) as node:
         assert "cannot read the addresses of its host" in str((await node.status())["warnings"])
+
+
+async def test_a_reload_does_not_begin_a_waiting_release_anew(tmp_path: Path, monkeypatch) -> None:
+    """The user may have asked for its address on another host since (S29)."""
+
+    async def release() -> None:
+        with pytest.raises(NotReadyError, match="has interrupted the request"):
+            await second.release("user:ann")
+
+    async with cluster(tmp_path, 2) as (first, second), trio.open_nursery() as nursery:
+        lease = await first.allocate("user:ann")
+        with monkeypatch.context() as mute:
+            mute.setattr(second._backend._carrier, "send", lambda *_: None)
+            nursery.start_soon(release)
+            await trio.sleep(0.1)
+            await second.reconfigure(replace(second.config, tags=("edge",)))
+
+        assert (await first.allocate("user:ann")).lease == lease.lease

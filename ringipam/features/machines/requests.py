@@ -98,12 +98,18 @@ class AssociateMachine(Request[None], frozen=True):
     address: AddressField
     on: Switch = True
 
+    def ends_a_use(self) -> bool:
+        return not self.on
+
 
 @served("DELETE /v1/machines/{machine}", "remove_machine", "admin")
 class RemoveMachine(Request[None], frozen=True):
     """Release the addresses of a machine, and forget it. Switch it off first."""
 
     name: MachineName
+
+    def ends_a_use(self) -> bool:
+        return True
 
 
 class DhcpChanges(Struct, frozen=True):
