@@ -90,7 +90,7 @@ class Member(NamedTuple):
     next_hops: Added[Annotated[tuple[Wide, ...], limits.NEXT_HOPS_MAX]] = ()
     """Its addresses on its networks, where it takes packets for its containers. Empty if it forwards none."""
     strays: Added[Annotated[tuple[Span, ...], limits.STRAYS_MAX]] = ()
-    """Addresses of others that its containers still use, as after a rejoin, and its groups that need routes."""
+    """Addresses of others that its containers still use, for example after a rejoin."""
     serving: Added[Serving | None] = None
     """None if it takes no virtual addresses."""
 

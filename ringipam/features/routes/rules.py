@@ -50,10 +50,10 @@ class NextHops(Part):
             self.possession.ring_changes,
             self.members.departures,
             [(member.peer, member.address, member.next_hops, member.strays) for member in members.values()],
-            [self.members.reachable(member.peer) for member in members.values() if member.strays],
             list(self.ranges.excluded),
             self.pools.all,
             self._of_groups(),
+            self._groups_elsewhere(),
             verb.near,
             foreign := verb.foreign | {at for at, need in self.strangers.needed.items() if need.use == OWN},
         )
@@ -63,25 +63,14 @@ class NextHops(Part):
         self.effects.reply(request, self._found)
 
     def _publish(self, hops: tuple[int, ...]) -> None:
-        """Tell all hosts where to send packets for this host's containers and groups, also at addresses of others."""
+        """Tell all hosts where to send packets for this host's containers, also for those at addresses of others."""
         excluded = to_ranges(sorted(self._leased_and_excluded()))
         # A user or machine of another ring is not behind this host, which only keeps its lease.
         kept = {lease.span for lease in self.leases.lasting.values()}
         carried = (piece for piece in self._disputes.strays if piece not in kept)
-        strays = tuple(Range(*one) for one in merged(sorted((*carried, *excluded, *self._routed_groups()))))[
-            :STRAYS_MAX
-        ]
+        strays = tuple(Range(*one) for one in merged(sorted((*carried, *excluded))))[:STRAYS_MAX]
         if (hops, strays) != (self.members.me.next_hops, self.members.me.strays):
             self.members.spread((), (self.members.publish(next_hops=hops, strays=strays),), self.me)
-
-    def _routed_groups(self) -> Iterable[Range]:
-        """The virtual addresses that are up on this host, and that other hosts reach only by our routes."""
-        on_link = [*self._announced(), *(network.range for network in self._near)]
-        routed = (at for at in self.use.configured if self.ranges.of(at) and at not in self.ranges.excluded)
-        return to_ranges(sorted(at for at in routed if not any(at in span for span in on_link)))
-
-    def _announced(self) -> list[Range]:
-        return [pool.subnet.range for pool in self.pools.all.values() if pool.announce]
 
     def _leased_and_excluded(self) -> set[int]:
         """Return the addresses of holders here among excluded ones or devices. No route covers the others."""
@@ -104,6 +93,15 @@ class NextHops(Part):
         leases = filter(None, map(self.register.at, self.shared.group_at))
         return self._on_link(to_ranges(sorted(lease.at for lease in leases if lease.class_ == "group")))
 
+    def _groups_elsewhere(self) -> dict[int, str]:
+        """Leased virtual address → the other host that has its group. An exported route would outlive the group."""
+        if not self.shared.group_at or self.settings.routes == "export":
+            return {}
+        others = (one for one in self.members.all() if one.peer != self.me and self.members.reachable(one.peer))
+        hosts = {name: one.peer for one in others if one.serving and one.next_hops for name in one.serving.holds}
+        leases = ((self.register.at(at), hosts.get(name)) for at, name in self.shared.group_at.items())
+        return {lease.at: host for lease, host in leases if host and lease and lease.class_ == "group"}
+
     def _on_link(self, spans: Iterable[Range]) -> list[Range]:
         """Groups and devices in a network of the hosts are not behind the owners of their addresses."""
         partly = [net.range for net in self._near if not any(one.range.covers(net.range) for one in self.ranges.all)]
@@ -125,10 +123,16 @@ class NextHops(Part):
         )
 
     def _hosts(self, one: Cidr, members: Mapping[str, Member]) -> list[Stretch]:
-        """Return which member has the containers at each address of a range: its owner, except for strays.
+        """Return which member has the containers at each address of a range: its owner, except for strays and groups.
         Excluded addresses belong to something else, such as a network behind a router."""
-        strays = self._strays(one, members)
-        local = self._announced()
+        strays: list[Stretch] = []
+        for member in (one for one in members.values() if not one.standing.gone):  # its last word would stay for ever
+            within = [piece for stray in member.strays if (piece := stray.intersect(one.range)) is not None]
+            known = [at[:2] for at in strays]
+            if member.peer != self.me:  # packets for containers of this host never leave it
+                known += [(lease.at, lease.at + 1) for piece in within for lease in self.use.leases_within(*piece)]
+            strays += [Stretch(*piece, member.peer) for piece in difference(within, known)]
+        local = [pool.subnet.range for pool in self.pools.all.values() if pool.announce]
         local += [network.range for network in self._near if one.range.covers(network.range)]
         local += self._of_groups() + self._of_devices()
         foreign = to_ranges(sorted(address for address in self._foreign if address in one.range))
@@ -136,6 +140,9 @@ class NextHops(Part):
         reached = merged(sorted(around))
         excluded = difference(reached, [at[:2] for at in strays])
         strays += [Stretch(*piece, "") for piece in excluded]
+        groups = self._groups_elsewhere()
+        routed = difference([(at, at + 1) for at in groups if at in one.range], [at[:2] for at in strays])
+        strays += [Stretch(at, at + 1, groups[at]) for piece in routed for at in range(*piece)]
         alive = {name_of(peer): peer for peer in members if self.members.reachable(peer)}
         found = list(strays)
         for start, end, claim in self.possession.ring.segments(*one.range):
@@ -146,20 +153,6 @@ class NextHops(Part):
                 for piece in difference([(start, end)], [at[:2] for at in strays])
             ]
         return sorted(found)
-
-    def _strays(self, one: Cidr, members: Mapping[str, Member]) -> list[Stretch]:
-        """Return what members say that they have in a range. A dead one may name a group that another has by now."""
-        strays: list[Stretch] = []
-        present = (member for member in members.values() if not member.standing.gone)  # or its word would stay for ever
-        for member in sorted(present, key=lambda member: not self.members.reachable(member.peer)):
-            within = [piece for stray in member.strays if (piece := stray.intersect(one.range)) is not None]
-            known = [at[:2] for at in strays]
-            if member.peer != self.me:  # packets for containers and groups of this host never leave it
-                here = (lease for piece in within for lease in self.use.leases_within(*piece))
-                known += [(lease.at, lease.at + 1) for lease in here if lease.class_ != "group"]
-                known += self.members.me.strays
-            strays += [Stretch(*piece, member.peer) for piece in difference(within, known)]
-        return strays
 
 
 def _only(hosts: Iterable[Stretch], wanted: Callable[[str], bool]) -> list[Stretch]:
