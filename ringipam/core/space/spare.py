@@ -47,6 +47,8 @@ class SpareUse(Part):
         is_new = lease.state != ACTIVE or (lease.class_ == BLOCK and not is_marked)
         if is_new and self.is_excluded(lease, Range(address, address + 1)):
             raise RequestError(f"{address_text(address)} is excluded: choose another from `ringipam addresses`")
+        if lease.state != ACTIVE and self.is_excluded(lease):  # its use would keep all of it on the interface
+            raise RequestError(f"a part of {lease.block} is excluded: choose another block from `ringipam addresses`")
         if lease.state != ACTIVE or (lease.class_ == BLOCK and not was_up):
             self.use.check_undisputed(lease, address)
         if not was_up:

@@ -76,6 +76,8 @@ class Spares(Part):
         self._releases = releases
         self._ids = self._stored_ids()
         """The holders of spare addresses, also without a lease, and those that the daemon was asked to create."""
+        self._newest = max(self.leases.by_number.keys()[-1:], default="")
+        """The number of the last lease that `_ids` knows of."""
         self._restores = self.history.restores
         self._began_s = self.effects.now / 1000
         self._ending: set[str] = set()
@@ -101,6 +103,13 @@ class Spares(Part):
             self._ids |= self._stored_ids()
         return [lease for holder in sorted(self._ids) for lease in self.leases.of(holder) if lease.state]
 
+    def _note_new_ids(self) -> None:
+        """The daemon may lease an address that was wanted before a reload."""
+        for number in self.leases.by_number.irange(self._newest):
+            self._newest, holder = number, self.leases.by_number[number].id
+            if spare_pool(holder):
+                self._ids.add(holder)
+
     def _stored_ids(self) -> set[str]:
         return {lease.id for lease in chain(self.leases, self.history.rivals) if spare_pool(lease.id)}
 
@@ -110,7 +119,7 @@ class Spares(Part):
             if lease.state == UNMANAGED:
                 advice = (
                     f"{lease.foreign} uses it without a lease, so it is issued to nobody. Exclude it from the pool, or"
-                    f" once it is unused, run `ringipam release {lease.id}` on {lease.host}"
+                    f" wait until it is unused. Then run `ringipam release {lease.id}` on {lease.host}"
                 )
                 yield ConflictReport.of(lease.span, [lease], lease.state_since, advice)
 
@@ -131,6 +140,7 @@ class Spares(Part):
         """Note what the daemon has seen, and answer which addresses it configures, and which it should lease."""
         if verb.used is None and self._is_starting() and self._rules.may_get_back(verb.configured):
             raise NotReadyError("this host may have lost leases of its spare addresses, and waits for them")
+        self._note_new_ids()
         able = self.members.me.standing is Standing.MEMBER and not self.history.fenced
         self._kept = {
             name: (pool, pool.subnet.range)

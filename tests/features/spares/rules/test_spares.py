@@ -183,7 +183,27 @@ def test_an_excluded_address_can_be_marked_only_if_it_is_in_use_already(state: s
     assert isinstance(agent.solo.answer(UseSpare(old)), RequestError) == (state == STANDBY)
 
 
-def test_so_it_is_with_each_address_of_a_block() -> None:
+def test_no_use_begins_in_a_standby_block_with_an_excluded_address() -> None:
+    pool = replace(POOL, block=28)
+    solo = Agent(pool).solo
+    first = solo.answer(
+        AllocateBlock("spare:public:1", 28, None, 1_000, pool="public", labels={STATE: STANDBY})
+    ).lease.at
+    solo.answer(Apply(Plan(pool={"public": replace(pool, exclude=(address_text(first + 4),))})))
+
+    assert "choose another block" in solo.answer(UseSpare(first + 6)).message
+
+
+def test_an_address_that_was_wanted_before_a_reload_is_looked_after() -> None:
+    agent = Agent()
+    late = agent.solo.answer(Allocate("spare:public:7", None, 1_000, "spare", {STATE: RESERVED}, pool="public"))
+
+    agent.keep()
+
+    assert late.lease.at in agent.on
+
+
+def test_no_use_of_an_excluded_address_begins_in_an_active_block() -> None:
     pool = replace(POOL, block=28)
     solo = Agent(pool).solo
     verb = AllocateBlock("spare:public:1", 28, None, 1_000, pool="public", labels={STATE: STANDBY})
