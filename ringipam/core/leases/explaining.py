@@ -239,6 +239,8 @@ class Explaining(Part):
             return f"but {name_of(owner)} may have forgotten a lease: see `ringipam status` there"
         if address not in where.issuable:
             return f"it is an end of {where}, which is never issued"
+        if owner != self.me and (ended := self.use.offered_to_another(address, "")) is not None:
+            return f"it rests, as {ended.lease.id} may still use it by DHCP"
         rest = next(iter(self.use.resting(address, address + 1)), None) if owner == self.me else None
         rests = f"it rests for {age_text(max(0, rest.until - self.effects.now) / 1000)}" if rest is not None else ""
         claimable = (
