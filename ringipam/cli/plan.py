@@ -101,12 +101,11 @@ def _losses(changes: list[dict[str, Any]], groups: list[dict[str, Any]]) -> list
     """What clients use now and lose by these changes."""
     hosts = {group["group"]: group["host"] for group in groups}
     problems = {group["group"]: group.get("problems", {}).get(group["host"]) for group in groups}
-    after = (change["after"] or {} for change in changes if change["name"].startswith("group/"))
-    kept = {address.partition("/")[0] for group in after for address in group.get("addresses", ())}
     lost = []
     for change in changes:
         kind, _, name = change["name"].partition("/")
         if kind == "group" and change["before"] and (host := hosts.get(name)):
+            kept = {address.partition("/")[0] for address in (change["after"] or {}).get("addresses", ())}
             gone = [address for address in change["before"]["addresses"] if address.partition("/")[0] not in kept]
             if gone and (problem := problems[name]):
                 lost.append(f"{name} is on {host} with a problem ({problem}): clients may lose {' '.join(gone)}")

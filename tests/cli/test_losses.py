@@ -11,10 +11,3 @@ def test_an_address_that_may_not_be_up_is_not_called_lost() -> None:
         "db is on h2 with a problem (alice has 10.0.0.9): clients may lose 10.0.0.9/24"
     ]
     assert _losses([change], [group | {"host": "h1"}]) == ["db is up on h1: clients lose 10.0.0.9/24"]
-
-
-def test_an_address_that_passes_to_another_group_is_not_called_lost() -> None:
-    group = {"addresses": ["10.0.0.9/24"]}
-    changes = [{"name": "group/a", "before": group, "after": None}, {"name": "group/b", "before": None, "after": group}]
-
-    assert _losses(changes, [{"group": "a", "host": "h2"}]) == []

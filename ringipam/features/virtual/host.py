@@ -164,8 +164,7 @@ class GroupKeeper:
         fitting = ((address, device) for address, device in devices.items() if device and is_up(device))
         self._fitting_s = {place: self._fitting_s.get(place, asked_s) for place in fitting}
         near = frozenset(at for (at, _), up_s in self._fitting_s.items() if self._host.surroundings.has_looked(up_s))
-        why = dict.fromkeys(self._refused, "it cannot get an address: see `ringipam status` there")
-        verb = KeepGroups(frozenset(present), tuple(sorted(self._unfit)), why | self._partly | self._unfit, near)
+        verb = KeepGroups(frozenset(present), tuple(sorted(self._unfit)), self._partly | self._unfit, near)
         answer = await answer_to(self._host.node, verb)
         if not {name for name, *_ in answer.up} <= self._groups.keys():
             self._plan_due_s = 0.0  # a group was created or renamed: read the plan first
