@@ -141,7 +141,7 @@ class Driver:
             if not question.answered:
                 await self._lead_commit()
         if self.restarts and has_begun and not question.decided and verb.ends_a_use():
-            raise NotReadyError("a reload or rejoin of this host has interrupted the request: repeat it")
+            raise NotReadyError("a reload or rejoin has interrupted the request, which may have taken effect")
         if isinstance(question.answer, RingIpamError):
             raise question.answer
         return question.answer
