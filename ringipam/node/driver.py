@@ -140,7 +140,7 @@ class Driver:
             await trio.lowlevel.wait_task_rescheduled(lambda _: self._withdraw(number))
             if not question.answered:
                 await self._lead_commit()
-        if self.restarts and has_begun and not question.decided and verb.ends_a_use():
+        if self.restarts and has_begun and isinstance(question.answer, StoreError) and verb.ends_a_use():
             raise NotReadyError("a reload or rejoin has interrupted the request, which may have taken effect")
         if isinstance(question.answer, RingIpamError):
             raise question.answer

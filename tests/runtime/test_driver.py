@@ -13,6 +13,7 @@ import pytest
 import trio
 from trio.testing import MockClock, wait_all_tasks_blocked
 
+from ringipam.api.leases import Release
 from ringipam.api.views import ShowStatus
 from ringipam.core.durable import Change, PutMeta
 from ringipam.core.events import (
@@ -25,6 +26,7 @@ from ringipam.core.events import (
     Event,
     Log,
     Persist,
+    Rebuild,
     Received,
     Reply,
     Send,
@@ -32,6 +34,7 @@ from ringipam.core.events import (
 from ringipam.core.peer import Peer
 from ringipam.core.wire.links import Message, Refused
 from ringipam.errors import NoSpaceError, NotReadyError, PeerError, RingIpamError, StoreError
+from ringipam.features.machines.requests import AssociateMachine, RemoveMachine
 from ringipam.node.clock import Clock
 from ringipam.node.driver import Driver
 from ringipam.node.past import PastLeases
@@ -505,3 +508,32 @@ async def test_under_steady_load_a_deadline_that_is_brought_forward_is_kept(auto
 
     assert woken
     assert woken[0] - due <= 10
+
+
+@pytest.mark.parametrize("is_decided", [False, True], ids=["waiting", "refused in the last moment"])
+@pytest.mark.parametrize(
+    ("verb", "error"),
+    [
+        (Release("user:ann"), NotReadyError),
+        (RemoveMachine("m1"), NotReadyError),
+        (AssociateMachine("m1", 1, on=False), NotReadyError),
+        (AssociateMachine("m1", 1), StoreError),
+    ],
+    ids=["release", "remove", "detach", "attach"],
+)
+async def test_after_a_rejoin_no_release_is_left_for_the_node_to_repeat(verb, error, is_decided: bool) -> None:
+    """The node repeats what fails with StoreError. The holder may have asked for its address again since (S29)."""
+    world = World()
+    steps = [[FACT, Rebuild()], [Reply(1, NotReadyError("it was changed by another request"))] if is_decided else []]
+    world.script.answers[DeadlinePassed] = lambda _: steps.pop(0)
+
+    async def ask() -> None:
+        with pytest.raises(error, match=r"rejoin has interrupted|becoming a new peer"):
+            await world.driver.ask(verb)
+
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(ask)
+        await wait_all_tasks_blocked()
+        world.driver.handle(DeadlinePassed())
+        world.driver.handle(DeadlinePassed())
+        world.disk()
