@@ -9,7 +9,8 @@ from test_holder_rings import MAC, give_up, two_rings
 
 from ringipam.api.cluster import AddRange, Apply
 from ringipam.api.host import LookAround
-from ringipam.api.leases import Allocate, Leased
+from ringipam.api.leases import Allocate, ClaimAddress, Leased, Release
+from ringipam.api.views import Why
 from ringipam.core.space.needs import BRIDGE, FOUND, HAD, OFFERED, OWN, TALKS, read_needs, write_needs
 from ringipam.features.machines.requests import AddressMachine, PutMachine, RemoveMachine
 from ringipam.model.address import parse_address, parse_cidr
@@ -76,3 +77,21 @@ def test_a_host_with_many_of_them_tells_no_more_than_a_message_holds() -> None:
 
     assert len(text) <= DOCUMENT_LENGTH_MAX
     assert others.items() < read_needs(text).items()
+
+
+def test_why_names_the_removed_machine_on_every_host_and_calls_no_later_holder_a_client_of_dhcp() -> None:
+    world, address = with_a_machine()
+    answer(world, "h4", RemoveMachine("m1"))
+    world.run_for(OFFERED_MS - 30_000)
+    (other,) = {"h4", "h5"} - {owner := answer(world, "h4", Why(address))["owner"]}
+
+    for host in owner, other:
+        assert "machine:m1 may still use it by DHCP" in answer(world, host, Why(address))["free"]
+
+    world.crash(other)
+    world.restart(other)  # it counts anew
+    world.run_for(60_000)
+    leased(answer(world, owner, ClaimAddress("user:ann", address, NET.prefix_len, 3_000)))
+    answer(world, owner, Release("user:ann"))
+
+    assert "a removed machine may still use it by DHCP" in answer(world, other, Why(address))["free"]

@@ -19,6 +19,7 @@ from ringipam.core.leases.silence import why_holders_are_unknown
 from ringipam.core.part import Messages, Part, Verbs
 from ringipam.core.settings import name_of
 from ringipam.core.space.gateways import Heard
+from ringipam.core.space.holders import removed_machine
 from ringipam.core.state import State
 from ringipam.core.waiting import Waiting
 from ringipam.core.wire.leases import AddressFound, AddressQuery, PastLease
@@ -239,8 +240,13 @@ class Explaining(Part):
             return f"but {name_of(owner)} may have forgotten a lease: see `ringipam status` there"
         if address not in where.issuable:
             return f"it is an end of {where}, which is never issued"
-        if owner != self.me and (ended := self.use.offered_to_another(address, "")) is not None:
-            return f"it rests, as {ended.lease.id} may still use it by DHCP"
+        if (ended := self.use.offered_to_another(address, "")) is None:
+            return self._outlook(address, owner, "may issue it")
+        outlook = self._outlook(address, owner, "may issue it after its rest")
+        return f"but {removed_machine(ended.lease)} may still use it by DHCP; {outlook}"
+
+    def _outlook(self, address: int, owner: str, may_issue: str) -> str:
+        """Who may get a free address, and when. `may_issue` is what to say of another owner."""
         rest = next(iter(self.use.resting(address, address + 1)), None) if owner == self.me else None
         rests = f"it rests for {age_text(max(0, rest.until - self.effects.now) / 1000)}" if rest is not None else ""
         claimable = (
@@ -256,7 +262,7 @@ class Explaining(Part):
         if pool is not None and not pool.admits(self.members.tags(owner)):
             return f"only hosts with the tag {' or '.join(pool.hosts)} issue it, and one of them will get it"
         if owner != self.me:
-            return f"{name_of(owner)} may issue it" if owner else "its owner is not known yet"
+            return f"{name_of(owner)} {may_issue}" if owner else "its owner is not known yet"
         return f"{rests} before it is issued again" if rests else "this host may issue it"
 
 

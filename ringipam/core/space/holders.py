@@ -414,9 +414,13 @@ def may_be_router(lasting: Lease) -> bool:
 
 
 def may_still_use(ended: Lease) -> InUseError:
-    """The error for a request for the address of a removed machine (S38). Others may have had it since."""
-    machine = ended.id if ended.class_ == "machine" else "a removed machine"
-    return InUseError(f"{machine} may still use {ended.address} by DHCP: see `ringipam why`")
+    """The error for a request for the address of a removed machine (S38)."""
+    return InUseError(f"{removed_machine(ended)} may still use {ended.address} by DHCP: see `ringipam why`")
+
+
+def removed_machine(ended: Lease) -> str:
+    """What to call the machine that had an address. `ended` is its last lease, which may be that of a later holder."""
+    return ended.id if ended.class_ == "machine" else "a removed machine"
 
 
 def among(addresses: Collection[int], start: int, end: int) -> list[int]:
