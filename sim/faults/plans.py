@@ -24,6 +24,8 @@ BEGIN_MS = 6_000
 """The first plan is applied then, or as soon as there is a ring."""
 BLOCK_MS = 30_000
 """How long a block stays at least."""
+FIRST_NAME = "office"
+"""Later plans rename the pool of devices, in runs with small limits: only there does a plan need several messages."""
 
 
 def _rng(world: World, fault: Fault, host: str) -> Rng:
@@ -33,11 +35,13 @@ def _rng(world: World, fault: Fault, host: str) -> Rng:
 
 def _plan(world: World, fault: Fault, features: Features) -> None:
     """Apply a plan on one host, or two different ones on two hosts at the same time, perhaps while they are parted."""
-    if fault.strength % 3 == 0 and world.loop.now - START_MS > BEGIN_MS + 1:
+    is_first = world.loop.now - START_MS <= BEGIN_MS + 1
+    if fault.strength % 3 == 0 and not is_first:
         _part(world, fault)
+    of_devices = FIRST_NAME if is_first and world.small_limits else PRINTER
     for name in fault.hosts[: 1 + fault.strength % 2]:
         if world.hosts[name].up:
-            in_turn(world, name, Prime(TIMEOUT_MS), Apply(drawn(_rng(world, fault, name), world)))
+            in_turn(world, name, Prime(TIMEOUT_MS), Apply(drawn(_rng(world, fault, name), world, of_devices)))
 
 
 def _part(world: World, fault: Fault) -> None:
@@ -51,13 +55,13 @@ def _part(world: World, fault: Fault) -> None:
             cut_for(world, name, other, PARTED_MS + fault.for_ms)
 
 
-def drawn(rng: Rng, world: World) -> Plan:
-    """Each pool is an eighth of the range."""
+def drawn(rng: Rng, world: World, of_devices: str) -> Plan:
+    """Each pool is an eighth of the range. `of_devices` is the name of the last one."""
     whole = world.address_range
     eighths = [f"{address_text(whole.start + n * whole.size // 8)}/{whole.prefix_len + 3}" for n in range(8)]
     # Most changes of a plan leave the pools where they are.
     first, second, third, *_ = (rng if rng.chance(350) else world.stream("pools")).shuffled(eighths[1:7])
-    pools = {PRINTER: Pool(eighths[7], managed=False)}
+    pools = {of_devices: Pool(eighths[7], managed=False)}
     if rng.chance(800):
         pools["public"] = Pool(
             first, announce=("arp",), standby=rng.between(1, 2), test=address_text(whole.start), release_after_s=5.0

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING
 from ringipam.api.leases import Allocate
 from ringipam.core.rng import Rng
 from sim.checkers.promises import FormerUsersStay, OldDataIsVerified, RecoveryKeepsWhatWasTold, RecoverySparesTheLiving
+from sim.checkers.renames import RenamedPoolStaysClosed
 from sim.checkers.use import EachAddressHasOneUser
 from sim.features import mixed
 from sim.features.feature import TIMEOUT_MS
@@ -54,6 +55,7 @@ class Features:
         world.watch(FormerUsersStay(world, self.uses, apart))
         world.watch(RecoverySparesTheLiving(world))
         world.watch(RecoveryKeepsWhatWasTold(world, self.uses))
+        world.watch(RenamedPoolStaysClosed(world))
         self.daemons = {feature.fault: feature.daemons(world, self.uses) for feature in mixed()}
         """The daemons of each feature, by the kind of fault that concerns them."""
         self.devices = NobodyGetsTheAddressOfADevice(world, self.uses)

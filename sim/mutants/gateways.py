@@ -12,42 +12,49 @@ from sim.mutants.mutant import Edit, caught_by_tests, one_user
 
 MUTANTS = (
     one_user(
+        "S37",
         "gateway-over-a-lease",
         1,
         "A host takes a gateway that somebody has leased on another host.",
         Edit(Gateways.against_gateway, "self.holder_of_gateway(address, leases)", "self.holder(address)"),
     ),
     one_user(
+        "S37",
         "gateway-claimed-elsewhere",
         8,
         "A user claims an address that another host has as its gateway.",
         Edit(Use.may_claim, "self.check_not_of_another(address, address + 1)", "pass"),
     ),
     one_user(
+        "S37",
         "gateway-does-not-rest",
         4,
         "An address is issued after a host has asked for it as its gateway, and before it tells that it has it.",
         Edit(Explaining.asked, "self.use.await_host(query.address)", "pass"),
     ),
     one_user(
+        "S37",
         "user-overtakes-a-gateway",
         18,
         "A user claims a gateway before its host has told that it has it.",
         Edit(Use.may_claim, "self.awaits_gateway(address)", "False"),
     ),
     one_user(
+        "S37",
         "gateway-of-a-silent-owner",
         15,
         "A host takes a new gateway although the owner of the address has not answered.",
         Edit(Gateways.against_gateway, "if owner in silent and", "if False and"),
     ),
     one_user(
+        "S37",
         "gateway-over-a-ticket",
         9,
         "A host takes an address that a silent member has by routes.",
         Edit(Gateways.against_gateway, "verb.has_ticket", "False"),
     ),
     one_user(
+        "S37",
         "new-gateway-is-issued",
         4,
         "The owner issues an address that another host has just taken as a gateway.",

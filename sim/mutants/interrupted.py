@@ -44,6 +44,7 @@ MUTANTS = (
         features=True,
     ),
     one_user(
+        "S29",
         "late-release-ends-a-confirmed-lease",
         26,
         "The release of a lease, repeated late, ends it although its holder has asked for it again.",

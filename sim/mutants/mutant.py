@@ -74,11 +74,9 @@ def caught_by_tests(rule: str, name: str, does: str, *edits: Edit) -> Mutant:
     return Mutant(name, rule, does, ("tests",), edits)
 
 
-def one_user(name: str, seed: int, does: str, *edits: Edit) -> Mutant:
+def one_user(rule: str, name: str, seed: int, does: str, *edits: Edit) -> Mutant:
     """Return a mutant that gives an address two users in this seed with all features."""
-    return Mutant(
-        name, "one user", does, ("EachAddressHasOneUser",), edits, shown=Shown(seed, seconds=80), features=True
-    )
+    return Mutant(name, rule, does, ("EachAddressHasOneUser",), edits, shown=Shown(seed, seconds=80), features=True)
 
 
 @contextmanager

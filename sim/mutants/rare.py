@@ -327,12 +327,6 @@ TESTED = (
         Edit(Spreading._confirm, "self._with_other_documents() or ", ""),
     ),
     caught_by_tests(
-        "S40",
-        "plan-comes-piece-by-piece",
-        "A host hears that a renamed pool was deleted before it hears of the new name.",
-        Edit(Spreading.compared_members, "if compare.plan not in", "if False and compare.plan not in"),
-    ),
-    caught_by_tests(
         "S39",
         "reaper-ends-what-was-asked-for",
         "A lease of CNI that somebody else has asked for ends with the first container.",

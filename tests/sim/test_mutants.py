@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import os
+import re
 import subprocess
 import sys
 from contextlib import suppress
@@ -19,7 +20,7 @@ from sim.__main__ import main
 from sim.checkers import all_checkers
 from sim.cluster import World
 from sim.mutants import MUTANTS, TESTED, Edit, Mutant, Shown, applied
-from sim.mutants.command import hunt, plan_of, shown
+from sim.mutants.command import SEEDS, hunt, plan_of, shown
 from sim.mutants.mutant import edited
 from sim.run import Plan, Run, run
 
@@ -57,6 +58,16 @@ def test_there_are_enough_of_them_and_each_is_another() -> None:
     assert all(edit.old != edit.new for mutant in MUTANTS.values() for edit in mutant.edits)
 
 
+@pytest.mark.feature("virtual")
+def test_each_rule_about_who_has_an_address_has_a_mutant_for_runs_with_all_features() -> None:
+    """The rules before S32 are about possession, and `python -m sim mutants` hunts in the first 400 seeds."""
+    page = (Path(__file__).parents[2] / "docs/safety.md").read_text()
+    rules = {"V6", *(f"S{number}" for number in re.findall(r"^\| S(\d+) \|", page, re.MULTILINE) if int(number) >= 32)}
+
+    assert len(rules) > 10
+    assert rules <= {mutant.rule for mutant in MUTANTS.values() if mutant.features and mutant.shown.seed in SEEDS}
+
+
 PLANTED_BY_HAND = {
     *("FencedIssuesNothing", "LostMemoryIsNoticed", "DoubtfulIsListed"),
     *("PromisesAreKept", "EpochsAndStandingsGoOn"),
@@ -73,6 +84,7 @@ OTHERS = {
     "RecoverySparesTheLiving",
     "RecoveryKeepsWhatWasTold",
     "RemovedCoordinatorChangesNoLease",
+    "RenamedPoolStaysClosed",
     "RunningHardwareKeepsItsAddress",
     "UnheardRemovalIsInDoubt",
     "UnheardTakeoverIsWithheld",

@@ -9,6 +9,7 @@ from sim.mutants.mutant import Edit, caught_by_tests, one_user
 
 MUTANTS = (
     one_user(
+        "S26",
         "new-range-takes-routed-addresses",
         82,
         "A member agrees to a new range without naming the addresses that its containers have there.",

@@ -65,6 +65,7 @@ MUTANTS = (
         features=True,
     ),
     one_user(
+        "S30",
         "another-mac-at-once",
         16,
         "An address gets another MAC address while a server may still offer it to the former one.",
@@ -72,12 +73,14 @@ MUTANTS = (
         Edit(Confirming._against_request, "if mac and mac != known.lease.mac", "if False"),
     ),
     one_user(
+        "S30",
         "late-second-step",
         16,
         "The owner carries out a second step although the lease was changed after the first one.",
         Edit(Confirming._against_request, "self._stopped.get(known.address) == known.number", "not known.lease.mac"),
     ),
     one_user(
+        "S30",
         "absent-server-is-ignored",
         81,
         "An address is taken from an interface although a server that cannot be reached may still offer it.",
@@ -85,6 +88,7 @@ MUTANTS = (
         Edit(Lasting.check_servers, "self._servers.unreached(lease)", "()"),
     ),
     one_user(
+        "S30",
         "answer-before-the-server-offers",
         50,
         "A host confirms a lease before its DHCP server offers the address.",

@@ -174,6 +174,7 @@ MUTANTS = (
         found="no set has a majority",
     ),
     one_user(
+        "V6",
         "group-without-a-lease",
         3,
         "A group uses an address that is not leased to it.",
@@ -184,12 +185,14 @@ MUTANTS = (
         ),
     ),
     one_user(
+        "V6",
         "free-before-it-is-down",
         62,
         "An address that left its group is free although members may still have it up.",
         Edit(GroupUse.must_stop, "lease.is_ending or", "False and"),
     ),
     one_user(
+        "S32",
         "containers-get-virtual-addresses",
         17,
         "Addresses of groups are issued like all others.",
