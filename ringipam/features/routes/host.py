@@ -31,7 +31,8 @@ from ringipam.model.config import parse_endpoint
 CHECK_S = 0.5
 """How soon a change of the ring or a deleted route is noticed."""
 LEARN_S = 10.0
-"""The daemon removes no routes for this long after its start, as it still learns where the other hosts are."""
+"""For this long after its start, the daemon still learns where the other hosts are. It then removes only a route that
+would keep OSPF from passing on a new one."""
 LOOK_S = 5.0
 """How often this host's addresses are checked."""
 RESOLVE_S = 10.0

@@ -94,7 +94,10 @@ class NextHops(Part):
         return self._on_link(to_ranges(sorted(lease.at for lease in leases if lease.class_ == "group")))
 
     def _groups_elsewhere(self) -> dict[int, str]:
-        """Leased virtual address → the other host that has its group. An exported route would outlive the group."""
+        """Leased virtual address → the other host that has its group.
+
+        Empty with `--routes export`, as such a route would stay when the daemon dies.
+        """
         if not self.shared.group_at or self.settings.routes == "export":
             return {}
         others = (one for one in self.members.all() if one.peer != self.me and self.members.reachable(one.peer))
