@@ -76,6 +76,12 @@ TESTED = (
     ),
     caught_by_tests(
         "S37",
+        "gateway-in-a-withheld-takeover",
+        "A coordinator that comes back cut off takes an address of the removed host as its gateway.",
+        Edit(Gateways.doubts_gateway, "address in self._possession.suspended", "False"),
+    ),
+    caught_by_tests(
+        "S37",
         "gateway-over-a-lost-lease",
         "A host takes the address of a container or service whose lease was lost.",
         Edit(Gateways.doubts_gateway, "address in self._strangers.lost_leases", "False"),

@@ -10,8 +10,9 @@ from test_replicas import world_of
 from ringipam.api.cluster import Apply, Leave, Rejoin, RemovePeers, Resolve
 from ringipam.api.host import CheckGateway
 from ringipam.api.leases import Allocate, ClaimAddress, Leased, Release
+from ringipam.api.views import Why
 from ringipam.core.wire.gossip import CompareMembers, Digest, Offer
-from ringipam.errors import FencedError, RingIpamError
+from ringipam.errors import FencedError, NotReadyError, RingIpamError
 from ringipam.features.machines.requests import AssociateMachine, PutMachine, RemoveMachine
 from ringipam.model.address import address_text
 from ringipam.model.lease import Lease
@@ -227,6 +228,21 @@ def test_nor_does_a_host_that_has_joined_since() -> None:
 
     assert not isinstance(answer(world, "h1", claim), Leased)
     assert newcomer.settings.peer in world.hosts["h1"].peer.state.members
+
+
+def test_a_withheld_address_becomes_no_new_gateway() -> None:
+    world, claim = withholding()
+
+    refusal = answer(world, "h1", CheckGateway(claim.address))
+
+    assert isinstance(refusal, NotReadyError)
+    assert "may be in use: see `ringipam status` on h1" in refusal.message
+
+
+def test_why_does_not_call_a_withheld_address_free() -> None:
+    world, claim = withholding()
+
+    assert answer(world, "h1", Why(claim.address))["free"].startswith("it is withheld")
 
 
 def test_it_is_issued_once_all_others_are_removed() -> None:

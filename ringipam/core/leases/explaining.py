@@ -236,6 +236,8 @@ class Explaining(Part):
             return f"it lies outside {self.ranges}" if self.ranges.all else "this host has no ring"
         if address in self.possession.in_conflict:
             return IN_DOUBT
+        if address in self.possession.suspended:
+            return "it is withheld, as a host that was not heard may have it: see `ringipam status`"
         if owners_answer is not None and owners_answer.may_have_forgotten:
             return f"but {name_of(owner)} may have forgotten a lease: see `ringipam status` there"
         if address not in where.issuable:

@@ -89,9 +89,13 @@ class Gateways(Planned):
             yield ended.lease  # the asker may not know that the machine had it by DHCP (S38)
 
     def doubts_gateway(self, address: int) -> bool:
-        """Whether this host has lost the lease of an address, or has a conflict there and has not had it itself."""
+        """Whether this host has lost the lease of an address, or would not issue it and has not had it itself.
+
+        A host that it cannot hear may have a suspended address, as after a takeover that nobody has heard of (S10).
+        """
         has_had = self._me in self._strangers.peers_with(address) or address in self._strangers.leased_own
-        return address in self._strangers.lost_leases or (address in self._possession.in_conflict and not has_had)
+        is_withheld = address in self._possession.in_conflict or address in self._possession.suspended
+        return address in self._strangers.lost_leases or (is_withheld and not has_had)
 
     def note_gateway(self, address: int) -> None:
         """A host asks whether it may take a gateway. If that has a holder, it is told so."""
