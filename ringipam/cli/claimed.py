@@ -43,7 +43,7 @@ def advise_claims(daemon: Client, claimed: list[Lease]) -> None:
         state = "may have ended (`ringipam list --cluster` has failed)" if listed is None else "have ended"
         print(
             f"claims {state}. Repeat those of holders that go on, on a host of their pool where nothing else has"
-            " that id; those of blocks at once, and here unless their pool is for other hosts. If an address is in use,"
+            " that id. Ask for blocks at once, on this host if it may use their pool. If an address is in use,"
             " give one of its two holders another:",
             file=sys.stderr,
         )

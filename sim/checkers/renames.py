@@ -14,7 +14,10 @@ if TYPE_CHECKING:
 
 
 class RenamedPoolStaysClosed(Checker):
-    """Every plan of a run has that pool (sim/faults/plans.py). Its devices need no lease, so only it protects them."""
+    """Every plan of a run has that pool (sim/faults/plans.py). Its devices need no lease, so only it protects them.
+
+    It does not excuse the mixture of three plans that docs/safety.md names.
+    """
 
     def __init__(self, world: World) -> None:
         super().__init__(world)

@@ -60,7 +60,7 @@ def test_there_are_enough_of_them_and_each_is_another() -> None:
 
 @pytest.mark.feature("virtual")
 def test_each_rule_about_who_has_an_address_has_a_mutant_for_runs_with_all_features() -> None:
-    """The rules before S32 are about possession, and `python -m sim mutants` hunts in the first 400 seeds."""
+    """Earlier rules are left out. The known seed must be among those that `python -m sim mutants` tries."""
     page = (Path(__file__).parents[2] / "docs/safety.md").read_text()
     rules = {"V6", *(f"S{number}" for number in re.findall(r"^\| S(\d+) \|", page, re.MULTILINE) if int(number) >= 32)}
 

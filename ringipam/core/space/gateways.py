@@ -89,9 +89,9 @@ class Gateways(Planned):
             yield ended.lease  # the asker may not know that the machine had it by DHCP (S38)
 
     def doubts_gateway(self, address: int) -> bool:
-        """Whether this host has lost the lease of an address, or would not issue it and has not had it itself.
+        """Whether this host has lost the lease of an address, or has not had one that is in conflict or suspended.
 
-        A host that it cannot hear may have a suspended address, as after a takeover that nobody has heard of (S10).
+        A suspended address may be in use on an unreachable host, after a takeover that nobody has heard of (S10).
         """
         has_had = self._me in self._strangers.peers_with(address) or address in self._strangers.leased_own
         is_withheld = address in self._possession.in_conflict or address in self._possession.suspended
