@@ -101,3 +101,26 @@ async def test_a_daemon_without_the_mounts_of_the_host_looks_at_those_of_process
             assert kernel.addresses_if_mounted(kernel.at(netns.path) or "", "") == {"10.1.245.2"}
         finally:
             daemon.kill()
+
+
+@pytest.mark.parametrize("is_identified", [False, True], ids=["as by the unit", "with CAP_SYS_PTRACE"])
+async def test_a_second_add_is_refused_while_a_namespace_that_cannot_be_entered_is_at_the_former_path(
+    cni: Host, netns: Netns, is_identified: bool, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Podman restarts a container with a user namespace like that. With `macvlan`, no veth shows the address."""
+    monkeypatch.setattr("ringipam.runtimes.cni.netns.inside", Mock(side_effect=PermissionError))
+    if not is_identified:
+        monkeypatch.setattr(Kernel, "identify", lambda *_: "")
+    added = await cni("ADD", OWN, netns=netns.path)
+    assert (await cni("ADD", OWN, netns=netns.path)).address == added.address
+
+    with started("unshare", "--net") as second:
+        try:
+            refused = await cni("ADD", OWN, netns=f"/proc/{second.pid}/ns/net")
+            netns.remove()
+            accepted = await cni("ADD", OWN, netns=f"/proc/{second.pid}/ns/net")
+        finally:
+            second.kill()
+
+    assert refused.number == 101
+    assert accepted.address == added.address

@@ -142,7 +142,7 @@ class Attachments(RuntimeLeases):
 
     async def _is_used_where_it_was(self, lease: Lease, netns: str, cleared: str, searches: int) -> bool:
         if (namespace := lease.labels.get(NETNS_ID)) is None:
-            return self._has_process(lease, cleared)
+            return self._has_process(lease, cleared) or await self._is_at_its_path(lease, netns)
         named = await self._at(netns)
         if namespace == self.host_netns or (cleared and namespace == named):
             return False
@@ -156,6 +156,14 @@ class Attachments(RuntimeLeases):
         if in_use is not None and namespace not in in_use:
             return False
         return str(lease.address) in await trio.to_thread.run_sync(self.machine.addresses_in, namespace)
+
+    async def _is_at_its_path(self, lease: Lease, netns: str) -> bool:
+        """Whether the mount that the last ADD has named is still there, and a call names another namespace."""
+        path = _named_mount(lease)
+        if not (path and netns and (found := await self._at(path))):
+            return False
+        is_namespace = found.partition(":")[0] == self.host_netns.partition(":")[0]
+        return is_namespace and found not in (self.host_netns, await self._at(netns))
 
     async def _may_run_unseen(self, lease: Lease, searches: int) -> bool:
         """Where nothing can be seen, a container of `ctr` that was asked for again counts as running.
@@ -180,7 +188,8 @@ class Attachments(RuntimeLeases):
         namespace, mount = lease.labels.get(NETNS_ID, ""), lease.labels.get(NETNS_MOUNT, "")
         if (addresses := self.machine.addresses_if_mounted(namespace, mount)) is not None:
             return str(lease.address) in addresses
-        return bool(mount) and not self.machine.is_gone_from(mount, namespace)
+        path = mount or _named_mount(lease)
+        return bool(path) and not self.machine.is_gone_from(path, namespace)
 
     def _has_process(self, lease: Lease, netns: str) -> bool:
         return not netns and self.machine.names_process(lease.labels.get(NETNS, ""))
@@ -207,3 +216,8 @@ class Attachments(RuntimeLeases):
 def _is_of_ctr(lease: Lease) -> bool:
     """`ctr` names a namespace by a process, also one that is mounted."""
     return PROCESS_PATH.fullmatch(lease.labels.get(NETNS, "")) is not None
+
+
+def _named_mount(lease: Lease) -> str:
+    """The path of the last ADD, or "" if that is the path of a process."""
+    return "" if _is_of_ctr(lease) else lease.labels.get(NETNS, "")

@@ -183,7 +183,8 @@ class Plugin:
             raise CniError(
                 ATTACHED,
                 f"{call.container} already has {used[0].address}, and that is still in its former network namespace:"
-                " stop that container and its sidecars, or delete the namespace, before you add it again",
+                " stop that container and its sidecars, or delete the namespace, before you add it again."
+                f" The last ADD named {used[0].labels.get(NETNS) or 'none'}",
             )
         due_s = trio.current_time() + QUEUED_S
         while (addresses := await self._leases.behind_veths(held)) and trio.current_time() < due_s:
