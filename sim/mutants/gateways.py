@@ -72,13 +72,19 @@ TESTED = (
         "S37",
         "gateway-in-conflict",
         "A host takes an address in conflict as its gateway.",
-        Edit(Gateways.doubts_gateway, "address in self._possession.in_conflict", "False"),
+        Edit(Gateways.withholds, "address in self._possession.in_conflict", "False"),
     ),
     caught_by_tests(
         "S37",
         "gateway-in-a-withheld-takeover",
         "A coordinator that comes back cut off takes an address of the removed host as its gateway.",
-        Edit(Gateways.doubts_gateway, "address in self._possession.suspended", "False"),
+        Edit(Gateways.withholds, "address in self._possession.suspended", "False"),
+    ),
+    caught_by_tests(
+        "S26",
+        "gateway-in-a-promised-range",
+        "A member that has missed the outcome of a new range takes a gateway in it.",
+        Edit(Gateways.against_gateway, "self._ranges.may_contain(address)", "False"),
     ),
     caught_by_tests(
         "S37",
@@ -126,6 +132,6 @@ TESTED = (
         "S37",
         "gateway-of-a-fenced-host",
         "A fenced host takes a new gateway, and tells nobody.",
-        Edit(Gateways.against_gateway, "if is_new and", "if False and"),
+        Edit(Gateways.against_gateway, "is_new and self._history.fenced", "False"),
     ),
 )

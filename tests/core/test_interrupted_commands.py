@@ -7,14 +7,14 @@ from holders import allocate_all, answer, cut_off, in_doubt, leased
 from test_holder_conflicts import conflict
 from test_replicas import world_of
 
-from ringipam.api.cluster import Apply, Leave, Rejoin, RemovePeers, Resolve
-from ringipam.api.host import CheckGateway
+from ringipam.api.cluster import AddRange, Apply, Leave, Rejoin, RemovePeers, Resolve
+from ringipam.api.host import CheckGateway, GatewayAllowed
 from ringipam.api.leases import Allocate, ClaimAddress, Leased, Release
 from ringipam.api.views import Why
 from ringipam.core.wire.gossip import CompareMembers, Digest, Offer
 from ringipam.errors import FencedError, NotReadyError, RingIpamError
 from ringipam.features.machines.requests import AssociateMachine, PutMachine, RemoveMachine
-from ringipam.model.address import address_text
+from ringipam.model.address import address_text, parse_cidr
 from ringipam.model.lease import Lease
 from ringipam.model.plan import Plan, Pool
 from sim.cluster import World
@@ -243,6 +243,27 @@ def test_why_does_not_call_a_withheld_address_free() -> None:
     world, claim = withholding()
 
     assert answer(world, "h1", Why(claim.address))["free"].startswith("it is withheld")
+
+
+def test_nor_does_it_on_other_hosts_once_the_owner_has_a_conflict() -> None:
+    world, claim = withholding()
+    world.network.mend_all()
+    world.run_for(60_000)
+
+    assert answer(world, "h2", Why(claim.address))["free"] == "but it may be in use: see `ringipam status` on h1"
+
+
+def test_a_member_that_has_missed_the_outcome_of_a_new_range_takes_no_new_gateway_in_it() -> None:
+    world, new = small_world(3), parse_cidr("10.0.0.32/27")
+    world.ask("h1", AddRange(new, 20_000))
+    assert world.run_until(lambda: new in world.hosts["h1"].peer.state.ranges.all, 5_000)
+    cut_off(world, "h2")
+    world.run_for(60_000)
+    address = leased(answer(world, "h1", Allocate("c", new, 5_000))).at
+
+    assert isinstance(answer(world, "h2", CheckGateway(address)), NotReadyError)
+    assert "being added" in answer(world, "h2", Why(address))["free"]
+    assert isinstance(answer(world, "h2", CheckGateway(new.range.end + 1)), GatewayAllowed)
 
 
 def test_it_is_issued_once_all_others_are_removed() -> None:

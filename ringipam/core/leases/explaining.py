@@ -156,7 +156,7 @@ class Explaining(Part):
         leases = *self._leases_at(query.address), *self.use.further_holders(query)
         is_owner = self.possession.ring.at(query.address).owner == self.me
         unready = self._confirmations.unready.get(query.address, set()) if is_owner else set()
-        is_in_doubt = query.is_gateway and self.use.doubts_gateway(query.address)
+        is_in_doubt = self.use.doubts_gateway(query.address) if query.is_gateway else self.use.withholds(query.address)
         is_of_group = query.address in self.shared.group_at
         is_unsure = bool(self.history.fenced) or (self.history.unconfirmed and self.history.trusts_from_ms is None)
         found = AddressFound(query.number, leases, past, tuple(sorted(unready)), is_in_doubt, is_of_group, is_unsure)
@@ -232,12 +232,16 @@ class Explaining(Part):
         where = self.ranges.of(address)
         if user := self._user(address):
             return f"it is not issued while it is used by {user}"
+        if where is None and self.ranges.may_contain(address):
+            return "but it lies in a range that is being added: see `ringipam status`"
         if where is None:
             return f"it lies outside {self.ranges}" if self.ranges.all else "this host has no ring"
         if address in self.possession.in_conflict:
             return IN_DOUBT
         if address in self.possession.suspended:
             return "it is withheld, as a host that was not heard may have it: see `ringipam status`"
+        if owners_answer is not None and owners_answer.is_in_doubt:
+            return f"but it may be in use: see `ringipam status` on {name_of(owner)}"
         if owners_answer is not None and owners_answer.may_have_forgotten:
             return f"but {name_of(owner)} may have forgotten a lease: see `ringipam status` there"
         if address not in where.issuable:

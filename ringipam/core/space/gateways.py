@@ -56,6 +56,8 @@ class Gateways(Planned):
         is_new = not (self.is_gateway_already(address) or leases or address in self._strangers.own)
         if is_new and self._history.fenced and not self._members.gone(self._me):  # it tells nobody of its addresses
             return NotReadyError(f"this host cannot take {shown} as a new gateway: {self._history.fenced}")
+        if is_new and silent and not owner and self._ranges.may_contain(address):  # any of them may own it (S26)
+            return NotReadyError(f"a host that has not answered may own the gateway {shown}: see `ringipam status`")
         if owner in silent and not self.is_gateway_already(address, owner):
             return NotReadyError(f"{name_of(owner)} owns the gateway {shown} and {why_silent([owner])}")
         if verb.has_ticket and silent and not leases and not self.is_gateway_already(address, *silent):
@@ -89,13 +91,13 @@ class Gateways(Planned):
             yield ended.lease  # the asker may not know that the machine had it by DHCP (S38)
 
     def doubts_gateway(self, address: int) -> bool:
-        """Whether this host has lost the lease of an address, or has not had one that is in conflict or suspended.
-
-        A suspended address may be in use on an unreachable host, after a takeover that nobody has heard of (S10).
-        """
+        """Whether this host has lost the lease of an address, or withholds it and has not had it itself."""
         has_had = self._me in self._strangers.peers_with(address) or address in self._strangers.leased_own
-        is_withheld = address in self._possession.in_conflict or address in self._possession.suspended
-        return address in self._strangers.lost_leases or (is_withheld and not has_had)
+        return address in self._strangers.lost_leases or (self.withholds(address) and not has_had)
+
+    def withholds(self, address: int) -> bool:
+        """Whether an address is in conflict or suspended here. An unreachable host may use either (S10, S34)."""
+        return address in self._possession.in_conflict or address in self._possession.suspended
 
     def note_gateway(self, address: int) -> None:
         """A host asks whether it may take a gateway. If that has a holder, it is told so."""
