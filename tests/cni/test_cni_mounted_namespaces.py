@@ -124,3 +124,18 @@ async def test_a_second_add_is_refused_while_a_namespace_that_cannot_be_entered_
 
     assert refused.number == 101
     assert accepted.address == added.address
+
+
+@pytest.mark.parametrize("is_named", [True, False], ids=["a path that is closed to it", "no path"])
+async def test_a_daemon_that_cannot_enter_the_namespace_still_releases_at_a_del(
+    cni: Host, netns: Netns, is_named: bool, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    await cni("ADD", OWN, netns=netns.path)
+    monkeypatch.setattr("ringipam.runtimes.cni.netns.inside", Mock(side_effect=PermissionError))
+    if is_named:
+        at = Kernel.at
+        monkeypatch.setattr(Kernel, "at", lambda self, path: "" if path == netns.path else at(self, path))
+
+    await cni("DEL", OWN, netns=netns.path if is_named else "")
+
+    assert await cni.leases() == []

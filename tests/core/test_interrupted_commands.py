@@ -261,7 +261,7 @@ def test_a_member_that_has_missed_the_outcome_of_a_new_range_takes_no_new_gatewa
     world.run_for(60_000)
     address = leased(answer(world, "h1", Allocate("c", new, 5_000))).at
 
-    assert isinstance(answer(world, "h2", CheckGateway(address)), NotReadyError)
+    assert "h1 or h3 may own the gateway" in answer(world, "h2", CheckGateway(address)).message
     assert "being added" in answer(world, "h2", Why(address))["free"]
     assert isinstance(answer(world, "h2", CheckGateway(new.range.end + 1)), GatewayAllowed)
 

@@ -57,12 +57,11 @@ class Gateways(Planned):
         if is_new and self._history.fenced and not self._members.gone(self._me):  # it tells nobody of its addresses
             return NotReadyError(f"this host cannot take {shown} as a new gateway: {self._history.fenced}")
         if is_new and silent and not owner and self._ranges.may_contain(address):  # any of them may own it (S26)
-            return NotReadyError(f"a host that has not answered may own the gateway {shown}: see `ringipam status`")
+            return NotReadyError(f"{_any_of(silent)} may own the gateway {shown} and {why_silent(silent)}")
         if owner in silent and not self.is_gateway_already(address, owner):
             return NotReadyError(f"{name_of(owner)} owns the gateway {shown} and {why_silent([owner])}")
         if verb.has_ticket and silent and not leases and not self.is_gateway_already(address, *silent):
-            who = " or ".join(sorted(set(map(name_of, silent))))
-            return NotReadyError(f"{who} may have the gateway {shown} by routes and {why_silent(silent)}")
+            return NotReadyError(f"{_any_of(silent)} may have the gateway {shown} by routes and {why_silent(silent)}")
         return None
 
     def holder_of_gateway(self, address: int, leases: Iterable[Lease]) -> Holder | None:
@@ -190,6 +189,10 @@ def may_share(address: int, leases: Iterable[Lease]) -> bool:
 def ends_with_its_network(gateway: Lease, *, is_in_block: bool, is_alone: bool) -> bool:
     """Other hosts may use a shared gateway without a lease of their own. So it stays until `ringipam release`."""
     return is_own_gateway(gateway) or is_in_block or is_alone
+
+
+def _any_of(peers: Iterable[str]) -> str:
+    return " or ".join(sorted(set(map(name_of, peers))))
 
 
 def _is_in_container(lease: Lease) -> bool:

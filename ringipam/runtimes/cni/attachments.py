@@ -148,7 +148,8 @@ class Attachments(RuntimeLeases):
             return False
         if not cleared and self._is_task_running(lease):
             return True
-        if namespace != named and await trio.to_thread.run_sync(self._stays_mounted, lease):
+        former = _named_mount(lease) if netns else ""
+        if namespace != named and await trio.to_thread.run_sync(self._stays_mounted, lease, former):
             return True
         in_use = await self._namespaces.after(searches)
         if in_use is None and self._has_process(lease, cleared):
@@ -180,16 +181,17 @@ class Attachments(RuntimeLeases):
         """
         return _is_of_ctr(lease) and self.machine.at(lease.labels[NETNS]) not in (None, "", self.host_netns)
 
-    def _stays_mounted(self, lease: Lease) -> bool:
+    def _stays_mounted(self, lease: Lease, former: str = "") -> bool:
         """Whether the namespace of a lease outlives its processes, so that the next one finds the address there.
 
-        The kernel reuses the numbers of namespaces. So compare the address. If that cannot be read, compare the path.
+        The kernel reuses the numbers of namespaces. So compare the address. If that cannot be read, compare the path
+        of its mount, and the `former` one that an ADD has named.
         """
         namespace, mount = lease.labels.get(NETNS_ID, ""), lease.labels.get(NETNS_MOUNT, "")
         if (addresses := self.machine.addresses_if_mounted(namespace, mount)) is not None:
             return str(lease.address) in addresses
-        path = mount or _named_mount(lease)
-        return bool(path) and not self.machine.is_gone_from(path, namespace)
+        is_at_former = bool(former) and self.machine.at(former) == namespace
+        return is_at_former or (bool(mount) and not self.machine.is_gone_from(mount, namespace))
 
     def _has_process(self, lease: Lease, netns: str) -> bool:
         return not netns and self.machine.names_process(lease.labels.get(NETNS, ""))

@@ -180,11 +180,12 @@ class Plugin:
         # A lease by routes is returned before a recovery, so its labels may be those of an old disk.
         seen = await self._leases.in_use([one for one in held if one.ticket or not self._leases.is_of_this_boot(one)])
         if used := [one for one in held if one.at in seen] or await self._leases.used_elsewhere(held, call.netns):
+            where = f" ({path})" if (path := used[0].labels.get(NETNS)) else ""
             raise CniError(
                 ATTACHED,
-                f"{call.container} already has {used[0].address}, and that is still in its former network namespace:"
-                " stop that container and its sidecars, or delete the namespace, before you add it again."
-                f" The last ADD named {used[0].labels.get(NETNS) or 'none'}",
+                f"{call.container} already has {used[0].address}, and that is still in its former network namespace"
+                f"{where}, as far as the daemon can tell: stop that container and its sidecars. If the namespace"
+                " stays, delete it",
             )
         due_s = trio.current_time() + QUEUED_S
         while (addresses := await self._leases.behind_veths(held)) and trio.current_time() < due_s:
