@@ -252,7 +252,7 @@ class Explaining(Part):
         return f"but {removed_machine(ended.lease)} may still use it by DHCP; {outlook}"
 
     def _outlook(self, address: int, owner: str, may_issue: str) -> str:
-        """Who may get a free address, and when. `may_issue` is what to say of another owner."""
+        """Say when a free address can be issued, and by which host. `may_issue` follows the name of another owner."""
         rest = next(iter(self.use.resting(address, address + 1)), None) if owner == self.me else None
         rests = f"it rests for {age_text(max(0, rest.until - self.effects.now) / 1000)}" if rest is not None else ""
         claimable = (

@@ -419,7 +419,7 @@ def may_still_use(ended: Lease) -> InUseError:
 
 
 def removed_machine(ended: Lease) -> str:
-    """What to call the machine that had an address. `ended` is its last lease, which may be that of a later holder."""
+    """Name the machine that had an address. `ended` is its last lease, which may be that of a later holder."""
     return ended.id if ended.class_ == "machine" else "a removed machine"
 
 
