@@ -349,8 +349,8 @@ def _lease_all_classes(host: Host, other: str) -> None:
     docker_block(host, v6=False)
 
 
-def write_65d34e1(release: Release, directory: Path) -> View:
-    """Three hosts with one ring for both families, and a plan."""
+def write_65d34e1(release: Release, directory: Path, more: Callable[[Host], None] = lambda _: None) -> View:
+    """Three hosts with one ring for both families, and a plan. Each host also does `more`."""
     excluded = ("10.32.0.3", "10.32.0.6", "fd00:32::3", "fd00:32::6")
     options = ("--iprange", "10.32.0.0/20", "--iprange", "fd00:32::/64", "--exclude", *excluded, "--routes", "off")
     tags = ("core", "edge", "core")
@@ -367,6 +367,7 @@ def write_65d34e1(release: Release, directory: Path) -> View:
             until(f"{host.name} has the plan", lambda host=host: host.json("export")["plan"])  # type: ignore[misc]
         for host, other in zip(hosts, ("h2", "h3", "h1"), strict=True):
             _lease_all_classes(host, other)
+            more(host)
         hosts[1].cli("allocate", "proxy", "--pool", "public")
         hosts[0].cli("claim", "excluded", "10.32.0.3/20")
         user = hosts[0].cli("lookup", "--user", "h1-user").split()[0].partition("/")[0]
@@ -386,9 +387,25 @@ def write_65d34e1(release: Release, directory: Path) -> View:
         }
 
 
+# ── 6d3012d ──────────────────────────────────────────────────────────────────────────────────────
+
+
+def _add_notes(host: Host) -> None:
+    """Store notes and labels, and claim an address that the same id was given before."""
+    name = host.name
+    host.cli("allocate", f"{name}-noted", "--description", "rack 3, ä", "--label", "team=web")
+    host.cli("allocate", "--user", f"{name}-guest", "--description", "a laptop")
+    host.cli("machine", "add", f"{name}-spare", "--mac", f"02:00:5e:20:0{name[1:]}:01", "--description", "in stock")
+    host.cli("claim", f"{name}-kept", host.cli("allocate", f"{name}-kept"))
+
+
+def write_6d3012d(release: Release, directory: Path) -> View:
+    return write_65d34e1(release, directory, _add_notes)
+
+
 # ── all releases ─────────────────────────────────────────────────────────────────────────────────
 
-WRITERS = {"a8de303": write_a8de303, "65d34e1": write_65d34e1}
+WRITERS = {"a8de303": write_a8de303, "65d34e1": write_65d34e1, "6d3012d": write_6d3012d}
 
 
 def _anonymous(entry: tarfile.TarInfo) -> tarfile.TarInfo:
