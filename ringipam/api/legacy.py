@@ -1,6 +1,6 @@
 """What programs for earlier releases use and nobody else needs. It is thin, and marked as old in help texts.
 
-Release a8de303 had a ring for each family: `iprange`, and `iprange6` for IPv6. Now one ring serves all ranges, so
+Release 0.1 had a ring for each family: `iprange`, and `iprange6` for IPv6. Now one ring serves all ranges, so
 `iprange6` is one more `iprange`. A host that is launched with it answers as it did then: about the IPv4 range, and with
 the same about the other one under `ipv6`.
 """

@@ -100,7 +100,7 @@ def _remove(options: Namespace) -> None:
         require_yes(options, f"remove {', '.join(options.peers)}")
     plan = daemon.remove_peers(*options.peers, force=options.force, dry_run=True)
     if "hosts" not in plan:
-        raise RequestError("the daemon is still of the first release: use its own command, or restart it to upgrade it")
+        raise RequestError("the daemon is still of release 0.1: use its own command, or restart it to upgrade it")
     claimed = warn_of_claims(daemon, plan["would_remove"])
     if options.dry_run:
         print_answer(options, plan, _planned(plan))

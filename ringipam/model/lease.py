@@ -63,7 +63,7 @@ STATIC = "static"
 DEVICE = "user"
 """The class of an address that was claimed in a pool which is not managed, for a printer or another device.
 
-Its id has no prefix. Release 65d34e1 knows no other class that would fit.
+Its id has no prefix. Release 0.2 knows no other class that would fit.
 """
 LASTING = ("user", "machine", "group")
 """The classes of leases that outlive their host."""

@@ -1,6 +1,6 @@
 """The label that says which addresses of a spare address or block somebody has marked as used.
 
-"by hand" alone marks the lease as a whole: a single address, or a block in release 65d34e1, which noted no more.
+"by hand" alone marks the lease as a whole: a single address, or a block in release 0.2, which noted no more.
 Otherwise bits follow, in base64, so that 1,024 addresses fit.
 """
 

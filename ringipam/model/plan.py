@@ -194,7 +194,7 @@ S = TypeVar("S", bound=Struct)
 
 
 def _document(entry: Pool | Group) -> str:
-    """Return a pool or group as JSON. It names even the default of `settle`, as release 65d34e1 has a shorter one."""
+    """Return a pool or group as JSON. It names even the default of `settle`, as release 0.2 has a shorter one."""
     fields = to_builtins(entry)
     if fields.get("unique_by") == "routes":
         fields.setdefault("settle", SETTLE_S)

@@ -1,4 +1,4 @@
-"""The data of release 65d34e1 serves this version, and afterwards that release again (docs/operations/upgrade.md)."""
+"""The data of release 0.2 serves this version, and afterwards that release again (docs/operations/upgrade.md)."""
 
 from __future__ import annotations
 
@@ -47,7 +47,7 @@ def check(found: Any, expected: Any, *, new: str = "") -> None:
 def compare(hosts: Sequence[Host], release: Release, *, kept_for_devices: bool = False) -> None:
     """Check that the hosts have every lease, the whole plan and the same ring.
 
-    Today all hosts keep the addresses of devices. Release 65d34e1 then shows these as users, not as leases of one host.
+    Today all hosts keep the addresses of devices. Release 0.2 then shows these as users, not as leases of one host.
     """
     until("all hosts are ready", lambda: all(host.is_ready(len(hosts) - 1) for host in hosts))
     for host in hosts:

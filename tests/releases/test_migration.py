@@ -1,4 +1,4 @@
-"""The data of release a8de303 opens whole, whatever happens during its migration."""
+"""The data of release 0.1 opens whole, whatever happens during its migration."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Three hosts are upgraded one by one from release 65d34e1, and put back, while clients use them all the time."""
+"""Three hosts are upgraded one by one from release 0.2, and put back, while clients use them all the time."""
 
 from __future__ import annotations
 
@@ -52,7 +52,7 @@ class Upgradable(Host):
 
     def restart(self, program: tuple[str, ...]) -> None:
         status = self.stop()
-        # Release 65d34e1 ends with an error if a client connects just as it stops.
+        # Release 0.2 ends with an error if a client connects just as it stops.
         assert status == 0 or (self.program != RINGIPAM and "closed epoll object" in self.log), self.log
         self.program = program
         self.launch(*self.lab.peers_of(self))

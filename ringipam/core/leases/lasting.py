@@ -211,7 +211,7 @@ class Lasting(Part):
     # ── time ─────────────────────────────────────────────────────────────────────────────────────
 
     def enter(self) -> None:
-        # Release 65d34e1 keeps these marks when a lease ends or gets another owner. No confirmation would end them.
+        # Release 0.2 keeps these marks when a lease ends or gets another owner. No confirmation would end them.
         for address in sorted(self.register.only_here):
             if self.register.at(address) is None or self.register.changes[address].claim.owner != self.me:
                 self.register.note_copied(address)

@@ -51,7 +51,7 @@ class Greetings:
         if hello.protocol_min <= PROTOCOL_MAX and hello.protocol_max >= PROTOCOL_MIN:
             return None
         older, newer = (self._me, name) if hello.protocol_min > PROTOCOL_MAX else (name, self._me)
-        has_way_back = hello.protocol_max > 1  # the first release cannot read migrated data
+        has_way_back = hello.protocol_max > 1  # release 0.1 cannot read migrated data
         back = f", or put back on {newer} the release that it ran before" if has_way_back else ""
         return (
             f"{name} speaks protocols {hello.protocol_min} to {hello.protocol_max}, {self._me} {PROTOCOL_MIN} to"

@@ -188,7 +188,7 @@ class Rejoins(Part):
         waiting = [(request, verb) for request, verb in self._rejoins.items() if not verb.dry_run]
         if introduced.peer != self.history.successor:
             return
-        if introduced.attempt not in (0, self._attempt):  # release 65d34e1 sends 0
+        if introduced.attempt not in (0, self._attempt):  # release 0.2 sends 0
             return  # it asks again: this witness may have rejoined since, relying on a host that relies on this one
         knows_all = introduced.register in (b"", self._fingerprint())
         if not knows_all and not self.members.gone(self.me):

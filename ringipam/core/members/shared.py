@@ -361,7 +361,7 @@ class SharedDocuments:
         return next((one for one in alive if name_of(one) == name and not self._may_run_beside(one, peer)), "")
 
     def _may_run_beside(self, one: str, other: str) -> bool:
-        """A host of the first release has a peer for each address family. A newcomer only sees that none was heard."""
+        """A host of release 0.1 has a peer for each address family. A newcomer only sees that none was heard."""
         known = filter(None, map(self._members.get, (one, other)))
         return one in self._members.not_upgraded or not any(member.incarnation for member in known)
 

@@ -91,7 +91,7 @@ class Holders:
         change = self._register.changes[address]
         if (other := self._leases.covering(address)) is not None:
             return f"{other.id} has it too: run `ringipam conflicts`"
-        # No other lease is held back there, as release 65d34e1 has not marked the claims of routers.
+        # No other lease is held back there, as release 0.2 has not marked the claims of routers.
         if self.is_pool_gateway(address) and change.lease.has_brought_gateway and not may_be_router(change.lease):
             return "it is the gateway of its pool: run `ringipam conflicts`"
         for peer, addresses in sorted(self._shared.twice.items()):

@@ -109,7 +109,7 @@ class Possession:
         self.in_conflict = Intervals(self.conflicts)
         """The addresses of all conflicts."""
         self._conflicts_overlap = sum(end - start for start, end in self.conflicts) > self.in_conflict.size
-        """Release a8de303 could store conflicts that overlap. Later releases do not."""
+        """Release 0.1 could store conflicts that overlap. Later releases do not."""
         self.suspended = Intervals(stored.suspended.items())
         """Addresses that this peer owns but must not issue yet. Either they were granted by a peer that is gone or
         being removed (safety.md S1), or no other member may know their takeover (S10) or range (S26) yet."""

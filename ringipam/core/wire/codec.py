@@ -25,7 +25,7 @@ HEADER_BYTES = 4
 PEER_PATTERN = re.compile(r"[A-Za-z0-9_](?:[A-Za-z0-9_.-]{0,61}[A-Za-z0-9_])?\.[0-9a-f]{1,64}")
 """`name.uid`, at most 128 characters."""
 FIRST_GREETING = b"\x9b\x01\x01\x01"
-"""How the greeting of release a8de303 begins: 11 elements, the number of `Hello`, and protocols 1 to 1."""
+"""How the greeting of release 0.1 begins: 11 elements, the number of `Hello`, and protocols 1 to 1."""
 
 _Peer = Annotated[str, 128, Check("a peer id", PEER_PATTERN.fullmatch)]
 _read_number = number(COUNT_MAX).read

@@ -95,4 +95,4 @@ class Disputed(Body):
 
     number: Count
     view: Added[Hash] = b""
-    """A hash of what the sender owns in its ranges, and of the lasting leases there. Release 65d34e1 sends none."""
+    """A hash of what the sender owns in its ranges, and of the lasting leases there. Release 0.2 sends none."""

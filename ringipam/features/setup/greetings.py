@@ -66,7 +66,7 @@ def _ask(endpoint: str, contexts: Contexts) -> Answer:
     except OSError as error:
         if not is_trusted or _is_about_certificates(error):
             return Answer(endpoint, problem=explain(error), is_foreign=True)
-    return Answer(endpoint, problem="its daemon is not running yet, or is of the first release: upgrade that first")
+    return Answer(endpoint, problem="its daemon is not running yet, or is of release 0.1: upgrade that first")
 
 
 def listen() -> socket.socket:

@@ -54,7 +54,7 @@ class VirtualAddresses(Users):
         }
 
     def search_anew(self, group: Group) -> None:
-        """The host of a group has changed. The former one may have answered: release 65d34e1 notes no first start."""
+        """The host of a group has changed. The former one may have answered: release 0.2 notes no first start."""
         for address, *_ in group.placed:
             if address in self.strangers.taken and self.ranges.of(address) is None:
                 self.strangers.want([address], urgent=True)

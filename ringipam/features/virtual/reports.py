@@ -133,7 +133,7 @@ class GroupReports(Part):
         """Why a group stays down until the operator changes something, or ""."""
         is_known = self.shared.compared or not self.members.others()
         if group.mode == "majority" and is_known and not self._voters.current.members:
-            return 'this ring has no voters, as the first release has formed it: give the group mode = "available"'
+            return 'this ring has no voters, as release 0.1 has formed it: give the group mode = "available"'
         holder, _ = self._groups.seen.get(name, ("", 0))
         if group.mode == "majority" and not holder and (silent := self._voters.awaited()):
             return (

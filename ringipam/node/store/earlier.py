@@ -1,4 +1,4 @@
-"""Migrates the data of release a8de303, in which a host had a ring of its own for each address family.
+"""Migrates the data of release 0.1, in which a host had a ring of its own for each address family.
 
 The ring of IPv4 was in the data directory, that of IPv6 in `ipv6` below it, each with a cluster id and a peer id. Today
 one ring has both. The host keeps the ids of its first ring. Its peer of the second ring leaves, and the first one
@@ -48,7 +48,7 @@ EARLIER = {
     "quarantine": TABLES["quarantine"],
     "paxos": TABLES["paxos"]._replace(read=lambda key, *row: (key, PutAcceptor(Ballot(*row[:2]), None, None))),
 }
-"""The tables of release a8de303. Of the election, only the promise is read."""
+"""The tables of release 0.1. Of the election, only the promise is read."""
 
 
 def check_second(config: Config) -> None:
@@ -63,7 +63,7 @@ def check_second(config: Config) -> None:
             raise StoreError(f"{second.parent} belongs to a node for IPv6 alone: go on with a node for each family")
         if families == {4} and first.exists() and _is_earlier(first) and _is_earlier(second):
             raise StoreError(
-                f"{second.parent} has IPv6 data of the first release, and no IPv6 range is configured. If this host"
+                f"{second.parent} has IPv6 data of release 0.1, and no IPv6 range is configured. If this host"
                 " has used them until now, give --iprange6 as before, or if all hosts have a node for each family, open"
                 " that of IPv6 first. Otherwise move that directory away"
             )

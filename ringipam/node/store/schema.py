@@ -25,7 +25,7 @@ SQLITE_MIN = (3, 37, 0)
 APPLICATION_ID = 0x5249504D
 """“RIPM” in the header of the database, which `file` and other programs can show."""
 EARLIER_IDS = (0x52495034, 0x52495036)
-"""“RIP4” and “RIP6”: release a8de303 had one database for each address family (node/store/earlier.py)."""
+"""“RIP4” and “RIP6”: release 0.1 had one database for each address family (node/store/earlier.py)."""
 KEPT_ID = 0x5249504B
 """“RIPK”: a database as it was before a migration. No release opens it, as its addresses may belong to others now."""
 
@@ -158,7 +158,7 @@ def refuse_kept(db: sqlite3.Connection) -> None:
 
 
 def is_earlier(db: sqlite3.Connection) -> bool:
-    """Whether release a8de303 wrote the database."""
+    """Whether release 0.1 wrote the database."""
     return _application(db) in EARLIER_IDS
 
 

@@ -275,7 +275,7 @@ def _read_acceptor(key: int, round_: int, proposer: str, *accepted: Any) -> tupl
 
 
 def _read_rest(first: str, last: str, until_ms: int, strict: int = 1) -> tuple[int, Resting]:
-    """Release a8de303 had no column `strict`, as all of its rests were."""
+    """Release 0.1 had no column `strict`, as all of its rests were."""
     rest = Resting(*_extent(first, last), until_ms, _flag(strict))
     return rest.start, rest
 

@@ -270,7 +270,7 @@ def test_a_machine_from_another_ring_keeps_its_offer_when_it_is_added_and_the_se
 
 
 def test_a_mark_that_outlived_a_return_to_the_last_release_holds_back_no_offer() -> None:
-    """Release 65d34e1 keeps the marks in `meta`, also when their addresses are released or get another owner."""
+    """Release 0.2 keeps the marks in `meta`, also when their addresses are released or get another owner."""
     servers = begin(1)
     world, address, released = servers.world, SPAN.start + 3, SPAN.start + 4
     world.run_for(20_000)
@@ -456,7 +456,7 @@ def test_a_router_that_claims_the_gateway_of_its_pool_is_offered_it_at_once() ->
 
 
 def test_a_router_whose_claim_has_no_mark_keeps_its_offer() -> None:
-    """Release 65d34e1 makes such leases, and so does a host that has not heard of the gateway."""
+    """Release 0.2 makes such leases, and so does a host that has not heard of the gateway."""
     (world, _), address = two_rings(), SPAN.start + 3
     cut_off(world, "h3")
     answer(world, "h3", Apply(Plan(pool={POOL: Pool(str(SPAN), gateway="10.0.0.3", announce=("dhcp",))})))

@@ -334,7 +334,7 @@ def with_a_large_block() -> tuple[Agent, int]:
     return agent, first
 
 
-def test_the_mark_of_release_65d34e1_stands_for_any_address_of_a_block() -> None:
+def test_the_mark_of_release_0_2_stands_for_any_address_of_a_block() -> None:
     agent, first = with_a_large_block()
     state = agent.solo.peer.state
     state.use.relabel(state.leases.at(first).changed({MARKED: "by hand"}))
