@@ -1,0 +1,39 @@
+"""Finds the interfaces whose IPv6 default route does not survive IPv6 forwarding.
+
+Container runtimes switch forwarding on for their first IPv6 container. The kernel then deletes the default routes that
+it has learned from router advertisements, and ignores further ones, unless `accept_ra` of the interface is 2.
+NetworkManager and systemd-networkd read advertisements themselves and set `accept_ra` to 0, so their routes stay.
+"""
+
+from __future__ import annotations
+
+import socket
+from contextlib import suppress
+from pathlib import Path
+
+from ringipam.kernel.links import link_name
+from ringipam.kernel.netlink import Netlink
+from ringipam.kernel.routes import routes
+
+ADVERTISED = 9
+"""The protocol number of routes from router advertisements, whoever has read them."""
+SETTINGS = Path("/proc/sys/net/ipv6/conf")
+
+
+def endangered() -> list[str]:
+    """Return the interfaces that lose their IPv6 default route when IPv6 forwarding is switched on."""
+    with suppress(OSError), Netlink() as netlink:  # the kernel may lack IPv6
+        if _value("all", "forwarding") == 0:
+            found = routes(netlink, ADVERTISED, [socket.AF_INET6])
+            names = {link_name(netlink, one.device) for one in found if one.device and one.destination.prefix_len == 0}
+            return sorted(name for name in names if _value(name, "accept_ra") == 1)
+    return []
+
+
+def setting(interface: str) -> str:
+    """Return the key for sysctl whose value 2 keeps the route. It has a slash for each dot in the interface's name."""
+    return f"net.ipv6.conf.{interface.replace('.', '/')}.accept_ra"
+
+
+def _value(interface: str, name: str) -> int:
+    return int((SETTINGS / interface / name).read_text())

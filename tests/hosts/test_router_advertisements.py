@@ -1,0 +1,76 @@
+"""A host that has its IPv6 default route from router advertisements learns how to keep it."""
+
+from __future__ import annotations
+
+import socket
+import struct
+from collections.abc import Callable
+from contextlib import suppress
+
+import pytest
+from lab import Host, Lab, run, until
+
+from ringipam.kernel.advertisements import endangered, setting
+from ringipam.kernel.links import index_of
+from ringipam.kernel.namespaces import inside
+
+pytestmark = [pytest.mark.root, pytest.mark.needs("ip", "sysctl")]
+
+UPLINK = "up0.100"
+ADVERTISEMENT = struct.pack("!BBHBBHII", 134, 0, 0, 64, 0, 1800, 0, 0)
+"""Of a default router for 1,800 s (RFC 4861, 4.2)."""
+PREFIX = struct.pack("!BBBBIII", 3, 4, 64, 0xC0, 3600, 3600, 0) + socket.inet_pton(socket.AF_INET6, "2001:db8:77::")
+"""The option with which hosts make addresses of their own (4.6.2)."""
+
+
+def connect(host: Host, router: Host) -> None:
+    run(*host.inside, "ip", "link", "add", UPLINK, "type", "veth", "peer", "down0", "netns", router.namespace)
+    run(*host.inside, "ip", "link", "set", UPLINK, "up")
+    run(*router.inside, "ip", "link", "set", "down0", "up")
+    run(*router.inside, "ip", "address", "add", "fe80::1/64", "dev", "down0", "nodad")
+
+
+def advertise(host: Host, router: Host) -> None:
+    """Send advertisements until the host has a default route."""
+
+    def is_heard() -> bool:
+        with inside(router.namespace, lambda: socket.socket(socket.AF_INET6, socket.SOCK_RAW, 58)) as sender:
+            index = index_of(sender, "down0")
+            sender.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_MULTICAST_HOPS, 255)
+            sender.bind(("fe80::1", 0, 0, index))
+            with suppress(OSError):  # the link has no carrier yet
+                sender.sendto(ADVERTISEMENT + PREFIX, ("ff02::1", 0, 0, index))
+        return has_default_route(host)
+
+    until("the host has a default route", is_heard)
+
+
+def has_default_route(host: Host) -> bool:
+    return bool(run(*host.inside, "ip", "-6", "route", "show", "default"))
+
+
+def sysctl(host: Host, assignment: str) -> None:
+    run(*host.inside, "sysctl", "-w", assignment)
+
+
+def test_only_routes_that_forwarding_deletes_are_endangered(make_lab: Callable[..., Lab]) -> None:
+    host, router = make_lab(2).hosts
+    connect(host, router)
+    assert inside(host.namespace, endangered) == []
+    advertise(host, router)
+    assert inside(host.namespace, endangered) == [UPLINK]
+
+    sysctl(host, f"{setting(UPLINK)}=2")
+    assert inside(host.namespace, endangered) == []
+    sysctl(host, "net.ipv6.conf.all.forwarding=1")
+    assert has_default_route(host)
+
+
+def test_a_route_of_a_network_manager_is_not_endangered(make_lab: Callable[..., Lab]) -> None:
+    host, router = make_lab(2).hosts
+    connect(host, router)
+    sysctl(host, f"{setting(UPLINK)}=0")
+    run(*host.inside, "ip", "-6", "route", "add", "default", "via", "fe80::1", "dev", UPLINK, "proto", "ra")
+    assert inside(host.namespace, endangered) == []
+    sysctl(host, "net.ipv6.conf.all.forwarding=1")
+    assert has_default_route(host)
