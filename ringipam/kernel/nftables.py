@@ -57,7 +57,6 @@ class _Chain(NamedTuple):
 def admit(port: int, ranges: Sequence[Cidr], hosts: Sequence[Cidr], devices: Sequence[str]) -> dict[Table, str]:
     """Like `firewall.admit`; it changes only what is missing. Returns the tables that stay closed, with the reasons."""
     mine = f"{MARK}{port} "
-    mark = mine + blake2b(repr((ranges, hosts, devices)).encode(), digest_size=4).hexdigest()
     closed = {}
     for table in _tables():
         text = ""
@@ -70,6 +69,8 @@ def admit(port: int, ranges: Sequence[Cidr], hosts: Sequence[Cidr], devices: Seq
                     for family in FAMILIES[table.family]
                     for rule in _rules(chain.hook, family, ranges, hosts, devices)
                 ]
+                # The mark follows from the rules, so those of another release are replaced.
+                mark = mine + blake2b(repr(wanted).encode(), digest_size=4).hexdigest()
                 first = list(takewhile(bool, (found for found, _ in chain.rules)))
                 deletions = _deletions(chain, mine)
                 is_current = first.count(mark) == len(deletions) == len(wanted)
@@ -166,7 +167,7 @@ def _rules(
     hook: str, family: int, ranges: Sequence[Cidr], hosts: Sequence[Cidr], devices: Sequence[str]
 ) -> list[list[Json]]:
     inside = [one for one in ranges if one.family == family]
-    if not hook or not inside:
+    if not (hook and inside and devices):
         return []
     # The members of a set must not overlap.
     known = inside + [one for one in hosts if one.family == family and not any(one.start in at.range for at in inside)]
@@ -180,15 +181,16 @@ def _rules(
 
     if hook == "postrouting":
         # A container that reaches itself by a published port needs another source address.
-        return [[_match({"&": [{"ct": {"key": "status"}}, "dnat"]}, 0), *accept(inside, inside)]]
+        # nft would list `== 0` with the operator `!`. Podman's netavark cannot parse that, and starts no container.
+        return [[_match({"&": [{"ct": {"key": "status"}}, "dnat"]}, "dnat", "!="), *accept(inside, inside)]]
     if hook == "prerouting":
         return [accept(known, inside, iifname=name) for name in devices]
     between_hosts = [accept(known, known, **{way: name}) for name in devices for way in ("iifname", "oifname")]
     return [*between_hosts, accept(inside, inside, iifname=f"{ROUTED}*", oifname=f"{ROUTED}*")]
 
 
-def _match(left: object, right: object) -> Json:
-    return {"match": {"op": "==", "left": left, "right": right}}
+def _match(left: object, right: object, operator: str = "==") -> Json:
+    return {"match": {"op": operator, "left": left, "right": right}}
 
 
 def _deletions(chain: _Chain, marked: str) -> list[Json]:

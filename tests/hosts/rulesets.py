@@ -12,6 +12,11 @@ from pathlib import Path
 from lab import Host, run, until
 
 BRIDGE = "dk0"
+NETAVARK = """
+    chain FORWARD { type filter hook forward priority filter; ct state invalid drop; }
+    chain POSTROUTING { type nat hook postrouting priority srcnat; meta mark & 0x2000 == 0x2000 masquerade; }
+"""
+"""The chains of Podman 5 that get rules of ours."""
 
 
 def nft(host: Host, rules: str) -> str:

@@ -50,7 +50,7 @@ class Firewalls:
         """Add what is missing, until cancelled."""
         done = None
         while True:
-            if wanted := self.wanted:
+            if (wanted := self.wanted) and wanted.devices:
                 with self._problems.reporting("firewall"):
                     families = {one.family for one in wanted.ranges}
                     if wanted != done or not await in_thread(firewall.are_first, wanted.port, families):

@@ -166,7 +166,7 @@ class RouteKeeper:
                                 await self._ask(next_hops)
                         self._others = tuple(self._direct()) if self.mode == "direct" else ()
                         self._own = tuple(self._exported()) if self._hosts() else ()
-                        self.firewalls.wanted = self._needed_opening()
+                        self.firewalls.wanted = self._needed_opening(is_learning=now < remove_from_s)
                         self._keep(remove=now >= remove_from_s)
                         self._look_s = now + LOOK_S
                 await trio.sleep(CHECK_S)
@@ -310,13 +310,16 @@ class RouteKeeper:
             device = next((device for subnet, device in bridges if subnet.range.covers(prefix.range)), 0)
             yield Entry(prefix, self._host.config.name, Route(prefix, device))
 
-    def _needed_opening(self) -> Opening | None:
-        """Return what has to pass the firewall, or None while there is no other host."""
+    def _needed_opening(self, *, is_learning: bool) -> Opening | None:
+        """Return what has to pass the firewall, or None while the rules from before the start may still be needed."""
         devices = {
             host: way.device for host in sorted(self._hosts()) if (way := self._ways.to(host)) and not way.is_local
         }
         if not devices or not self._own:
-            return None
+            is_only_host = self._found.own and not self._found.peers
+            if is_learning and not is_only_host:
+                return None
+            devices = {}
         hosts = [Cidr(host, 32 if family_of(host) == 4 else 128) for host in devices]
         port = parse_endpoint(self._host.config.listen_on)[1]
         return Opening(port, sorted(self._ranges, key=str), hosts, sorted(set(map(_name_of, devices.values()))))
