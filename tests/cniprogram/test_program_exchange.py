@@ -8,6 +8,7 @@ import signal
 import socket
 import subprocess
 import threading
+import time
 from collections.abc import Iterator
 from contextlib import suppress
 from functools import partial
@@ -203,7 +204,7 @@ def test_a_broken_answer_counts_as_no_answer(program: Program, said: bytes, why:
     assert (deleted.status, deleted.out, len(program.tombstones())) == (0, b"", 1)
 
 
-@pytest.mark.parametrize(("command", "code"), [("ADD", 11), ("CHECK", 11), ("GC", 11), ("STATUS", 50), ("FROB", 11)])
+@pytest.mark.parametrize(("command", "code"), [("CHECK", 11), ("GC", 11), ("STATUS", 50), ("FROB", 11)])
 def test_without_a_daemon_the_runtime_is_told_what_to_do(program: Program, command: str, code: int) -> None:
     done = program.call(command)
 
@@ -220,7 +221,49 @@ def test_a_socket_that_nobody_listens_on_any_more_is_no_daemon(program: Program)
     with socket.socket(socket.AF_UNIX) as gone:
         gone.bind(str(program.socket))
 
-    assert "Connection refused" in program.call("ADD").error["msg"]
+    assert "Connection refused" in program.call("CHECK").error["msg"]
+
+
+def waiting(program: Program, command: str, place: Path) -> subprocess.Popen[bytes]:
+    """Start the program for the socket `place`, and give it all of its input."""
+    process = program.start(command, {"RINGIPAM_SOCKET": str(place)})
+    assert process.stdin is not None
+    process.stdin.write(CONFIG)
+    process.stdin.close()
+    process.stdin = None
+    return process
+
+
+@pytest.mark.parametrize("left_behind", [False, True])
+def test_only_an_add_waits_for_a_daemon_that_restarts(program: Program, left_behind: bool) -> None:
+    if left_behind:
+        with socket.socket(socket.AF_UNIX) as killed:
+            killed.bind(str(program.socket))
+    adding = waiting(program, "ADD", program.socket)
+
+    assert program.call("STATUS").error["code"] == 50
+    assert (program.call("DEL").status, len(program.tombstones())) == (0, 1)
+    with pytest.raises(subprocess.TimeoutExpired):
+        adding.wait(0.2)
+    program.socket.unlink(missing_ok=True)
+    with daemon(program.socket, says(answer(200, b"{}"))) as asked:
+        done = finish(adding, b"")
+
+    assert (done.status, done.out, [one.stdin for one in asked]) == (0, b"{}", [CONFIG])
+
+
+@pytest.mark.slow
+def test_an_add_gives_up_after_8_s_without_a_daemon(programs: list[Program], tmp_path: Path) -> None:
+    with socket.socket(socket.AF_UNIX) as killed:
+        killed.bind(str(tmp_path / "left"))
+    reasons = {"missing": "No such file or directory", "left": "Connection refused"}
+    start = time.monotonic()
+
+    for name, process in [(name, waiting(one, "ADD", tmp_path / name)) for one in programs for name in reasons]:
+        error = finish(process, b"").error
+
+        assert time.monotonic() - start > 7.9
+        assert (error["code"], f"{tmp_path / name}: {reasons[name]}; start it" in error["msg"]) == (11, True)
 
 
 def test_a_daemon_killed_before_it_answers_is_no_answer(program: Program) -> None:
@@ -344,7 +387,7 @@ def test_a_socket_path_that_no_socket_can_have_is_said(program: Program) -> None
 def test_an_error_is_json_whatever_the_paths_are(program: Program) -> None:
     env: dict[str | bytes, str | bytes] = {"RINGIPAM_SOCKET": b'/no"such\\\n\xff', "RINGIPAM_CNI_DIR": b'"\\' * 2040}
 
-    assert program.call("ADD", env=env).error["msg"].startswith('no answer from the ringipam daemon at /no"such\\??: ')
+    assert program.call("GC", env=env).error["msg"].startswith('no answer from the ringipam daemon at /no"such\\??: ')
     assert program.call("DEL", env=env).error["code"] == 11
 
 

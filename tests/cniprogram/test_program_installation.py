@@ -152,7 +152,7 @@ def test_the_socket_of_the_environment_is_built_in(
     install()
 
     program = Installed(tmp_path / "bin/ringipam", tmp_path / "s", tmp_path)
-    assert f" at {tmp_path / 's'}: " in program.call("ADD").error["msg"]
+    assert f" at {tmp_path / 's'}: " in program.call("CHECK").error["msg"]
 
 
 def test_installing_again_changes_nothing(install: Install, tmp_path: Path) -> None:
@@ -194,7 +194,7 @@ def test_a_program_is_replaced_while_it_runs(install: Install, tmp_path: Path) -
         replaced.set()
         assert finish(running, b"").status == 0
 
-    assert f" at {tmp_path / 't'}: " in program.call("ADD").error["msg"]
+    assert f" at {tmp_path / 't'}: " in program.call("CHECK").error["msg"]
 
 
 def test_a_lost_mode_is_mended(install: Install, tmp_path: Path) -> None:

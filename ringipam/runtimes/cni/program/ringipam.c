@@ -7,6 +7,8 @@
  * RINGIPAM_ADDRESSES and RINGIPAM_FAILED_ADD), another zero byte, and standard input unchanged. The program prints the
  * body of the answer. Status 200 is success, anything else is failure.
  *
+ * An ADD waits for a daemon that restarts, as most runtimes do not try again. No other command waits for that.
+ *
  * A DEL must not be lost (CNI SPEC, "DEL": a plugin should complete it without error even if resources are missing).
  * If the daemon does not answer a DEL, the program stores it as a tombstone: a file with the body of the request, which
  * the daemon carries out when it is back.
@@ -37,7 +39,9 @@ enum {
     DIRECTORY_SIZE = 256,
     MARK_SIZE = 17,
     LONG_S = 60,
-    SHORT_S = 10
+    SHORT_S = 10,
+    RESTART_S = 8, /* longer than RestartSec of the unit, and the daemon's start */
+    PAUSE_MS = 50
 };
 
 /* `ringipam cni install` replaces these paths in the copy that it installs, so that the program needs no configuration
@@ -425,6 +429,21 @@ static int connect_to_daemon(void)
     }
 }
 
+/* Connect to a daemon that may be about to start: try for `seconds` while its socket is missing or refuses. */
+static int connect_within(int seconds)
+{
+    int fd, end_ms = remaining_ms() - seconds * 1000;
+
+    while ((fd = connect_to_daemon()) < 0 && (errno == ENOENT || errno == ECONNREFUSED)) {
+        int ms = remaining_ms();
+
+        if (ms <= end_ms || ms == 0)
+            break;
+        poll(NULL, 0, PAUSE_MS);
+    }
+    return fd;
+}
+
 static int send_request(int fd)
 {
     const char *from;
@@ -558,10 +577,10 @@ static struct reply receive_reply(int fd)
     }
 }
 
-static struct reply ask_daemon(void)
+static struct reply ask_daemon(const char *command)
 {
     struct reply reply;
-    int fd = connect_to_daemon();
+    int fd = connect_within(strcmp(command, "ADD") == 0 ? RESTART_S : 0);
 
     if (fd < 0)
         return no_reply(what_happened(errno));
@@ -697,7 +716,7 @@ int main(void)
     if (choose_path(socket_path, sizeof socket_path, "RINGIPAM_SOCKET", built_in_socket, SOCKET_SIZE) < 0)
         reply = no_reply("RINGIPAM_SOCKET is too long for a socket");
     else
-        reply = ask_daemon();
+        reply = ask_daemon(command);
     if (strcmp(command, "DEL") == 0 && (reply.status == 0 || reply.status == 503))
         return bury(reply.why ? reply.why : "it cannot do it now");
     if (reply.status)
