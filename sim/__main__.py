@@ -25,14 +25,14 @@ from sim.mutants import known
 from sim.page import write_run
 from sim.plan import seeds
 from sim.record import Recorder
+from sim.releases import ARCHIVES, archive_for
 from sim.run import Plan, Result, Run
 from sim.saved import load, save
 from sim.shortened import Progress, as_json, in_words
 from sim.shrink import shrink
 from sim.words import Words
 
-RELEASED = Path(__file__).parents[1] / "tests/releases/65d34e1/source.tar.xz"
-"""The latest release, for `--mixed`."""
+BY_SEED = "by-seed"
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
@@ -86,7 +86,13 @@ def _parser() -> argparse.ArgumentParser:
         command.add_argument("--nodes", type=_count, default=5)
         command.add_argument("--seconds", type=_seconds, default=80, help="simulated: half with faults, half to heal")
         command.add_argument("--copies", type=int, default=2, help="other hosts with a replica of each host's leases")
-        command.add_argument("--mixed", action="store_true", help="hosts change between the latest release and today's")
+        command.add_argument(
+            "--mixed",
+            nargs="?",
+            const=BY_SEED,
+            choices=(*ARCHIVES, BY_SEED),
+            help="hosts change between this release and today's code; by default, seeds take turns among the releases",
+        )
         command.add_argument(
             "--features", action="store_true", help="with groups, spare addresses, DHCP and a second ring"
         )
@@ -151,8 +157,8 @@ def _mutant(text: str) -> str:
 def _plan(options: argparse.Namespace, seed: int) -> Plan:
     plan = Plan(seed, options.nodes, options.seconds, options.faults, copies=options.copies)
     if options.mixed and options.features:
-        raise RequestError("--mixed cannot be combined with --features, as the latest release lacks their rules")
-    released = str(RELEASED) if options.mixed else ""
+        raise RequestError("--mixed cannot be combined with --features, whose daemons run only today's code")
+    released = archive_for(seed) if options.mixed == BY_SEED else ARCHIVES.get(options.mixed, "")
     return replace(plan, released=released, features=options.features, mutant=options.mutant or "")
 
 

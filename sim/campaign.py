@@ -94,12 +94,13 @@ def campaign(plans: Sequence[Plan], jobs: int, directory: str, log: Path | None,
     """
     summary = Summary()
     begin = time.perf_counter()
-    done = _logged(log, plans[0]) if log is not None else {}
+    header = _header(plans)
+    done = _logged(log, header) if log is not None else {}
     for plan in plans:
         if plan.seed in done:
             _take(summary, done[plan.seed])
     waiting = [plan for plan in plans if plan.seed not in done]
-    with _executor(jobs, scheduler) as executor, _writer(log, plans[0]) as write:
+    with _executor(jobs, scheduler) as executor, _writer(log, header) as write:
         futures = [executor.submit(judge, plan) for plan in waiting]
         for number, future in enumerate(as_completed(futures), 1):
             verdict, saved = future.result()
@@ -153,25 +154,26 @@ def _executor(jobs: int, scheduler: str | None) -> Iterator[Executor]:
 # ── the log, from which an interrupted campaign resumes ───────────────────────────────────────────
 
 
-def _header(plan: Plan) -> dict[str, object]:
+def _header(plans: Sequence[Plan]) -> dict[str, object]:
+    """What tells this campaign from others. Its plans differ only in their seeds and releases."""
+    plan = plans[0]
     header: dict[str, object] = {"hosts": plan.hosts, "seconds": plan.seconds, "faults": plan.faults}
-    header |= {"released": plan.released} if plan.released else {}
+    header |= {"released": " ".join(sorted({one.released for one in plans}))} if plan.released else {}
     header |= {"features": True} if plan.features else {}
     return {**header, "mutant": plan.mutant} if plan.mutant else header
 
 
-def _logged(log: Path, plan: Plan) -> dict[int, Verdict]:
+def _logged(log: Path, header: dict[str, object]) -> dict[int, Verdict]:
     """The logged verdicts by seed. An incomplete last line is ignored, as the writer may have been killed."""
     if not log.exists():
         return {}
-    header = json.dumps(_header(plan))
     try:
         lines = log.read_text().split("\n")
-        if header.startswith(unfinished := lines.pop()) and not lines:
+        if json.dumps(header).startswith(unfinished := lines.pop()) and not lines:
             return {}
         if not lines:
             raise ValueError(unfinished)
-        if json.loads(lines[0]) != _header(plan):
+        if json.loads(lines[0]) != header:
             raise RequestError(f"{log} is the log of another campaign: {lines[0]}")
         verdicts = [_from_json(json.loads(line)) for line in lines[1:]]
     except (ValueError, TypeError, KeyError):
@@ -189,7 +191,7 @@ def _from_json(data: dict[str, Any]) -> Verdict:
 
 
 @contextmanager
-def _writer(log: Path | None, plan: Plan) -> Iterator[Writer]:
+def _writer(log: Path | None, header: dict[str, object]) -> Iterator[Writer]:
     """Append to a log that `_logged` accepts. An incomplete last line is cut off."""
     if log is None:
         yield lambda verdict: None
@@ -204,7 +206,7 @@ def _writer(log: Path | None, plan: Plan) -> Iterator[Writer]:
             file.flush()
 
         if not whole:
-            write_line(_header(plan))
+            write_line(header)
         yield lambda verdict: write_line(verdict.as_json())
 
 

@@ -232,7 +232,8 @@ class Orders:
         if any(self._used_elsewhere(host, start, end) for start, end in doubtful):
             del self.leaving[host.name]  # it stays, as others still use addresses that it owns
             return
-        for rival in list(host.peer.state.history.rivals) if isinstance(host.peer, Peer) else ():
+        assert host.peer is not None
+        for rival in list(host.peer.state.history.rivals) if isinstance(host.peer, Peer) else host.peer.rivals:
             self.world.ask(host.name, Release(rival.id, lease=rival.lease))
         for start, end in doubtful:
             self._ask(host.name, Resolve(start, end))

@@ -14,7 +14,7 @@ import tarfile
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import fields, is_dataclass
 from enum import Enum
-from functools import cache
+from functools import cache, partial
 from importlib import import_module
 from importlib.abc import SourceLoader
 from importlib.machinery import ModuleSpec
@@ -23,7 +23,7 @@ from pathlib import Path
 from types import ModuleType
 from typing import Any
 
-from ringipam.core.durable import Stored
+from ringipam.core.durable import Conflict, Stored
 from ringipam.core.events import Asked, Effect, Event, Received, Reply, Send
 from ringipam.core.ring.ring import Ring
 from ringipam.core.rng import Rng
@@ -33,8 +33,14 @@ from ringipam.errors import PeerError, RequestError
 from ringipam.model.address import ALL_ADDRESSES, Cidr, Range
 from ringipam.model.lease import Lease
 
+ARCHIVES = {
+    number: str(Path(__file__).parents[1] / "tests/releases" / commit / "source.tar.xz")
+    for number, commit in {"0.2": "65d34e1", "0.3": "6d3012d"}.items()
+}
+"""The source of each release that forms one ring with today's code, oldest first."""
+
 DOWNGRADES = True
-"""Whether a host can go back to the release on its disk: only while both have the same schema version.
+"""Whether a host can go back to these releases on its disk: only while all have the same schema version.
 
 A release refuses the database of a newer schema. So when the schema changes, set this to False, and hosts are only
 upgraded. A simulated disk always holds today's `Stored`, in which new tables are empty until the upgrade. If the
@@ -42,9 +48,17 @@ migration also changes stored data, `upgrade` in sim/faults/processes.py must ch
 """
 
 FORMER_NAMES = {"boot_id": "machine"}
-"""What fields were called in a release."""
+"""What fields were called in release 0.2."""
+
+FORMER_MODULES = {"core.wire.codec": "codec", "model.plan": "plan", "node.store.schema": "store.schema"}
+"""Where modules were in release 0.2."""
 
 IMPORT = re.compile(rb"^(\s*(?:from|import) )ringipam\b", re.MULTILINE)
+
+
+def archive_for(seed: int) -> str:
+    """Seeds take turns among the releases. Seed 0 has the latest."""
+    return [*ARCHIVES.values()][-1 - seed % len(ARCHIVES)]
 
 
 @cache
@@ -57,15 +71,23 @@ class ReleasedCore:
     """The modules of a release that the simulator needs."""
 
     def __init__(self, archive: Path) -> None:
-        package = f"ringipam_{archive.parent.name}"
-        sys.meta_path.append(_Archive(archive, package))
-        self.codec: Any = import_module(f"{package}.codec")
-        self.events: Any = import_module(f"{package}.core.events")
-        self.peer: Any = import_module(f"{package}.core.peer").Peer
-        self.rng: Any = import_module(f"{package}.core.rng").Rng
-        self.peer_error: Any = import_module(f"{package}.errors").PeerError
-        self.theirs = _Translator(package)
+        self.package = f"ringipam_{archive.parent.name}"
+        self._archive = _Archive(archive, self.package)
+        sys.meta_path.append(self._archive)
+        self.codec = self.module("core.wire.codec")
+        self.events = self.module("core.events")
+        self.peer = self.module("core.peer").Peer
+        if self._archive.has(f"{self.package}.features"):  # release 0.2 has all rules in its core
+            self.peer = partial(self.peer, features=self.module("features").rules())
+        self.rng = self.module("core.rng").Rng
+        self.peer_error = self.module("errors").PeerError
+        self.theirs = _Translator(self.package)
         self.ours = _Translator("ringipam")
+
+    def module(self, name: str) -> Any:
+        """The module of the release that has this name today."""
+        has_moved = not self._archive.has(f"{self.package}.{name}")
+        return import_module(f"{self.package}.{FORMER_MODULES[name] if has_moved else name}")
 
     def make_peer(self, settings: Settings, stored: Stored, rng: Rng, now: int) -> ReleasedPeer:
         return ReleasedPeer(self, settings, stored, rng, now)
@@ -151,6 +173,17 @@ class ReleasedPeer:
     def complete(self) -> bool:
         return bool(self._peer.complete)
 
+    @property
+    def rivals(self) -> list[Lease]:
+        """The leases that have lost their address to another one. Release 0.2 keeps none."""
+        peer = self._peer
+        return [*map(self._core.ours, peer.state.history.rivals)] if hasattr(peer, "state") else []
+
+    def carried(self) -> list[Conflict]:
+        """Today's `Disputes.carried`. Release 0.2 does not show them to checkers."""
+        peer = self._peer
+        return [*map(self._core.ours, peer.disputes.carried())] if hasattr(peer, "disputes") else []
+
     def possessed(self) -> list[Range]:
         found: list[Range] = self._core.ours(self._peer.possessed())
         return found
@@ -203,8 +236,9 @@ class _Translator:
             if issubclass(kind, tuple | list | set | frozenset):
                 return lambda value: kind(map(self, value))
             return lambda value: value
-        if kind.__name__.startswith("Show"):  # the releases have one enum for the views
-            return lambda _: import_module(f"{self._package}.verbs").Show[kind.__name__.removeprefix("Show").upper()]
+        verbs = sys.modules.get(f"{self._package}.verbs")
+        if verbs and kind.__name__.startswith("Show"):  # release 0.2 has one enum for the views
+            return lambda _: verbs.Show[kind.__name__.removeprefix("Show").upper()]
         target: Any = self._named(kind)
         if issubclass(kind, Enum):
             return lambda value: target[value.name]
@@ -222,7 +256,10 @@ class _Translator:
         return translate
 
     def _named(self, kind: type) -> type:
-        """The class with the same name; if there are several, the one with the most fields in common."""
+        """The class with the same name: in the same module, or else the one with the most fields in common."""
+        home = sys.modules.get(f"{self._package}.{kind.__module__.partition('.')[2]}")
+        if isinstance(unmoved := getattr(home, kind.__name__, None), type):
+            return unmoved
         modules = [module for name, module in sys.modules.items() if name.partition(".")[0] == self._package]
         found = [one for one in (vars(module).get(kind.__name__) for module in modules) if isinstance(one, type)]
         if not found:
@@ -254,7 +291,10 @@ class _Archive(SourceLoader):
     def find_spec(
         self, fullname: str, path: Sequence[str] | None, target: ModuleType | None = None
     ) -> ModuleSpec | None:
-        return spec_from_loader(fullname, self) if fullname.partition(".")[0] == self._package else None
+        return spec_from_loader(fullname, self) if self.has(fullname) else None
+
+    def has(self, fullname: str) -> bool:
+        return fullname.partition(".")[0] == self._package and self.get_filename(fullname) in self._sources
 
     def get_filename(self, fullname: str) -> str:
         path = self._root + fullname.removeprefix(self._package).replace(".", "/")
@@ -263,6 +303,4 @@ class _Archive(SourceLoader):
     def get_data(self, path: str | bytes) -> bytes:
         """The source, in which imports stay within the release."""
         assert isinstance(path, str)
-        if path not in self._sources:
-            raise ImportError(f"there is no {path}")
         return IMPORT.sub(rb"\1" + self._package.encode(), self._sources[path])

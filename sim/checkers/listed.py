@@ -5,7 +5,6 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from ringipam.core.peer import Peer
-from ringipam.core.space.disputes import Disputes
 from ringipam.model.address import address_text
 from sim.checkers.base import Checker
 
@@ -78,5 +77,6 @@ def _lists(host: Host, address: int) -> bool:
 
 def _carries(host: Host, address: int) -> bool:
     """Whether `conflicts` shows an address that was never this peer's own, for which it stores no conflict."""
-    parts = host.peer._parts if isinstance(host.peer, Peer) else ()
-    return any(one.start <= address < one.end for part in parts if isinstance(part, Disputes) for one in part.carried())
+    assert host.peer is not None
+    carried = host.peer.disputes.carried() if isinstance(host.peer, Peer) else host.peer.carried()
+    return any(one.start <= address < one.end for one in carried)

@@ -57,3 +57,5 @@ class Release:
 
 RELEASES = sorted(path.parent.name for path in HERE.glob(f"*/{SOURCE}"))
 """The commits of all releases."""
+COMPATIBLE = [commit for commit in RELEASES if commit != "a8de303"]
+"""Those that form one ring with today's code: all but release 0.1."""

@@ -1,4 +1,4 @@
-"""What programs of a8de303 say of two ranges, an IPv4 one and an IPv6 one, means the same with one ring."""
+"""What programs of release 0.1 say of two ranges, an IPv4 one and an IPv6 one, means the same with one ring."""
 
 from __future__ import annotations
 

@@ -21,7 +21,7 @@ def releases(tmp_path_factory: pytest.TempPathFactory) -> dict[str, Release]:
     return {commit: Release(commit, tmp_path_factory.mktemp(commit)) for commit in RELEASES}
 
 
-@pytest.mark.feature("by_routes", "routes", "virtual", "spares", "machines")
+@pytest.mark.feature("by_routes", "routes", "virtual", "spares", "machines", "importing", "page")
 @pytest.mark.parametrize("commit", RELEASES)
 def test_programs_go_on_working(releases: dict[str, Release], tmp_path: Path, commit: str) -> None:
     users = Users(releases[commit], tmp_path, TODAY, TODAY)
@@ -31,7 +31,7 @@ def test_programs_go_on_working(releases: dict[str, Release], tmp_path: Path, co
     users.embed()
 
 
-@pytest.mark.feature("by_routes", "routes", "virtual", "spares", "machines")
+@pytest.mark.feature("by_routes", "routes", "virtual", "spares", "machines", "importing", "page")
 @pytest.mark.parametrize("commit", RELEASES)
 def test_clients_of_a_release_can_ask_todays_daemon(releases: dict[str, Release], tmp_path: Path, commit: str) -> None:
     users = Users(releases[commit], tmp_path, OWN, TODAY)
@@ -51,8 +51,9 @@ def test_the_documented_runtime_goes_on_working(releases: dict[str, Release], tm
 
 @pytest.mark.parametrize("commit", [path.parent.parent.name for path in HERE.glob("*/programs/plan.toml")])
 def test_the_plan_uses_every_setting_of_its_release(releases: dict[str, Release], commit: str) -> None:
-    program = "from ringipam.plan import Plan; from msgspec import json; print(json.encode(json.schema(Plan)).decode())"
     release = releases[commit]
+    module = "ringipam.plan" if (release.source / "ringipam/plan.py").exists() else "ringipam.model.plan"
+    program = f"from {module} import Plan; from msgspec import json; print(json.encode(json.schema(Plan)).decode())"
     done = subprocess.run(
         [sys.executable, "-P", "-c", program], env=release.environment, stdout=subprocess.PIPE, check=True
     )

@@ -20,7 +20,7 @@ CORRECTED = {
     ("65d34e1", "`GET /metrics answers default with text/plain`"): "the same",
     ("a8de303", "`GET /v1/status answers 200 with application/json.universe in every answer`"): "it is, but is old",
     ("a8de303", "`GET /v1/ring answers 200 with application/json.universe in every answer`"): "the same",
-    ("a8de303", "`ringipam.Config(argument "): "65d34e1 has another order, so only names can serve both",
+    ("a8de303", "`ringipam.Config(argument "): "0.2 has another order, so only names can serve both",
     ("a8de303", "`ringipam.DualStack("): "only `open_dual_stack` creates it",
     ("a8de303", "`ringipam.DualStack.look_for_strays`"): "only `open_dual_stack` calls it",
 }
@@ -50,7 +50,7 @@ def is_corrected(release: str, line: str) -> bool:
     return any(line.startswith(beginning + what) for commit, what in CORRECTED if commit == release)
 
 
-@pytest.mark.feature("by_routes", "routes", "virtual", "spares", "machines")
+@pytest.mark.feature("by_routes", "routes", "virtual", "spares", "machines", "importing", "setup", "page")
 @pytest.mark.parametrize("release", RELEASES)
 def test_programs_written_for_a_release_find_all_that_they_use(surfaces: dict[str, Surface], release: str) -> None:
     broken = broken_promises(release, surfaces[release], surfaces["today"])

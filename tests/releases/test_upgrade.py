@@ -1,4 +1,4 @@
-"""Three hosts are upgraded one by one from release 0.2, and put back, while clients use them all the time."""
+"""Three hosts are upgraded one by one from an earlier release, and put back, while clients use them all the time."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from http.client import HTTPException
 from pathlib import Path
 
 import pytest
-from release import Release
+from release import COMPATIBLE, Release
 from write_data import schema
 
 sys.path.insert(0, str(Path(__file__).parent.parent / "hosts"))
@@ -53,7 +53,7 @@ class Upgradable(Host):
     def restart(self, program: tuple[str, ...]) -> None:
         status = self.stop()
         # Release 0.2 ends with an error if a client connects just as it stops.
-        assert status == 0 or (self.program != RINGIPAM and "closed epoll object" in self.log), self.log
+        assert status == 0 or ("65d34e1" in " ".join(self.program) and "closed epoll object" in self.log), self.log
         self.program = program
         self.launch(*self.lab.peers_of(self))
 
@@ -137,8 +137,9 @@ def lab(tmp_path: Path) -> Iterator[Lab]:
 
 
 @pytest.mark.feature("virtual")
-def test_hosts_are_upgraded_and_put_back_under_load(lab: Lab, tmp_path: Path) -> None:
-    old = Release("65d34e1", tmp_path).program
+@pytest.mark.parametrize("commit", COMPATIBLE)
+def test_hosts_are_upgraded_and_put_back_under_load(lab: Lab, tmp_path: Path, commit: str) -> None:
+    old = Release(commit, tmp_path).program
     hosts: list[Upgradable] = lab.hosts  # type: ignore[assignment]
     for host in hosts:
         host.program = old

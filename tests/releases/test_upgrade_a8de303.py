@@ -1,4 +1,4 @@
-"""Hosts of a8de303 are upgraded one by one while all issue addresses, although the two releases cannot talk (S31)."""
+"""Hosts of 0.1 are upgraded one by one while all issue addresses, although the two releases cannot talk (S31)."""
 
 from __future__ import annotations
 
@@ -85,7 +85,7 @@ def release(tmp_path: Path) -> Release:
 
 
 class Cluster:
-    """Three hosts of a8de303. Each has an address of its own, as that release listens at two ports."""
+    """Three hosts of release 0.1. Each has an address of its own, as that release listens at two ports."""
 
     def __init__(self, release: Release) -> None:
         self._release = release

@@ -196,7 +196,7 @@ def seen_by(host: Host, *options: str) -> View:
 
 
 def docker_block(host: Host, *, v6: bool) -> None:
-    """Let Docker create a network without a subnet. Only so does a8de303 lease a block."""
+    """Let Docker create a network without a subnet. Only so does release 0.1 lease a block."""
     wanted = {"AddressSpace": "local", "Pool": "", "SubPool": "", "Options": None, "V6": v6}
     pool = ask(host.docker, "/IpamDriver.RequestPool", wanted)["PoolID"]
     for options in ({"RequestAddressType": "com.docker.network.gateway"}, None):

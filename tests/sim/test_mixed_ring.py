@@ -1,4 +1,4 @@
-"""Hosts of the latest release and of today's code form one ring, and are upgraded and downgraded one by one."""
+"""Hosts of an earlier release and of today's code form one ring, and are upgraded and downgraded one by one."""
 
 from __future__ import annotations
 
@@ -23,24 +23,21 @@ from ringipam.node.store import schema
 from sim.__main__ import main
 from sim.checkers import Violation
 from sim.cluster import World
-from sim.releases import DOWNGRADES, ReleasedPeer, released
+from sim.releases import ARCHIVES, DOWNGRADES, ReleasedPeer, released
 from sim.run import Plan as RunPlan
 from sim.run import Run, run
-from tests.releases.release import HERE, SOURCE
+from sim.saved import load
+from tests.releases.release import COMPATIBLE
 from tests.sim.conftest import Planting
 
-COMMIT = "65d34e1"
-ARCHIVE = str(HERE / COMMIT / SOURCE)
-PACKAGE = f"ringipam_{COMMIT}"
+
+@pytest.fixture(params=ARCHIVES)
+def archive(request: pytest.FixtureRequest) -> str:
+    """The source of each release in turn."""
+    return ARCHIVES[request.param]
 
 
-def theirs(module: str) -> Any:
-    """A module of the release."""
-    released(ARCHIVE)
-    return import_module(f"{PACKAGE}.{module}")
-
-
-def mixed_world(hosts: str, *, dial: dict[str, list[str]] | None = None, checked: bool = True) -> World:
+def mixed_world(archive: str, hosts: str, *, dial: dict[str, list[str]] | None = None) -> World:
     """A ring of hosts h1, h2 and so on. `hosts` has an "r" for each one of the release, and a "t" for today's."""
     names = [f"h{number}" for number in range(1, len(hosts) + 1)]
     world = World(
@@ -48,8 +45,7 @@ def mixed_world(hosts: str, *, dial: dict[str, list[str]] | None = None, checked
         init=lambda name: "alone" if name == "h1" else "observer",
         dial=dial.__getitem__ if dial else None,
         linked=dial,
-        released=released(ARCHIVE),
-        checked=checked,
+        released=released(archive),
         start=False,
     )
     for host, release in zip(world.hosts.values(), hosts, strict=True):
@@ -64,50 +60,82 @@ def mixed_world(hosts: str, *, dial: dict[str, list[str]] | None = None, checked
 
 
 @pytest.mark.parametrize("seed", range(6))
-def test_hosts_change_their_release_one_by_one_under_load_and_faults(seed: int) -> None:
-    result = run(RunPlan(seed, hosts=4, seconds=40, copies=2, released=ARCHIVE))
+def test_hosts_change_their_release_one_by_one_under_load_and_faults(archive: str, seed: int) -> None:
+    result = run(RunPlan(seed, hosts=4, seconds=40, copies=2, released=archive))
 
     assert result.violation is None, f"{result.violation}\n{result.details}"
     assert result.marks["a host was upgraded"]
     assert result.marks["a host was downgraded"]
 
 
-def test_a_mixed_run_can_be_saved_and_replayed(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    file = str(tmp_path / "run.json")
+@pytest.mark.parametrize(("options", "release"), [("--seed 1", "0.2"), ("--seed 2", "0.3"), ("0.3 --seed 1", "0.3")])
+def test_a_mixed_run_can_be_saved_and_replayed(
+    options: str, release: str, tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    file = tmp_path / "run.json"
 
-    assert main(["run", "--seed", "1", "--nodes", "3", "--seconds", "10", "--mixed", "--save", file]) == 0
+    assert main(["run", "--mixed", *options.split(), "--nodes", "3", "--seconds", "10", "--save", str(file)]) == 0
     digest = capsys.readouterr().out.splitlines()[-1]
-    assert main(["replay", file]) == 0
+    assert main(["replay", str(file)]) == 0
 
     assert capsys.readouterr().out.splitlines()[-1] == digest
+    assert load(file).released == ARCHIVES[release]
 
 
-def test_hosts_can_go_back_while_the_schema_is_the_same() -> None:
-    assert DOWNGRADES is (theirs("store.schema").VERSION == schema.VERSION)
+def test_a_campaign_continues_only_a_log_of_the_same_releases(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    small = ("--nodes", "2", "--seconds", "2", "--faults", "none", "--jobs", "1", "--log", str(tmp_path / "log"))
+
+    assert main(["campaign", "--seeds", "0..1", *small, "--mixed"]) == 0
+    assert main(["campaign", "--seeds", "1..2", *small, "--mixed"]) == 0
+    assert main(["campaign", "--seeds", "0..1", *small, "--mixed", "0.3"]) == 2
+    assert "the log of another campaign" in capsys.readouterr().err
+
+
+def test_the_simulator_has_every_release_that_forms_one_ring_with_today() -> None:
+    assert sorted(Path(archive).parent.name for archive in ARCHIVES.values()) == COMPATIBLE
+
+
+def test_hosts_can_go_back_while_the_schema_is_the_same(archive: str) -> None:
+    assert DOWNGRADES is (released(archive).module("node.store.schema").VERSION == schema.VERSION)
 
 
 # ── hosts of the release run its own core ────────────────────────────────────────────────────────
 
 
-def test_a_defect_of_today_does_not_reach_hosts_of_the_release(plant: Planting) -> None:
+def test_a_defect_of_today_does_not_reach_hosts_of_the_release(archive: str, plant: Planting) -> None:
     plant("donor-keeps-what-it-grants")
     today, other = (Run(RunPlan(2, hosts=3, seconds=10, copies=2)) for _ in range(2))
     for host in other.world.hosts.values():
-        host.core = released(ARCHIVE)
+        host.core = released(archive)
 
     assert (today.complete().violation or "").startswith("NoAddressPossessedTwice")
     assert other.complete().violation is None
     assert {type(host.peer) for host in other.world.hosts.values()} == {ReleasedPeer}
 
 
-def test_no_module_of_the_release_uses_one_of_today() -> None:
-    peer = theirs("core.peer")
+def test_no_module_of_the_release_uses_one_of_today(archive: str) -> None:
+    core = released(archive)
+    peer = core.module("core.peer")
 
-    assert peer.Peer.__module__ == f"{PACKAGE}.core.peer"
-    assert peer.Ring.__module__ == f"{PACKAGE}.ring.ring"
+    assert peer.Peer.__module__ == f"{core.package}.core.peer"
+    assert peer.Ring.__module__.startswith(f"{core.package}.")
 
 
-def test_a_new_kind_of_message_is_ignored_by_the_release(monkeypatch: pytest.MonkeyPatch) -> None:
+@pytest.mark.feature("machines")
+def test_hosts_of_the_release_run_the_rules_of_its_features(archive: str) -> None:
+    world = mixed_world(archive, "rt")
+
+    world.ask("h1", import_module("ringipam.features.machines.requests").PutMachine("nas", "02:00:5e:10:00:01"))
+    world.run_for(5_000)
+
+    peer = world.hosts["h2"].peer
+    assert peer is not None
+    assert "02:00:5e:10:00:01" in peer.shared.contents["machine/nas"]
+
+
+def test_a_new_kind_of_message_is_ignored_by_the_release(archive: str, monkeypatch: pytest.MonkeyPatch) -> None:
     """As if today's code had a new protocol, in which another message took the place of `Offer`."""
 
     def newer(message: Message) -> bytes:
@@ -118,7 +146,7 @@ def test_a_new_kind_of_message_is_ignored_by_the_release(monkeypatch: pytest.Mon
         return payload[:1] + b"\x7f" + payload[2:] if is_offer else payload
 
     monkeypatch.setattr(sim.releases, "encode", newer)
-    world = mixed_world("trt")
+    world = mixed_world(archive, "trt")
     world.ask("h1", Apply(Plan({"pods": Pool("10.0.0.0/25")})))
     world.run_for(10_000)
 
@@ -155,17 +183,18 @@ def _plain(node: Any, named: dict[str, Any]) -> Any:
     return {name: _plain(one, named) for name, one in node.items() if name not in ("$defs", "title", "description")}
 
 
-def test_documents_of_the_address_plan_have_exactly_the_fields_of_the_release() -> None:
-    """A new setting needs a document of another kind, as the release ignores a pool or group with an unknown field."""
-    expected = fields(theirs("plan").Pool)
+def test_documents_of_the_address_plan_have_exactly_the_fields_of_release_0_2() -> None:
+    """A new setting needs a document of another kind, as 0.2 ignores a pool or group with an unknown field."""
+    theirs = released(ARCHIVES["0.2"]).module("model.plan")
+    expected = fields(theirs.Pool)
     expected["properties"]["settle"]["default"] = plan.SETTLE_S  # new documents name it
     assert fields(Pool) == expected
-    assert fields(Group) == fields(theirs("plan").Group)
+    assert fields(Group) == fields(theirs.Group)
     assert fields(NewerPool) != fields(Pool)
 
 
-def test_the_release_waits_as_long_for_routes_although_its_default_is_shorter() -> None:
-    world = mixed_world("rt")
+def test_release_0_2_waits_as_long_for_routes_although_its_default_is_shorter() -> None:
+    world = mixed_world(ARCHIVES["0.2"], "rt")
     world.ask("h2", Apply(Plan({"edge": Pool("10.60.0.0/24", unique_by="routes")})))
     world.run_for(5_000)
 
@@ -174,10 +203,10 @@ def test_the_release_waits_as_long_for_routes_although_its_default_is_shorter() 
 
 @pytest.mark.parametrize("shelf", [0, 3])
 def test_the_release_issues_addresses_of_an_unmanaged_pool_with_a_new_field(
-    shelf: int, monkeypatch: pytest.MonkeyPatch
+    archive: str, shelf: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(plan, "Pool", NewerPool)
-    world = mixed_world("rt")
+    world = mixed_world(archive, "rt")
     world.ask("h2", Apply(Plan({"pods": NewerPool("10.0.0.0/24", managed=False, shelf=shelf)})))
     world.run_for(5_000)
     peers = [host.peer for host in world.hosts.values()]
@@ -188,9 +217,9 @@ def test_the_release_issues_addresses_of_an_unmanaged_pool_with_a_new_field(
         world.ask("h1", Allocate("c1", parse_cidr("10.0.0.0/24"), 5_000))
 
 
-def test_the_release_keeps_documents_of_an_unknown_kind_and_passes_them_on() -> None:
+def test_the_release_keeps_documents_of_an_unknown_kind_and_passes_them_on(archive: str) -> None:
     """h3 is linked with h2 only, which runs the release."""
-    world = mixed_world("trt", dial={"h1": ["h2"], "h2": ["h1", "h3"], "h3": ["h2"]})
+    world = mixed_world(archive, "trt", dial={"h1": ["h2"], "h2": ["h1", "h3"], "h3": ["h2"]})
     world.crash("h3")
     world.ask("h1", Apply(NewerPlan()))
     world.run_for(5_000)
@@ -206,6 +235,6 @@ def test_the_release_keeps_documents_of_an_unknown_kind_and_passes_them_on() -> 
         assert peer.shared.contents["shelf/pods"] == '{"shelf":3}'
 
 
-def test_the_command_refuses_features_that_the_latest_release_lacks(capsys: pytest.CaptureFixture[str]) -> None:
+def test_the_command_refuses_features_in_a_mixed_ring(capsys: pytest.CaptureFixture[str]) -> None:
     assert main(["run", "--seed", "1", "--mixed", "--features"]) == 2
     assert "cannot be combined" in capsys.readouterr().err

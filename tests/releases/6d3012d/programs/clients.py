@@ -70,6 +70,23 @@ def plan(client: Client) -> None:
     client.apply({})
 
 
+def take_over(client: Client) -> None:
+    assert client.import_obstacles()["has_others"] is False
+    nas = {"machine": "nas", "mac": "02:00:5e:10:00:03", "description": "in the cellar"}
+    scanner = {"id": "scanner", "address": "10.32.0.40/16", "labels": {"description": "second floor"}}
+    client.import_batch(machines=[nas], claims=[scanner])
+    (lease,) = client.lookup("scanner")
+    assert lease.description == "second floor"
+    client.keep_batch(leases=[{"address": "10.32.0.40", "lease": lease.lease}])
+
+    assert [host["state"] for host in client.hosts()["hosts"]] == ["up"]
+    assert [hit["id"] for hit in client.find("FLOOR")["leases"]] == ["scanner"]
+    assert sum(cell.get("leased", 0) for cell in client.address_map("10.32.0.0/24")["cells"]) == 1
+
+    client.undo_batch(leases=[{"id": "scanner", "lease": lease.lease}], machines=["nas"])
+    assert client.leases() == client.machines()["machines"] == []
+
+
 async def use_many() -> None:
     async with AsyncClient() as client:
         leases = await asyncio.gather(*(client.allocate(f"c{number}") for number in range(20)))
@@ -82,4 +99,5 @@ if __name__ == "__main__":
     with Client() as client:
         use(client)
         plan(client)
+        take_over(client)
     asyncio.run(use_many())

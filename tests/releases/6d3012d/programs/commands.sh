@@ -50,9 +50,12 @@ ringipam apply exported.toml --yes
 is 10.40.0.4/16 ringipam allocate pod --pool pods
 ringipam usage | grep -q pods
 ringipam groups | grep -q web
-ringipam routes
+ringipam routes --no-test
 ringipam addresses
 ringipam machine list
+printf '[pool.more]\ncidr = "10.46.0.0/24"\n' >more.toml
+ringipam apply more.toml --merge --yes
+ringipam export | grep -q 'all pods'
 : >empty.toml
 ringipam release pod
 ringipam apply empty.toml --yes
@@ -63,6 +66,31 @@ is 'released 10.32.0.2/16 of c1
 released fd00:32::2/64 of c1' ringipam reconcile --live-ids live --older-than 0
 ringipam release db 10.32.0.9
 fails 1 ringipam release db
+
+is 10.32.0.20/16 ringipam claim noted 10.32.0.20 --description 'rack 3' --label team=web
+ringipam allocate other --description 'rack 4' --label team=db
+ringipam lookup noted --json | grep -q 'rack 3'
+ringipam list --xlsx leases.xlsx
+ringipam import leases.xlsx --dry-run | grep -q 'there already: 2'
+echo noted >live
+echo other >live2
+ringipam reconcile --live-ids live --live-ids live2 --older-than 0
+ringipam release noted
+ringipam release other
+
+printf 'Name,IP address,MAC\nprinter1,10.47.0.20/24,\nnas1,10.47.0.30/24,02:00:5e:10:00:01\n' >office.csv
+ringipam import office.csv --yes
+is 10.47.0.20/24 ringipam lookup printer1
+ringipam list --mac 02-00-5E-10-00-01 | grep -q 10.47.0.30
+ringipam machine add nas2 --mac 0200.5e10.0002 --description 'in stock'
+ringipam machine list | grep -q 'in stock'
+ringipam machine remove nas1
+ringipam machine remove nas2
+ringipam release printer1 10.47.0.20
+ringipam apply empty.toml --yes
+ringipam hand-back networks --network web=10.32.0.0/24
+fails 1 ringipam open
+
 fails 1 ringipam leave --yes
 fails 1 ringipam rejoin --yes
 ringipam unit | grep -q ExecStart

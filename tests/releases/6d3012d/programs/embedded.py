@@ -23,8 +23,11 @@ async def main(directory: Path) -> None:
         node.warning_sources.append(lambda: ["the fan is loud"])
         assert "the fan is loud" in (await node.status())["warnings"]
         assert (await node.add_range("10.48.0.0/16"))["added"] == "10.48.0.0/16"
+        await node.add_machine("nas", "02:00:5e:10:00:01", description="in the cellar")
     async with open_node(config) as node:
         assert await node.lookup("c1") == leases
+        assert (await node.find("c1"))["matches"] == 2
+        assert (await node.machines())["machines"][0]["description"] == "in the cellar"
         assert (await node.claim("c2", "10.48.0.9/16")).interface == "10.48.0.9/16"
         assert {lease.address.version for lease in await node.release("c1")} == {4, 6}
     try:

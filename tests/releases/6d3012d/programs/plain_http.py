@@ -59,6 +59,17 @@ assert curl("POST", "/v1/leave", {})[0] == 400  # it is alone
 assert curl("POST", "/v1/rejoin", {"dry_run": True})[0] == 400  # it has no reason to
 assert curl("GET", "/healthz")[0] == curl("GET", "/readyz")[0] == curl("GET", "/metrics")[0] == 200
 
+assert curl("GET", "/v1/import/obstacles")[1]["has_others"] is False
+assert curl("POST", "/v1/import", {"claims": [{"id": "camera", "address": "10.32.0.50/16"}]})[0] == 200
+(camera,) = curl("GET", "/v1/find?text=camera")[1]["leases"]
+assert curl("GET", "/v1/map?cidr=10.32.0.0/24")[1]["cells"][50]["leased"] == 1
+assert curl("POST", "/v1/import/keep", {"leases": [{"address": "10.32.0.50", "lease": camera["lease"]}]})[0] == 200
+assert curl("POST", "/v1/import/undo", {"leases": [{"id": "camera", "lease": camera["lease"]}]})[0] == 200
+assert curl("GET", "/v1/leases?id=camera")[1]["leases"] == []
+assert curl("GET", "/v1/hosts")[1]["hosts"][0]["host"] == "host1"
+assert curl("GET", "/v1/events?after=0")[1]["events"][0]["text"]
+assert curl("GET", "/v1/page")[1]["url"] is None
+
 # Weave's paths
 status, address = curl("POST", "/ip/w1")
 assert (status, address.endswith("/16")) == (200, True)

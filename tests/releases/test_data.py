@@ -1,4 +1,4 @@
-"""The data of release 0.2 serves this version, and afterwards that release again (docs/operations/upgrade.md)."""
+"""The data of a release from 0.2 on serves today's code, and afterwards that release again (docs/operations/upgrade.md)."""
 
 from __future__ import annotations
 
@@ -10,7 +10,8 @@ from contextlib import ExitStack
 from pathlib import Path
 from typing import Any
 
-from release import Release
+import pytest
+from release import COMPATIBLE, Release
 from write_data import Host, ask, running, schema, until
 
 TODAY = (sys.executable, "-m", "ringipam")
@@ -61,8 +62,9 @@ def compare(hosts: Sequence[Host], release: Release, *, kept_for_devices: bool =
         assert ask(host.socket, "/v1/conflicts")["conflicts"] == ring["conflicts"] == []
 
 
-def test_data_of_65d34e1_serves_today_and_then_that_release_again(tmp_path: Path) -> None:
-    release = Release("65d34e1", tmp_path)
+@pytest.mark.parametrize("commit", COMPATIBLE)
+def test_the_data_of_a_release_serves_today_and_then_that_release_again(tmp_path: Path, commit: str) -> None:
+    release = Release(commit, tmp_path)
     hosts = hosts_of(release, TODAY)
     before = {schema(host.data) for host in hosts}
     with running(hosts):
@@ -71,7 +73,7 @@ def test_data_of_65d34e1_serves_today_and_then_that_release_again(tmp_path: Path
     downgraded = hosts_of(release, release.program)
     if {schema(host.data) for host in hosts} == before:
         with running(downgraded):
-            compare(downgraded, release, kept_for_devices=True)
+            compare(downgraded, release, kept_for_devices=commit == "65d34e1")
     else:
         for host in downgraded:
             assert re.search("a newer ringipam wrote it .*: install the newer one", host.refuses())
