@@ -1,4 +1,4 @@
-"""The data of a release from 0.2 on serves today's code, and afterwards that release again (docs/operations/upgrade.md)."""
+"""The data of a release serves today's code, and afterwards that release again (docs/operations/upgrade.md)."""
 
 from __future__ import annotations
 
