@@ -4,6 +4,9 @@ Each table decides for itself: a packet that one accepts can be dropped by the n
 help. Our rules go to the top of each chain that could drop or masquerade such packets, and a comment marks them. The
 program that made the table may remove them at any time, or own the table, so that nobody else can change it.
 
+A forward chain with `policy drop` also gets rules at its end. They let the containers of `cni install` reach the
+outside, and the outside their published ports.
+
 Tables are read as text, as some releases of `nft` cannot print an owned table as JSON.
 """
 
@@ -12,12 +15,14 @@ from __future__ import annotations
 import json
 import re
 import shutil
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from hashlib import blake2b
 from itertools import takewhile
 from typing import NamedTuple
 
-from ringipam.kernel.firewall import HOOKS, ROUTED, output_of
+from ringipam.kernel import firewalld
+from ringipam.kernel.firewall import HOOKS, INSTALLED, NEIGHBOURS, ROUTED, output_of
+from ringipam.kernel.verdicts import accepts
 from ringipam.model.address import Cidr, address_text
 
 NETLINK_NETFILTER, RULES = 12, 1 << 6
@@ -27,7 +32,7 @@ FAMILIES = {"ip": (4,), "ip6": (6,), "inet": (4, 6)}
 PROTOCOLS = {4: "ip", 6: "ip6"}
 OWNED = "another program owns it"
 DOCKER = "docker-bridges"
-POLICIES = ("kube-", "calico", "cilium")
+POLICIES = ("kube-", "calico", "cilium", "antrea", "weave", "azure-npm", "ovn-")
 """Tables whose names begin like this keep containers apart on purpose."""
 CHAIN = re.compile(r"^\tchain (\S+) \{[^\n]*\n(.*?)^\t\}", re.MULTILINE | re.DOTALL)
 HOOK = re.compile(r"\btype (\w+) hook (\w+)")
@@ -35,6 +40,7 @@ RULE = re.compile(rf'(?:comment "({MARK}[^"]*)")? # handle (\d+)$', re.MULTILINE
 DROPS, TRANSLATES = re.compile(r"\b(drop|reject|vmap)\b"), re.compile(r"\b(masquerade|snat)\b")
 
 Json = dict[str, object]
+ACCEPT: Json = {"accept": None}
 
 
 class Table(NamedTuple):
@@ -45,6 +51,16 @@ class Table(NamedTuple):
         return f"{self.family} {self.name}"
 
 
+FIREWALLD = Table("inet", "firewalld")
+
+
+class Closed(NamedTuple):
+    """Why a table cannot be changed, and how an operator opens it."""
+
+    why: str
+    advice: str
+
+
 class _Chain(NamedTuple):
     place: Json
     """Family, table and name, as in commands."""
@@ -52,45 +68,41 @@ class _Chain(NamedTuple):
     """Its hook, or "" if it needs no rules of ours."""
     rules: list[tuple[str, str]]
     """The mark, or "", and the handle of each rule."""
+    drops: bool
+    """Whether it is a forward chain whose policy we override."""
 
 
-def admit(port: int, ranges: Sequence[Cidr], hosts: Sequence[Cidr], devices: Sequence[str]) -> dict[Table, str]:
-    """Like `firewall.admit`; it changes only what is missing. Returns the tables that stay closed, with the reasons."""
-    mine = f"{MARK}{port} "
+def admit(port: int, ranges: Sequence[Cidr], hosts: Sequence[Cidr], devices: Sequence[str]) -> dict[Table, Closed]:
+    """Like `firewall.admit`; it changes only what is missing. Returns the tables that stay closed."""
     closed = {}
     for table in _tables():
         text = ""
+        families = FAMILIES[table.family]
+        inside = [one for one in ranges if one.family in families]
         try:
             text = _listed(table)
             commands: list[Json] = []
             for chain in _chains(table, text):
-                wanted = [
-                    rule
-                    for family in FAMILIES[table.family]
-                    for rule in _rules(chain.hook, family, ranges, hosts, devices)
-                ]
-                # The mark follows from the rules, so those of another release are replaced.
-                mark = mine + blake2b(repr(wanted).encode(), digest_size=4).hexdigest()
-                first = list(takewhile(bool, (found for found, _ in chain.rules)))
-                deletions = _deletions(chain, mine)
-                is_current = first.count(mark) == len(deletions) == len(wanted)
-                if not is_current:
-                    commands += deletions
-                    commands += [{"insert": {"rule": {**chain.place, "comment": mark, "expr": one}}} for one in wanted]
+                first = [rule for family in families for rule in _rules(chain.hook, family, ranges, hosts, devices)]
+                last = [rule for family in families if chain.drops for rule in _past_the_policy(family, ranges)]
+                commands += _commands(chain, f"{MARK}{port} ", first, last)
             _change(commands)
         except OSError as error:
+            pairs = [(one, to) for one in inside for to in inside if one.family == to.family]
             if not re.search(r"^\tflags .*\bowner\b", text, re.MULTILINE):
-                closed[table] = str(error)
-            elif not all(_accepts(text, one) for one in ranges if one.family in FAMILIES[table.family]):
-                closed[table] = OWNED
+                closed[table] = Closed(str(error), _advice(table, text, pairs))
+            elif not _is_open(table, text, pairs):
+                closed[table] = Closed(OWNED, _advice(table, text, pairs))
     return closed
 
 
-def _accepts(text: str, within: Cidr) -> bool:
-    """Whether a table has the rule of our advice."""
-    return any(
-        all(part in line for part in (f"saddr {within} ", f"daddr {within} ", " accept")) for line in text.splitlines()
-    )
+def firewalld_advice(ranges: Sequence[Cidr]) -> str:
+    """Say how to let containers out if firewalld rejects their packets, or return "". Raises OSError."""
+    if FIREWALLD not in _tables():
+        return ""
+    text = _listed(FIREWALLD)
+    is_open = _is_open(FIREWALLD, text, [(one, None) for one in ranges])
+    return "" if is_open else firewalld.advice(ranges, dict(CHAIN.findall(text)))
 
 
 def withdraw() -> None:
@@ -99,21 +111,18 @@ def withdraw() -> None:
         _change([command for chain in _chains(table, _listed(table)) for command in _deletions(chain, MARK)])
 
 
-def advice(table: Table, ranges: Sequence[Cidr]) -> str:
-    """Say how an operator opens a table that we cannot change."""
-    pairs = [(one, to) for one in ranges for to in ranges if one.family == to.family in FAMILIES[table.family]]
-    if table.name != "firewalld":
-        rules = (f"{PROTOCOLS[one.family]} saddr {one} {PROTOCOLS[to.family]} daddr {to} accept" for one, to in pairs)
-        return f"let its forward chain begin with `{'; '.join(rules)}`"
-    # A policy lets packets through. The zone `trusted` would also open the host's own ports to all containers.
-    rich = (f"rule family=ipv{one.family} source address={one} destination address={to} accept" for one, to in pairs)
-    options = "--add-ingress-zone=ANY", "--add-egress-zone=ANY", *(f"--add-rich-rule='{rule}'" for rule in rich)
-    steps = (
-        "--permanent --new-policy=ringipam",
-        *(f"--permanent --policy=ringipam {one}" for one in options),
-        "--reload",
-    )
-    return f"run `{'; '.join(f'firewall-cmd {step}' for step in steps)}`"
+def _is_open(table: Table, text: str, pairs: Sequence[tuple[Cidr, Cidr | None]]) -> bool:
+    """Return whether each forward chain that drops has a rule that accepts packets between these pairs."""
+    chains = dict(CHAIN.findall(text))
+    names = [str(chain.place["chain"]) for chain in _chains(table, text) if chain.hook == "forward"]
+    return all(accepts(chains, name, *pair) for name in names for pair in pairs)
+
+
+def _advice(table: Table, text: str, pairs: Sequence[tuple[Cidr, Cidr]]) -> str:
+    if table == FIREWALLD:
+        return firewalld.advice(list(dict(pairs)), dict(CHAIN.findall(text)))
+    rules = (f"{PROTOCOLS[one.family]} saddr {one} {PROTOCOLS[to.family]} daddr {to} accept" for one, to in pairs)
+    return f"let its forward chain begin with `{'; '.join(rules)}`"
 
 
 def _tables() -> list[Table]:
@@ -160,7 +169,22 @@ def _chains(table: Table, text: str) -> Iterator[_Chain]:
             seen = body + called if re.search(r"\b(jump|goto|vmap)\b", body) else body
             harms = (TRANSLATES if hook == "postrouting" else DROPS).search(seen)
             place: Json = {"family": table.family, "table": table.name, "chain": name}
-            yield _Chain(place, hook if harms else "", RULE.findall(body))
+            # While firewalld reloads, it stops all packets on purpose by such a policy.
+            drops = hook == "forward" and "; policy drop;" in body and not table.name.startswith(FIREWALLD.name)
+            yield _Chain(place, hook if harms else "", RULE.findall(body), drops)
+
+
+def _commands(chain: _Chain, mine: str, first: list[list[Json]], last: list[list[Json]]) -> list[Json]:
+    """Return what makes a chain begin and end with these rules. `mine` begins the marks of this daemon."""
+    # A mark follows from its rules, so those of another release are replaced.
+    top, end = (mine + blake2b(repr(rules).encode(), digest_size=4).hexdigest() for rules in (first, last))
+    marks = [mark for mark, _ in chain.rules]
+    found = list(takewhile(bool, marks)).count(top), list(takewhile(bool, reversed(marks))).count(end)
+    deletions = _deletions(chain, mine)
+    if found == (len(first), len(last)) and len(deletions) == sum(found):
+        return []
+    added = [("insert", top, rule) for rule in first] + [("add", end, rule) for rule in last]
+    return deletions + [{verb: {"rule": {**chain.place, "comment": mark, "expr": rule}}} for verb, mark, rule in added]
 
 
 def _rules(
@@ -172,12 +196,9 @@ def _rules(
     # The members of a set must not overlap.
     known = inside + [one for one in hosts if one.family == family and not any(one.start in at.range for at in inside)]
 
-    def accept(sources: list[Cidr], targets: list[Cidr], **interfaces: object) -> list[Json]:
-        tests = [_match({"meta": {"key": key}}, names) for key, names in interfaces.items()]
-        for field, ones in ("saddr", sources), ("daddr", targets):
-            prefixes = [{"prefix": {"addr": address_text(one.start), "len": one.prefix_len}} for one in ones]
-            tests.append(_match({"payload": {"protocol": PROTOCOLS[family], "field": field}}, {"set": prefixes}))
-        return [*tests, {"accept": None}]
+    def accept(sources: list[Cidr], targets: list[Cidr], **interfaces: str) -> list[Json]:
+        tests = [_match({"meta": {"key": key}}, name) for key, name in interfaces.items()]
+        return [*tests, _within("saddr", sources), _within("daddr", targets), ACCEPT]
 
     if hook == "postrouting":
         # A container that reaches itself by a published port needs another source address.
@@ -186,7 +207,37 @@ def _rules(
     if hook == "prerouting":
         return [accept(known, inside, iifname=name) for name in devices]
     between_hosts = [accept(known, known, **{way: name}) for name in devices for way in ("iifname", "oifname")]
-    return [*between_hosts, accept(inside, inside, iifname=f"{ROUTED}*", oifname=f"{ROUTED}*")]
+    return [*between_hosts, accept(inside, inside, iifname=_pattern(ROUTED), oifname=_pattern(ROUTED))]
+
+
+def _past_the_policy(family: int, ranges: Iterable[Cidr]) -> list[list[Json]]:
+    """Containers may begin connections, except to other networks of this host. Others reach only published ports."""
+    inside = [one for one in ranges if one.family == family]
+    if not inside:
+        return []
+    outward, inward = (
+        [[_match({"meta": {"key": key}}, _pattern(device)), _within(field, inside)] for device in INSTALLED]
+        for key, field in (("iifname", "saddr"), ("oifname", "daddr"))
+    )
+    expected = (
+        _match({"ct": {"key": "state"}}, ["established", "related"], "in"),
+        _match({"ct": {"key": "status"}}, "dnat", "in"),
+    )
+    elsewhere = [_match({"meta": {"key": "oifname"}}, _pattern(device), "!=") for device in NEIGHBOURS]
+    return [
+        *([*way, test, ACCEPT] for way in (*inward, *outward) for test in expected),
+        *([*way, *to, ACCEPT] for way in outward for to in (*inward, elsewhere)),
+    ]
+
+
+def _pattern(device: str) -> str:
+    """Translate a name of interfaces from iptables."""
+    return device.replace("+", "*")
+
+
+def _within(field: str, ones: Sequence[Cidr]) -> Json:
+    prefixes = [{"prefix": {"addr": address_text(one.start), "len": one.prefix_len}} for one in ones]
+    return _match({"payload": {"protocol": PROTOCOLS[ones[0].family], "field": field}}, {"set": prefixes})
 
 
 def _match(left: object, right: object, operator: str = "==") -> Json:

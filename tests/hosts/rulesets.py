@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shutil
 import subprocess
 import tempfile
 from collections.abc import Callable, Iterator
@@ -78,6 +79,23 @@ def owned(host: Host, name: str, content: str) -> Iterator[None]:
         print(f"add table {name} {{ flags owner; {content}; }}", file=owner.stdin, flush=True)
         until("the table is there", lambda: name in nft(host, "list tables"))
         yield
+
+
+@contextmanager
+def ufw(host: Host) -> Iterator[Callable[[str], str]]:
+    """The real program with its default rules, and with a copy of its settings. Yields a shell for it."""
+    with tempfile.TemporaryDirectory() as directory:
+        shutil.copytree("/etc/ufw", directory, dirs_exist_ok=True)
+
+        def shell(commands: str) -> str:
+            script = f"mount --bind {directory} /etc/ufw; {commands}"
+            return run(*host.inside, "unshare", "--mount", "--propagation", "private", "sh", "-ec", script)
+
+        shell("ufw logging off; ufw --force enable")
+        try:
+            yield shell
+        finally:
+            shell("ufw disable")
 
 
 @contextmanager

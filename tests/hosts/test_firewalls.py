@@ -18,6 +18,8 @@ from reaching import PORT, RANGES, connect, lease, opened, unreached
 from rulesets import BRIDGE, docker_28, docker_29, firewalld, forward_chain, nft, owned, table
 
 from ringipam.kernel.namespaces import inside
+from ringipam.kernel.nftables import firewalld_advice
+from ringipam.model.address import parse_cidr
 
 NEEDED = "nft", "firewalld", "dbus-daemon", "iptables-legacy", "iptables-nft"
 pytestmark = [
@@ -194,18 +196,37 @@ def test_network_policies_stay_in_force_and_routes_names_their_host(site: Site, 
         until(said, lambda: failures(site.hosts[0]).get(("h3", 4), "").startswith(said), PATIENCE_S)
 
 
+def test_a_policy_engine_of_iptables_stays_in_force(site: Site) -> None:
+    """Its deny-all protects a container of h1, which has iptables-legacy, and one of h2."""
+    denied = [[at for at, name in site.host_of.items() if name == host][1] for host in ("h1", "h2")]
+    sender = {"h3": site.sockets[site.bridged["h3"]]}
+    with ExitStack() as stack:
+        for host, address in zip(site.hosts, denied, strict=False):
+            iptables = partial(run, *host.inside, f"iptables-{VARIANTS[host.name]}", "-w")
+            stack.enter_context(docker_28(host, site.bridged[host.name], f"iptables-{VARIANTS[host.name]}"))
+            iptables("-N", "KUBE-ROUTER-FORWARD")
+            iptables("-A", "KUBE-ROUTER-FORWARD", "-d", address, "-j", "DROP")
+            iptables("-I", "FORWARD", "-j", "KUBE-ROUTER-FORWARD")
+            stack.callback(iptables, "-D", "FORWARD", "-j", "KUBE-ROUTER-FORWARD")
+        bridged = {at: site.sockets[at] for at in site.bridged.values()}
+
+        until("Docker's rules are passed", lambda: not unreached(sender, bridged), PATIENCE_S)
+        assert len(unreached(sender, {at: site.sockets[at] for at in denied})) == len(denied)
+
+
 def test_routes_claims_nothing_where_it_cannot_test(site: Site) -> None:
     elsewhere = site.hosts[0].json("routes")["tests"]
 
     assert [(one["host"], one["result"]) for one in elsewhere] == [("h2", "not tested"), ("h3", "not tested")]
 
 
-def test_firewalld_and_the_command_for_one_that_owns_its_table(site: Site) -> None:
+def test_firewalld_and_the_commands_for_one_that_owns_its_table(site: Site) -> None:
     first, second, _ = site.hosts
     with owned(second, "inet firewalld", forward_chain(f"ip saddr {RANGES[0]} drop; ip6 saddr {RANGES[1]} drop")):
         (warning,) = until("it warns", lambda: second.view("routes")["problems"], PATIENCE_S)
         assert warning in routes(second)
         assert warning in second.view("status")["warnings"]
+        assert "run `firewall-cmd" in warning
     with ExitStack() as stack:
         shells = [stack.enter_context(firewalld(host)) for host in site.hosts]
         site.check()
@@ -219,7 +240,7 @@ def test_firewalld_and_the_command_for_one_that_owns_its_table(site: Site) -> No
         sender = {"new": stack.enter_context(inside(first.containers[0], partial(opened, "0.0.0.0")))}
         assert unreached(sender, target)
 
-        shells[1](warning.split("`")[1])
+        shells[1](inside(second.namespace, partial(firewalld_advice, list(map(parse_cidr, RANGES)))).split("`")[1])
 
         assert not unreached(sender, target)
         assert unreached({"outsider": site.outsider}, target)

@@ -5,12 +5,17 @@ from __future__ import annotations
 import re
 import shutil
 import sys
+from functools import partial
 from pathlib import Path
 
 import pytest
 from lab import Host, Lab, run, until
 from reaching import RANGES
 from rulesets import NETAVARK, nft, table
+
+from ringipam.kernel import nftables
+from ringipam.kernel.namespaces import inside
+from ringipam.model.address import parse_cidr
 
 pytestmark = [pytest.mark.root, pytest.mark.skipif(shutil.which("nft") is None, reason="needs nft")]
 
@@ -28,6 +33,15 @@ admit(6783, [parse_cidr(one) for one in sys.argv[1:]], [parse_cidr("192.168.77.2
 def unknown_operators(host: Host) -> set[str]:
     listed = run(*host.inside, "nft", "--json", "list", "table", "inet", "netavark")
     return set(re.findall(r'"op": "([^"]*)"', listed)) - KNOWN
+
+
+def test_all_of_our_rules_have_known_operators(tmp_path: Path) -> None:
+    dropping = NETAVARK.replace("priority filter;", "priority filter; policy drop;")
+    with Lab(tmp_path, 1) as lab, table(host := lab.hosts[0], "inet netavark", dropping):
+        assert not inside(host.namespace, partial(nftables.admit, 6783, list(map(parse_cidr, RANGES)), [], ["br0"]))
+
+        assert "ringipam0" in nft(host, "list table inet netavark")
+        assert not unknown_operators(host)
 
 
 @pytest.mark.parametrize("hosts", [2, 1], ids=["with the same peer", "without a peer"])

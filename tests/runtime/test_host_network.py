@@ -66,7 +66,7 @@ def test_daemons_on_one_host_have_firewall_rules_of_their_own(hosts: list[str]) 
         return inside(hosts[0], partial(subprocess.check_output, command, text=True))
 
     def are_first(port: int) -> bool:
-        return inside(hosts[0], partial(firewall.are_first, port, [4]))
+        return f"-A POSTROUTING -j RINGIPAM-{port}" in nat("-S", "POSTROUTING").splitlines()[1:3]
 
     device = 'a"b'
     with inside(hosts[0], Netlink) as netlink:
@@ -80,7 +80,9 @@ def test_daemons_on_one_host_have_firewall_rules_of_their_own(hosts: list[str]) 
         f"-s {one} -m conntrack ! --ctstate DNAT -j RINGIPAM-{port}-TO" in nat("-S") for port, one in ranges.items()
     )
     nat("-I", "POSTROUTING", "-j", "MASQUERADE")
-    assert not any(map(are_first, ranges))
+    for port, one in ranges.items():
+        inside(hosts[0], partial(firewall.admit, port, [one], [], [device]))
+    assert all(map(are_first, ranges))
     inside(hosts[0], firewall.withdraw)
     assert "RINGIPAM" not in nat("-S")
 

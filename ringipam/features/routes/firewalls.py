@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Awaitable, Callable, Sequence
+from contextlib import ExitStack, suppress
 from functools import partial
+from math import inf
 from typing import NamedTuple
 
 import trio
@@ -13,10 +15,8 @@ from ringipam.kernel import firewall, nftables
 from ringipam.kernel.netlink import Changes
 from ringipam.model.address import Cidr
 
-WAIT_S = 0.5
-"""How soon it is noticed that something has to pass."""
 LOOK_S = 5.0
-"""How often the rules are checked."""
+"""How often the rules of iptables-legacy are checked, and how soon an error is tried again."""
 IDLE_SHARE = 4
 """If nftables change all the time, the pause between two looks is this many times as long as a look."""
 
@@ -34,48 +34,59 @@ class Opening(NamedTuple):
 
 class Firewalls:
     def __init__(self, problems: Problems) -> None:
-        self.wanted: Opening | None = None
+        self._wanted: Opening | None = None
         self._problems = problems
-        self._closed: dict[nftables.Table, str] = {}
-        self._ranges: Sequence[Cidr] = ()
+        self._closed: dict[nftables.Table, nftables.Closed] = {}
+        self._waits: dict[str, trio.CancelScope] = {}
+        """The wait of each task for its next look."""
+
+    def want(self, opening: Opening | None) -> None:
+        """Let this pass from now on. With None, the rules stay as they are."""
+        if opening != self._wanted:
+            self._wanted = opening
+            for wait in self._waits.values():
+                wait.cancel()
 
     def warnings(self) -> list[str]:
         return [
-            f"the nftables table {table} may drop packets between containers, and cannot be changed ({why}):"
-            f" {nftables.advice(table, self._ranges)}"
-            for table, why in self._closed.items()
+            f"the nftables table {table} may drop packets between containers, and cannot be changed ({why}): {advice}"
+            for table, (why, advice) in self._closed.items()
         ]
 
     async def keep_iptables(self) -> None:
         """Add what is missing, until cancelled."""
-        done = None
-        while True:
-            if (wanted := self.wanted) and wanted.devices:
-                with self._problems.reporting("firewall"):
-                    families = {one.family for one in wanted.ranges}
-                    if wanted != done or not await in_thread(firewall.are_first, wanted.port, families):
-                        await in_thread(firewall.admit, *wanted)
-                        done = wanted
-            await trio.sleep(LOOK_S if self.wanted else WAIT_S)
+        written: firewall.Written = {}
+
+        async def look(wanted: Opening) -> bool:
+            await in_thread(firewall.admit, *wanted, written)
+            return firewall.announces_changes()
+
+        await self._keep("firewall", look)
 
     async def keep_nftables(self) -> None:
-        """Add what is missing after each change, until cancelled. Docker writes a chain anew for each container."""
-        try:
-            changes = Changes(nftables.RULES, nftables.NETLINK_NETFILTER)
-        except OSError:  # the kernel has no nftables
-            return
-        done = None
-        with changes:
+        """Add what is missing, until cancelled. Docker writes a chain anew for each container."""
+
+        async def look(wanted: Opening) -> bool:
+            self._closed = await in_thread(nftables.admit, *wanted)
+            return all(one.why == nftables.OWNED for one in self._closed.values())
+
+        await self._keep("nftables", look)
+
+    async def _keep(self, what: str, look: Callable[[Opening], Awaitable[bool]]) -> None:
+        """Call `look` after each change of nftables or of what is wanted. If it returns False, also after `LOOK_S`."""
+        with ExitStack() as stack:
+            changes = None
+            with suppress(OSError):  # the kernel has no nftables
+                changes = stack.enter_context(Changes(nftables.RULES, nftables.NETLINK_NETFILTER))
             while True:
-                while not (wanted := self.wanted):
-                    await trio.sleep(WAIT_S)
-                begun_s = trio.current_time()
-                with self._problems.reporting("nftables"):
-                    if changes.any() or wanted != done:
-                        done = None  # an error is tried again
-                        self._closed, self._ranges = await in_thread(nftables.admit, *wanted), wanted.ranges
-                        if set(self._closed.values()) <= {nftables.OWNED}:
-                            done = wanted
-                await trio.sleep(min(LOOK_S, IDLE_SHARE * (trio.current_time() - begun_s)))
-                with trio.move_on_after(LOOK_S):
-                    await trio.lowlevel.wait_readable(changes)
+                wait = self._waits[what] = trio.CancelScope()
+                begun_s, is_done = trio.current_time(), self._wanted is None
+                if changes:
+                    changes.any()
+                if self._wanted:
+                    with self._problems.reporting(what):
+                        is_done = await look(self._wanted)
+                wait.deadline = inf if is_done else trio.current_time() + LOOK_S
+                with wait:
+                    await trio.sleep(min(LOOK_S, IDLE_SHARE * (trio.current_time() - begun_s)))
+                    await (trio.lowlevel.wait_readable(changes) if changes else trio.sleep_forever())

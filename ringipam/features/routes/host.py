@@ -166,7 +166,7 @@ class RouteKeeper:
                                 await self._ask(next_hops)
                         self._others = tuple(self._direct()) if self.mode == "direct" else ()
                         self._own = tuple(self._exported()) if self._hosts() else ()
-                        self.firewalls.wanted = self._needed_opening(is_learning=now < remove_from_s)
+                        self.firewalls.want(self._needed_opening(is_learning=now < remove_from_s))
                         self._keep(remove=now >= remove_from_s)
                         self._look_s = now + LOOK_S
                 await trio.sleep(CHECK_S)
