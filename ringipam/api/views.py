@@ -68,7 +68,7 @@ class StatusReport(Report):
     owned: int
     free: int
     range_free: Annotated[int, about("On all reachable hosts, including this one.")]
-    subnet: Annotated[str, about("The default subnet of a request.")]
+    subnet: Annotated[str, about("The default subnets of a request, in order of preference.")]
     cluster: str | None
     state: NodeState
     reason: str | None

@@ -8,7 +8,8 @@ from typing import Any
 
 from ringipam.cli.claimed import advise_claims, warn_of_claims
 from ringipam.errors import RequestError
-from ringipam.model.address import parse_range
+from ringipam.model.address import Cidr, parse_cidr, parse_range
+from ringipam.model.preference import by_preference
 from ringipam.model.times import age_text
 from ringipam.terminal.arguments import (
     DAEMON,
@@ -31,6 +32,7 @@ from ringipam.terminal.output import (
     print_json,
     print_table,
     size_text,
+    warn,
 )
 
 LOST_TOGETHER = "users, machines and devices that only these hosts knew lose their addresses: `claim` them again"
@@ -176,9 +178,27 @@ def _show_rejoin_plan(plan: dict[str, Any]) -> None:
 
 
 def _add_range(options: Namespace) -> None:
+    daemon = client(options)
+    ranges = [parse_cidr(shown["range"]) for shown in daemon.status()["ranges"]]
+    pools = {parse_cidr(pool["cidr"]) for pool in daemon.plan()["plan"].get("pool", {}).values()}
+    if note := _new_default(parse_range(options.range), ranges, pools):
+        warn(f"note: {note}")
     confirm(options, f"let all hosts issue addresses of {options.range} from now on, which cannot be undone")
-    done = client(options).add_range(options.range, options.timeout)
-    print_answer(options, done, f"this cluster manages {', '.join(done['ranges'])}")
+    done = daemon.add_range(options.range, options.timeout)
+    shown = {**done, "becomes_default": bool(note), "notes": [note] if note else []}
+    print_answer(options, shown, f"this cluster manages {', '.join(done['ranges'])}")
+
+
+def _new_default(new: Cidr, ranges: list[Cidr], pools: set[Cidr]) -> str:
+    """Say that a new range will become the default, and how to prevent that; "" if it will not."""
+    is_refused = not ranges or any(one.range.intersect(new.range) for one in ranges)
+    if is_refused or by_preference([*ranges, new], pools)[0] != new:
+        return ""
+    present = by_preference(ranges, pools)[0]
+    step = f"launch the hosts with --subnet {present}"
+    if by_preference([*ranges, new], {*pools, new})[0] != new:
+        step = f"apply a pool with the cidr {new} before the next container starts, or {step}"
+    return f"{new} will become the default subnet on hosts without --subnet. To keep {present}, {step}"
 
 
 def _list_ranges(options: Namespace) -> None:

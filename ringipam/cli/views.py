@@ -7,8 +7,9 @@ from argparse import Namespace
 from typing import Any
 
 from ringipam.errors import RequestError
-from ringipam.model.address import address_text, parse_listed, parse_span
+from ringipam.model.address import address_text, parse_cidr, parse_listed, parse_span
 from ringipam.model.lease import Lease
+from ringipam.model.preference import passed_over
 from ringipam.model.times import age_text
 from ringipam.terminal.arguments import (
     DAEMON,
@@ -109,7 +110,7 @@ def _status(status: View) -> None:
             ("range", f"{cidr}: {owned} addresses owned here, {free} of them free")
             for cidr, (owned, free) in ranges.items()
         ),
-        *(() if status["subnet"] in ("", " ".join(ranges)) else [("subnet", f"{status['subnet']} by default")]),
+        *(() if status["subnet"] in ("", " ".join(ranges)) else [("subnet", _default_text(status["subnet"]))]),
         ("cluster", status["cluster"] or "none yet"),
         ("leases", str(of_both_families(status, "leases"))),
         ("copies", f"{len(copies['hosts'])} of {copies['wanted']}: {', '.join(copies['hosts']) or 'on no other host'}"),
@@ -121,6 +122,13 @@ def _status(status: View) -> None:
     if state in NEXT_STEP:
         lines.append(("next", NEXT_STEP[state]))
     print_fields(lines)
+
+
+def _default_text(subnets: str) -> str:
+    text = f"{subnets} by default"
+    if former := passed_over([parse_cidr(one) for one in subnets.split()]):
+        text += f"; {former} is not the first, as a pool covers it (`launch --subnet {former}` keeps it the default)"
+    return text
 
 
 def _why(found: View) -> None:

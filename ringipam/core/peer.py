@@ -47,6 +47,7 @@ from ringipam.core.part import Part
 from ringipam.core.ring.ring import Ring
 from ringipam.core.rng import Rng
 from ringipam.core.settings import Settings
+from ringipam.core.space.defaults import Defaults
 from ringipam.core.space.demand import Demand
 from ringipam.core.space.disputes import Disputes
 from ringipam.core.space.donor import Donor
@@ -111,13 +112,15 @@ class Peer:
         self.explaining = Explaining(state, self.confirmations)
         self.planner = Planner(state, self.explaining)
         self._lookout = Lookout(state, stored)
+        self._defaults = Defaults(state, stored)
         added = [part for feature in features for part in feature(self, stored)]
         shown = links, election, allocator, obstacles, self._leaving, disputes, resolutions, replication
+        views = Views(state, *shown, self.planner, usage, self._defaults, added)
         self._parts: tuple[Part, ...] = (
             *(links, election, self._spreading, searches, demand, allocator, self.releases, self._donor),
             *(self.confirmations, lasting, listings, pledges, outcomes, self._rounds, self._leaving, rejoins),
             *(disputes, resolutions, replication, self._recovery, Brought(state, stored, searches, lasting, disputes)),
-            *(self.planner, usage, self.explaining, self._lookout, Views(state, *shown, self.planner, usage, added)),
+            *(self.planner, usage, self.explaining, self._lookout, self._defaults, views),
             *added,
         )
         self.connect_parts()
@@ -247,6 +250,7 @@ class Peer:
             effects.retry_requests = False
             if self._outliving.read:
                 self._outliving.restore()
+            self._defaults.note_changes()
             self.allocator.retry()
             self._lookout.answer()
             self.disputes.note_changes()

@@ -39,7 +39,7 @@ class State:
         self.members = Members(settings, stored, self.history, self.effects, rng.fork().shuffled)
         self.shared = SharedDocuments(settings, stored, self.members, self.effects)
         self.pools = self.shared.pools
-        self.ranges = Ranges(settings, stored, self.effects)
+        self.ranges = Ranges(settings, stored, self.pools, self.effects)
         self.ranges.promised_by_others = self.shared.may_be_added
         self.leases = LeaseBook(stored.leases.values())
         self.history.last_lease = lambda: self.leases.last

@@ -38,6 +38,7 @@ from ringipam.core.members.leaving import Leaving
 from ringipam.core.members.links import Links
 from ringipam.core.part import Part, Verbs
 from ringipam.core.settings import name_of
+from ringipam.core.space.defaults import Defaults
 from ringipam.core.space.disputes import Disputes
 from ringipam.core.space.namesakes import Namesakes
 from ringipam.core.space.needs import OWN
@@ -68,6 +69,7 @@ class Views(Part):
         replication: Replication,
         planner: Planner,
         usage: Usage,
+        defaults: Defaults,
         features: Sequence[Part],
     ) -> None:
         super().__init__(state)
@@ -80,6 +82,7 @@ class Views(Part):
         self._disputes = disputes
         self._resolutions = resolutions
         self._replication = replication
+        self._defaults = defaults
         self._features = features
         self._views: dict[type[Verb], Callable[[], Answer]] = {
             ShowStatus: self.status,
@@ -107,7 +110,7 @@ class Views(Part):
             owned=sum(one.owned for one in counted),
             free=sum(one.free for one in counted),
             range_free=sum(one.range_free for one in counted),
-            subnet=" ".join(map(str, self._default_subnets())),
+            subnet=" ".join(map(str, self._defaults.subnets())),
             cluster=self.possession.cluster or None,
             state=state,
             reason=reason,
@@ -122,6 +125,7 @@ class Views(Part):
                 *self._links.refusals(alone=True).values(),
                 *self._doubts(),
                 *self.shared.warnings(),
+                *self._defaults.warnings(),
                 *(text for part in self._features for text in part.warnings()),
             ],
         )
@@ -264,13 +268,6 @@ class Views(Part):
     def _is_default(self, one: Cidr) -> bool:
         """Whether an address comes from this range if the caller names no subnet."""
         return any(one.range.intersect(source.subnet.range) for source in self.ranges.default)
-
-    def _default_subnets(self) -> list[Cidr]:
-        """Without networks of devices and leased blocks, if others remain: clients name these, or only the first."""
-        subnets = list(dict.fromkeys(source.subnet for source in self.ranges.default))
-        taken = {pool.subnet for pool in self.pools.all.values() if not pool.managed}
-        taken.update(lease.block for one in subnets if (lease := self.leases.block_over(one.start)) is not None)
-        return [one for one in subnets if one not in taken] or subnets
 
     def _health(self) -> HealthReport:
         states = [m.health for m in self.members.all() if m.peer != self.me and not m.standing.gone]

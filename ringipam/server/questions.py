@@ -7,6 +7,8 @@ from typing import Any
 
 import trio
 
+from ringipam.api.cluster import Prime
+from ringipam.api.defaults import Preferred, ShowPreferred
 from ringipam.api.host import CurrentPools, FindPool, UnverifiedError
 from ringipam.api.leases import LeaseList, Leases, Release
 from ringipam.api.request import Json, as_json
@@ -100,6 +102,14 @@ async def default_subnets(asker: Asker) -> tuple[Cidr, ...]:
     return subnets_in(status)
 
 
-async def default_subnet(asker: Asker) -> Cidr:
-    """Return the first default subnet, for protocols that support only one."""
-    return (await default_subnets(asker))[0]
+async def preferred(asker: Asker, timeout_ms: int) -> Preferred:
+    """Return the default subnets and ranges, once this host has had time to learn the plan. Raises NotReadyError."""
+    pause_s = 0.0
+    while True:
+        answer = await asker.ask(ShowPreferred())
+        assert isinstance(answer, Preferred)
+        if answer.is_settled:
+            return answer
+        await asker.ask(Prime(timeout_ms))
+        await trio.sleep(pause_s)
+        pause_s = AGAIN_S

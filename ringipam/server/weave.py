@@ -14,8 +14,9 @@ from ringipam.errors import NotFoundError, RequestError, RequestTimeoutError, Ri
 from ringipam.model.address import Cidr, address_text, parse_address, parse_interface, parse_subnet
 from ringipam.model.config import TIMEOUT_S, TIMEOUT_S_MAX
 from ringipam.model.lease import ANONYMOUS, BLOCK, EXPOSED, Lease, check_former_holder, check_id, check_new_holder
+from ringipam.model.preference import passed_over
 from ringipam.server.http import TEXT, Response
-from ringipam.server.questions import default_subnet, leases_of, status_of
+from ringipam.server.questions import default_subnets, leases_of, status_of
 from ringipam.server.routes import Arguments, Asker, Respond, Route
 
 TIMEOUT_MS = round(TIMEOUT_S * 1000)
@@ -45,7 +46,7 @@ async def _allocate(asker: Asker, arguments: Arguments) -> Response:
     Allocates one if there is none.
     """
     holder, timeout_ms = check_new_holder(arguments.path["id"]), TIMEOUT_MS
-    subnet = _subnet_of(arguments) or await default_subnet(asker)
+    subnet = _subnet_of(arguments) or await _default_of(asker, holder)
     # `reconcile` would release a `container` lease of the host itself.
     class_ = "static" if holder == EXPOSED else "container"
     verb: Allocate | ClaimAddress = Allocate(holder, subnet, timeout_ms, class_, is_implied="net" not in arguments.path)
@@ -137,16 +138,26 @@ def _subnet_of(arguments: Arguments) -> Cidr | None:
     return parse_subnet(f"{path['net']}/{path['len']}") if "net" in path else None
 
 
+async def _default_of(asker: Asker, holder: str) -> Cidr:
+    """Return the first default subnet. An id keeps its address if a pool has moved the default since it got that."""
+    subnets = await default_subnets(asker)
+    if (former := passed_over(subnets)) is None:
+        return subnets[0]
+    leases = (lease for lease in await leases_of(asker, holder) if lease.class_ != BLOCK)
+    return next((one for lease in leases for one in (subnets[0], former) if lease.at in one.range), subnets[0])
+
+
 async def _lookup(asker: Asker, arguments: Arguments) -> Response:
-    subnet = _subnet_of(arguments) or await default_subnet(asker)
-    leases = _inside(subnet, await leases_of(asker, check_id(arguments.path["id"])))
+    holder = check_id(arguments.path["id"])
+    subnet = _subnet_of(arguments) or await _default_of(asker, holder)
+    leases = _inside(subnet, await leases_of(asker, holder))
     if outrun := [lease for lease in leases if lease.is_outrun]:  # this answer has no room for a warning
         raise RequestError(f"another host may use {outrun[0].address} too: see `ringipam status`")
     return text_response(HTTPStatus.OK, " ".join(lease.interface for lease in leases))
 
 
 async def _default(asker: Asker, arguments: Arguments) -> Response:
-    return text_response(HTTPStatus.OK, str(await default_subnet(asker)))
+    return text_response(HTTPStatus.OK, str((await default_subnets(asker))[0]))
 
 
 def _inside(subnet: Cidr, leases: Iterable[Lease]) -> list[Lease]:

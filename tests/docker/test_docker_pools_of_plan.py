@@ -9,6 +9,7 @@ import pytest
 from calls import Docker, plugin
 
 from ringipam.api.leases import LeaseList, Leases
+from ringipam.model.address import parse_cidr
 
 PLAN = {"pool": {"pods": {"cidr": "10.32.4.0/24", "gateway": "10.32.4.254"}}}
 
@@ -85,3 +86,16 @@ async def test_a_block_comes_from_the_next_range_if_the_first_is_for_devices(tmp
         await docker.node.apply({"pool": {"devices": {"cidr": "10.32.0.0/24", "managed": False}}})
 
         assert (await pool(docker))["Pool"].startswith("10.33.")
+
+
+@pytest.mark.parametrize(("low", "high"), [("10.1.0.0/16", "10.2.0.0/16"), ("fd00:1::/48", "fd00:2::/48")])
+async def test_a_network_without_a_subnet_avoids_a_range_that_a_pool_covers(
+    tmp_path: Path, low: str, high: str
+) -> None:
+    async with plugin(tmp_path, (low, high, "10.3.0.0/16")) as docker:
+        await docker.node.apply({"pool": {"storage": {"cidr": low}}})
+
+        fields = {"AddressSpace": "local", "Pool": "", "SubPool": "", "Options": {}, "V6": ":" in low}
+        found = await docker.call("RequestPool", fields)
+
+        assert parse_cidr(high).range.covers(parse_cidr(found["Pool"]).range)

@@ -66,8 +66,10 @@ class Item(Struct):
     timeout_ms: int
     sources: tuple[Source, ...] = ()
     """Where it may come from; empty until the cluster's ranges are known."""
+    held_back: tuple[Source, ...] = ()
+    """Further sources that come last. They are added once no host gives anything of the others."""
     ranges: tuple[Cidr, ...] = ()
-    """The cluster's ranges when `sources` was set."""
+    """The cluster's preferred ranges when `sources` was set."""
     pools: Mapping[str, Pool] = {}
     """The pools at that time."""
     source_index: int = 0
@@ -96,20 +98,19 @@ class Finder(Part):
     def set_sources(self, item: Item) -> None:
         """Set the sources of an item. Raise an error if no address could ever fit."""
         verb = item.verb
-        if is_address(verb.id):
-            raise RequestError(f"the id {verb.id} is an IP address: use the container's id, or `_` if it has none")
+        _check_id(verb.id)
         if item.lasting:
             verb = item.verb = self._for_lasting(verb)
         if item.lasting and (mac := self.shared.mac_of(verb.id)):
             self._servers.check_mac(machine_of(verb.id), mac)
-        item.sources, item.ranges, item.pools = (), (), self.pools.all
+        item.sources, item.held_back, item.ranges, item.pools = (), (), (), self.pools.all
         if not self.ranges.all:  # not known until this host has joined a ring
             return
         if not isinstance(verb, ClaimAddress) and verb.pool:
             if may_lack_pool(self, verb.pool):
                 return
             verb = replace(verb, subnet=pool_named(self.pools.all, verb.pool).subnet)
-        item.ranges = self.ranges.all
+        item.ranges = self.ranges.preferred
         if isinstance(verb, ClaimAddress):
             item.sources = (Source(enclosing(verb.address, verb.prefix_len)),)
             if not verb.outside and self.ranges.of(verb.address) is None:
@@ -123,6 +124,14 @@ class Finder(Part):
             if not item.sources:
                 outside = f"the subnet {verb.subnet} does not lie inside {self.ranges}"
                 raise OutOfRangeError(self._obstacles.wrong_default() if verb.subnet is None else outside)
+        if self.ranges.last and _names_no_subnet(verb):
+            self._hold_back(item)
+
+    def _hold_back(self, item: Item) -> None:
+        """Otherwise a free address of a pool on this host would win against asking others for the first range."""
+        count = next((index for index, source in enumerate(item.sources) if source.subnet in self.ranges.last), 0)
+        if any(map(self._is_open, item.sources[:count])):
+            item.sources, item.held_back = item.sources[:count], item.sources[count:]
 
     def _for_lasting(self, verb: SingleRequest) -> SingleRequest:
         if not self.settings.copies:
@@ -139,7 +148,8 @@ class Finder(Part):
         """
         verb = item.verb
         # The ranges or a pool may have changed meanwhile.
-        if item.ranges != self.ranges.all or (item.pools is not self.pools.all and getattr(verb, "pool", "") != ""):
+        needs_pools = bool(item.held_back) or getattr(verb, "pool", "") != ""
+        if item.ranges != self.ranges.preferred or (item.pools is not self.pools.all and needs_pools):
             self.stop_search(item)
             item.source_index, item.blocks = 0, None
             self.set_sources(item)
@@ -154,7 +164,7 @@ class Finder(Part):
             for lease in self.leases.of(verb.id) or self._lasting.of(verb.id):
                 in_subnet = any(
                     lease.subnet == network(source.subnet) or (verb.pool and lease.at in source.subnet.range)
-                    for source in item.sources
+                    for source in item.sources + item.held_back
                 )
                 if in_subnet and lease.class_ != BLOCK and _same_labels(lease, verb) and lease.at not in taken:
                     return self._existing(self._on_bridge(lease) if lease.id.startswith(GATEWAY) else lease, verb)
@@ -177,8 +187,7 @@ class Finder(Part):
         if must_wait:
             return None
         if resting is None:
-            self._search(item, taken)
-            return None
+            return self._find_address(item, verb, taken, waiting) if self._search(item, taken) else None
         return None if self._awaits_free(item) else resting
 
     def _on_bridge(self, gateway: Lease) -> Lease:
@@ -200,8 +209,11 @@ class Finder(Part):
             self._demand.ask_for_free(wanted)
         return self._demand.awaits_free(wanted, item.free_until_ms)
 
-    def _search(self, item: Item, taken: list[int]) -> None:
-        """Ask other hosts for space, one source after the other. Raise an error when no source has any."""
+    def _search(self, item: Item, taken: list[int]) -> bool:
+        """Ask other hosts for space, one source after the other. Raise an error when no source has any.
+
+        Returns True if it has added the sources that were held back, of which this host may have addresses itself.
+        """
         while True:
             issuable = self.ranges.issuable(item.sources[item.source_index])
             last = item.source_index + 1 == len(item.sources)
@@ -211,17 +223,20 @@ class Finder(Part):
             if item.waiter is None:
                 item.waiter = self._searches.add_waiter(issuable, self._demand.of(issuable), exact=False)
             if self._searches.open_donors(item.waiter) or not self._searches.owners(issuable).complete:
-                return
+                return False
             reached = all(map(self.members.reachable, self._searches.owners(issuable).others))
             if not reached and self.effects.now < item.since_ms + RELINK_MS:
-                return
-            if last:
+                return False
+            if last and not item.held_back:
                 if any(self._has_withheld(one, taken) for one in item.sources):
-                    return
+                    return False
                 text, holders = _all_subnets_text(item), self._obstacles.holders(issuable, item.waiter)
                 raise NoSpaceError(f"no free address in {text}: {holders_text(holders)}", holders=holders)
             self.stop_search(item)
             item.source_index += 1
+            if last:
+                item.sources, item.held_back = item.sources + item.held_back, ()
+                return True
 
     def _check_pools(self, sources: Sequence[Source]) -> None:
         """Raise an error if pools forbid this host to issue any address of these sources, whoever owns it."""
@@ -274,7 +289,7 @@ class Finder(Part):
     def _find_block(self, item: Item, verb: AllocateBlock) -> Leased | Vacancy | None:
         """Find a free block here, else ask other hosts for blocks of theirs, one at a time."""
         for lease in self.leases.of(verb.id):
-            inside = any(source.subnet.range.covers(lease.block.range) for source in item.sources)
+            inside = any(source.subnet.range.covers(lease.block.range) for source in item.sources + item.held_back)
             if lease.class_ == BLOCK and lease.prefix_len == verb.prefix_len and inside:
                 return self._existing(lease, verb)
         if self._must_wait():
@@ -284,6 +299,9 @@ class Finder(Part):
             self.use.check_not_of_another(*exactly)
         if (found := self._free_block(item, verb)) is not None:
             return found if self._rules.may_begin_block(found.subnet.range) else None
+        return self._search_block(item, verb)
+
+    def _search_block(self, item: Item, verb: AllocateBlock) -> Leased | Vacancy | None:
         if item.blocks is None:
             item.blocks = []
             for source in item.sources:
@@ -293,11 +311,15 @@ class Finder(Part):
         while item.blocks:
             block = item.blocks[-1]
             if item.waiter is None:
-                item.waiter = self._searches.add_waiter(block, block.size, exact=True, is_named=exactly is not None)
+                is_named = claimed_by(verb) is not None
+                item.waiter = self._searches.add_waiter(block, block.size, exact=True, is_named=is_named)
             if self._searches.open_donors(item.waiter):
                 return None
             self.stop_search(item)
             item.blocks.pop()
+        if item.held_back:
+            item.sources, item.held_back, item.blocks = item.sources + item.held_back, (), None
+            return self._find_block(item, verb)
         where = _all_subnets_text(item)
         raise NoSpaceError(f"no free block of /{verb.prefix_len} in {where}, here or on a host that can be reached")
 
@@ -374,6 +396,17 @@ def claimed_by(verb: SingleRequest) -> Range | None:
         case AllocateBlock(subnet=Cidr() as subnet) if subnet.prefix_len == verb.prefix_len and not verb.is_new:
             return subnet.range
     return None
+
+
+def _names_no_subnet(verb: SingleRequest) -> bool:
+    if isinstance(verb, ClaimAddress):
+        return False
+    return verb.subnet is None or (isinstance(verb, Allocate) and verb.is_implied)
+
+
+def _check_id(holder: str) -> None:
+    if is_address(holder):
+        raise RequestError(f"the id {holder} is an IP address: use the container's id, or `_` if it has none")
 
 
 def is_address(holder: str) -> bool:

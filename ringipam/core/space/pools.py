@@ -6,7 +6,7 @@ Pools only restrict. Whether this host may issue an address at all is decided by
 from __future__ import annotations
 
 from bisect import bisect_left, bisect_right
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 
 from ringipam.core.ring.intervals import Intervals, difference, merged, to_ranges
 from ringipam.model.address import Cidr, Range, parse_address
@@ -21,6 +21,8 @@ class Pools:
         self._tags = tags
         self.all: Mapping[str, Pool] = {}
         """By name. A new object after every change."""
+        self.changed: Callable[[], None] = lambda: None
+        """Called after every change."""
         self.gateways: dict[int, list[str]] = {}
         """Address → the pools that name it as their gateway. After a partition, there can be several."""
         self.never_issued: tuple[Range, ...] = ()
@@ -60,6 +62,7 @@ class Pools:
         self.never_issued = tuple(merged((*spans, *self._virtual)))
         self._unavailable.clear()
         self._available.clear()
+        self.changed()
 
     def with_dhcp(self) -> frozenset[Range]:
         return frozenset(pool.subnet.range for pool in self.all.values() if "dhcp" in pool.announce)

@@ -9,10 +9,12 @@ from ringipam.core.durable import PutMeta, PutRange, Stored
 from ringipam.core.effects import Effects
 from ringipam.core.ring.intervals import Intervals, difference
 from ringipam.core.settings import Settings
+from ringipam.core.space.pools import Pools
 from ringipam.core.wire.claims import Segment
 from ringipam.model.address import ALL_ADDRESSES, Cidr, Range, to_address
 from ringipam.model.config import RANGES_MAX
 from ringipam.model.lease import lasting_class
+from ringipam.model.preference import by_preference
 
 PROMISED = "promised range"
 """The key in `meta` of the range that this host has agreed to, as `START END`, until it knows the outcome."""
@@ -26,11 +28,17 @@ class Ranges:
     Before this host has a ring, these are the ranges that it was launched with.
     """
 
-    def __init__(self, settings: Settings, stored: Stored, effects: Effects) -> None:
+    def __init__(self, settings: Settings, stored: Stored, pools: Pools, effects: Effects) -> None:
         self._subnet = settings.subnet
+        self._pools = pools
+        pools.changed = lambda: self._set(self.all)
         self._effects = effects
         self.excluded = Intervals(settings.excluded)
         self.all: tuple[Cidr, ...] = ()
+        self.preferred: tuple[Cidr, ...] = ()
+        """The same, in the order for requests that name no pool or subnet."""
+        self.last: tuple[Cidr, ...] = ()
+        """Those that come last there, as one pool covers each. None on a host with `--subnet`."""
         self.proposed: tuple[Cidr, ...] = ()
         """The range that this host is about to add. It already accepts claims there."""
         promised = stored.meta.get(PROMISED, "").split()
@@ -89,9 +97,12 @@ class Ranges:
         self.all = tuple(sorted(ranges, key=lambda one: one.start))
         self._spans = tuple((*one.range, one) for one in self.all)
         self._extents.clear()
+        pools = {pool.subnet for pool in self._pools.all.values() if self._subnet is None}
+        self.preferred = by_preference(self.all, pools)
+        self.last = tuple(one for one in self.all if one in pools)
         family = min((one.family for one in self.all), default=4)
         self.default = (
-            tuple(Source(one, pooled=True) for one in self.all if one.family == family)
+            tuple(Source(one, pooled=True) for one in self.preferred if one.family == family)
             if self._subnet is None
             else self._parts(Source(self._subnet))
         )
@@ -176,7 +187,7 @@ class Ranges:
         """The ranges, or the subnet, in which a block of this length fits."""
         if subnet is not None and not self.contain(subnet):
             return ()
-        within = self.all if subnet is None else (subnet,)
+        within = self.preferred if subnet is None else (subnet,)
         return tuple(one for one in within if one.prefix_len <= prefix_len <= one.bits - 2)
 
     def __str__(self) -> str:

@@ -17,6 +17,7 @@ from ringipam.model.attachment import ASKED_FOR, BOOT, INTERFACE, NETNS, NETNS_I
 from ringipam.model.lease import Lease
 from ringipam.runtimes.cni import results, routetable
 from ringipam.runtimes.cni.attachments import Attachments
+from ringipam.runtimes.cni.bridges import kept_first
 from ringipam.runtimes.cni.call import Call, NetworkConfig, asked_version, brief, check_names, parse_call, read_network
 from ringipam.runtimes.cni.errors import (
     ATTACHED,
@@ -37,10 +38,10 @@ from ringipam.runtimes.cni.status import check_node
 from ringipam.runtimes.cni.tombstones import Tombstones
 from ringipam.runtimes.parents import ON_A_PARENT, ROUTED_MODES, SearchOn, search_nowhere
 from ringipam.server.connection import caller_process
-from ringipam.server.questions import default_subnets, recovered_leases
+from ringipam.server.questions import default_subnets, preferred, recovered_leases
 
 DEFAULT_S = 10.0
-"""How long the default subnets are cached. They change when a range is added."""
+"""How long the default subnets are cached. They change when a range is added. Their order is never cached."""
 READS_AT_ONCE = 8
 """Threads that read files named by calls. They have their own limit, as a disk or network that hangs may block them."""
 EXHAUSTED_S = 30.0
@@ -110,7 +111,11 @@ class Plugin:
         if not ipam.settle_ms and trio.current_time() >= self._default_until_s:
             self._default = await default_subnets(self._leases.asker)
             self._default_until_s = trio.current_time() + DEFAULT_S
-        return read_sets(network, ipam, self._default)
+        sets = read_sets(network, ipam, self._default)
+        if len(self._default) > 1 and sets[0][0].is_implied and not ipam.text("pool"):
+            default = (await preferred(self._leases.asker, ADD_MS)).subnets
+            return read_sets(network, ipam, await kept_first(network, default, self._leases))
+        return sets
 
     # ── ADD ──────────────────────────────────────────────────────────────────────────────────────
 
@@ -280,7 +285,7 @@ class Plugin:
             if not may_change_routes():
                 raise CniError(UNAVAILABLE, "the daemon may not change routes: start it as root", code="not_ready")
             return
-        await check_node(self._leases.asker, network, ipam)
+        await check_node(self._leases, network, ipam)
         try:
             await self.tombstones.clear()
         except CniError as error:

@@ -103,9 +103,8 @@ def read_sets(network: NetworkConfig, ipam: Ipam, default: tuple[Cidr, ...]) -> 
 
     If there are none, the default subnets are the only set.
     """
-    main = {key.lower(): value for key, value in network.data.items()}.get  # as plugins in Go read it
-    is_bridge = "bridge" in str(main("type"))  # also a copy of that plugin, such as cnv-bridge
-    has_bridge = is_bridge and (main("isgateway") or main("isdefaultgateway"))
+    main = main_keys(network).get
+    has_bridge = is_bridge(network) and (main("isgateway") or main("isdefaultgateway"))
     # Without a ring, no host knows which gateways the others have. All can have the same, as no bridge connects them.
     on_host = _SHARED if ipam.settle_ms else _HOST
     gateway = on_host if has_bridge or main("type") == "ptp" else _FIRST
@@ -132,6 +131,16 @@ def read_sets(network: NetworkConfig, ipam: Ipam, default: tuple[Cidr, ...]) -> 
     return [
         tuple(replace(one, avoid=tuple(at for at in gateways if at in one.span)) for one in ranges) for ranges in sets
     ]
+
+
+def main_keys(network: NetworkConfig) -> dict[str, object]:
+    """Return the keys of the main plugin in lower case, as plugins in Go ignore their case."""
+    return {key.lower(): value for key, value in network.data.items()}
+
+
+def is_bridge(network: NetworkConfig) -> bool:
+    """Whether the main plugin is `bridge`, or a copy such as `cnv-bridge`."""
+    return "bridge" in str(main_keys(network).get("type"))
 
 
 def range_with(ranges: RangeSet, address: int) -> AddressRange | None:

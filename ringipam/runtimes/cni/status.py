@@ -8,29 +8,31 @@ import trio
 
 from ringipam.errors import OutOfRangeError, RingIpamError
 from ringipam.model.address import Cidr, parse_cidr
+from ringipam.runtimes.cni.attachments import Attachments
+from ringipam.runtimes.cni.bridges import kept_first
 from ringipam.runtimes.cni.call import NetworkConfig
 from ringipam.runtimes.cni.errors import LIMITED_CONNECTIVITY, UNAVAILABLE, CniError
 from ringipam.runtimes.cni.ranges import Ipam, RangeSet, read_sets
 from ringipam.server.questions import status_of, subnets_in
-from ringipam.server.routes import Asker
 
 STATUS_S = 2.0
 NO_DEFAULT = ("electing", "no_space")
 """States in which a host without a free address in the default subnets may have free addresses in others."""
 
 
-async def check_node(asker: Asker, network: NetworkConfig, ipam: Ipam) -> None:
+async def check_node(leases: Attachments, network: NetworkConfig, ipam: Ipam) -> None:
     """Raise CniError 50 or 51 if the node cannot issue an address of every set, and 7 if the ranges are wrong."""
     try:
         with trio.fail_after(STATUS_S):
-            status = await status_of(asker)
+            status = await status_of(leases.asker)
+            default = await kept_first(network, subnets_in(status), leases)
     except trio.TooSlowError:  # the answer waits for earlier commits
         raise CniError(UNAVAILABLE, f"the disk has not answered for {STATUS_S:.0f} s") from None
     except RingIpamError as error:
         raise CniError(UNAVAILABLE, error.message, code=error.code) from None
     if status["state"] == "fenced":
         raise CniError(LIMITED_CONNECTIVITY, f"this host issues nothing: {status['reason']}", code="fenced")
-    sets = read_sets(network, ipam, subnets_in(status)) if status["ranges"] else []  # it has none without a ring
+    sets = read_sets(network, ipam, default) if status["ranges"] else []  # it has none without a ring
     within = [_cluster_ranges(ranges, status) for ranges in sets]
     has_free = all(any(shown["free"] for shown in ranges) for ranges in within)
     needs_default = any({source.subnet for source in ranges} <= set(subnets_in(status)) for ranges in sets)

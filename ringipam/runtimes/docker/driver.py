@@ -23,7 +23,7 @@ from ringipam.runtimes.docker import pools
 from ringipam.runtimes.docker.parents import DockerParents
 from ringipam.runtimes.docker.pools import DockerPool, PoolRequest, parse_pool_id
 from ringipam.runtimes.leases import RuntimeLeases
-from ringipam.server.questions import planned_pool, planned_pools, ranges, recovered_leases, release
+from ringipam.server.questions import planned_pool, planned_pools, preferred, ranges, recovered_leases, release
 from ringipam.server.routes import Asker
 
 TIMEOUT_MS = 30_000
@@ -82,16 +82,15 @@ class Driver:
     async def request_pool(self, request: PoolRequest) -> DockerPool:
         """Return the pool for a new network: the requested subnet, or a new block that no other network gets."""
         pools.check_request(request)
-        known = await ranges(self._asker)
         if name := pools.planned(request):
             request = replace(request, pool=await self._subnet_of(name))
         request = pools.without_subnet(request)
         if request.pool:
-            pool = pools.named_pool(request, known)
+            pool = pools.named_pool(request, await ranges(self._asker))
             if name:
                 self._count_offer(name, pool.subnet)
             return pool
-        wanted = pools.blocks_wanted(request, known)
+        wanted = pools.blocks_wanted(request, (await preferred(self._asker, TIMEOUT_MS)).ranges)
         if len(self.unused_blocks) >= OFFERS_MAX:
             places = " or ".join(str(whole) for whole, _ in wanted)
             raise NoSpaceError(

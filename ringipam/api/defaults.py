@@ -1,0 +1,19 @@
+"""The request by which runtimes learn where addresses come from if a user names no pool or subnet."""
+
+from msgspec import Struct
+
+from ringipam.api.request import Request
+from ringipam.model.address import Cidr
+
+
+class Preferred(Struct, frozen=True):
+    subnets: tuple[Cidr, ...]
+    """The default subnets, as in `status`."""
+    ranges: tuple[Cidr, ...]
+    """All ranges, in the order in which blocks are taken from them."""
+    is_settled: bool
+    """False for a moment while this host may lack the plan, which can change both orders."""
+
+
+class ShowPreferred(Request[Preferred], frozen=True):
+    """Return the default subnets and the ranges, in order of preference."""

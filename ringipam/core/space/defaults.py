@@ -1,0 +1,78 @@
+"""Shows the default subnets, and warns if a pool has moved the default away from running containers.
+
+A range is passed over if a pool covers it and a higher range comes first. That is the aim for a second network, and a
+surprise if the range was in use. So this host stores its latest lease when it first passes over a range, and warns
+only until the containers up to that lease have left the range.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from ringipam.api.defaults import Preferred, ShowPreferred
+from ringipam.core.durable import PutMeta, Stored
+from ringipam.core.part import Part, Verbs
+from ringipam.core.settings import NEVER
+from ringipam.core.state import State
+from ringipam.model.address import Cidr
+from ringipam.model.preference import passed_over
+
+PASSED = "passed over "
+"""The keys in `meta` of these lease numbers begin with this, and end with the range."""
+PLAN_MS = 2_000
+"""How long runtimes wait for the plan of other members after this host has started or joined."""
+
+
+class Defaults(Part):
+    def __init__(self, state: State, stored: Stored) -> None:
+        super().__init__(state)
+        self._passed = {key: number for key, number in stored.meta.items() if key.startswith(PASSED)}
+        self._earlier: dict[Cidr, list[str]] = {}
+        """Range → the numbers of the containers' leases from before it was passed over. Some may have ended."""
+        self._settled_ms = NEVER
+
+    def verbs(self) -> Verbs:
+        return {ShowPreferred: self._show}
+
+    def enter(self) -> None:
+        self._settled_ms = self.effects.now + PLAN_MS
+        self.note_changes()
+
+    def _show(self, request: int, verb: ShowPreferred) -> None:
+        has_plan = self.shared.compared or (self.possession.complete() and not self.members.others())
+        is_settled = has_plan or len(self.ranges.all) < 2 or self.effects.now >= self._settled_ms
+        self.effects.reply(request, Preferred(self.subnets(), self.ranges.preferred, is_settled))
+
+    def subnets(self) -> tuple[Cidr, ...]:
+        """Without networks of devices and leased blocks, if others remain: clients name these, or only the first."""
+        subnets = tuple(dict.fromkeys(source.subnet for source in self.ranges.default))
+        taken = {pool.subnet for pool in self.pools.all.values() if not pool.managed}
+        taken.update(lease.block for one in subnets if (lease := self.leases.block_over(one.start)) is not None)
+        return tuple(one for one in subnets if one not in taken) or subnets
+
+    def note_changes(self) -> None:
+        """Call this after the ranges or the pools may have changed."""
+        for one in self.ranges.last:
+            if one.start < self.ranges.preferred[0].start and (key := f"{PASSED}{one}") not in self._passed:
+                self._passed[key] = self.leases.last
+                self.effects.change(PutMeta(key, self.leases.last))
+
+    def warnings(self) -> Iterator[str]:
+        subnets = self.subnets()
+        if (former := passed_over(subnets)) is not None and self._has_earlier_containers(former):
+            yield (
+                f"the default subnet has moved to {subnets[0]}, as a pool covers {former}, where earlier containers"
+                f" still run: if that is your network for ordinary containers, keep it with `launch --subnet {former}`"
+            )
+
+    def _has_earlier_containers(self, former: Cidr) -> bool:
+        leases = self.leases.by_number
+        if former not in self._earlier:
+            earlier = map(leases.get, leases.irange(maximum=self._passed.get(f"{PASSED}{former}", "")))
+            self._earlier[former] = [
+                one.lease for one in earlier if one.class_ == "container" and one.at in former.range
+            ]
+        numbers = self._earlier[former]
+        while numbers and numbers[-1] not in leases:
+            numbers.pop()
+        return bool(numbers)
