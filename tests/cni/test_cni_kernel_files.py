@@ -29,6 +29,27 @@ def test_a_hidden_first_process_means_that_not_all_are_seen(tmp_path: Path) -> N
     assert Kernel(tmp_path).in_use() == set()
 
 
+@pytest.mark.parametrize("has_ended", [True, False])
+def test_a_refusal_hides_a_process_only_if_that_still_exists(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, has_ended: bool
+) -> None:
+    """The kernel also refuses to read the link of a process that is reaped in the middle of the call."""
+    (tmp_path / "self").symlink_to(f"/proc/{os.getpid()}")
+    (tmp_path / "1").mkdir()
+    (task := tmp_path / "7/task/7").mkdir(parents=True)
+
+    def refuse(path: str) -> str:
+        if has_ended:
+            task.rmdir()
+        raise PermissionError
+
+    with monkeypatch.context() as patch:
+        patch.setattr(os, "readlink", refuse)
+        found = Kernel(tmp_path).in_use()
+
+    assert found == (set() if has_ended else None)
+
+
 @pytest.mark.root
 @pytest.mark.needs("unshare")
 def test_processes_that_are_listed_but_cannot_be_read_mean_that_not_all_are_seen() -> None:

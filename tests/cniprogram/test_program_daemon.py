@@ -14,20 +14,22 @@ from execing import Done, Program
 
 sys.path.insert(0, str(Path(__file__).parent.parent / "daemon"))
 
-from process import Daemon
+from process import ALONE, Daemon
 
+SUBNET = "10.47.231.0/24"
+"""No other test uses it. A daemon keeps a lease while any process of the machine has its address."""
 CONFIG = {
     "cniVersion": "1.1.0",
     "name": "net",
     "type": "bridge",
-    "ipam": {"type": "ringipam", "subnet": "10.32.5.0/24"},
+    "ipam": {"type": "ringipam", "subnet": SUBNET},
 }
 
 
 @pytest.fixture
 def daemon(program: Program) -> Iterator[Daemon]:
     """A daemon with the socket and the directory that are built into the program."""
-    options = ("--listen", "127.0.0.1:0", "--cni-dir", str(program.cni_dir))
+    options = (*ALONE, "--cni-dir", str(program.cni_dir))
     daemon = Daemon(program.socket.parent, options=options)
     assert daemon.socket == program.socket
     yield daemon
@@ -53,7 +55,7 @@ def test_an_address_comes_and_goes(program: Program, daemon: Daemon) -> None:
         checked = call(program, "CHECK", prevResult=added)
         deleted = [call(program, "DEL"), call(program, "DEL")]
 
-        assert added["ips"] == [{"address": f"{lease.address}/24", "gateway": "10.32.5.1"}]
+        assert added["ips"] == [{"address": f"{lease.address}/24", "gateway": "10.47.231.1"}]
         assert (checked.status, checked.out) == (0, b"")
         assert [(one.status, one.out) for one in deleted] == [(0, b"")] * 2
         assert client.leases() == []
@@ -116,7 +118,7 @@ def test_a_gc_with_700_attachments_and_the_key_that_go_programs_write(program: P
     valid = [{"containerID": f"{number:064}", "ifname": "eth0"} for number in range(700)]
     lists: dict[str, Any] = {"cni.dev/valid-attachments": valid, "cni.dev/attachments": valid}
     with daemon.start() as client:
-        result(call(program, "ADD", f"{699:064}", ipam={"Name": "", "type": "ringipam", "subnet": "10.32.5.0/24"}))
+        result(call(program, "ADD", f"{699:064}", ipam={"Name": "", "type": "ringipam", "subnet": SUBNET}))
 
         assert call(program, "GC", **lists).status == 0
 

@@ -89,7 +89,7 @@ class Kernel:
             except (FileNotFoundError, ProcessLookupError):
                 continue  # it has ended or is ending, and has no namespaces any more
             except OSError:
-                if process == "1":
+                if process == "1" or self.at(task) is None:  # EACCES also means that it was reaped during the call
                     continue
                 return None
             found.add(f"{device}:{link.partition('[')[2].rstrip(']')}")
