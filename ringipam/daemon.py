@@ -17,6 +17,7 @@ from ringipam.core.durable import Stored
 from ringipam.errors import RequestError, RingIpamError
 from ringipam.host import Host, open_network
 from ringipam.host.journal import WINDOW_S, Journal, open_journal
+from ringipam.host.routers import Routers
 from ringipam.host.sdnotify import is_wanted, notify, watchdog_s
 from ringipam.host.upkeep import logger, running
 from ringipam.kernel.routes import may_change_routes
@@ -104,10 +105,11 @@ async def _serve(config: Config, reload: Callable[[], Config], journal: Journal)
         ):
             gc.freeze()  # otherwise a collection over 100,000 leases would block all requests for 60 ms
             gc.enable()
-            node.warning_sources += [watcher.notices, docker_notices]
+            routers = Routers(node)
+            node.warning_sources += [watcher.notices, docker_notices, routers.warnings]
             await _announce_node(config, node, journal)
             notify("READY=1", await _state(node))
-            async with running(partial(_tell_left_out, journal)) as nursery:
+            async with running(partial(_tell_left_out, journal), routers.run) as nursery:
                 if is_wanted():
                     nursery.start_soon(_report, node)
                 while (number := await anext(signals)) == signal.SIGHUP:

@@ -80,6 +80,7 @@ spec:
             - --socket=/run/ringipam/ringipam.sock
             - --cni-dir=/var/lib/ringipam/cni
             - --network=routed
+            - --in-container
             # What is here counts, whatever somebody changed on the node.
             - --force
           volumeMounts:

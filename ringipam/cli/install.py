@@ -7,6 +7,7 @@ from pathlib import Path
 
 from ringipam.model.address import parse_subnet
 from ringipam.model.config import default_data_dir, default_socket
+from ringipam.runtimes.cni.program import BIN_DIR, CONF_DIR
 from ringipam.terminal.arguments import (
     JSON,
     Commands,
@@ -22,7 +23,6 @@ from ringipam.terminal.output import (
 )
 from ringipam.terminal.unit import unit_problem, unit_text
 
-BIN_DIR, CONF_DIR = Path("/opt/cni/bin"), Path("/etc/cni/net.d")
 NAME = "ringipam"
 
 
@@ -54,6 +54,9 @@ def add_commands(commands: Commands) -> None:
             about="how containers are connected (routed, unless the daemon has --routes off)",
             choices=("routed", "bridge"),
         ),
+        argument("--mtu", "BYTES", "the MTU of containers (that of this host's default route)", type=int),
+        flag("--no-masquerade", "containers keep their addresses towards the outside, which needs routes back"),
+        flag("--in-container", "this runs in a container: do not look for the host's runtimes, programs and daemon"),
         flag("--no-conflist", "install only the plugin, no network"),
         flag("--force", "replace files that ringipam did not write"),
         flag("--dry-run", "only show what would be done"),
@@ -62,34 +65,44 @@ def add_commands(commands: Commands) -> None:
 
 
 def _install(options: Namespace) -> None:
+    from ringipam.runtimes.cni.program.conflist import MTU
     from ringipam.runtimes.cni.program.installation import carry_out, plan
+    from ringipam.runtimes.cni.program.obstacles import obstacles
 
     socket = Path(options.socket) if options.socket is not None else default_socket()
-    conf_dir = None if options.no_conflist else options.conf_dir.absolute()
+    bin_dir, conf_dir = options.bin_dir.absolute(), options.conf_dir.absolute()
     planned = plan(
-        options.bin_dir.absolute(),
-        conf_dir,
+        bin_dir,
+        None if options.no_conflist else conf_dir,
         socket=socket,
         cni_dir=options.cni_dir,
         name=options.name,
         subnets=options.subnet,
         routed=None if options.network is None else options.network == "routed",
+        mtu=options.mtu,
+        masquerades=not options.no_masquerade,
         force=options.force,
     )
     if not options.dry_run:
         carry_out(planned)
+    network = planned.network
+    found = obstacles(network, planned.ring, bin_dir, conf_dir, socket, in_container=options.in_container)
     files = {"program": planned.program, "conflist": planned.conflist}
     shown = {name: file and {"path": str(file.path), "done": file.done} for name, file in files.items()}
+    settings = {"socket": str(socket), "cni_dir": str(options.cni_dir), "mtu": network and network.mtu}
     wrote = "would write" if options.dry_run else "wrote"
     print_answer(
         options,
-        {"dry_run": options.dry_run, **shown, "socket": str(socket), "cni_dir": str(options.cni_dir)},
+        {"dry_run": options.dry_run, **shown, **settings, "warnings": found},
         *(
             f"{file.path} is up to date" if file.done == "same" else f"{wrote} {file.path}"
             for file in files.values()
             if file
         ),
+        *([f"containers get an MTU of {network.mtu}"] if network and network.mtu != MTU else []),
     )
+    for text in () if options.json else found:
+        warn(f"warning: {text}")
 
 
 def _unit(options: Namespace) -> None:

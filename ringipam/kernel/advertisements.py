@@ -7,13 +7,16 @@ NetworkManager and systemd-networkd read advertisements themselves and set `acce
 
 from __future__ import annotations
 
+import shlex
 import socket
 from contextlib import suppress
 from pathlib import Path
 
+from ringipam.kernel.addresses import PERMANENT, present_addresses
 from ringipam.kernel.links import link_name
 from ringipam.kernel.netlink import Netlink
-from ringipam.kernel.routes import routes
+from ringipam.kernel.routes import ELSEWHERE, routes, way_to
+from ringipam.model.address import family_of
 
 ADVERTISED = 9
 """The protocol number of routes from router advertisements, whoever has read them."""
@@ -28,6 +31,39 @@ def endangered() -> list[str]:
             names = {link_name(netlink, one.device) for one in found if one.device and one.destination.prefix_len == 0}
             return sorted(name for name in names if _value(name, "accept_ra") == 1)
     return []
+
+
+def deaf() -> list[str]:
+    """Return the interfaces that ignore their router because of forwarding, if the host has no IPv6 default route.
+
+    An address with a lifetime shows that there is a router. It outlasts the route.
+    """
+    with suppress(OSError), Netlink() as netlink:
+        if _value("all", "forwarding") and way_to(netlink, ELSEWHERE[6]) is None:
+            given = (one.interface for one in present_addresses(netlink) if not (one.flags & PERMANENT or one.tag))
+            names = {link_name(netlink, one.device) for one in given if family_of(one.address) == 6}
+            return sorted(name for name in names if _value(name, "accept_ra") == 1 and _value(name, "forwarding"))
+    return []
+
+
+def warnings() -> list[str]:
+    """Return the warnings for a host that has containers with IPv6, or is about to."""
+    before = [
+        "the first container with IPv6 switches forwarding on, and this host then loses its IPv6 default route on"
+        f" {name}: to keep it, run as root `{_remedy(name)}`"
+        for name in endangered()
+    ]
+    after = [
+        f"this host has no IPv6 default route, as {name} ignores its router while forwarding is on: run as root"
+        f" `{_remedy(name)}`"
+        for name in deaf()
+    ]
+    return before + after
+
+
+def _remedy(interface: str) -> str:
+    path = shlex.quote(f"/etc/sysctl.d/90-ringipam-{interface}.conf")
+    return f"echo {shlex.quote(f'{setting(interface)}=2')} > {path} && sysctl -p {path}"
 
 
 def setting(interface: str) -> str:

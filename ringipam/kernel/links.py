@@ -81,6 +81,11 @@ def is_running(netlink: Netlink, index: int) -> bool:
         return False
 
 
+def mtu_of(netlink: Netlink, index: int) -> int:
+    """Raises OSError."""
+    return _read(*netlink.ask(GET_LINK, HEAD.pack(0, 0, index, 0, 0))).mtu
+
+
 class Link(NamedTuple):
     number: int
     kind: str

@@ -9,6 +9,7 @@ from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from typing import NamedTuple
 
+from ringipam.kernel.links import mtu_of
 from ringipam.kernel.netlink import (
     CREATE,
     DUMP,
@@ -26,7 +27,7 @@ from ringipam.kernel.netlink import (
     pack_address,
     read_address,
 )
-from ringipam.model.address import IPV4, Cidr, Range, family_of, parse_cidr
+from ringipam.model.address import IPV4, Cidr, Range, family_of, parse_address, parse_cidr
 
 PROTOCOL = 201
 """Marks our routes: `ip route show proto 201`. No routing daemon uses this number."""
@@ -40,7 +41,9 @@ routes to the same prefix have priority, and ours never replaces them."""
 
 NEW_ROUTE, DELETE_ROUTE, GET_ROUTE = 24, 25, 26
 SO_RCVBUFFORCE = 33
-DESTINATION, DEVICE, GATEWAY, PRIORITY, SOURCE, HOPS, TABLE, VIA = 1, 4, 5, 6, 7, 9, 15, 18
+DESTINATION, DEVICE, GATEWAY, PRIORITY, SOURCE, METRICS, HOPS, TABLE, VIA = 1, 4, 5, 6, 7, 8, 9, 15, 18
+MTU = 2
+"""An attribute in `METRICS`."""
 MAIN = 254
 UNICAST, LOCAL, UNREACHABLE = 1, 2, 7
 LINK, NOWHERE = 253, 255
@@ -52,6 +55,8 @@ MATCHING = 0x2000 | 0x1000
 """Makes the kernel answer with the route that it has found and its table, not with the way of a packet."""
 UNUSED = parse_cidr("192.0.2.0/32")
 """For documentation only (RFC 5737)."""
+ELSEWHERE = {4: parse_address("203.0.113.254"), 6: parse_address("2001:db8:ffff:ffff::")}
+"""Family → an address for documentation. A lookup of it finds the default route, in whichever table that is."""
 
 HEAD = struct.Struct("=BBBBBBBBI")
 """struct rtmsg: family, two prefix lengths, TOS, table, protocol, scope, type, flags."""
@@ -225,6 +230,17 @@ def way_to(netlink: Netlink, address: int) -> Way | None:
             told = attributes(entry, HEAD.size)
             source = read_address(told[SOURCE]) if SOURCE in told else None
             return Way(number_in(told, DEVICE), _gateway(told), source, HEAD.unpack_from(entry)[7] == LOCAL)
+    return None
+
+
+def mtu_towards(netlink: Netlink, address: int) -> int | None:
+    """Return the MTU of the route to another host, or of its interface if that is lower. None if there is no route."""
+    with ignoring(*REFUSED):
+        for entry in _find(netlink, address):
+            if HEAD.unpack_from(entry)[7] == UNICAST:
+                told = attributes(entry, HEAD.size)
+                of_link = mtu_of(netlink, number_in(told, DEVICE))
+                return min(of_link, number_in(attributes(told.get(METRICS, b""), 0), MTU) or of_link)
     return None
 
 

@@ -18,6 +18,7 @@ from execing import Program as Installed
 
 from ringipam.cli import main
 from ringipam.runtimes.cni.program import installation
+from ringipam.runtimes.cni.program.ring import Ring, ask_daemon
 
 sys.path.insert(0, str(Path(__file__).parent.parent / "daemon"))
 
@@ -30,8 +31,12 @@ Install = Callable[..., Done]
 def install(
     monkeypatch: pytest.MonkeyPatch, compiled: Path, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> Install:
-    """Runs `ringipam cni install` with directories of this test."""
+    """Runs `ringipam cni install` with directories of this test. It looks at no daemon but the test's, and not at this
+    machine: tests/runtimes/test_install_on_a_host.py has machines for that."""
     monkeypatch.setattr(installation, "COMPILED", compiled)
+    monkeypatch.setattr(installation, "ask_daemon", lambda at: ask_daemon(at) if tmp_path in at.parents else Ring())
+    monkeypatch.setattr(installation, "mtu_of_the_way_out", lambda *_: 1500)
+    monkeypatch.setattr("ringipam.runtimes.cni.program.obstacles.obstacles", lambda *_, **__: [])
     monkeypatch.delenv("RINGIPAM_SOCKET", raising=False)
 
     def install(*options: str) -> Done:
@@ -278,6 +283,9 @@ def test_changed_options_change_the_network(install: Install, tmp_path: Path) ->
         ("--subnet", "10.32.5.0/24"),
         ("--subnet", "10.32.6.0/24", "--subnet", "fd00:5::/64"),
         ("--network", "bridge", "--name", "blue"),
+        ("--network", "bridge", "--mtu", "1450", "--no-masquerade"),
+        ("--mtu", "9000", "--subnet", "10.32.5.0/24"),
+        ("--no-masquerade",),
         (),
     ):
         done = install(*options)
@@ -291,6 +299,7 @@ CHANGES: list[Callable[[dict[str, Any]], object]] = [
     lambda conflist: conflist.clear(),
     lambda conflist: conflist["plugins"][0].update(mtu=1400),
     lambda conflist: conflist["plugins"][0].pop("ipMasq"),
+    lambda conflist: conflist["plugins"][0].update(ipMasq=False),
     lambda conflist: conflist["plugins"][0]["ipam"].update(subnet="10.32.5.0/24", rangeEnd="10.32.5.9"),
     lambda conflist: conflist["plugins"][0]["ipam"].update(ranges=[]),
     lambda conflist: conflist["plugins"].append({"type": "firewall"}),
@@ -298,10 +307,11 @@ CHANGES: list[Callable[[dict[str, Any]], object]] = [
 
 
 @pytest.mark.parametrize("change", CHANGES)
+@pytest.mark.parametrize("mtu", ["1500", "1450"])
 def test_a_network_that_somebody_changed_stays_unless_forced(
-    install: Install, tmp_path: Path, change: Callable[[dict[str, Any]], object]
+    install: Install, tmp_path: Path, change: Callable[[dict[str, Any]], object], mtu: str
 ) -> None:
-    install()
+    install("--mtu", mtu)
     (tmp_path / "bin/ringipam").unlink()
     path = tmp_path / "conf/10-ringipam.conflist"
     conflist = conflist_of(tmp_path)
@@ -360,6 +370,8 @@ def test_json_says_what_was_done(install: Install, tmp_path: Path) -> None:
         "conflist": {"path": f"{tmp_path}/conf/10-ringipam.conflist", "done": "written"},
         "socket": "/run/s",
         "cni_dir": "/var/x",
+        "mtu": 1500,
+        "warnings": [],
     }
 
 
@@ -372,6 +384,8 @@ def test_json_says_what_was_done(install: Install, tmp_path: Path) -> None:
         (["--socket", "/x\0"], "--socket is not a valid path, as it contains a zero byte: '/x\\x00'"),
         (["--cni-dir", "cni"], "--cni-dir is an absolute path"),
         (["--cni-dir", "/" + "é" * 128], "--cni-dir is a path of at most 255 bytes"),
+        (["--mtu", "0"], "--mtu is a number from 68 to 65535, not 0"),
+        (["--mtu", "65536"], "--mtu is a number from 68 to 65535"),
         (["--name=-x"], "--name begins with a letter or digit; dots, dashes and underscores may follow: '-x'"),
         (["--name", "a/b"], "--name begins with a letter or digit"),
         (["--name", "x\n"], "--name begins with a letter or digit"),

@@ -107,6 +107,7 @@ def test_what_pip_unpacks_is_installed_ready_to_run(source: Path, tmp_path: Path
     subprocess.run([*pip, str(wheel)], check=True, capture_output=True)
 
     command = [sys.executable, "-m", "ringipam", "cni", "install", "--bin-dir", str(bin_dir), "--no-conflist"]
+    command += ["--socket", str(tmp_path / "s"), "--in-container"]
     env = {**os.environ, "PYTHONPATH": str(site)}
     subprocess.run(command, check=True, capture_output=True, cwd=tmp_path, env=env)
 

@@ -2,13 +2,16 @@
 
 from __future__ import annotations
 
+import json
+import re
 import socket
 import struct
 from collections.abc import Callable
 from contextlib import suppress
+from pathlib import Path
 
 import pytest
-from lab import Host, Lab, run, until
+from lab import RINGIPAM, Host, Lab, run, until
 
 from ringipam.kernel.advertisements import endangered, setting
 from ringipam.kernel.links import index_of
@@ -74,3 +77,40 @@ def test_a_route_of_a_network_manager_is_not_endangered(make_lab: Callable[..., 
     assert inside(host.namespace, endangered) == []
     sysctl(host, "net.ipv6.conf.all.forwarding=1")
     assert has_default_route(host)
+
+
+def of_status(host: Host) -> list[str]:
+    return [text for text in host.view("status")["warnings"] if "accept_ra" in text]
+
+
+def of_install(host: Host, *options: str) -> list[str]:
+    places = ("--socket", str(host.socket), "--bin-dir", str(host.directory), "--conf-dir", str(host.directory))
+    answer = run(*host.inside, *RINGIPAM, "cni", "install", "--dry-run", "--json", *places, *options)
+    return [text for text in json.loads(answer)["warnings"] if "accept_ra" in text]
+
+
+def test_status_and_cni_install_name_the_setting_before_and_after_the_route_is_lost(
+    make_lab: Callable[..., Lab], tmp_path: Path
+) -> None:
+    host, router = make_lab(2, "10.32.0.0/16").hosts
+    connect(host, router)
+    advertise(host, router)
+    host.launch()
+    host.cli("prime")
+    assert of_status(host) == []
+
+    run(*RINGIPAM, "range", "add", "fd00:32::/112", "--yes", "--socket", str(host.socket))
+    (before,) = until("status warns", lambda: of_status(host))
+    assert "then loses its IPv6 default route on up0.100" in before
+    assert (of_install(host), of_install(host, "--subnet", "fd00:32::/112")) == ([], [before])
+
+    sysctl(host, "net.ipv6.conf.all.forwarding=1")
+    assert not has_default_route(host)
+    (after,) = of_status(host)
+    assert after.startswith("this host has no IPv6 default route")
+
+    (command,) = {re.findall("`(.*)`", text)[0] for text in (before, after)}
+    run(*host.inside, "sh", "-ec", command.replace("/etc/sysctl.d", str(tmp_path)))
+    assert (tmp_path / "90-ringipam-up0.100.conf").read_text() == "net.ipv6.conf.up0/100.accept_ra=2\n"
+    assert of_status(host) == []
+    advertise(host, router)

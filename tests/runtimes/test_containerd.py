@@ -70,7 +70,7 @@ def test_containers_of_two_hosts_share_a_subnet_reach_each_other_and_give_their_
     one, two = pair
     for engine in pair:
         engine.machine.run("rm", "/etc/cni/net.d/10-ring.conflist")  # `ctr` uses the first file
-        install_ours(engine.machine)
+        install_ours(engine.machine, "--mtu", "1450")
 
     addresses = {name: engine.attend(name) for engine, name in ((one, "a"), (one, "b"), (two, "c"), (two, "d"))}
 

@@ -122,6 +122,15 @@ def test_containers_of_the_documented_network_reach_a_published_port_also_if_it_
         until(f"{name} reaches the port", lambda ask=ask: alone(*ask, check=False) == "welcome")
 
 
+@pytest.mark.needs("cni:ptp", "cni:portmap")
+def test_podman_takes_a_network_with_an_mtu_and_without_masquerading(alone: Podman) -> None:
+    install_ours(alone.machine, "--mtu", "1400", "--no-masquerade")
+
+    alone.run("small", network="ringipam")
+
+    assert " mtu 1400 " in alone("exec", "small", "ip", "link", "show", "eth0")
+
+
 def test_a_stopped_container_holds_nothing_and_a_container_that_ended_neither(alone: Podman) -> None:
     alone.run("stopped")
     alone.run("killed")

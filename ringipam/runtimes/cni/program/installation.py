@@ -4,27 +4,18 @@ from __future__ import annotations
 
 import json
 import os
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any
 
-from ringipam.client.blocking import Client
-from ringipam.errors import RequestError, RingIpamError
-from ringipam.model.address import parse_subnet
+from ringipam.errors import RequestError
 from ringipam.node.store.files import replace_file
 from ringipam.runtimes.cni.call import NAME
+from ringipam.runtimes.cni.program.conflist import CONFLIST, TYPE, Network, is_ours
+from ringipam.runtimes.cni.program.ring import MTU_MAX, MTU_MIN, Ring, ask_daemon, mtu_of_the_way_out
 
 COMPILED = Path(__file__).parent / "ringipam"
 """Compiled from ringipam.c by hatch_build.py. Missing if there was no compiler."""
-
-TYPE = "ringipam"
-"""The program's name. Runtimes find it by the `type` of a plugin."""
-CONFLIST = "10-ringipam.conflist"
-BRIDGE = "ringipam0"
-PORTS = {"type": "portmap", "capabilities": {"portMappings": True}}
-IPS = {"capabilities": {"ips": True}}
-"""Runtimes pass on the addresses that a user asks for, also IPv6 ones."""
 
 SOCKET, DIRECTORY = (b"@RINGIPAM-SOCKET@", 108), (b"@RINGIPAM-CNIDIR@", 256)
 """The places of the two paths in the program: the mark before each, and its size, which includes a final zero byte."""
@@ -43,6 +34,8 @@ class File:
 class Installation:
     program: File
     conflist: File | None
+    network: Network | None
+    ring: Ring
 
 
 def plan(
@@ -54,32 +47,37 @@ def plan(
     name: str,
     subnets: Sequence[str] = (),
     routed: bool | None = None,
+    mtu: int | None = None,
+    masquerades: bool = True,
     force: bool = False,
 ) -> Installation:
     """Return what an installation would do, without writing anything. Raises RequestError.
 
     The program goes to `bin_dir`. It asks the daemon at `socket`, and stores releases in `cni_dir` while there is no
-    answer. With `conf_dir` there is also a network `name` with `subnets` (see `network`). If `routed` is None, the
-    daemon decides. Without `force`, only files that ringipam wrote are replaced.
+    answer. With `conf_dir` there is also a `Network`. If `routed` is None, the daemon decides. If `mtu` is None, the
+    host's routes decide. Without `force`, only files that ringipam wrote are replaced.
     """
     paths = _as_bytes("--socket", socket, SOCKET), _as_bytes("--cni-dir", cni_dir, DIRECTORY)
     if not NAME.fullmatch(name):
         raise RequestError(f"--name begins with a letter or digit; dots, dashes and underscores may follow: {name!r}")
+    if mtu is not None and not MTU_MIN <= mtu <= MTU_MAX:
+        raise RequestError(f"--mtu is a number from {MTU_MIN} to {MTU_MAX}, not {mtu}")
     program = _planned(bin_dir / TYPE, _program(*paths), 0o755)
     if not force and not _is_replaceable(program, _is_program):
         raise RequestError(f"{program.path} exists and is not ringipam's CNI program: --force replaces it")
-    conflist = None
-    if conf_dir is not None:
-        routed = _has_routes(socket) if routed is None else routed
-        if not routed and sum(":" not in subnet for subnet in subnets) > 1:
-            raise RequestError("a bridge has only one IPv4 gateway: choose --network routed, or one IPv4 subnet")
-        written = network(name, subnets, routed=routed)
-        conflist = _planned(conf_dir / CONFLIST, f"{json.dumps(written, indent=2)}\n".encode(), 0o644)
-        if not force and not _is_replaceable(conflist, _is_network):
-            raise RequestError(
-                f"{conflist.path} was changed by somebody: --force replaces it, --no-conflist installs only the plugin"
-            )
-    return Installation(program, conflist)
+    ring = ask_daemon(socket)
+    if conf_dir is None:
+        return Installation(program, None, None, ring)
+    routed = ring.has_routes if routed is None else routed
+    if not routed and sum(":" not in subnet for subnet in subnets) > 1:
+        raise RequestError("a bridge has only one IPv4 gateway: choose --network routed, or one IPv4 subnet")
+    network = Network(name, subnets, routed, mtu or mtu_of_the_way_out(ring, ring.subnets(subnets)), masquerades)
+    conflist = _planned(conf_dir / CONFLIST, f"{json.dumps(network.conflist(), indent=2)}\n".encode(), 0o644)
+    if not force and not _is_replaceable(conflist, is_ours):
+        raise RequestError(
+            f"{conflist.path} was changed by somebody: --force replaces it, --no-conflist installs only the plugin"
+        )
+    return Installation(program, conflist, network, ring)
 
 
 def carry_out(installation: Installation) -> None:
@@ -96,58 +94,6 @@ def carry_out(installation: Installation) -> None:
                 raise RequestError(
                     f"cannot write {file.path}: {error.strerror}; run this as root, or name another directory"
                 ) from None
-
-
-def network(name: str, subnets: Sequence[str], *, routed: bool) -> dict[str, Any]:
-    """Return a conflist for containers with addresses from ringipam, and their host as gateway. Raises RequestError.
-
-    With `routed`, each container has its own link to the host, which has a route to it. Otherwise the containers of a
-    host share a bridge.
-    """
-    ipam = _ipam(subnets)
-    if routed:
-        main: dict[str, Any] = {
-            "type": "ptp",
-            "ipMasq": True,
-            "ipam": {**ipam, "routes": [{"dst": "0.0.0.0/0"}, {"dst": "::/0"}]},
-        }
-    else:
-        # hairpinMode: a container can reach itself through a published port or a service.
-        # forceAddress: the bridge outlives a change of the subnet, and would refuse the new gateway.
-        options = dict.fromkeys(("isDefaultGateway", "forceAddress", "hairpinMode", "ipMasq"), True)
-        main = {"type": "bridge", "bridge": BRIDGE, **options, "ipam": ipam}
-    return _conflist(name, main | IPS, PORTS)
-
-
-def _conflist(name: str, *plugins: object) -> dict[str, Any]:
-    return {"cniVersion": "1.0.0", "name": name, "plugins": list(plugins)}
-
-
-def _ipam(subnets: Sequence[str]) -> dict[str, Any]:
-    ranges = [{"subnet": str(parse_subnet(subnet))} for subnet in subnets]
-    if len(ranges) > 1:
-        return {"type": TYPE, "ranges": [[one] for one in ranges]}  # one address from each
-    return {"type": TYPE, **(ranges[0] if ranges else {})}
-
-
-def _networks_ever_written(name: str, subnets: Sequence[str]) -> Iterator[dict[str, Any]]:
-    """Yield the conflists that this release and earlier ones write."""
-    for routed in (True, False):
-        written = network(name, subnets, routed=routed)
-        yield written
-        yield _conflist(name, {key: value for key, value in written["plugins"][0].items() if key not in IPS}, PORTS)
-    main = {"type": "bridge", "bridge": BRIDGE, "ipam": _ipam(subnets)}  # before there were routes
-    options = dict.fromkeys(("isGateway", "isDefaultGateway", "ipMasq"), True)
-    yield _conflist(name, main | options, PORTS) if subnets else _conflist(name, main)
-
-
-def _has_routes(socket: Path) -> bool:
-    """Return whether the daemon keeps routes to the containers of other hosts. If it does not answer, assume so."""
-    try:
-        with Client(socket) as daemon:
-            return daemon.status().get("routes") != "off"
-    except RingIpamError:
-        return True
 
 
 def _as_bytes(option: str, path: Path, place: tuple[bytes, int]) -> bytes:
@@ -190,10 +136,10 @@ def _planned(path: Path, content: bytes, mode: int) -> File:
     return File(path, content, mode, "same" if same else "written")
 
 
-def _is_replaceable(file: File, is_ours: Callable[[bytes], bool]) -> bool:
+def _is_replaceable(file: File, is_installed: Callable[[bytes], bool]) -> bool:
     """Return whether the file's path is free, or holds this file or another one that ringipam installed."""
     try:
-        return file.done == "same" or is_ours(file.path.read_bytes())
+        return file.done == "same" or is_installed(file.path.read_bytes())
     except OSError:
         return not os.path.lexists(file.path)
 
@@ -201,14 +147,3 @@ def _is_replaceable(file: File, is_ours: Callable[[bytes], bool]) -> bool:
 def _is_program(content: bytes) -> bool:
     """Return whether this is ringipam's CNI program, not its command line or another program."""
     return SOCKET[0] in content and DIRECTORY[0] in content
-
-
-def _is_network(content: bytes) -> bool:
-    """Return whether this is a network that ringipam wrote, for any subnets, and that nobody has changed since."""
-    try:
-        found = json.loads(content)
-        name, ipam = found["name"], found["plugins"][0]["ipam"]
-        sets = ipam.get("ranges", [[ipam]] if "subnet" in ipam else [])
-        return found in _networks_ever_written(name, [ranges[0]["subnet"] for ranges in sets])
-    except (ValueError, LookupError, TypeError, AttributeError, RequestError):
-        return False

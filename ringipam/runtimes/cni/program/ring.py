@@ -1,0 +1,77 @@
+"""What `cni install` learns from the daemon, and the MTU that it gives to containers."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+from pathlib import Path
+from socket import SOCK_STREAM, getaddrinfo
+
+from ringipam.client.blocking import Client
+from ringipam.errors import RequestError, RingIpamError
+from ringipam.kernel.addresses import addresses
+from ringipam.kernel.links import link_name, mtu_of
+from ringipam.kernel.netlink import Netlink
+from ringipam.kernel.routes import ELSEWHERE, mtu_towards
+from ringipam.model.address import Cidr, parse_address, parse_cidr, parse_subnet, to_address
+from ringipam.model.config import parse_endpoint
+from ringipam.runtimes.cni.program.conflist import BRIDGE, MTU
+
+MTU_MIN, MTU_MIN_IPV6, MTU_MAX = 68, 1280, 65535
+"""Of a veth."""
+
+
+@dataclass(frozen=True, slots=True)
+class Ring:
+    """The ring as this host's daemon knows it. The defaults are what is assumed of a daemon that does not answer."""
+
+    answers: bool = False
+    has_routes: bool = True
+    ranges: Sequence[Cidr] = ()
+    default_subnets: Sequence[Cidr] = ()
+    others: Sequence[str] = ()
+    """`HOST:PORT` of each other host."""
+
+    def subnets(self, named: Sequence[str]) -> Sequence[Cidr]:
+        """Return the subnets of a network, as far as they are known."""
+        return [parse_subnet(one) for one in named] or self.default_subnets
+
+
+def ask_daemon(socket: Path) -> Ring:
+    with suppress(RingIpamError), Client(socket) as daemon:
+        status = daemon.status()
+        return Ring(
+            answers=True,
+            has_routes=status.get("routes") != "off",
+            ranges=[parse_cidr(one["range"]) for one in status.get("ranges", ())],
+            default_subnets=[parse_cidr(one) for one in status.get("subnet", "").split()],
+            others=[peer["address"] for peer in daemon.peers()["peers"] if peer["address"]],
+        )
+    return Ring()
+
+
+def mtu_of_the_way_out(ring: Ring, subnets: Iterable[Cidr]) -> int:
+    """Return the MTU of the default route. Without one, return the lowest MTU towards the other hosts."""
+    of_the_network = [ELSEWHERE[family] for family in {one.family for one in subnets} or {4}]
+    with suppress(OSError), Netlink() as netlink:
+        for targets in of_the_network, ELSEWHERE.values(), _addresses(ring.others):
+            if found := [mtu for target in targets if (mtu := mtu_towards(netlink, target))]:
+                return min(*found, MTU_MAX)
+        return min([MTU, *_mtus_of_networks(netlink)])  # the other hosts are not known before the ring is formed
+    return MTU
+
+
+def _mtus_of_networks(netlink: Netlink) -> Iterator[int]:
+    """Yield the MTUs of this host's networks. The interfaces of our containers have the MTU of an earlier run."""
+    for one in addresses(netlink):
+        subnet, device = one.network
+        if subnet.size > 1 and not to_address(one.address).is_link_local and link_name(netlink, device) != BRIDGE:
+            yield mtu_of(netlink, device)
+
+
+def _addresses(endpoints: Iterable[str]) -> Iterator[int]:
+    for endpoint in endpoints:
+        with suppress(OSError, RequestError, UnicodeError):
+            for *_, place in getaddrinfo(*parse_endpoint(endpoint), type=SOCK_STREAM):
+                yield parse_address(str(place[0]))
