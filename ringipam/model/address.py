@@ -197,3 +197,9 @@ def enclosing(address: int, prefix_len: int) -> Cidr:
 
 TICKETS = parse_cidr("fd72:6970::/32")
 """Routes to single addresses in here are the tickets of addresses that are unique by routes (docs/edge.md)."""
+
+
+def block_length(whole: Cidr) -> int:
+    """Return the usual prefix length of a container network in a range: 24 or 64, or more if the range is small."""
+    usual, bits = (24, 4) if whole.family == 4 else (64, 8)  # a small range has 2 ** bits blocks
+    return min(max(usual, whole.prefix_len + bits), whole.bits - 2)

@@ -40,7 +40,7 @@ RESERVED, STANDBY, ACTIVE, UNMANAGED, UNALLOCATED = "reserved", "standby", "acti
 # The keys under which the wire, the database and JSON have the fields of the same name. See `Lease`.
 VIA, ROLE, TICKET, NAMED = "ringipam.via", "ringipam.role", "ringipam.ticket", "ringipam.named"
 ALSO_ON, BROUGHT_GATEWAY, RENAMED = "ringipam.also-on", "ringipam.brought", "ringipam.renamed"
-KEPT_BY = "ringipam.kept-by"
+KEPT_BY, RETURNED_BY = "ringipam.kept-by", "ringipam.returned-by"
 OVERTAKEN = "ringipam.overtaken"
 """Marks a lease that was restored after its id had got another one."""
 REPEATS = "ringipam.repeats"
@@ -113,6 +113,8 @@ class Lease(Struct, frozen=True, gc=False):
     """A note for people."""
     via = _Text(VIA)
     """The integration that made it. Only that one releases it."""
+    returned_by = _Text(RETURNED_BY)
+    """For a block in which a container engine issues addresses by itself: the command that takes it from the engine."""
     role = _Text(ROLE)
     """What a lease of Docker is for."""
     is_named = _Flag(NAMED)

@@ -11,7 +11,7 @@ from ringipam.core.leases.lasting import Lasting, claimed_elsewhere
 from ringipam.core.leases.wording import holder_to_end
 from ringipam.core.part import Part, Verbs
 from ringipam.core.space.demand import Demand
-from ringipam.core.space.ending import Ending, check_not_attached
+from ringipam.core.space.ending import Ending, check_not_attached, check_not_lent
 from ringipam.core.state import State
 from ringipam.errors import NotReadyError
 from ringipam.model.lease import Lease, is_device, lasting_class
@@ -58,6 +58,8 @@ class Releases(Part):
             return
         if not (leases or rivals):
             raise no_such_lease(verb)
+        if verb.lease is None:
+            check_not_lent(leases)
         for lease in leases:
             if lease.state:
                 self._rules.check_not_configured(lease)

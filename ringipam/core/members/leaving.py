@@ -24,6 +24,7 @@ from ringipam.core.ring.intervals import difference
 from ringipam.core.ring.shares import divide_among_heirs
 from ringipam.core.settings import name_of
 from ringipam.core.space.donor import Donor
+from ringipam.core.space.ending import check_not_lent
 from ringipam.core.space.outliving import Outliving
 from ringipam.core.state import State
 from ringipam.core.waiting import Waiting
@@ -144,6 +145,7 @@ class Leaving(Part):
             raise RequestError("a removal is under way here: wait until it is over")
         if self.possession.conflicts:
             raise RequestError("addresses are in doubt here: see `ringipam conflicts`, resolve them first")
+        check_not_lent(self.leases)
         self._check_lasting(verb)
         leases = [lease for lease in self.leases if _is_used(lease)]
         if leases and not verb.drop_leases and self._departure is None:

@@ -18,7 +18,7 @@ from ringipam.core.members.links import Links
 from ringipam.core.part import Messages, Part, Verbs
 from ringipam.core.ring.intervals import Intervals, difference
 from ringipam.core.settings import name_of
-from ringipam.core.space.ending import Ending
+from ringipam.core.space.ending import Ending, check_not_lent
 from ringipam.core.space.needs import LEFT_MACHINES
 from ringipam.core.space.outliving import Outliving
 from ringipam.core.state import State
@@ -124,6 +124,8 @@ class Rejoins(Part):
                 "this host is a member in good standing: no need to rejoin. To move it to another ring, first run"
                 " `ringipam connect HOST` with a host of that ring"
             )
+        if verb.drop_leases:
+            check_not_lent(self.leases)
         if refusals and not self.history.fenced:  # it changes to another ring
             self._links.check_other_ring()
             self._finish_rejoin(request, verb)

@@ -47,6 +47,18 @@ def check_not_attached(lease: Lease, machines: Sequence[str]) -> None:
         raise RequestError(f"{lease.address} is used by the machines {', '.join(machines)}: first run {first}")
 
 
+def check_not_lent(leases: Iterable[Lease]) -> None:
+    """Raise an error if a container engine issues the addresses of one of these blocks (safety.md S42).
+
+    The engine asks nobody, so it would go on after the lease has ended, even if it has no container now. Only the
+    command in `returned_by` knows that the engine has given the block up. It releases the lease by its number.
+    """
+    if lent := [lease for lease in leases if lease.returned_by]:
+        commands = " and ".join(dict.fromkeys(f"`{lease.returned_by}`" for lease in lent))
+        blocks = ", ".join(str(lease.subnet) for lease in lent)
+        raise RequestError(f"a container engine issues the addresses of {blocks} by itself: first run {commands}")
+
+
 def orphaned(leases: Iterable[Lease], verb: Reconcile, now_ms: int) -> list[Lease]:
     """The leases that `verb` releases: those of containers that are not in its list; O(number of leases).
 

@@ -1,0 +1,172 @@
+"""Makes and removes a Podman network together with the leases of its blocks."""
+
+from __future__ import annotations
+
+import os
+from argparse import Namespace
+from contextlib import suppress
+from functools import partial
+from pathlib import Path
+
+from ringipam import Client
+from ringipam.client.door import daemon_address
+from ringipam.errors import NotFoundError, RequestError, RingIpamError
+from ringipam.features.podman import program
+from ringipam.features.podman.networks import DAEMON_LABEL, DIRECTORY, HOLDER, Network, stored
+from ringipam.features.podman.program import podman
+from ringipam.kernel.addresses import addresses
+from ringipam.kernel.netlink import Netlink
+from ringipam.model.address import Cidr, block_length, parse_cidr
+from ringipam.model.lease import BLOCK, RETURNED_BY, Lease
+from ringipam.terminal.output import print_answer, warn
+from ringipam.terminal.progress import waits_for, waits_for_daemon
+
+
+def create(options: Namespace) -> None:
+    with _Blocks(options, "create") as blocks:
+        if not program.is_installed():
+            raise RequestError("Podman is not installed")
+        if podman("info", "--format", "{{.Host.NetworkBackend}}").strip() != "netavark":
+            raise RequestError("this Podman uses CNI: run `ringipam cni install`, which makes the network `ringipam`")
+        network = blocks.network()
+        is_new = network is None
+        if network is None:
+            subnets = _make_network(blocks, options)
+        else:
+            subnets = network.blocks
+            blocks.lease_again(network)
+            if options.block or options.pool or options.mtu or (options.ipv6 and subnets[-1].family == 4):
+                warn(f"{options.name} exists, so it stays as it is: to change it, remove it first")
+        blocks.release_unused()  # of an interrupted command with other options
+    shown = [str(subnet) for subnet in subnets]
+    state = "created the Podman network {} with {}" if is_new else "the Podman network {} exists, with {}"
+    result = {"network": options.name, "subnets": shown, "changed": is_new}
+    print_answer(options, result, state.format(options.name, " and ".join(shown)))
+
+
+def _make_network(blocks: _Blocks, options: Namespace) -> list[Cidr]:
+    try:
+        subnets = blocks.lease_new()
+        mtu = ("--opt", f"mtu={options.mtu}") if options.mtu else ()
+        waits_for("Podman")
+        named = (f"--subnet={subnet}" for subnet in subnets)
+        podman("network", "create", *named, *mtu, "--label", f"{DAEMON_LABEL}={blocks.socket}", options.name)
+    except RingIpamError:
+        with suppress(RingIpamError):
+            blocks.release_unused()
+        raise
+    return subnets
+
+
+def remove(options: Namespace) -> None:
+    name = options.name
+    with _Blocks(options, "remove") as blocks:
+        network, leases = blocks.network(), blocks.leases()
+        if network is None and not leases:
+            raise NotFoundError(f"there is no Podman network {name}, and no lease of one")
+        if network is not None:
+            if not program.is_installed():
+                raise RequestError(f"Podman is not installed: delete {DIRECTORY / name}.json, and repeat this command")
+            waits_for("Podman")
+            if users := podman("ps", "--all", "--filter", f"network={name}", "--format", "{{.Names}}").split():
+                named = ", ".join(users[:5]) + (f" and {len(users) - 5} more" if users[5:] else "")
+                raise RequestError(f"containers use {name}: first remove {named}, or disconnect them from it")
+            podman("network", "rm", name)
+        if obstacles := blocks.release_unused():
+            raise RequestError(f"{obstacles[0]}, so its lease stays: remove that, and repeat this command")
+    released = [str(lease.subnet) for lease in leases]
+    steps = [f"removed the Podman network {name}"] if network else []
+    steps += [f"released {' and '.join(released)}"] if released else []
+    print_answer(options, {"network": name, "released": released}, ", and ".join(steps))
+
+
+class _Blocks:
+    """The leases of one network at this host's daemon."""
+
+    def __init__(self, options: Namespace, action: str) -> None:
+        if os.geteuid() != 0:  # the networks of other users are not connected to the host
+            raise RequestError(f"only root can do this: run `sudo ringipam podman {action} {options.name}`")
+        path = daemon_address(options.socket).path
+        if path is None:
+            raise RequestError("the block must be one of this host: give the unix socket of its daemon with --socket")
+        self.socket = Path(os.path.realpath(path))
+        self._options, self._name, self._holder = options, options.name, HOLDER + options.name
+        self._daemon = Client(self.socket)
+
+    def __enter__(self) -> _Blocks:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self._daemon.close()
+
+    def leases(self) -> list[Lease]:
+        return [lease for lease in self._daemon.lookup(self._holder) if lease.class_ == BLOCK]
+
+    def network(self) -> Network | None:
+        """Return Podman's network of this name. Raises RequestError if somebody else has made it."""
+        found = next((one for one in _networks() if one.name == self._name), None)
+        if found is None or found.is_of(self.socket):
+            return found
+        if self.leases():  # ours was removed with Podman's own command
+            raise RequestError(
+                f"Podman has another network {self._name} now, while the block of ours is still leased: remove that"
+                f" network, and run `ringipam podman remove {self._name}`"
+            )
+        raise RequestError(f"Podman has a network {self._name} that is not ringipam's: it stays as it is")
+
+    def lease_new(self) -> list[Cidr]:
+        options = self._options
+        waits_for_daemon(partial(Client, self.socket), self._holder)
+        self._daemon.prime(options.timeout)
+        ranges = [parse_cidr(one["range"]) for one in self._daemon.status()["ranges"]]
+        largest = {one.family: one for one in sorted(ranges, key=lambda one: one.size)}
+        first = self._pool(options.pool) if options.pool else largest[min(largest)]
+        wanted = [(block_length(first) if options.block is None else options.block, options.pool)]
+        if options.ipv6 and first.family == 4:
+            if 6 not in largest:
+                raise RequestError("the cluster has no IPv6 range: add one with `ringipam range add`")
+            wanted.append((block_length(largest[6]), ""))
+        return [self._lease(length, pool=pool) for length, pool in wanted]
+
+    def _pool(self, name: str) -> Cidr:
+        pools = self._daemon.plan()["plan"].get("pool", {})
+        if name not in pools:
+            raise NotFoundError(f"there is no pool {name}: see `ringipam usage`")
+        return parse_cidr(pools[name]["cidr"])
+
+    def lease_again(self, network: Network) -> None:
+        """Lease those blocks of an existing network that have no lease, as after a loss of the daemon's data."""
+        for block in network.unleased(self.leases()):
+            try:
+                self._lease(block.prefix_len, str(block))
+            except RingIpamError as error:
+                raise RequestError(
+                    f"{block} of {self._name} cannot be leased again ({error.message}): see `ringipam status`, or"
+                    f" remove its containers, run `ringipam podman remove {self._name}`, and create it anew"
+                ) from None
+
+    def _lease(self, length: int, subnet: str | None = None, pool: str = "") -> Cidr:
+        labels = {RETURNED_BY: f"ringipam podman remove {self._name}"}
+        return self._daemon.allocate(self._holder, subnet, self._options.timeout, labels, pool=pool, block=length).block
+
+    def release_unused(self) -> list[str]:
+        """Release the blocks that Podman has given up. Returns why each of the others is still in use."""
+        leases = self.leases()  # before the networks, so that a lease whose network is being made is not among them
+        with Netlink() as netlink:
+            networks, own = _networks(), addresses(netlink)
+        obstacles = []
+        for lease in leases:
+            names = [one.name for one in networks if any(block.range.intersect(lease.span) for block in one.blocks)]
+            if names:
+                obstacles.append(f"the Podman network {names[0]} uses {lease.subnet}")
+            elif any(one.address in lease.span for one in own):  # a bridge, whose containers may still run
+                obstacles.append(f"an interface of this host has an address in {lease.subnet} (see `ip address`)")
+            else:
+                with suppress(NotFoundError):
+                    self._daemon.release(lease.id, lease=lease.lease)
+        return obstacles
+
+
+def _networks() -> list[Network]:
+    """A Podman that is installed again would use the networks in its files."""
+    return program.networks() if program.is_installed() else stored()

@@ -1,0 +1,45 @@
+"""Warns of a Podman network whose block has no lease."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager, suppress
+
+import trio
+
+from ringipam.api.leases import Leases
+from ringipam.errors import RingIpamError
+from ringipam.features.podman.networks import HOLDER, stored
+from ringipam.host import Host
+from ringipam.host.upkeep import answer_to, running
+
+LOOK_S = 5.0
+
+
+@asynccontextmanager
+async def open_host(host: Host) -> AsyncIterator[None]:
+    warnings: list[str] = []
+
+    async def keep_looking() -> None:
+        while True:
+            with suppress(RingIpamError):  # the disk fails, or the node is shutting down
+                warnings[:] = await _without_lease(host)
+            await trio.sleep(LOOK_S)
+
+    host.warn_by(lambda: warnings)
+    async with running(keep_looking):
+        yield
+
+
+async def _without_lease(host: Host) -> list[str]:
+    found = []
+    for network in (one for one in stored() if one.is_of(host.config.socket)):
+        name = network.name
+        leases = (await answer_to(host.node, Leases(HOLDER + name, own=True))).leases
+        if (blocks := network.unleased(list(leases))) and network in stored():  # it may have been removed meanwhile
+            found.append(
+                f"the Podman network {name} has no lease for {' and '.join(map(str, blocks))}, so others can get its"
+                f" addresses: `ringipam podman create {name}` leases that again, `ringipam podman remove {name}`"
+                " removes the network"
+            )
+    return found
