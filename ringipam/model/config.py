@@ -413,12 +413,21 @@ def is_loopback(host: str) -> bool:
 
 
 def load_config(path: Path | None, options: Mapping[str, object], kind: type[Config] = Config) -> Config:
-    """Load the configuration from a TOML file and the command line, which takes precedence; raises RequestError."""
-    settings = {**_read_file(path, kind), **options} if path else options
+    """Load the configuration, or raise RequestError.
+
+    The command line takes precedence over the TOML file, and that over the files in its `additions`.
+    """
+    files = [*sorted(additions(path).glob("[!.]*.toml")), path] if path else []
+    settings = {name: value for file in files for name, value in read_settings(file, kind).items()} | {**options}
     return kind(**settings)  # type: ignore[arg-type]  # the parser or msgspec has checked the types
 
 
-def _read_file(path: Path, kind: type[Config]) -> dict[str, object]:
+def additions(path: Path) -> Path:
+    """Return the directory with more settings for a configuration file. So `setup` never has to edit the file."""
+    return Path(f"{path}.d")
+
+
+def read_settings(path: Path, kind: type[Config]) -> dict[str, object]:
     import tomllib  # here, as only `launch` needs it
 
     text = read_text(path, f"the configuration {path}")

@@ -15,13 +15,14 @@ SETUP = (
     " PEERs it joins their ring; if none of them has one, all of them form it together, and each needs the same"
     " --iprange and all others as PEERs. It checks the port, the clock and the packet size to each PEER, writes"
     " /etc/ringipam/ringipam.toml and /etc/ringipam/password, adds the user and the systemd unit unless a package has,"
-    " and starts the service; without systemd, a background process. It ends with an address, leased to the id `setup`."
-    " An existing configuration is never changed, so it is safe to repeat."
+    " and starts the service; without systemd, a background process. It connects Docker if that is installed, and"
+    " offers CNI and the page; with --yes these two need their options. It ends with an address, leased to the id"
+    " `setup`. An existing configuration is never changed, so it is safe to repeat."
 )
 UNINSTALL = (
     "Run it as root. The host leaves the ring first, which is refused while containers have addresses here. Then the"
-    " service is stopped, and what `setup` made is removed. The files of a package stay, and so does a configuration"
-    f" that was edited. {SYSTEM_DATA} stays unless --delete-data is given."
+    " service is stopped, and what `setup` made or connected is removed. The files of a package stay, and so does a"
+    f" configuration that was edited. {SYSTEM_DATA} stays unless --delete-data is given."
 )
 
 
@@ -71,6 +72,13 @@ def add_commands(commands: Commands) -> None:
             choices=("trust", "verify"),
         ),
         flag("--use-data", f"continue with the ring and the leases in {SYSTEM_DATA}, if there is no configuration"),
+        flag("--no-docker", "do not connect Docker"),
+        flag(
+            "--read-docker-api",
+            "let the daemon read Docker's API, to free addresses that Docker forgets. That equals root on this host",
+        ),
+        flag("--cni", "run `ringipam cni install`, for containerd or CRI-O"),
+        flag("--page", "serve the page on loopback, with a token that can only read"),
         argument(
             "--timeout",
             "S",

@@ -37,6 +37,17 @@ class Record(msgspec.Struct):
     config_sha256: str = ""
     has_settings: bool = False
     """The configuration has settings that the data does not store, so it stays as long as that does."""
+    # What connects the host (connections.py) has fields of its own, as release 0.3 refuses unknown things in `made`.
+    files: dict[str, str] = {}
+    """Path → the digest of what was written."""
+    directories: list[str] = []
+    docker_group: str = ""
+    """The group that the service's user was added to."""
+    has_cni: bool = False
+    advertised: list[str] = []
+    """The interfaces whose `accept_ra` was raised."""
+    restart_is_due: bool = False
+    """The daemon has not been started since its settings or its groups were changed."""
 
     @classmethod
     def read(cls) -> Record:
@@ -51,15 +62,32 @@ class Record(msgspec.Struct):
         """Return a step that is recorded before it is done, so that an interrupted setup can be undone."""
 
         def run() -> None:
-            if not DIRECTORY.exists():
-                self.made.append("directory")
-                DIRECTORY.mkdir()
-                DIRECTORY.chmod(0o755)
             self.made = [*dict.fromkeys([*self.made, thing])]
-            replace_file(RECORD, msgspec.json.encode(self) + b"\n", 0o644)
+            self.save()
             make()
 
         return Step(text, run)
+
+    def write(self, path: Path, content: bytes, mode: int = 0o644) -> None:
+        """Record a file and the directories that it needs, and make them."""
+        missing = [parent for parent in reversed(path.parents) if not parent.exists()]
+        self.files[str(path)] = digest(content)
+        self.directories = [*dict.fromkeys([*self.directories, *map(str, missing)])]
+        self.save()
+        for directory in missing:
+            _make_directory(directory)
+        replace_file(path, content, mode)
+
+    def save(self) -> None:
+        if not DIRECTORY.exists():
+            self.made.append("directory")
+            _make_directory(DIRECTORY)
+        replace_file(RECORD, msgspec.json.encode(self) + b"\n", 0o644)
+
+
+def _make_directory(path: Path) -> None:
+    path.mkdir()
+    path.chmod(0o755)  # whatever the umask is
 
 
 def digest(content: bytes) -> str:

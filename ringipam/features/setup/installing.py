@@ -20,7 +20,8 @@ from ringipam.core.members.election import FOUNDED_ALONE
 from ringipam.core.ring.intervals import difference
 from ringipam.core.settings import name_of
 from ringipam.errors import NotReadyError, RequestError, RequestTimeoutError, RingIpamError
-from ringipam.features.setup import checks, greetings, service
+from ringipam.features.setup import checks, greetings, routers, service
+from ringipam.features.setup.connections import Connections
 from ringipam.features.setup.dialogue import Dialogue
 from ringipam.features.setup.files import CONFIG, HOLDER, PASSWORD, Record, Step, alone_as_root, digest
 from ringipam.features.setup.roles import Role, listed
@@ -71,9 +72,9 @@ class _Setup:
             self._steps += service.preparations(self._record)
         config, role, survey = self._configured() if os.path.lexists(CONFIG) else self._new()
         dialogue.warn(checks.firewall_warnings())
-        if not self._is_running:
-            self._steps.append(service.starting(self._record))
-            dialogue.warn([] if service.has_systemd() else [NO_SYSTEMD])
+        connections = Connections(options, dialogue, self._record)
+        self._steps += routers.protections(self._record) if self._has_ipv6(role) else ()
+        self._steps += [*connections.before_the_start, *self._start(connections), *connections.after_the_start]
         dialogue.carry_out(self._steps)
         found: dict[str, object] = {"ranges": list(map(str, role.ranges)), "cluster": role.cluster or None}
         lines = []
@@ -83,6 +84,7 @@ class _Setup:
             dialogue.warn(text for text in status["warnings"] if text != FOUNDED_ALONE)
             ranges = [one["range"] for one in status["ranges"]]
             found = {"ranges": ranges, "cluster": status["cluster"], "address": address}
+            lines += connections.next_steps
             if role.kind == "first":
                 lines.append(f"to add a host, run `ringipam setup` there; it asks for the password in {PASSWORD} here")
             lines.append(f"{config.name} is ready. Its first address (`ringipam release {HOLDER}` frees it): {address}")
@@ -95,10 +97,25 @@ class _Setup:
             "service": "systemd" if service.has_systemd() else "background",
             "address": None,
             **found,
+            "connected": connections.connected,
             "hosts": survey.hosts,
             "warnings": dialogue.warnings,
         }
         print_answer(options, result, *lines)
+
+    def _has_ipv6(self, role: Role) -> bool:
+        has_ring = self._is_running or (SYSTEM_DATA / DATABASE).exists()
+        return any(one.family == 6 for one in (*role.ranges, *(self._ranges_of_the_ring() if has_ring else ())))
+
+    def _start(self, connections: Connections) -> Iterator[Step]:
+        if not self._is_running:
+            self._dialogue.warn([] if service.has_systemd() else [NO_SYSTEMD])
+            yield service.starting(self._record)
+        elif "service" in self._record.made:
+            if connections.change_the_daemon or self._record.restart_is_due:
+                yield service.restarting(self._record)
+        elif connections.change_the_daemon:
+            self._dialogue.warn(["`setup` has not started this daemon: restart it yourself, to apply the new settings"])
 
     # ── a host without a configuration ───────────────────────────────────────────────────────────
 

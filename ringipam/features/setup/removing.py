@@ -10,9 +10,11 @@ from functools import partial
 from pathlib import Path
 
 from ringipam import Client, Lease
+from ringipam.core.space.ending import check_not_lent
 from ringipam.errors import NotFoundError, RequestError, RequestTimeoutError, RingIpamError
 from ringipam.features import FEATURES
-from ringipam.features.setup import service
+from ringipam.features.setup import routers, service
+from ringipam.features.setup.connections import disconnections
 from ringipam.features.setup.dialogue import Dialogue
 from ringipam.features.setup.files import (
     CONFIG,
@@ -30,10 +32,13 @@ from ringipam.kernel.netlink import Netlink
 from ringipam.kernel.routes import routes
 from ringipam.model.address import Cidr, address_text, parse_cidr
 from ringipam.model.config import DATABASE, DHCP_NOTE, SYSTEM_DATA, SYSTEM_SOCKET
+from ringipam.node.store.inspection import inspect
 from ringipam.terminal.arguments import require_yes
 from ringipam.terminal.output import print_answer
 from ringipam.terminal.progress import waits_for_daemon
 from ringipam.terminal.unit import program
+
+LEAVE = "leave the ring"
 
 
 def uninstall(options: Namespace) -> None:
@@ -43,13 +48,19 @@ def uninstall(options: Namespace) -> None:
         dialogue, record = Dialogue(options), Record.read()
         steps: list[Step] = []
         kept: list[Path] = []
-        if record.made:
+        if record != Record():
             is_edited = CONFIG.exists() and digest(CONFIG.read_bytes()) != record.config_sha256
             stays = is_edited or (record.has_settings and not options.delete_data)
             kept += [path for path in (CONFIG, PASSWORD) if path.exists() and stays]
             kept += [PASSWORD] if PASSWORD.exists() and "password" not in record.made and not stays else []
             kept += [SYSTEM_DATA] if SYSTEM_DATA.exists() and not options.delete_data else []
-            steps = [*_departure(options, dialogue), *_removals(record, kept)]
+            leases = _known_leases()
+            check_not_lent(leases)
+            steps = [*_departure(options, dialogue)]
+            leaves = any(step.text == LEAVE for step in steps)
+            remaining = [] if leaves or options.drop_leases else leases
+            steps += [*disconnections(record, dialogue, remaining, kept), *routers.resets(record, dialogue)]
+            steps += _removals(record, kept)
         elif options.delete_data and (SYSTEM_DATA / DATABASE).exists():
             kept = [SYSTEM_DATA]
         dialogue.carry_out(steps)
@@ -62,6 +73,16 @@ def uninstall(options: Namespace) -> None:
         }
         nothing = [] if steps else ["nothing to remove: `ringipam setup` has made nothing on this host"]
         print_answer(options, result, *nothing, *(f"kept: {path}" for path in kept))
+
+
+def _known_leases() -> list[Lease]:
+    """Return the leases of this host, also while its daemon is down."""
+    if service.daemon_process() is not None:
+        with Client(SYSTEM_SOCKET) as daemon:
+            return daemon.leases()
+    with suppress(RingIpamError):  # the data is missing or damaged
+        return list(inspect(SYSTEM_DATA).stored.leases.values())
+    return []
 
 
 def _departure(options: Namespace, dialogue: Dialogue) -> Iterator[Step]:
@@ -96,7 +117,7 @@ def _departure(options: Namespace, dialogue: Dialogue) -> Iterator[Step]:
     leaves = is_member and not options.no_leave and (not dialogue.can_ask or dialogue.agrees(question, default=True))
     if leaves:
         is_member = may_have_leases = False  # otherwise the step fails
-        yield Step("leave the ring", partial(_leave, options))
+        yield Step(LEAVE, partial(_leave, options))
     elif by_routes and options.drop_leases:  # with the data, their tickets would come back
         yield Step("release the addresses that are unique by routes", partial(_release, by_routes))
     may_have_leases = may_have_leases and not options.drop_leases
@@ -206,6 +227,7 @@ def _remove_user(kept: list[Path]) -> None:
 
 def _remove_record(record: Record) -> None:
     RECORD.unlink()
-    for directory in (SYSTEM_SOCKET.parent, *([DIRECTORY] if "directory" in record.made else [])):
+    own = [DIRECTORY] if "directory" in record.made else []
+    for directory in (*map(Path, reversed(record.directories)), SYSTEM_SOCKET.parent, *own):
         with suppress(OSError):  # it has other files
             directory.rmdir()

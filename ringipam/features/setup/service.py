@@ -50,11 +50,26 @@ def has_user() -> bool:
 
 def daemon_process() -> int | None:
     """Return the id of the process that listens at the system's socket; 0 if it is in another PID namespace."""
+    return found[0] if (found := _listener()) else None
+
+
+def _listener() -> tuple[int, ...] | None:
+    """Return the process, user and group of the daemon."""
     with suppress(OSError), socket.socket(socket.AF_UNIX) as connection:
         connection.settimeout(1)
         connection.connect(str(SYSTEM_SOCKET))
-        return int(struct.unpack("3i", connection.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, 12))[0])
+        return struct.unpack("3i", connection.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, 12))
     return None
+
+
+def is_of_root() -> bool:
+    """Whether the daemon runs as root, or will."""
+    if found := _listener():
+        return found[1] == 0
+    if not has_systemd():
+        return not has_user()
+    unit = next((path.read_text() for path in (UNIT, *PACKAGED) if path.is_file()), unit_text())
+    return f"User={USER}" not in unit.splitlines()
 
 
 def preparations(record: Record) -> Iterator[Step]:
@@ -76,13 +91,23 @@ def starting(record: Record) -> Step:
             give(PASSWORD, USER)
         if has_systemd():
             _start_unit()
-            return
-        if not LOG.exists():
-            record.making("log", "", _create_log).run()
-        _start_process()
+        else:
+            if not LOG.exists():
+                record.making("log", "", _create_log).run()
+            _start_process()
+        record.restart_is_due = False
+        record.save()
 
     background = f"start the daemon in the background, with its log in {LOG}"
     return record.making("service", f"enable and start {NAME}" if has_systemd() else background, start)
+
+
+def restarting(record: Record) -> Step:
+    def restart() -> None:
+        stop()
+        starting(record).run()
+
+    return Step("restart the daemon, which running containers do not notice", restart)
 
 
 def _create_log() -> None:
@@ -176,9 +201,14 @@ def _wait(verb: str, is_done: Callable[[], bool]) -> None:
         time.sleep(LOOK_S)
 
 
-def run(name: str, *arguments: str) -> None:
-    """Run a program, which may be in an sbin directory. Raises RequestError."""
-    command = [shutil.which(name, path=f"{os.environ.get('PATH', os.defpath)}:/usr/sbin:/sbin") or name, *arguments]
+def find(name: str) -> str | None:
+    """Return the path of a program, which may be in an sbin directory."""
+    return shutil.which(name, path=f"{os.environ.get('PATH', os.defpath)}:/usr/local/bin:/usr/sbin:/sbin")
+
+
+def run(name: str, *arguments: str) -> str:
+    """Run a program, and return its output. Raises RequestError."""
+    command = [find(name) or name, *arguments]
     try:
         done = subprocess.run(
             command, stdin=subprocess.DEVNULL, capture_output=True, cwd="/", timeout=COMMAND_S, check=False
@@ -187,3 +217,4 @@ def run(name: str, *arguments: str) -> None:
         raise RequestError(f"cannot run {name}: {getattr(error, 'strerror', 'it does not end')}") from None
     if done.returncode:
         raise RequestError(f"`{name} {' '.join(arguments)}` failed: {done.stderr.decode(errors='replace').strip()}")
+    return done.stdout.decode(errors="replace")

@@ -1,0 +1,212 @@
+"""What `setup` connects beside the service, and `uninstall` disconnects: Docker, CNI and the page.
+
+Each connection is missing, or is left as it is. Its settings are a file of its own beside the configuration, which
+takes precedence and is never edited. So a later `setup` can add what was declined, or installed since.
+"""
+
+from __future__ import annotations
+
+import grp
+import json
+import os
+import secrets
+import socket
+from argparse import Namespace
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
+from functools import partial
+from pathlib import Path
+
+import tomli_w
+
+from ringipam.api import legacy
+from ringipam.errors import RequestError
+from ringipam.features import FEATURES
+from ringipam.features.setup import service
+from ringipam.features.setup.dialogue import Dialogue
+from ringipam.features.setup.files import CONFIG, DIRECTORY, Record, Step, digest
+from ringipam.model.config import SYSTEM_SOCKET, Config, additions, read_settings
+from ringipam.model.lease import Lease
+from ringipam.terminal.unit import program
+
+HEADER = f"# Written by `ringipam setup`. {CONFIG} takes precedence.\n"
+DOCKER_SETTINGS, PAGE_SETTINGS = additions(CONFIG) / "docker.toml", additions(CONFIG) / "page.toml"
+DRIVER = SYSTEM_SOCKET.with_name("docker.sock")
+"""The service cannot write to Docker's directory of sockets."""
+SPEC = Path("/etc/docker/plugins/ringipam.spec")
+"""Tells Docker where the driver is."""
+NETWORKS = Path("/etc/cni/net.d")
+PAGE = "127.0.0.1", 6785
+TOKEN = DIRECTORY / "read-token"
+API_QUESTION = (
+    "Docker forgets addresses when it is killed. The daemon frees them if it may read Docker's API, but that right"
+    " equals root on this host. Grant it"
+)
+
+
+class Connections:
+    """Looks at the host and asks the user. It changes nothing: the steps do. Raises RequestError."""
+
+    def __init__(self, options: Namespace, dialogue: Dialogue, record: Record) -> None:
+        self._options, self._dialogue, self._record = options, dialogue, record
+        self._own = read_settings(CONFIG, legacy.Config) if CONFIG.exists() else {}
+        """The settings that the operator has chosen."""
+        self.before_the_start: list[Step] = []
+        self.after_the_start: list[Step] = []
+        self.change_the_daemon = False
+        self.connected: list[str] = []
+        """For --json. It includes what an earlier `setup` has connected."""
+        self.next_steps: list[str] = []
+        has_docker = service.find("dockerd") is not None
+        if has_docker and not options.no_docker:
+            self._docker()
+        elif options.read_docker_api:
+            dialogue.warn(["--read-docker-api does nothing, as Docker is not connected"])
+        self._cni(is_likely=not has_docker)  # Docker has a containerd of its own
+        if service.find("podman") and "podman" in FEATURES:
+            self.next_steps.append("for Podman: ringipam podman create NAME")
+        if "page" in FEATURES:
+            self._page()
+
+    def _wants(self, is_given: bool, question: str, *, default: bool = False) -> bool:
+        return is_given or (self._dialogue.can_ask and self._dialogue.agrees(question, default=default))
+
+    def _write_settings(self, path: Path, settings: Mapping[str, str]) -> None:
+        self._record.restart_is_due = True
+        self._record.write(path, (HEADER + tomli_w.dumps(settings)).encode())
+
+    # ── Docker ───────────────────────────────────────────────────────────────────────────────────
+
+    def _docker(self) -> None:
+        if str(self._own.get("docker_plugin")) == "none":
+            return
+        self.connected.append("docker")
+        self.next_steps.append("for Docker: docker network create --ipam-driver ringipam NAME")
+        if service.is_of_root():  # it serves Docker and reads its API by default
+            return
+        if self._own.get("docker_plugin", DRIVER) == DRIVER and not SPEC.exists():
+            write = partial(self._record.write, SPEC, f"unix://{DRIVER}\n".encode())
+            self.before_the_start.append(Step(f"connect Docker: write {SPEC}", write))
+        settings = {} if "docker_plugin" in self._own else {"docker_plugin": str(DRIVER)}
+        there = read_settings(DOCKER_SETTINGS, Config) if DOCKER_SETTINGS.exists() else None
+        if self._reads_docker_api():
+            self.connected.append("docker-api")
+        elif "docker_plugin" not in self._own:
+            settings["docker_api"] = "none"
+        if settings and (there is None or ("docker_api" in there and "docker_api" not in settings)):
+            self.change_the_daemon = True
+            write = partial(self._write_settings, DOCKER_SETTINGS, settings)
+            self.before_the_start.append(Step(f"write {DOCKER_SETTINGS}", write))
+
+    def _reads_docker_api(self) -> bool:
+        """Whether the daemon is to read the API. Adds the step that lets it."""
+        is_given, group = self._options.read_docker_api, _docker_group()
+        if "docker_api" in self._own or group is None:
+            if is_given:
+                why = f"{CONFIG} sets docker_api" if group else "no group may use Docker's socket"
+                raise RequestError(f"{why}: leave out --read-docker-api")
+            return False
+        if service.USER in group.gr_mem and not _says_no_api():
+            return True
+        if not self._wants(is_given, API_QUESTION):
+            return False
+        if service.USER not in group.gr_mem:
+            self.change_the_daemon = True
+            text = f"add the user {service.USER} to the group {group.gr_name}, which equals root on this host"
+            self.before_the_start.append(Step(text, partial(self._join, group.gr_name)))
+        return True
+
+    def _join(self, group: str) -> None:
+        self._record.docker_group, self._record.restart_is_due = group, True
+        self._record.save()
+        service.run("gpasswd", "--add", service.USER, group)
+
+    # ── CNI ──────────────────────────────────────────────────────────────────────────────────────
+
+    def _cni(self, *, is_likely: bool) -> None:
+        networks = [path.name for pattern in ("*.conf", "*.conflist", "*.json") for path in NETWORKS.glob(pattern)]
+        runtime = next((name for name in ("containerd", "crio") if service.find(name)), None)
+        if "10-ringipam.conflist" not in networks:
+            question = f"{runtime} has no network yet. Install the CNI plugin of ringipam, and a network"
+            is_offered = runtime is not None and not networks
+            if not (self._options.cni or (is_offered and self._wants(False, question, default=is_likely))):
+                return
+            self.after_the_start.append(Step("connect CNI: run `ringipam cni install`", self._install_cni))
+        self.connected.append("cni")
+
+    def _install_cni(self) -> None:
+        self._record.has_cni = True
+        self._record.save()
+        done = json.loads(service.run(*program(), "cni", "install", "--socket", str(SYSTEM_SOCKET), "--json"))
+        self._dialogue.warn(done["warnings"])
+
+    # ── the page ─────────────────────────────────────────────────────────────────────────────────
+
+    def _page(self) -> None:
+        if "http" not in self._own and not PAGE_SETTINGS.exists():
+            address = "{}:{}".format(*PAGE)
+            question = f"Serve a page that shows the cluster at {address}, with a token that can only read"
+            if not _is_free(PAGE):  # the daemon would not start
+                if self._options.page:
+                    raise RequestError(
+                        f"another program listens at {address}: set `http` in {CONFIG} instead of --page"
+                    )
+                return
+            if not self._wants(self._options.page, question):
+                return
+            self.change_the_daemon = True
+            text = f"serve the page: write {PAGE_SETTINGS} and {TOKEN}"
+            self.before_the_start.append(Step(text, partial(self._serve_page, address)))
+        self.connected.append("page")
+        self.next_steps.append("for the page: ringipam open")
+
+    def _serve_page(self, address: str) -> None:
+        if not TOKEN.exists():
+            self._record.write(TOKEN, f"{secrets.token_urlsafe(24)}\n".encode(), 0o600)
+        if service.has_user():
+            service.give(TOKEN, service.USER)
+        self._write_settings(PAGE_SETTINGS, {"http": address, "http_read_token_file": str(TOKEN)})
+
+
+def _docker_group() -> grp.struct_group | None:
+    """Return the group that may use Docker's socket. Docker need not be running."""
+    with suppress(OSError, KeyError):
+        if number := os.stat(Config.docker_api).st_gid:
+            return grp.getgrgid(number)
+    with suppress(KeyError):
+        return grp.getgrnam("docker")
+    return None
+
+
+def _says_no_api() -> bool:
+    return DOCKER_SETTINGS.exists() and "docker_api" in read_settings(DOCKER_SETTINGS, Config)
+
+
+def _is_free(address: tuple[str, int]) -> bool:
+    with suppress(OSError), socket.create_server(address):
+        return True
+    return False
+
+
+def disconnections(record: Record, dialogue: Dialogue, leases: Sequence[Lease], kept: list[Path]) -> Iterator[Step]:
+    """Yield the steps that undo the connections. `leases` outlast the daemon. Files that stay are added to `kept`."""
+    if record.has_cni and any(lease.via == "cni" and lease.class_ == "container" for lease in leases):
+        dialogue.warn(["the CNI plugin stays, as containers need it to stop: then run `ringipam cni uninstall`"])
+    elif record.has_cni:
+        yield Step("disconnect CNI: run `ringipam cni uninstall`", partial(_uninstall_cni, dialogue))
+    if any(lease.via == "docker" for lease in leases):
+        dialogue.warn(["Docker has networks of ringipam: no container starts on them without the daemon"])
+    with suppress(KeyError):  # there is no such group
+        if service.USER in grp.getgrnam(record.docker_group).gr_mem:
+            leave = partial(service.run, "gpasswd", "--delete", service.USER, record.docker_group)
+            yield Step(f"take the user {service.USER} out of the group {record.docker_group}", leave)
+    for path, written in ((Path(name), written) for name, written in record.files.items()):
+        if path.exists() and digest(path.read_bytes()) != written and path.parent != additions(CONFIG):
+            kept.append(path)
+        elif path.exists():
+            yield Step(f"remove {path}", path.unlink)
+
+
+def _uninstall_cni(dialogue: Dialogue) -> None:
+    done = json.loads(service.run(*program(), "cni", "uninstall", "--json"))
+    dialogue.warn(f"{path} stays, as somebody has changed it" for path in done["kept"])
