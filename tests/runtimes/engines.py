@@ -19,7 +19,7 @@ from libcni import Attachment, Runtime
 from machine import PLUGINS, Machine, Running
 
 BUSYBOX = Path("/bin/busybox")
-APPLETS = ("sh", "ip", "ping", "sleep", "cat", "echo", "httpd", "timeout", "wget")
+APPLETS = ("sh", "ip", "ping", "sleep", "cat", "echo", "httpd", "timeout", "wget", "hostname")
 
 CONTAINERS_CONF = """
 [network]
@@ -142,8 +142,8 @@ class Podman:
     machine: Machine
     image: str = "bb"
 
-    def prepare(self) -> None:
-        self.machine.write("/etc/containers/containers.conf", CONTAINERS_CONF)
+    def prepare(self, configuration: str = CONTAINERS_CONF) -> None:
+        self.machine.write("/etc/containers/containers.conf", configuration)
         self.machine.write("/etc/containers/storage.conf", STORAGE_CONF)
         archive = self.machine.directory / "rootfs.tar"
         archive.write_bytes(rootfs_tar())

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 from argparse import Namespace
+from collections.abc import Iterable
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
@@ -45,6 +46,7 @@ def create(options: Namespace) -> None:
 
 
 def _make_network(blocks: _Blocks, options: Namespace) -> list[Cidr]:
+    earlier = blocks.leases()
     try:
         subnets = blocks.lease_new()
         mtu = ("--opt", f"mtu={options.mtu}") if options.mtu else ()
@@ -53,7 +55,8 @@ def _make_network(blocks: _Blocks, options: Namespace) -> list[Cidr]:
         podman("network", "create", *named, *mtu, "--label", f"{DAEMON_LABEL}={blocks.socket}", options.name)
     except RingIpamError:
         with suppress(RingIpamError):
-            blocks.release_unused()
+            if options.name not in [one.name for one in _networks()]:  # so Podman never had these blocks from us
+                blocks.release(lease for lease in blocks.leases() if lease not in earlier)
         raise
     return subnets
 
@@ -151,7 +154,7 @@ class _Blocks:
 
     def release_unused(self) -> list[str]:
         """Release the blocks that Podman has given up. Returns why each of the others is still in use."""
-        leases = self.leases()  # before the networks, so that a lease whose network is being made is not among them
+        leases = self.leases()
         with Netlink() as netlink:
             networks, own = _networks(), addresses(netlink)
         obstacles = []
@@ -162,9 +165,13 @@ class _Blocks:
             elif any(one.address in lease.span for one in own):  # a bridge, whose containers may still run
                 obstacles.append(f"an interface of this host has an address in {lease.subnet} (see `ip address`)")
             else:
-                with suppress(NotFoundError):
-                    self._daemon.release(lease.id, lease=lease.lease)
+                self.release([lease])
         return obstacles
+
+    def release(self, leases: Iterable[Lease]) -> None:
+        for lease in leases:
+            with suppress(NotFoundError):
+                self._daemon.release(lease.id, lease=lease.lease)
 
 
 def _networks() -> list[Network]:

@@ -18,20 +18,20 @@ LOOK_S = 5.0
 
 @asynccontextmanager
 async def open_host(host: Host) -> AsyncIterator[None]:
-    warnings: list[str] = []
+    found: list[str] = []
 
     async def keep_looking() -> None:
         while True:
             with suppress(RingIpamError):  # the disk fails, or the node is shutting down
-                warnings[:] = await _without_lease(host)
+                found[:] = await warnings(host)
             await trio.sleep(LOOK_S)
 
-    host.warn_by(lambda: warnings)
+    host.warn_by(lambda: found)
     async with running(keep_looking):
         yield
 
 
-async def _without_lease(host: Host) -> list[str]:
+async def warnings(host: Host) -> list[str]:
     found = []
     for network in (one for one in stored() if one.is_of(host.config.socket)):
         name = network.name

@@ -1,0 +1,57 @@
+"""A block in which a container engine issues addresses by itself ends only when the engine has given it up (S42)."""
+
+from __future__ import annotations
+
+import pytest
+from holders import answer, leased
+from test_replicas import SOON_MS, world_of
+
+from ringipam.api.cluster import Leave, Rejoin, RemovePeers
+from ringipam.api.leases import AllocateBlock, Reconcile, Release
+from ringipam.api.request import Verb
+from ringipam.errors import RequestError, RingIpamError
+from ringipam.model.lease import RETURNED_BY, Lease
+from sim.cluster import World
+
+COMMAND = "ringipam podman remove web"
+
+
+def lend(world: World) -> Lease:
+    return leased(answer(world, "h2", AllocateBlock("podman:web", 28, None, 5_000, {RETURNED_BY: COMMAND})))
+
+
+def leases(world: World) -> list[Lease]:
+    return list(world.hosts["h2"].disk.durable.leases.values())
+
+
+@pytest.mark.parametrize("verb", [Leave(5_000), Leave(5_000, drop_leases=True), Release("podman:web")], ids=repr)
+def test_nothing_ends_it_but_a_release_by_its_number(verb: Verb) -> None:
+    world = world_of(3)
+    block = lend(world)
+
+    refusal = answer(world, "h2", verb)
+    answer(world, "h2", Reconcile(frozenset(), 0))
+
+    assert isinstance(refusal, RequestError)
+    assert f"{block.subnet} by itself: first run `{COMMAND}`" in refusal.message
+    assert leases(world) == [block]
+    answer(world, "h2", Release("podman:web", lease=block.lease))
+    assert not isinstance(answer(world, "h2", Leave(20_000)), RingIpamError)
+
+
+def test_a_removed_host_does_not_drop_it_when_it_rejoins() -> None:
+    world = world_of(3)
+    block = lend(world)
+    world.crash("h2")
+    world.run_for(30_000)
+    assert not isinstance(answer(world, "h1", RemovePeers(("h2",), 20_000, off=True)), RingIpamError)
+    world.restart("h2")
+    world.run_for(SOON_MS)
+
+    refusal = answer(world, "h2", Rejoin(drop_leases=True))
+
+    assert isinstance(refusal, RequestError)
+    assert COMMAND in refusal.message
+    assert leases(world) == [block]
+    answer(world, "h2", Release("podman:web", lease=block.lease))
+    assert not isinstance(answer(world, "h2", Rejoin(drop_leases=True)), RingIpamError)
