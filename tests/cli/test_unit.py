@@ -56,6 +56,19 @@ def test_what_the_daemon_says_is_what_the_unit_expects() -> None:
     assert service["RestartPreventExitStatus"] == "2", "the exit status of wrong usage, docs/cli.md"
 
 
+def test_the_daemon_starts_before_the_services_of_runtimes_and_needs_none_of_them() -> None:
+    lines = [line.partition("=") for line in TEMPLATE.read_text().splitlines()]
+    before = {name for key, _, names in lines if key == "Before" for name in names.split()}
+    needed = {names for key, _, names in lines if key in ("After", "Wants", "Requires", "BindsTo", "Requisite")}
+
+    runtimes = "docker", "containerd", "podman-restart", "crio", "kubelet", "k3s", "k3s-agent", "nomad"
+    assert before >= {f"{name}.service" for name in runtimes}
+    assert all(name.endswith(".service") for name in before), (
+        "a socket starts before the network: that would be a cycle"
+    )
+    assert needed == {"network-online.target"}
+
+
 @pytest.mark.skipif(shutil.which("systemd-analyze") is None, reason="needs systemd-analyze")
 def test_systemd_understands_the_unit(run: Run, tmp_path: Path) -> None:
     path = tmp_path / "ringipam.service"

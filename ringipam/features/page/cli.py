@@ -24,8 +24,8 @@ def _open(options: Namespace) -> None:
         page |= {"url": f"{given.rstrip('/')}/", "is_local": False}
     if page["url"] is None:
         raise RequestError(
-            "this daemon serves no page: restart it with --http 127.0.0.1:6785 and --http-read-token-file FILE"
-            " (docs/page.md)"
+            "this daemon serves no page: run `ringipam setup --page`, or restart it with --http 127.0.0.1:6785 and"
+            " --http-read-token-file FILE (docs/page.md)"
         )
     lines = [page["url"]]
     if page["token_file"]:

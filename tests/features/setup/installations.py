@@ -1,19 +1,23 @@
-"""Hosts of the lab with an /etc, /run and /var of their own, so that `setup` can run there as it is."""
+"""Hosts of the lab with an /etc, /opt, /run and /var of their own, so that `setup` can run there as it is.
+
+They have none of this machine's container runtimes.
+"""
 
 from __future__ import annotations
 
 import json
 import os
 import pty
-import select
+import socket
+import struct
 import subprocess
 import sys
 import sysconfig
-from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
-from lab import Host, ask, run, until
+from lab import Host, ask, run
+from terminals import Terminal
 
 import ringipam
 
@@ -24,7 +28,11 @@ mount --bind "$1" /mnt/python; mount --bind "$2" /mnt/libraries; mount --bind "$
 mount -t overlay -o lowerdir=/etc,upperdir=/mnt/upper,workdir=/mnt/work none /etc
 mount -t tmpfs -o mode=755 none /run; mount -t tmpfs -o mode=755 none /var
 mkdir -p /var/lib /var/log /etc/systemd/system
-rm -rf /etc/ringipam /etc/resolv.conf /etc/docker
+mount -t tmpfs -o mode=755 none /opt
+rm -rf /etc/ringipam /etc/resolv.conf /etc/docker /etc/cni
+for program in /usr/bin /usr/sbin /usr/local/bin; do for name in dockerd containerd crio podman; do
+    [ ! -e $program/$name ] || mount --bind /dev/null $program/$name
+done; done
 hostname "$0"
 echo ready; exec sleep 600
 """
@@ -77,6 +85,17 @@ class Installation:
         (self.root / "mnt/bin/systemctl").write_text(SYSTEMCTL)
         (self.root / "mnt/bin/systemctl").chmod(0o755)
 
+    def pretend_programs(self, *names: str) -> None:
+        """`setup` only looks whether a runtime is installed. tests/packages has real ones."""
+        for name in names:
+            (self.root / "mnt/bin" / name).symlink_to("/bin/true")
+
+    def daemon(self) -> int:
+        """The process id of the daemon."""
+        with socket.socket(socket.AF_UNIX) as connection:
+            connection.connect(str(self.root / SOCKET))
+            return int(struct.unpack("3i", connection.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, 12))[0])
+
     def start(self, *arguments: str, terminal: int | None = None, python: str = PYTHON) -> subprocess.Popen[str]:
         out = subprocess.PIPE if terminal is None else terminal
         session = () if terminal is None else ("setsid", "--ctty", "--wait")
@@ -84,6 +103,12 @@ class Installation:
         stdin = subprocess.DEVNULL if terminal is None else terminal
         self._started.append(subprocess.Popen(command, stdin=stdin, stdout=out, stderr=out, text=True, env=ENVIRONMENT))
         return self._started[-1]
+
+    def type(self, *arguments: str) -> Terminal:
+        master, slave = pty.openpty()
+        process = self.start(*arguments, terminal=slave)
+        os.close(slave)
+        return Terminal(process, master)
 
     def json(self, *arguments: str) -> Any:
         return result(self.start(*arguments, "--yes", "--json"))
@@ -115,34 +140,3 @@ def refusal(process: subprocess.Popen[str]) -> str:
     out, error = process.communicate(timeout=120)
     assert (process.returncode, out, error.count("\n")) == (1, "", 1), error
     return error
-
-
-class Terminal:
-    """A command that a person answers."""
-
-    def __init__(self, host: Installation, *arguments: str) -> None:
-        self._master, slave = pty.openpty()
-        self._process = host.start(*arguments, terminal=slave)
-        os.close(slave)
-        self.screen = ""
-        self._seen = 0
-
-    def _read(self) -> str:
-        with suppress(OSError):  # the command has ended
-            if select.select([self._master], [], [], 0)[0]:
-                self.screen += os.read(self._master, 65536).decode()
-        return self.screen[self._seen :]
-
-    def answer(self, question: str, text: str) -> None:
-        try:
-            until(question, lambda: question in self._read(), 60)
-        except AssertionError as error:
-            raise AssertionError(self.screen) from error
-        self._seen = len(self.screen)
-        os.write(self._master, f"{text}\n".encode())
-
-    def end(self) -> int:
-        until("the command ends", lambda: (self._read(), self._process.poll())[1] is not None, 90)
-        self._read()
-        os.close(self._master)
-        return self._process.returncode

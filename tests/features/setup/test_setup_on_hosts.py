@@ -5,8 +5,6 @@ from __future__ import annotations
 import os
 import shutil
 import signal
-import socket
-import struct
 import sys
 import time
 import tomllib
@@ -15,9 +13,10 @@ from contextlib import ExitStack, nullcontext
 from pathlib import Path
 
 import pytest
-from installations import SOCKET, Installation, Terminal, refusal, result
+from installations import Installation, refusal, result
 from lab import Lab, run, until
 
+from ringipam.features import FEATURES
 from ringipam.features.setup.checks import measure
 from ringipam.kernel.addresses import FOREVER, SPARE, put_address
 from ringipam.kernel.namespaces import inside
@@ -64,10 +63,12 @@ def test_a_first_host_a_second_one_on_a_terminal_and_back(make: Make) -> None:
     assert "wrong password" in h2.refuses("setup", h1.address, "--password-file", "/mnt/password")
 
     password = files[PASSWORD].decode().strip()
-    terminal = Terminal(h2, "setup")
+    terminal = h2.type("setup")
     terminal.answer("Other hosts", "no such:host")
     terminal.answer("Other hosts", h1.address)
     terminal.answer("Password", password)
+    if "page" in FEATURES:
+        terminal.answer("Serve a page", "")
     terminal.answer("continue?", "y")
     assert terminal.end() == 0, terminal.screen
     assert "h1 has a ring for 10.64.0.0/12; packets of 1500 bytes pass; clock differs by" in terminal.screen
@@ -86,7 +87,7 @@ def test_a_first_host_a_second_one_on_a_terminal_and_back(make: Make) -> None:
     h2.shell("""printf '[pool.lan]\\ncidr = "10.70.0.0/24"\\nmanaged = false' > /mnt/plan""")
     h2.json("apply", "/mnt/plan")
     result(h2.start("claim", "nas", "10.70.0.5/24", "--json"))
-    terminal = Terminal(h2, "uninstall", "--drop-leases")
+    terminal = h2.type("uninstall", "--drop-leases")
     terminal.answer("Leave the ring first", "")
     terminal.answer("continue?", "y")
     assert terminal.end() == 0, terminal.screen
@@ -227,10 +228,7 @@ def test_uninstall_beside_a_silent_host_or_on_a_removed_one_changes_nothing_and_
 def test_uninstall_without_a_daemon_cannot_leave_and_names_what_stays(make: Make) -> None:
     lab, (h1,) = make(1)
     h1.json("setup", "--password-file", "/mnt/password")
-    with socket.socket(socket.AF_UNIX) as daemon:
-        daemon.connect(str(h1.root / SOCKET))
-        process, _, _ = struct.unpack("3i", daemon.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, 12))
-    os.kill(process, signal.SIGKILL)
+    os.kill(h1.daemon(), signal.SIGKILL)
     with inside(lab.hosts[0].namespace, Netlink) as netlink:
         put_address(netlink, 1, parse_address("198.51.100.7"), 32, FOREVER, tag=SPARE)
 

@@ -1,0 +1,138 @@
+"""`setup` connects what it finds on a host, and `uninstall` undoes that (docs/setup.md)."""
+
+from __future__ import annotations
+
+import json
+import shutil
+from collections.abc import Iterator
+from contextlib import closing
+from pathlib import Path
+
+import pytest
+from installations import Installation, result
+from lab import Lab, ask, until
+
+LACKING = [name for name in ("useradd", "gpasswd", "setpriv", "curl", "dnsmasq") if not shutil.which(name)]
+pytestmark = [pytest.mark.root, pytest.mark.skipif(bool(LACKING), reason=f"needs {LACKING}")]
+CONFIG, SPEC = "etc/ringipam/ringipam.toml", "etc/docker/plugins/ringipam.spec"
+CONFLIST = "etc/cni/net.d/10-ringipam.conflist"
+
+
+@pytest.fixture
+def lab(tmp_path: Path) -> Iterator[Lab]:
+    with Lab(tmp_path, 2) as lab:
+        yield lab
+
+
+@pytest.fixture
+def host(lab: Lab) -> Iterator[Installation]:
+    """A host with the user of the package."""
+    with closing(Installation(lab.hosts[0])) as host:
+        host.shell("useradd --system ringipam; groupadd --force docker")
+        yield host
+
+
+def ours(host: Installation) -> list[str]:
+    return [name for name in host.files() if "ringipam" in name]
+
+
+def groups_of_the_daemon(host: Installation) -> list[str]:
+    return host.shell(f"ps -o supgrp= -p {host.daemon()}").strip().split(",")
+
+
+def test_docker_gets_the_driver_and_the_daemon_gets_dockers_api_only_if_asked(host: Installation) -> None:
+    assert host.json("setup")["connected"] == []
+    config = host.files()[CONFIG]
+
+    host.pretend_programs("dockerd", "containerd")
+    assert not host.json("setup", "--no-docker")["changed"]
+    assert host.json("setup")["connected"] == ["docker"]
+    driver = host.root / host.files()[SPEC].decode().strip().removeprefix("unix:///")
+    until("the driver is served", driver.exists)
+    assert json.loads(ask(driver, "POST", "/Plugin.Activate")[1]) == {"Implements": ["IpamDriver"]}
+    assert "docker" not in groups_of_the_daemon(host)
+    assert not host.json("setup")["changed"]
+
+    granted = host.json("setup", "--read-docker-api")
+    assert "equals root" in str(granted["steps"])
+    assert "docker" in groups_of_the_daemon(host)
+    assert b"docker_api" not in host.files()[f"{CONFIG}.d/docker.toml"]
+    again = host.json("setup")
+    assert (again["changed"], again["connected"], host.files()[CONFIG]) == (False, ["docker", "docker-api"], config)
+
+    host.json("uninstall", "--delete-data")
+    assert ours(host) == []
+    assert host.shell("id -nG ringipam; ls -d /etc/docker 2>/dev/null || true") == "ringipam\n"
+
+
+def test_settings_of_the_operator_for_docker_hold(host: Installation) -> None:
+    host.pretend_programs("dockerd")
+    settings = 'iprange = "10.9.0.0/24"\ndocker_plugin = "/run/ringipam/mine.sock"\ndocker_api = "none"\n'
+    host.shell(f"mkdir /etc/ringipam; echo '{settings}' > /{CONFIG}")
+
+    assert "sets docker_api" in host.refuses("setup", "--read-docker-api")
+    assert len(host.json("setup")["steps"]) == 1, "the start"
+    assert SPEC not in host.files()
+
+
+@pytest.mark.feature("page")
+def test_cni_and_the_page_are_offered_and_undone(host: Installation) -> None:
+    host.pretend_programs("containerd")
+    host.shell("mkdir -p /etc/cni/net.d; touch /etc/cni/net.d/20-other.conf")
+    terminal = host.type("setup", "--iprange", "10.9.0.0/24")
+    for question, answer in ("Other hosts", ""), ("Serve a page", "y"), ("continue?", "y"):
+        terminal.answer(question, answer)
+    assert terminal.end() == 0, terminal.screen
+    assert "containerd" not in terminal.screen, "it has a network"
+
+    assert result(host.start("open", "--json"))["url"] == "http://127.0.0.1:6785/"
+    curl = "curl --noproxy '*' -s -o /dev/null -w '%{http_code} ' http://127.0.0.1:6785/v1/leases"
+    token = '-H "Authorization: Bearer $(cat /etc/ringipam/read-token)"'
+    assert host.shell(f"""{curl}; {curl} {token}; {curl} {token} -d '{{"id": "c1"}}'""") == "401 200 403 "
+
+    host.shell("rm /etc/cni/net.d/20-other.conf")
+    assert host.json("setup")["connected"] == ["page"]
+    terminal = host.type("setup")
+    terminal.answer("containerd has no network yet", "")
+    terminal.answer("continue?", "y")
+    assert terminal.end() == 0, terminal.screen
+    assert CONFLIST in host.files()
+    assert (host.root / "opt/cni/bin/ringipam").exists()
+
+    host.json("uninstall", "--delete-data")
+    assert ours(host) == []
+    assert not (host.root / "opt/cni/bin/ringipam").exists()
+    assert host.json("setup", "--cni", "--page")["connected"] == ["cni", "page"]
+
+
+def test_the_default_route_of_a_router_outlasts_forwarding(lab: Lab, host: Installation) -> None:
+    router = lab.hosts[1]
+    with closing(Installation(router)) as other:
+        other.shell("sysctl -qw net.ipv6.conf.all.forwarding=1; ip address add 2001:db8:77::1/64 dev br0 nodad")
+        options = "-C /dev/null --port=0 --pid-file= --leasefile-ro --log-facility=/var/log/ra --ra-param=br0,4,1800"
+        other.shell(f"dnsmasq {options} --enable-ra --dhcp-range=2001:db8:77::,ra-only")
+        until("the router is heard", lambda: host.shell("ip -6 route show default"), 60)
+    values = "sysctl -n net.ipv6.conf.br0.accept_ra net.ipv6.conf.eth0.accept_ra net.ipv6.conf.default.accept_ra"
+    dual_stack = ("setup", "--iprange", "10.9.0.0/24", "--iprange", "fd00:9::/64")
+
+    assert "accept_ra" not in str(host.json("setup", "--dry-run")["steps"]), "no container gets an IPv6 address"
+    host.json(*dual_stack)
+    assert host.shell(values).split() == ["2", "1", "1"]
+    host.json("uninstall", "--delete-data")
+    assert (host.shell(values).split(), ours(host)) == (["1", "1", "1"], [])
+
+    host.json(*dual_stack)
+    host.shell("sysctl -qw net.ipv6.conf.br0.accept_ra=1; sysctl -qp /etc/sysctl.d/*ringipam*")  # as at a boot
+    host.shell("sysctl -qw net.ipv6.conf.all.forwarding=1")
+    assert "stays 2" in str(host.json("uninstall")["warnings"])
+    assert host.shell("ip -6 route show default")
+
+
+@pytest.mark.feature("podman")
+def test_uninstall_is_refused_while_an_engine_has_a_block_also_without_a_daemon(host: Installation) -> None:
+    host.json("setup")
+    result(host.start("allocate", "podman:web", "--block=24", "--label=ringipam.returned-by=give it up", "--json"))
+
+    assert "`give it up`" in host.refuses("uninstall", "--drop-leases")
+    host.shell(f"kill {host.daemon()}; flock --timeout 60 /var/lib/ringipam true")
+    assert "`give it up`" in host.refuses("uninstall", "--drop-leases", "--no-leave")
