@@ -29,13 +29,25 @@ CGROUPS = tuple(Path("/sys/fs/cgroup", name) for name in ("", "unified", "system
 # Without a systemd outside, systemd-nspawn creates its groups below the one that it is started in.
 BOOT = """
 set -e
-directory=$1 base=$2; shift 2
+directory=$1 base=$2 for_engines=$3; shift 3
 for group; do echo $$ >"$group/cgroup.procs"; done
 mount -t tmpfs tmpfs /run
 mount -t overlay overlay -o "lowerdir=$base,upperdir=$directory/disk,workdir=$directory/work" "$directory/root"
+set --
+if [ "$for_engines" ]; then
+    # The systemd of Debian 13 needs cgroup v2. An engine's overlays cannot lie on an overlay.
+    [ -e /sys/fs/cgroup/cgroup.procs ] || mount -t cgroup2 cgroup2 /sys/fs/cgroup
+    export SYSTEMD_NSPAWN_UNIFIED_HIERARCHY=1 SYSTEMD_SECCOMP=0
+    for engine in docker containers; do
+        mkdir -p "$directory/engines/$engine"
+        set -- "$@" --bind "$directory/engines/$engine:/var/lib/$engine"
+    done
+    set -- "$@" --capability all
+fi
 exec systemd-nspawn --quiet --boot --directory "$directory/root" --private-network --register no \
-    --keep-unit --link-journal no --resolv-conf off --timezone off --console passive
+    --keep-unit --link-journal no --resolv-conf off --timezone off --console passive "$@"
 """
+PARTS = ("disk", "work", "root", "engines")
 
 
 @dataclass(frozen=True)
@@ -81,25 +93,38 @@ def next_release(package: Path, directory: Path) -> Path:
 @contextmanager
 def booted(base: Path, directory: Path) -> Iterator[Machine]:
     """Boot `base`, which must have systemd. Its changes are in `directory` until the end."""
+    with disk(directory), switched_on(base, directory) as machine:
+        for words in "link add eth0 type veth", "link set veth0 up", "link set eth0 up", f"addr add {ADDRESS} dev eth0":
+            run("nsenter", "--target", str(machine.first_pid), "--net", "ip", *words.split())
+        yield machine
+
+
+@contextmanager
+def disk(directory: Path) -> Iterator[None]:
+    """Keep the changes of a machine in `directory` during the block, in which it can be switched on several times."""
+    with ExitStack() as stack:
+        for part in PARTS:
+            (directory / part).mkdir(mode=0o755, parents=True)
+            stack.callback(shutil.rmtree, directory / part)
+        yield
+
+
+@contextmanager
+def switched_on(base: Path, directory: Path, *, for_engines: bool = False) -> Iterator[Machine]:
+    """Boot a machine without a network card, and cut its power at the end. `for_engines`: it may run containers."""
     require("systemd-nspawn", "systemd-container")
     name = f"ringipam-{uuid.uuid4().hex[:8]}"
     groups = [top / name for top in CGROUPS if (top / "cgroup.procs").exists()]
     with ExitStack() as stack:
-        for part in ("disk", "work", "root"):
-            (directory / part).mkdir(mode=0o755)
-            stack.callback(shutil.rmtree, directory / part)
         for group in groups:
             group.mkdir()
             stack.callback(_remove_group, group)
         log = stack.enter_context((directory / "boot.log").open("w"))
         command = ["setpriv", "--pdeathsig", "TERM", "unshare", "--mount", "sh", "-c", BOOT, "boot"]
-        command += map(str, (directory, base, *groups))
+        command += map(str, (directory, base, "yes" if for_engines else "", *groups))
         power = stack.enter_context(subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log))
         stack.callback(_power_off, power)
-        machine = _wait_for_systemd(power, directory / "boot.log")
-        for words in "link add eth0 type veth", "link set veth0 up", "link set eth0 up", f"addr add {ADDRESS} dev eth0":
-            run("nsenter", "--target", str(machine.first_pid), "--net", "ip", *words.split())
-        yield machine
+        yield _wait_for_systemd(power, directory / "boot.log")
 
 
 def _wait_for_systemd(power: subprocess.Popen[bytes], log: Path) -> Machine:

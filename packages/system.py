@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import re
+from collections.abc import Sequence
 from pathlib import Path
 
 from packages.tools import BuildError, progress, require, run
@@ -14,16 +15,19 @@ OF_THIS_MACHINE = ("etc/apt/apt.conf.d/99mmdebstrap", "etc/apt/sources.list", "e
 """The files with this machine's settings. They can contain the password of a proxy or mirror."""
 
 
-def bootstrap(root: Path) -> None:
+def bootstrap(root: Path, suite: str = "", packages: Sequence[str] = PACKAGES) -> None:
+    """Install this machine's release of Debian, or another `suite`, such as trixie."""
     require_root()
     require("mmdebstrap", "mmdebstrap")
     sources = _sources()
-    suite = min((source.split()[2] for source in sources), key=len)  # the others are SUITE-updates and so on
+    own = min((source.split()[2] for source in sources), key=len)  # the others are SUITE-updates and so on
+    suite = suite or own
+    sources = [source.replace(f" {own}", f" {suite}") for source in sources]
     settings = re.findall(r'(?im)^Acquire::(?:\w+::Proxy\S*|Check-[\w-]+) ".+";$', run("apt-config", "dump"))
     progress(f"installing Debian {suite} into {root} (about a minute)")
     # In a mount namespace, a build that is interrupted leaves no mounts.
     run(
-        *("unshare", "--mount", "mmdebstrap", "--mode=root", "--variant=apt", f"--include={','.join(PACKAGES)}"),
+        *("unshare", "--mount", "mmdebstrap", "--mode=root", "--variant=apt", f"--include={','.join(packages)}"),
         "--skip=cleanup/apt/lists",
         *(f"--aptopt={setting}" for setting in ('Acquire::Languages "none";', *settings)),
         *(suite, str(root), *sources),
