@@ -1,4 +1,4 @@
-"""The commands `cni install` and `unit`, which connect ringipam with a container runtime and with systemd."""
+"""The commands `cni install`, `cni uninstall` and `unit`, which connect ringipam with runtimes and with systemd."""
 
 from __future__ import annotations
 
@@ -28,17 +28,21 @@ NAME = "ringipam"
 
 def add_commands(commands: Commands) -> None:
     add_command(commands, "unit", "print a systemd unit that runs this installation's daemon", _unit)
-    directories = (
-        ("--bin-dir", BIN_DIR, "the runtime's directory of plugins"),
-        ("--conf-dir", CONF_DIR, "the runtime's directory of networks"),
-        ("--cni-dir", default_data_dir() / "cni", "where the plugin stores releases while the daemon is down"),
-    )
+    directories = [
+        argument(name, "DIR", f"{text} ({path})", type=Path, default=path)
+        for name, path, text in (
+            ("--bin-dir", BIN_DIR, "the runtime's directory of plugins"),
+            ("--conf-dir", CONF_DIR, "the runtime's directory of networks"),
+            ("--cni-dir", default_data_dir() / "cni", "where the plugin stores releases while the daemon is down"),
+        )
+    ]
+    actions = add_group(commands, "cni", "install or remove the CNI plugin", "install|uninstall")
     add_command(
-        add_group(commands, "cni", "install the CNI plugin", "install"),
+        actions,
         "install",
         "install the CNI plugin, and a network that uses it",
         _install,
-        *(argument(name, "DIR", f"{text} ({path})", type=Path, default=path) for name, path, text in directories),
+        *directories,
         argument("--socket", "PATH", "the unix socket of the daemon; also from RINGIPAM_SOCKET"),
         argument("--name", "NAME", f"the name of the network ({NAME})", default=NAME),
         argument(
@@ -62,6 +66,8 @@ def add_commands(commands: Commands) -> None:
         flag("--dry-run", "only show what would be done"),
         JSON,
     )
+    about = "remove the CNI plugin and its network; stop their containers first"
+    add_command(actions, "uninstall", about, _uninstall, *directories[:2], JSON)
 
 
 def _install(options: Namespace) -> None:
@@ -103,6 +109,15 @@ def _install(options: Namespace) -> None:
     )
     for text in () if options.json else found:
         warn(f"warning: {text}")
+
+
+def _uninstall(options: Namespace) -> None:
+    from ringipam.runtimes.cni.program.installation import uninstall
+
+    removed, kept = uninstall(options.bin_dir.absolute(), options.conf_dir.absolute())
+    lines = [*(f"removed {path}" for path in removed), *(f"kept: {path}" for path in kept)]
+    found = {"removed": list(map(str, removed)), "kept": list(map(str, kept))}
+    print_answer(options, found, *(lines or ["nothing to remove: the CNI plugin is not in these directories"]))
 
 
 def _unit(options: Namespace) -> None:

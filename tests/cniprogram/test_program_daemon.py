@@ -88,7 +88,7 @@ def test_a_container_that_goes_while_the_daemon_is_away_leaves_nothing(program: 
     daemon.kill()
 
     assert call(program, "DEL", "c1").status == 0
-    assert call(program, "ADD", "c3").error["code"] == 11
+    assert call(program, "CHECK", "c2").error["code"] == 11
     assert len(program.tombstones()) == 1
 
     with daemon.start() as client:

@@ -63,6 +63,24 @@ def test_program_and_network_are_put_in_place(install: Install, tmp_path: Path) 
     assert Installed(program, tmp_path / "s", tmp_path / "cni").call(None).status == 0
 
 
+def test_uninstall_removes_both_files_unless_another_network_needs_the_program(
+    install: Install, tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    def uninstall() -> object:
+        assert main(["cni", "uninstall", f"--bin-dir={tmp_path}/bin", f"--conf-dir={tmp_path}/conf", "--json"]) == 0
+        return json.loads(capsys.readouterr().out)
+
+    program, conflist, own = (tmp_path / name for name in ("bin/ringipam", "conf/10-ringipam.conflist", "conf/a.conf"))
+    install("--mtu", "1400")
+    own.write_text('{"type": "macvlan", "ipam": {"type": "ringipam"}}')
+    assert uninstall() == {"removed": [str(conflist)], "kept": [str(own), str(program)]}
+
+    own.write_text('{"type": "macvlan", "ipam": {"type": "dhcp"}}')
+    install()
+    assert uninstall() == {"removed": [str(conflist), str(program)], "kept": []}
+    assert list(files(tmp_path)) == ["conf/a.conf"]
+
+
 def conflist_of(tmp_path: Path) -> dict[str, Any]:
     read: dict[str, Any] = json.loads((tmp_path / "conf/10-ringipam.conflist").read_text())
     return read

@@ -209,4 +209,5 @@ def disconnections(record: Record, dialogue: Dialogue, leases: Sequence[Lease], 
 
 def _uninstall_cni(dialogue: Dialogue) -> None:
     done = json.loads(service.run(*program(), "cni", "uninstall", "--json"))
-    dialogue.warn(f"{path} stays, as somebody has changed it" for path in done["kept"])
+    if done["kept"]:
+        dialogue.warn([f"these files stay, as they belong to CNI networks of your own: {', '.join(done['kept'])}"])

@@ -1,9 +1,10 @@
-"""Installs the CNI program, and a network that uses it, where a container runtime looks for them."""
+"""Installs the CNI program, and a network that uses it, where a container runtime looks for them, or removes both."""
 
 from __future__ import annotations
 
 import json
 import os
+import re
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
@@ -11,7 +12,7 @@ from pathlib import Path
 from ringipam.errors import RequestError
 from ringipam.node.store.files import replace_file
 from ringipam.runtimes.cni.call import NAME
-from ringipam.runtimes.cni.program.conflist import CONFLIST, TYPE, Network, is_ours
+from ringipam.runtimes.cni.program.conflist import CONFLIST, SUFFIXES, TYPE, Network, is_ours
 from ringipam.runtimes.cni.program.ring import MTU_MAX, MTU_MIN, Ring, ask_daemon, mtu_of_the_way_out
 
 COMPILED = Path(__file__).parent / "ringipam"
@@ -94,6 +95,28 @@ def carry_out(installation: Installation) -> None:
                 raise RequestError(
                     f"cannot write {file.path}: {error.strerror}; run this as root, or name another directory"
                 ) from None
+
+
+def uninstall(bin_dir: Path, conf_dir: Path) -> tuple[list[Path], list[Path]]:
+    """Remove the network and the program. Returns the removed files, and those that stay. Raises RequestError.
+
+    A network that somebody has changed stays. The program stays while any network in `conf_dir` needs it.
+    """
+    conflist, program = conf_dir / CONFLIST, bin_dir / TYPE
+    removed, kept = [], []
+    try:
+        for path in sorted(one for one in conf_dir.glob("*") if one.suffix in SUFFIXES and one.is_file()):
+            if path == conflist and is_ours(path.read_bytes()):
+                removed.append(path)
+            elif re.search(rf'"type"\s*:\s*"{TYPE}"'.encode(), path.read_bytes()):
+                kept.append(path)
+        if program.is_file():
+            (removed if not kept and _is_program(program.read_bytes()) else kept).append(program)
+        for path in removed:
+            path.unlink()
+    except OSError as error:
+        raise RequestError(f"cannot remove {error.filename}: {error.strerror}; run this as root") from None
+    return removed, kept
 
 
 def _as_bytes(option: str, path: Path, place: tuple[bytes, int]) -> bytes:

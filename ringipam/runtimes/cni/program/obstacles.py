@@ -13,13 +13,10 @@ from ringipam.kernel import advertisements
 from ringipam.kernel.firewall import PROGRAMS
 from ringipam.model.address import Cidr
 from ringipam.runtimes.cni.program import CONF_DIR
-from ringipam.runtimes.cni.program.conflist import CONFLIST, TYPE, Network
+from ringipam.runtimes.cni.program.conflist import CONFLIST, SUFFIXES, TYPE, Network
 from ringipam.runtimes.cni.program.dropping import dropped
 from ringipam.runtimes.cni.program.engines import PACKAGED, Engine, engines, has_program
 from ringipam.runtimes.cni.program.ring import MTU_MIN_IPV6, Ring
-
-SUFFIXES = ".conf", ".conflist", ".json"
-"""Of the files that runtimes take for networks."""
 
 
 def obstacles(
